@@ -8,6 +8,7 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use model::units::{ByteSize, Span};
 use secrecy::{SecretBox, SecretString};
 use serde::{Deserialize, Deserializer};
 
@@ -148,12 +149,7 @@ const fn ten_seconds() -> Duration {
 
 /// Reads `500ms`, `10s`, `2m` or `1h`.
 fn span<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    parse_span(&text).ok_or_else(|| {
-        serde::de::Error::custom(
-            "a duration is a whole number and a unit, as in 500ms, 10s, 2m, 1h",
-        )
-    })
+    Span::deserialize(deserializer).map(|span| span.0)
 }
 
 /// Reads `256MiB`, or a number of bytes.
@@ -168,50 +164,13 @@ fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<usize, D::Error> {
         Size::Bytes(bytes) => return Ok(bytes),
         Size::Text(text) => text,
     };
-    let units = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
-    let parsed = units.iter().find_map(|(unit, factor)| {
-        let number = text.strip_suffix(unit)?.trim_end();
-        number.parse::<usize>().ok()?.checked_mul(*factor)
-    });
-    parsed.ok_or_else(|| {
-        serde::de::Error::custom("a size is a whole number and a unit, as in 512KiB, 256MiB, 1GiB")
-    })
-}
-
-fn parse_span(text: &str) -> Option<Duration> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().ok()?;
-    match unit {
-        "ms" => Some(Duration::from_millis(number)),
-        "s" => Some(Duration::from_secs(number)),
-        "m" => number.checked_mul(60).map(Duration::from_secs),
-        "h" => number.checked_mul(3600).map(Duration::from_secs),
-        _ => None,
-    }
+    let size: ByteSize = text.parse().map_err(serde::de::Error::custom)?;
+    usize::try_from(size.0).map_err(serde::de::Error::custom)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_duration_has_a_number_and_a_unit() {
-        assert_eq!(parse_span("500ms"), Some(Duration::from_millis(500)));
-        assert_eq!(parse_span("2m"), Some(Duration::from_mins(2)));
-        for wrong in [
-            "",
-            "10",
-            "s",
-            "-1s",
-            "1.5s",
-            "10 s",
-            "99999999999999999999s",
-            "9999999999999999999h",
-        ] {
-            assert_eq!(parse_span(wrong), None, "{wrong}");
-        }
-    }
 
     #[test]
     fn an_unknown_key_is_refused_and_the_rest_has_defaults() {

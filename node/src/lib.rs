@@ -31,7 +31,6 @@ pub mod serve;
 mod signals;
 mod tasks;
 mod telemetry;
-mod units;
 mod usage_sink;
 
 /// Runs the command that the process's arguments name, and returns the exit code.

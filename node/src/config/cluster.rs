@@ -9,7 +9,7 @@ use model::limits::DEFAULT_SHARDS;
 use model::meta::{LOSS_TIMEOUT, NodeRole};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::units::Span;
+use model::units::Span;
 
 /// The cluster that the node belongs to, and how it enters it.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

@@ -14,7 +14,7 @@ use model::limits::MAX_DOCUMENT_BYTES;
 use serde::Deserialize;
 
 use crate::exit::{Exit, OrProblem as _, Problem};
-pub use crate::units::{BadUnit, ByteSize, Span};
+pub use model::units::{BadUnit, ByteSize, Span};
 
 mod cluster;
 mod overlay;

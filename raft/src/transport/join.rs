@@ -186,13 +186,7 @@ async fn answer(
         Ok(body) => (0, body),
         Err(error) => (error.code.max(1), error.detail),
     };
-    let header = Header {
-        frame: FrameType::Reply,
-        kind: 0,
-        id: frame.header.id,
-        group: 0,
-        status,
-    };
+    let header = Header::reply(frame.header.id, status);
     writer.write_all(&mut one_frame(&header, body)).await.ok()?;
     writer.finish().await.ok()
 }

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::api::{Call, CallError, RemoteError};
 use super::reply::Cancel;
-use super::wire::{Batch, Frame, FrameType, HEADER_BYTES, Header};
+use super::wire::{BATCH_BYTES, Batch, Frame, FrameType, HEADER_BYTES, Header};
 
 /// Limits of one lane to one peer.
 #[derive(Clone, Copy, Debug)]
@@ -27,8 +27,6 @@ pub struct LaneLimits {
 }
 
 /// Maximum number of bytes that are passed to the connection at once. What comes after them waits for this many bytes
-/// at most.
-const BATCH_BYTES: usize = 256 << 10;
 
 type Outcome = Result<Bytes, CallError>;
 
@@ -144,15 +142,7 @@ impl CallQueue {
 
     /// Waits for calls, and moves those that fit into `batch`. Cancel-safe.
     pub(super) async fn fill(&self, batch: &mut Batch) {
-        loop {
-            if self.take_waiting(batch) {
-                return;
-            }
-            self.ready.notified().await;
-            // Other tasks may be about to queue calls. Letting them run first puts their calls into the same write and
-            // packet.
-            tokio::task::yield_now().await;
-        }
+        fill_when_ready(&self.ready, || self.take_waiting(batch)).await;
     }
 
     fn take_waiting(&self, batch: &mut Batch) -> bool {
@@ -248,6 +238,16 @@ impl Cancel for CallQueue {
             }
             None => true,
         }
+    }
+}
+
+/// Calls `take` until it has moved frames into a batch, and waits for `ready` in between. Cancel-safe.
+pub(super) async fn fill_when_ready(ready: &Notify, mut take: impl FnMut() -> bool) {
+    while !take() {
+        ready.notified().await;
+        // Other tasks may be about to queue frames. Letting them run first puts their frames into the same write and
+        // packet.
+        tokio::task::yield_now().await;
     }
 }
 

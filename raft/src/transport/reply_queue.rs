@@ -12,11 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::api::{Lane, RemoteError};
+use super::queue::fill_when_ready;
 use super::reply::ReplySink;
-use super::wire::{Batch, FrameType, HEADER_BYTES, Header};
-
-/// Maximum number of bytes that are passed to the connection at once.
-const BATCH_BYTES: usize = 256 << 10;
+use super::wire::{BATCH_BYTES, Batch, HEADER_BYTES, Header};
 
 /// Limits of one lane of an accepted connection.
 #[derive(Clone, Copy, Debug)]
@@ -79,15 +77,7 @@ impl ReplyQueue {
 
     /// Waits for replies, and moves those that fit into `batch`. Cancel-safe.
     pub(super) async fn fill(&self, batch: &mut Batch) {
-        loop {
-            if self.take_waiting(batch) {
-                return;
-            }
-            self.ready.notified().await;
-            // Other tasks may be about to reply. Letting them run first puts their replies into the same write and
-            // packet.
-            tokio::task::yield_now().await;
-        }
+        fill_when_ready(&self.ready, || self.take_waiting(batch)).await;
     }
 
     fn take_waiting(&self, batch: &mut Batch) -> bool {
@@ -103,13 +93,7 @@ impl ReplyQueue {
             };
             state.waiting_bytes -= HEADER_BYTES + body.len();
             state.open -= 1;
-            let header = Header {
-                frame: FrameType::Reply,
-                kind: 0,
-                id,
-                group: 0,
-                status,
-            };
+            let header = Header::reply(id, status);
             batch.push(&header, body);
         }
         if !state.waiting.is_empty() {

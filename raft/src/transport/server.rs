@@ -416,13 +416,7 @@ impl StreamHandler {
             Ok(body) => (0, body),
             Err(error) => (error.code.max(1), error.detail),
         };
-        let header = Header {
-            frame: FrameType::Reply,
-            kind: 0,
-            id,
-            group: 0,
-            status,
-        };
+        let header = Header::reply(id, status);
         let mut writer = writer;
         let sent = writer.write_paced(one_frame(&header, body)).await;
         sent.map_err(|_broken| End::Gone)?;

@@ -30,6 +30,9 @@ pub const VERSION: u8 = 1;
 /// Length of the header in bytes.
 pub const HEADER_BYTES: usize = 24;
 
+/// A [`Batch`] of this many bytes takes no more frames: it is passed to the connection at once.
+pub(super) const BATCH_BYTES: usize = 256 << 10;
+
 /// Bodies up to this size are copied behind their header, so that many small frames share one buffer.
 const INLINE_BYTES: usize = 8 << 10;
 
@@ -91,6 +94,16 @@ impl Header {
             id: 0,
             group: 0,
             status: 0,
+        }
+    }
+
+    /// The header of the reply to the request `id`. A `status` of zero is success.
+    #[must_use]
+    pub const fn reply(id: u64, status: u16) -> Self {
+        Self {
+            id,
+            status,
+            ..Self::bare(FrameType::Reply, 0)
         }
     }
 

@@ -6,6 +6,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`id`], [`time`], [`calendar`], [`limits`] | identifiers, points in time, days and months, limits |
+//! | [`units`] | durations and sizes as people write them |
 //! | [`document`] | the PSP document: tokenizer, checksum, merge, conversions |
 //! | [`shard`] | a shard's commands and their `apply` |
 //! | [`meta`] | the meta group's commands and their `apply` |
@@ -61,3 +62,4 @@ pub mod tenant;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod time;
+pub mod units;

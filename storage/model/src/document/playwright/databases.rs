@@ -136,14 +136,7 @@ fn import_store(
                 Ok(true)
             })?;
         } else {
-            push_key(
-                &mut object,
-                if key.is("keyPathArray") {
-                    KEY_PATH
-                } else {
-                    *key
-                },
-            );
+            push_key(&mut object, protocol_key(*key));
             object.extend_from_slice(value);
         }
     }
@@ -155,18 +148,20 @@ fn import_store(
 const KEY_PATH: Text<'static> = Text::new(b"keyPath", false);
 const KEY_PATH_ARRAY: Text<'static> = Text::new(b"keyPathArray", false);
 
+/// The protocol's name of a member of a store or an index: it has one name for both kinds of key paths.
+fn protocol_key(key: Text<'_>) -> Text<'_> {
+    if key.is("keyPathArray") {
+        KEY_PATH
+    } else {
+        key
+    }
+}
+
 fn import_key_path(index: &Members<'_>, out: &mut Vec<u8>) {
     let mut object = Vec::new();
     for (key, value) in index {
         begin_member(&mut object);
-        push_key(
-            &mut object,
-            if key.is("keyPathArray") {
-                KEY_PATH
-            } else {
-                *key
-            },
-        );
+        push_key(&mut object, protocol_key(*key));
         object.extend_from_slice(value);
     }
     push_no_key_path(index, &mut object);

@@ -48,7 +48,7 @@ fn print(value: u64, units: &[(&str, u64)], f: &mut fmt::Formatter<'_>) -> fmt::
         .rev()
         .find(|(_, factor)| value.is_multiple_of(*factor) && value > 0);
     let (name, factor) = whole.or_else(|| units.first()).expect("there is a unit");
-    write!(f, "{}{name}", value / factor)
+    write!(f, "{}{name}", value.checked_div(*factor).unwrap_or(value))
 }
 
 impl FromStr for Span {
@@ -144,6 +144,7 @@ mod tests {
             "5 parsecs",
             "-1s",
             "99999999999999999999s",
+            "9999999999999999h",
             "1.5s",
         ] {
             assert!(text.parse::<Span>().is_err(), "{text}");
