@@ -320,12 +320,12 @@ impl<C: Connection> Client<C> {
     fn give_up(&mut self, due: Instant) {
         if due >= self.shared.from {
             let reads = self.shared.load.reads == 1000;
-            let tally = if reads {
+            let counts = if reads {
                 &mut self.reads
             } else {
                 &mut self.writes
             };
-            tally.failed += 1;
+            counts.failed += 1;
         }
         let why = || format!("the load is still behind {MAX_LATENCY:?} after its end");
         self.failure.get_or_insert_with(why);
@@ -351,7 +351,7 @@ impl<C: Connection> Client<C> {
         if !counted {
             return;
         }
-        let tally = if reads {
+        let counts = if reads {
             &mut self.reads
         } else {
             &mut self.writes
@@ -359,8 +359,8 @@ impl<C: Connection> Client<C> {
         match outcome {
             Ok(()) => {
                 let took = now.saturating_duration_since(due).as_micros();
-                tally.done += 1;
-                tally
+                counts.done += 1;
+                counts
                     .latency
                     .saturating_record(u64::try_from(took).unwrap_or(u64::MAX));
                 if !reads {
@@ -368,7 +368,7 @@ impl<C: Connection> Client<C> {
                 }
             }
             Err(why) => {
-                tally.failed += 1;
+                counts.failed += 1;
                 self.failure.get_or_insert(why);
             }
         }

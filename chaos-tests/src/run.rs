@@ -24,7 +24,7 @@ pub fn env_number(name: &str, default: usize) -> usize {
 }
 
 /// Creates `count` sessions whose shards are led by the node at `position`, or by any node if it is `None`. Returns
-/// their ids.
+/// their ids. `position` is an index into [`Cluster::nodes`].
 ///
 /// # Panics
 /// The node leads no shard.
@@ -96,7 +96,7 @@ pub struct Load {
     stop: CancellationToken,
     writers: JoinSet<()>,
     /// The revision of each session before the load.
-    first: BTreeMap<String, u64>,
+    initial_revisions: BTreeMap<String, u64>,
 }
 
 impl Load {
@@ -111,9 +111,9 @@ impl Load {
         let document = Arc::new(Document::new(0));
         let stop = CancellationToken::new();
         let mut writers = JoinSet::new();
-        let mut first = BTreeMap::new();
+        let mut initial_revisions = BTreeMap::new();
         for (client, session) in sessions.iter().enumerate() {
-            first.insert(session.clone(), revision_now(cluster, session).await);
+            initial_revisions.insert(session.clone(), revision_now(cluster, session).await);
             let writer = Writer {
                 client,
                 session: session.clone(),
@@ -129,7 +129,7 @@ impl Load {
             history,
             stop,
             writers,
-            first,
+            initial_revisions,
         }
     }
 
@@ -172,7 +172,7 @@ impl Load {
             .expect("the history can be written");
         for (session, writes) in checker::by_session(&operations) {
             let last = revision_now(cluster, session).await;
-            let verdict = checker::applied_once(&writes, self.first[session], last);
+            let verdict = checker::applied_once(&writes, self.initial_revisions[session], last);
             assert!(
                 verdict.is_ok(),
                 "session {session}: {verdict:?}; history in {}",

@@ -28,7 +28,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use model::backup::{ExportRequest, MAX_ONLY};
+use model::backup::{ExportRequest, MAX_SELECTED_SESSIONS};
 use model::id::{SessionId, SessionKey, TenantId};
 use model::service::{Failure, Refused};
 use model::time::UnixMillis;
@@ -125,8 +125,8 @@ struct SessionName {
 impl OnlyRequest {
     fn read(body: &[u8]) -> Result<ExportRequest, ApiError> {
         let asked: Self = tenancy::parse_json(body)?;
-        if asked.sessions.len() > MAX_ONLY {
-            let text = format!("`sessions` must have at most {MAX_ONLY} entries");
+        if asked.sessions.len() > MAX_SELECTED_SESSIONS {
+            let text = format!("`sessions` must have at most {MAX_SELECTED_SESSIONS} entries");
             return Err(ApiError::new(Code::InvalidRequest, text));
         }
         let named = asked.sessions.iter().map(|name| {

@@ -31,7 +31,7 @@ use crate::throttle::{self, Throttle};
 /// Most content codings of one body.
 const MAX_CODINGS: usize = 2;
 /// How many bytes a coding may add to a body that it cannot compress.
-const CODING_ROOM: usize = 1024 * 1024;
+const MAX_CODING_OVERHEAD: usize = 1024 * 1024;
 /// How many bytes of gzip are decoded at a time. They become 256 KiB at most, which takes less than a millisecond.
 const SLICE: usize = 256;
 /// How many bytes of decoded zstd are produced at a time.
@@ -71,7 +71,7 @@ pub async fn read(
     let raw_limit = if codings.is_empty() {
         limit
     } else {
-        limit.saturating_add(CODING_ROOM)
+        limit.saturating_add(MAX_CODING_OVERHEAD)
     };
     let mut received = collect(share, limits, body, raw_limit).await?;
     if received.bytes.is_empty() {
@@ -82,7 +82,7 @@ pub async fn read(
         let limit = if left == 0 {
             limit
         } else {
-            limit.saturating_add(CODING_ROOM)
+            limit.saturating_add(MAX_CODING_OVERHEAD)
         };
         received = decode(share, &received, *coding, limit).await?;
     }

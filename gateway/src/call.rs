@@ -35,7 +35,7 @@ pub(crate) const PREFER: HeaderName = HeaderName::from_static("prefer");
 /// Longest `Idempotency-Key`, in bytes.
 pub(crate) const MAX_IDEMPOTENCY_KEY: usize = 255;
 /// A larger body extends the deadline by one second for each of so many bytes.
-const BYTES_A_SECOND: usize = 1024 * 1024;
+const BODY_BYTES_PER_SECOND: usize = 1024 * 1024;
 /// Bodies above this size, in bytes, are hashed on a blocking thread.
 const HASH_INLINE: usize = 256 * 1024;
 
@@ -223,7 +223,7 @@ impl Call {
     /// The deadline of a request with a body of this size.
     pub(crate) fn deadline(&self, body_bytes: usize) -> Deadline {
         let limits = &self.app.limits;
-        let more = u64::try_from(body_bytes / BYTES_A_SECOND).unwrap_or(u64::MAX);
+        let more = u64::try_from(body_bytes / BODY_BYTES_PER_SECOND).unwrap_or(u64::MAX);
         let time = limits
             .request_timeout
             .saturating_add(Duration::from_secs(more));

@@ -81,9 +81,10 @@ pub(crate) async fn answer(
                 plan: plan.clone(),
             };
             app.tenancy.check_change(&command).await?;
-            let desk = AuditedAdmin::for_operator(app);
+            let admin = AuditedAdmin::for_operator(app);
             let put = app.tenancy.put_plan((*name).to_owned(), plan);
-            desk.grant(TenantId::OPERATOR, "plan.put", name, put)
+            admin
+                .grant(TenantId::OPERATOR, "plan.put", name, put)
                 .await?;
             Ok((200, plans(app)?))
         }
@@ -151,12 +152,12 @@ async fn make(app: &App, body: &Bytes) -> Result<(u16, Value), ApiError> {
         regions: regions.clone(),
     };
     app.tenancy.check_change(&command).await?;
-    let desk = AuditedAdmin::for_operator(app);
+    let admin = AuditedAdmin::for_operator(app);
     let on = format!("{}, plan {}", request.name, request.plan);
     let made = app
         .tenancy
         .make_tenant(request.name, title, request.plan, regions);
-    let made = desk.grant(TenantId::OPERATOR, "tenant.make", &on, made);
+    let made = admin.grant(TenantId::OPERATOR, "tenant.make", &on, made);
     let made = made.await?;
     Ok((
         201,
@@ -187,7 +188,7 @@ async fn of_tenant(
     rest: &[&str],
 ) -> Result<(u16, Value), ApiError> {
     let tenancy = &*app.tenancy;
-    let desk = AuditedAdmin::for_operator(app);
+    let admin = AuditedAdmin::for_operator(app);
     let names = RegionNames::known(&*app.sessions);
     let shown = |tenant: &Tenant| -> Result<(u16, Value), ApiError> {
         let plans = app.tenancy.plans()?;
@@ -197,17 +198,17 @@ async fn of_tenant(
         (&Method::GET, []) => shown(&tenant),
         (&Method::PATCH, []) => {
             let request: OperatorUpdate = tenancy::parse_json(asked.body)?;
-            shown(&tenancy::change(&desk, tenant, request.changes(&names)?).await?)
+            shown(&tenancy::change(&admin, tenant, request.changes(&names)?).await?)
         }
         (&Method::PUT, ["members"]) => {
             let MemberRequest { name, role } = tenancy::parse_json(asked.body)?;
             let change = vec![TenantChange::SetMember(name, role)];
-            shown(&tenancy::change(&desk, tenant, change).await?)
+            shown(&tenancy::change(&admin, tenant, change).await?)
         }
         (&Method::DELETE, ["members"]) => {
             let name = query(asked)?.get("name").unwrap_or("").to_owned();
             let change = vec![TenantChange::RemoveMember(name)];
-            shown(&tenancy::change(&desk, tenant, change).await?)
+            shown(&tenancy::change(&admin, tenant, change).await?)
         }
         (_, ["keys", rest @ ..]) => keys(app, asked, &tenant, rest).await,
         (&Method::GET, ["usage"]) => {
@@ -241,7 +242,8 @@ async fn of_tenant(
             let amount = request.micro_dollars;
             let on = format!("{amount} micro-dollars, {}", request.text);
             let correct = app.tenancy.correct(tenant.id, id, amount, request.text);
-            desk.grant(tenant.id, "ledger.correct", &on, correct)
+            admin
+                .grant(tenant.id, "ledger.correct", &on, correct)
                 .await?;
             Ok((201, json!({"id": hex::encode(id), "microDollars": amount})))
         }
@@ -261,11 +263,11 @@ async fn erase_or_rotate(
     tenant: Tenant,
     what: &str,
 ) -> Result<(u16, Value), ApiError> {
-    let (id, desk) = (tenant.id, AuditedAdmin::for_operator(app));
+    let (id, admin) = (tenant.id, AuditedAdmin::for_operator(app));
     match (asked.method, what) {
         (&Method::POST, "erase") => {
             if tenant.erased.is_none() {
-                tenancy::change(&desk, tenant, vec![TenantChange::Erase]).await?;
+                tenancy::change(&admin, tenant, vec![TenantChange::Erase]).await?;
             }
         }
         (&Method::GET, "erase") if tenant.erased.is_none() => {
@@ -276,7 +278,7 @@ async fn erase_or_rotate(
         }
         (&Method::POST, _) => {
             let rotated = app.tenancy.rotate_keys(id);
-            desk.grant(id, "sealing-key.rotate", "-", rotated).await?;
+            admin.grant(id, "sealing-key.rotate", "-", rotated).await?;
         }
         (&Method::GET, _) => {}
         _ => return Err(method_not_allowed("GET, POST")),
@@ -301,7 +303,7 @@ async fn keys(
     rest: &[&str],
 ) -> Result<(u16, Value), ApiError> {
     let tenancy = &*app.tenancy;
-    let desk = AuditedAdmin::for_operator(app);
+    let admin = AuditedAdmin::for_operator(app);
     match (asked.method, rest) {
         (&Method::GET, []) => {
             let keys = tenancy.keys(tenant.id).await?;
@@ -310,18 +312,18 @@ async fn keys(
         }
         (&Method::POST, []) => {
             let request: KeyRequest = tenancy::parse_json(asked.body)?;
-            Ok((201, tenancy::make_key(&desk, tenant, request, true).await?))
+            Ok((201, tenancy::make_key(&admin, tenant, request, true).await?))
         }
         (&Method::DELETE, [id]) => {
             let key = (tenant.id, tenancy::key_id(id)?);
-            Ok((200, tenancy::revoke_key(&desk, key.0, key.1).await?))
+            Ok((200, tenancy::revoke_key(&admin, key.0, key.1).await?))
         }
         (&Method::POST, [id, "rotate"]) => {
             let request: RotateRequest = tenancy::parse_json(asked.body)?;
             let key = (tenant, tenancy::key_id(id)?);
             Ok((
                 201,
-                tenancy::rotate_key(&desk, key.0, key.1, &request).await?,
+                tenancy::rotate_key(&admin, key.0, key.1, &request).await?,
             ))
         }
         (_, []) => Err(method_not_allowed("GET, POST")),

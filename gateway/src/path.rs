@@ -7,7 +7,7 @@ use std::fmt;
 
 use secrecy::SecretString;
 
-use crate::query::{Plus, decode};
+use crate::query::{PlusSign, decode};
 
 /// A normalized path, and the key that it contained.
 pub struct Target {
@@ -36,7 +36,7 @@ pub fn split(raw: &str) -> Target {
         Some(after) => {
             let end = after.find('/').unwrap_or(after.len());
             let (key, rest) = after.split_at(end);
-            let key = decode(key, Plus::IsPlus).unwrap_or_default();
+            let key = decode(key, PlusSign::IsPlus).unwrap_or_default();
             (Some(SecretString::from(key.into_owned())), rest)
         }
     };

@@ -38,7 +38,10 @@ impl<'a> Query<'a> {
                 return Err(BadQuery::TooMany);
             }
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            pairs.push((decode(name, Plus::IsSpace)?, decode(value, Plus::IsSpace)?));
+            pairs.push((
+                decode(name, PlusSign::IsSpace)?,
+                decode(value, PlusSign::IsSpace)?,
+            ));
         }
         Ok(Self(pairs))
     }
@@ -53,7 +56,7 @@ impl<'a> Query<'a> {
 
 /// The meaning of a plus sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plus {
+pub enum PlusSign {
     /// A space, in queries.
     IsSpace,
     /// Itself, in paths.
@@ -64,8 +67,8 @@ pub enum Plus {
 ///
 /// # Errors
 /// [`BadQuery::Escape`], [`BadQuery::Utf8`].
-pub fn decode(text: &str, plus: Plus) -> Result<Cow<'_, str>, BadQuery> {
-    let special = |byte: u8| byte == b'%' || (byte == b'+' && plus == Plus::IsSpace);
+pub fn decode(text: &str, plus: PlusSign) -> Result<Cow<'_, str>, BadQuery> {
+    let special = |byte: u8| byte == b'%' || (byte == b'+' && plus == PlusSign::IsSpace);
     if !text.bytes().any(special) {
         return Ok(Cow::Borrowed(text));
     }
@@ -73,7 +76,7 @@ pub fn decode(text: &str, plus: Plus) -> Result<Cow<'_, str>, BadQuery> {
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
         out.push(match byte {
-            b'+' if plus == Plus::IsSpace => b' ',
+            b'+' if plus == PlusSign::IsSpace => b' ',
             b'%' => {
                 let digits = [bytes.next(), bytes.next()].map(|digit| digit.and_then(hex_digit));
                 let [Some(high), Some(low)] = digits else {

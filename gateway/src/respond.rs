@@ -25,7 +25,7 @@ use crate::limits::Reservation;
 use crate::negotiate::{self, Coding, INLINE_BYTES, MIN_BYTES};
 
 /// Longest wait for memory for the answer to a change.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(10);
+const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An answer before compression.
 pub(crate) struct Answer {
@@ -74,7 +74,10 @@ impl Answer {
             share.grow(&mut hold, length)?;
         } else {
             // The change is done already. An error that asks for a retry would repeat it.
-            let held = timeout(ROOM_TIMEOUT, share.grow_when_available(&mut hold, length));
+            let held = timeout(
+                MEMORY_WAIT_TIMEOUT,
+                share.grow_when_available(&mut hold, length),
+            );
             held.await
                 .map_err(|_elapsed| ApiError::from(Code::OutcomeUnknown))?;
         }

@@ -15,7 +15,7 @@ const FREE: usize = 1 << 20;
 /// How many bytes move between two pauses. This takes less than half a millisecond.
 pub(crate) const SLICE: usize = 256 << 10;
 /// The length of a pause. The granularity of the timer makes it up to twice as long.
-const REST: Duration = Duration::from_millis(1);
+const PAUSE: Duration = Duration::from_millis(1);
 
 /// The pace of one body.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl Throttle {
         self.since_rest = self.since_rest.saturating_add(bytes);
         if self.moved > FREE && self.since_rest >= SLICE {
             self.since_rest = 0;
-            self.rest = Some(Box::pin(tokio::time::sleep(REST)));
+            self.rest = Some(Box::pin(tokio::time::sleep(PAUSE)));
         }
     }
 
@@ -72,7 +72,7 @@ mod tests {
         let rests = u32::try_from((50 * FREE - FREE) / SLICE).unwrap();
         let took = time_of(50 * FREE).await;
         assert!(
-            (REST * rests..=REST * rests * 2).contains(&took),
+            (PAUSE * rests..=PAUSE * rests * 2).contains(&took),
             "{took:?}"
         );
     }

@@ -18,7 +18,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::config::Config;
 use crate::join::cluster_name;
-use crate::metrics::CERTIFICATE_ENDS;
+use crate::metrics::CERTIFICATE_EXPIRY;
 
 /// How often the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ fn expiry_of(file: &Path) -> Option<UnixMillis> {
 fn report_expiry(what: &'static str, file: &Path) {
     // The code that uses the certificate reports a file that cannot be read.
     if let Some(end) = expiry_of(file) {
-        let gauge = metrics::gauge!(CERTIFICATE_ENDS, "for" => what);
+        let gauge = metrics::gauge!(CERTIFICATE_EXPIRY, "for" => what);
         #[expect(clippy::cast_precision_loss, reason = "seconds of this century")]
         gauge.set((end.0 / 1000) as f64);
     }

@@ -31,7 +31,7 @@ pub const SINK_NAMES: [&str; 3] = [
 ];
 
 /// Metric for the expiry of certificates, in seconds since 1970. Its label says what the certificate is for.
-pub const CERTIFICATE_ENDS: &str = "psp_certificate_expires_seconds";
+pub const CERTIFICATE_EXPIRY: &str = "psp_certificate_expires_seconds";
 
 /// Interval of [`Registry::upkeep`].
 pub const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);

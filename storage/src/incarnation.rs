@@ -21,8 +21,8 @@ const COUNTER_BITS: u32 = 40;
 
 /// Returns the disk id in this incarnation. It is zero on a disk from before disk ids were introduced.
 #[must_use]
-pub const fn disk_id(life: u64) -> u64 {
-    life >> COUNTER_BITS
+pub const fn disk_id(incarnation: u64) -> u64 {
+    incarnation >> COUNTER_BITS
 }
 
 /// The incarnation as stored on the disk.
@@ -121,20 +121,20 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         for expected in 1..4 {
             let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(folder.path()).unwrap());
-            let mut life = IncarnationCounter::open(&disk, || 0).unwrap();
-            assert_eq!(life.current(), expected - 1);
-            assert_eq!(life.increment().unwrap(), expected);
+            let mut restarts = IncarnationCounter::open(&disk, || 0).unwrap();
+            assert_eq!(restarts.current(), expected - 1);
+            assert_eq!(restarts.increment().unwrap(), expected);
         }
     }
 
     #[test]
     fn an_unseen_increment_is_taken_back() {
         let disk = SimDisk::new(6);
-        let mut life = open(&disk);
-        life.increment().unwrap();
-        life.increment().unwrap();
-        assert_eq!(life.decrement().unwrap(), 1);
-        life.rewrite().unwrap();
+        let mut restarts = open(&disk);
+        restarts.increment().unwrap();
+        restarts.increment().unwrap();
+        assert_eq!(restarts.decrement().unwrap(), 1);
+        restarts.rewrite().unwrap();
         assert_eq!(open(&disk.crash(CrashKeeps::Nothing)).current(), 1);
     }
 
@@ -148,10 +148,10 @@ mod tests {
     #[test]
     fn an_old_image_shows_an_older_incarnation() {
         let disk = SimDisk::new(8);
-        let mut life = open(&disk);
-        life.increment().unwrap();
+        let mut restarts = open(&disk);
+        restarts.increment().unwrap();
         let image = disk.image();
-        life.increment().unwrap();
+        restarts.increment().unwrap();
         assert_eq!(open(&disk.restore(&image)).current(), 1);
     }
 
@@ -171,11 +171,11 @@ mod tests {
     fn each_disk_has_its_own_id_and_keeps_it() {
         let first: Arc<dyn Disk> = Arc::new(SimDisk::new(10));
         let other: Arc<dyn Disk> = Arc::new(SimDisk::new(11));
-        let mut life = IncarnationCounter::open(&first, || 0x0000_0700).unwrap();
-        assert_eq!(disk_id(life.current()), 7);
-        let raised = life.increment().unwrap();
+        let mut restarts = IncarnationCounter::open(&first, || 0x0000_0700).unwrap();
+        assert_eq!(disk_id(restarts.current()), 7);
+        let raised = restarts.increment().unwrap();
         assert_eq!((disk_id(raised), raised & 0xff), (7, 1));
-        drop(life);
+        drop(restarts);
         let again = IncarnationCounter::open(&first, || 0xffff_ffff).unwrap();
         assert_eq!(again.current(), raised);
         let wiped = IncarnationCounter::open(&other, || 0xffff_ffff).unwrap();

@@ -185,17 +185,17 @@ fn print_results(load: &Load, outcome: &LoadResult) {
         load.pace,
         outcome.per_second()
     );
-    for (what, tally) in [("reads", &outcome.reads), ("writes", &outcome.writes)] {
-        if tally.done + tally.failed > 0 {
+    for (what, counts) in [("reads", &outcome.reads), ("writes", &outcome.writes)] {
+        if counts.done + counts.failed > 0 {
             println!(
                 "{what}: {} done, {} failed; p50 {:.2} ms, p90 {:.2}, p99 {:.2}, p99.9 {:.2}, longest {:.2}",
-                tally.done,
-                tally.failed,
-                tally.millis(0.5),
-                tally.millis(0.9),
-                tally.millis(0.99),
-                tally.millis(0.999),
-                tally.millis(1.0),
+                counts.done,
+                counts.failed,
+                counts.millis(0.5),
+                counts.millis(0.9),
+                counts.millis(0.99),
+                counts.millis(0.999),
+                counts.millis(1.0),
             );
         }
     }

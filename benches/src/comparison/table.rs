@@ -52,7 +52,7 @@ impl Measured {
         nodes: usize,
         others: f64,
     ) -> Self {
-        let tally = if case.reads {
+        let counts = if case.reads {
             &outcome.reads
         } else {
             &outcome.writes
@@ -64,8 +64,8 @@ impl Measured {
             case: case.name,
             round,
             per_second: outcome.per_second(),
-            p50: tally.millis(0.5),
-            p99: tally.millis(0.99),
+            p50: counts.millis(0.5),
+            p99: counts.millis(0.99),
             // The processor time of the killed node is unknown.
             cpu: if case.rate.is_some() {
                 0.0
@@ -75,7 +75,7 @@ impl Measured {
             memory: f64::from(mib) / f64::from(nodes),
             gap: outcome.longest_client_gap.as_secs_f64() * 1000.0,
             gap_of_all: outcome.longest_gap.as_secs_f64() * 1000.0,
-            failed: tally.failed,
+            failed: counts.failed,
             failure: outcome.failure.clone(),
             others,
         }

@@ -166,7 +166,7 @@ pub async fn measure<P: Peer>(
             filled = Some(point.bytes);
         }
         let outcome = load::run(&store, &load, &nodes).await?;
-        let tally = if point.kind == Kind::Writes {
+        let counts = if point.kind == Kind::Writes {
             &outcome.writes
         } else {
             &outcome.reads
@@ -177,10 +177,10 @@ pub async fn measure<P: Peer>(
             clients: point.clients,
             bytes: point.bytes,
             per_second: outcome.per_second(),
-            p50: tally.millis(0.5),
-            p99: tally.millis(0.99),
+            p50: counts.millis(0.5),
+            p99: counts.millis(0.99),
             cpu: outcome.cpu_per_thousand(),
-            failed: tally.failed,
+            failed: counts.failed,
         });
     }
     Ok(())

@@ -109,15 +109,15 @@ fn tell(at: Duration, waved: &WaveResult) {
         .collect();
     let (shard, gap) = &waved.verdicts.longest_gap;
     let [memory, beside, files, log, rest] = waved.highest;
-    let tally = waved.verdicts.outcomes;
+    let counts = waved.verdicts.outcomes;
     println!(
         "soak: {:>5} s, wave {} [{}]: {} ok, {} failed, {} unknown; longest gap {} ms in {shard}; calm p99 {:.1} ms; most of a node: {memory:.0} MiB, {beside:.0} beside its caches, {files:.0} files, {log:.0} MiB of log, {rest:.0} MiB beside it",
         at.as_secs(),
         waved.wave.number,
         faults.join(", "),
-        tally.ok,
-        tally.fail,
-        tally.unknown,
+        counts.ok,
+        counts.fail,
+        counts.unknown,
         gap.as_millis(),
         waved.calm_p99.unwrap_or(0.0),
     );

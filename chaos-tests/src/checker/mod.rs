@@ -53,15 +53,15 @@ pub struct OutcomeCounts {
 
 /// Counts operations by their outcome.
 pub fn count_outcomes<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> OutcomeCounts {
-    let mut tally = OutcomeCounts::default();
+    let mut counts = OutcomeCounts::default();
     for operation in operations {
         match operation.outcome {
-            OperationOutcome::Ok => tally.ok += 1,
-            OperationOutcome::Fail => tally.fail += 1,
-            OperationOutcome::Unknown => tally.unknown += 1,
+            OperationOutcome::Ok => counts.ok += 1,
+            OperationOutcome::Fail => counts.fail += 1,
+            OperationOutcome::Unknown => counts.unknown += 1,
         }
     }
-    tally
+    counts
 }
 
 /// Checks that each write of one session was applied once. `first` is its revision before the history, `last` the one
@@ -74,7 +74,7 @@ pub fn applied_once(
     first: u64,
     last: u64,
 ) -> Result<OutcomeCounts, String> {
-    let tally = count_outcomes(operations.iter().copied());
+    let counts = count_outcomes(operations.iter().copied());
     let mut seen = BTreeSet::new();
     for operation in operations
         .iter()
@@ -96,19 +96,19 @@ pub fn applied_once(
         }
     }
     let applied = last - first;
-    if applied < tally.ok {
+    if applied < counts.ok {
         return Err(format!(
             "{} writes were acknowledged, but only {applied} were applied",
-            tally.ok
+            counts.ok
         ));
     }
-    if applied > tally.ok + tally.unknown {
-        let most = tally.ok + tally.unknown;
+    if applied > counts.ok + counts.unknown {
+        let most = counts.ok + counts.unknown;
         return Err(format!(
             "{applied} writes were applied, but clients made at most {most}"
         ));
     }
-    Ok(tally)
+    Ok(counts)
 }
 
 /// The operations of each session, by its id.

@@ -305,7 +305,7 @@ impl Scenario {
             .filter(|it| it.client != AUDITOR)
             .cloned()
             .collect();
-        let tally = checker::count_outcomes(&load);
+        let counts = checker::count_outcomes(&load);
         let first_fault = marks
             .iter()
             .filter(|mark| mark.is_fault)
@@ -335,16 +335,16 @@ impl Scenario {
         let longest_gap = longest.map_or((String::new(), Duration::ZERO), |(shard, gap)| {
             (shard.clone(), *gap)
         });
-        self.check_rules(&mut audit, &longest_gap, tally);
+        self.check_rules(&mut audit, &longest_gap, counts);
         let line = RunResult {
             scenario: self.name.clone(),
             seed: self.seed,
             faults: faults(&marks),
             checked: checked(),
             operations: load.len() as u64,
-            ok: tally.ok,
-            fail: tally.fail,
-            unknown: tally.unknown,
+            ok: counts.ok,
+            fail: counts.fail,
+            unknown: counts.unknown,
             longest_gap_ms: u64::try_from(longest_gap.1.as_millis()).unwrap_or(u64::MAX),
             property: audit.findings.is_empty(),
             coverage: coverage.missing().is_empty(),
@@ -355,7 +355,7 @@ impl Scenario {
         Verdicts {
             findings: audit.findings,
             missing: coverage.missing(),
-            outcomes: tally,
+            outcomes: counts,
             longest_gap,
             report,
             repeat_command: self.repeat_command.clone(),
@@ -367,7 +367,7 @@ impl Scenario {
         &self,
         audit: &mut Audit,
         longest_gap: &(String, Duration),
-        tally: OutcomeCounts,
+        counts: OutcomeCounts,
     ) {
         if let Some(bound) = self.rules.longest_gap
             && longest_gap.1 > bound
@@ -378,12 +378,12 @@ impl Scenario {
                 format!("{shard} took no write for {gap:?}, the bound is {bound:?}"),
             );
         }
-        if !self.rules.failures_allowed && tally.fail + tally.unknown > 0 {
+        if !self.rules.failures_allowed && counts.fail + counts.unknown > 0 {
             audit.found(
                 "failures",
                 format!(
                     "careful clients saw {} failed and {} unknown requests",
-                    tally.fail, tally.unknown
+                    counts.fail, counts.unknown
                 ),
             );
         }

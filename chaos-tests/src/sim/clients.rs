@@ -97,7 +97,7 @@ impl Client {
         while !self.stop.is_cancelled() {
             let think = self.dice.random_range(self.lab.plan.think.clone());
             sleep(Duration::from_millis(think)).await;
-            let Some((node, door)) = self.door() else {
+            let Some((node, endpoint)) = self.endpoint() else {
                 sleep(Duration::from_millis(20)).await;
                 continue;
             };
@@ -108,29 +108,35 @@ impl Client {
             };
             let Some(shared) = shared else { continue };
             match self.dice.random_range(0..100) {
-                _ if !shared.made => self.write(place, shared, node, door).await,
-                0..=49 => self.write(place, shared, node, door).await,
-                50..=79 => self.read(place, shared, node, door, false).await,
-                _ => self.read(place, shared, node, door, true).await,
+                _ if !shared.made => self.write(place, shared, node, endpoint).await,
+                0..=49 => self.write(place, shared, node, endpoint).await,
+                50..=79 => self.read(place, shared, node, endpoint, false).await,
+                _ => self.read(place, shared, node, endpoint, true).await,
             }
         }
     }
 
     /// The node for the next request.
-    fn door(&mut self) -> Option<(NodeId, Endpoint)> {
-        let doors = self.lab.endpoints.lock();
+    fn endpoint(&mut self) -> Option<(NodeId, Endpoint)> {
+        let endpoints = self.lab.endpoints.lock();
         let favorite = NodeId(self.number % self.lab.plan.nodes + 1);
         if self.dice.random_ratio(3, 4)
-            && let Some(door) = doors.get(&favorite)
+            && let Some(endpoint) = endpoints.get(&favorite)
         {
-            return Some((favorite, door.clone()));
+            return Some((favorite, endpoint.clone()));
         }
-        let nodes: Vec<NodeId> = doors.keys().copied().collect();
+        let nodes: Vec<NodeId> = endpoints.keys().copied().collect();
         let node = *nodes.choose(&mut self.dice)?;
-        Some((node, doors.get(&node)?.clone()))
+        Some((node, endpoints.get(&node)?.clone()))
     }
 
-    async fn write(&mut self, place: usize, shared: Shared, mut node: NodeId, mut door: Endpoint) {
+    async fn write(
+        &mut self,
+        place: usize,
+        shared: Shared,
+        mut node: NodeId,
+        mut endpoint: Endpoint,
+    ) {
         let (form, if_match) = self.form(&shared);
         let key = self
             .dice
@@ -149,17 +155,17 @@ impl Client {
             tag: None,
         };
         let budget = Duration::from_millis(self.dice.random_range(300..=4000));
-        request.not_after = door.clock.now().plus(budget);
+        request.not_after = endpoint.clock.now().plus(budget);
         let began = self.lab.trace.now();
         let mut requests = vec![request.request];
         let (mut unknown, mut tries) = (false, 0);
         loop {
             tries += 1;
-            let end = self.ask(&door, &request).await;
+            let end = self.ask(&endpoint, &request).await;
             let again = matches!(end, End::Unknown) && tries < 3 && self.dice.random_ratio(2, 3);
-            if again && let Some((other, next)) = self.door() {
+            if again && let Some((other, next)) = self.endpoint() {
                 unknown = true;
-                (node, door) = (other, next);
+                (node, endpoint) = (other, next);
                 self.lab.coverage.count("write sent again");
                 if key.is_some() && self.dice.random_ratio(1, 2) {
                     // Like a client that knows only its key, not the request id.
@@ -223,13 +229,16 @@ impl Client {
         (form, named)
     }
 
-    async fn ask(&self, door: &Endpoint, request: &WriteRequest) -> End {
+    async fn ask(&self, endpoint: &Endpoint, request: &WriteRequest) -> End {
         // The remaining time of the request by the clock of this node. A wrong clock may have set `not_after`.
-        let budget = request.not_after.since(door.clock.now()).min(MAX_NOT_AFTER);
-        let answer = timeout(budget + OVERTIME, door.service.write(request.clone()));
+        let budget = request
+            .not_after
+            .since(endpoint.clock.now())
+            .min(MAX_NOT_AFTER);
+        let answer = timeout(budget + OVERTIME, endpoint.service.write(request.clone()));
         let answer = tokio::select! {
             biased;
-            () = door.dead.cancelled() => return End::Unknown,
+            () = endpoint.dead.cancelled() => return End::Unknown,
             answer = answer => answer,
         };
         match answer {
@@ -246,7 +255,7 @@ impl Client {
         place: usize,
         shared: Shared,
         node: NodeId,
-        door: Endpoint,
+        endpoint: Endpoint,
         local: bool,
     ) {
         let at_least = shared
@@ -268,10 +277,10 @@ impl Client {
             revision: None,
         };
         let began = self.lab.trace.now();
-        let answer = timeout(budget + OVERTIME, door.service.read(request));
+        let answer = timeout(budget + OVERTIME, endpoint.service.read(request));
         let answer = tokio::select! {
             biased;
-            () = door.dead.cancelled() => return,
+            () = endpoint.dead.cancelled() => return,
             answer = answer => answer,
         };
         let end = match answer {

@@ -152,26 +152,26 @@ impl World {
 
     /// Writes to every shard, and reads the result through every node. Returns what does not work.
     async fn serves(&mut self) -> Option<String> {
-        let doors: Vec<(NodeId, Endpoint)> = {
-            let doors = self.lab.endpoints.lock();
-            doors
+        let endpoints: Vec<(NodeId, Endpoint)> = {
+            let endpoints = self.lab.endpoints.lock();
+            endpoints
                 .iter()
-                .map(|(node, door)| (*node, door.clone()))
+                .map(|(node, endpoint)| (*node, endpoint.clone()))
                 .collect()
         };
         for number in 0..self.lab.plan.shards {
             let group = super::lab::shard(number);
             let (session, request) = self.probe(group);
-            let (_, door) = doors.get(usize::from(number) % doors.len().max(1))?;
-            let not_after = door.clock.now().plus(Duration::from_secs(1));
+            let (_, endpoint) = endpoints.get(usize::from(number) % endpoints.len().max(1))?;
+            let not_after = endpoint.clock.now().plus(Duration::from_secs(1));
             let request = WriteRequest {
                 not_after,
                 ..request
             };
-            if let Err(failure) = door.service.write(request).await {
+            if let Err(failure) = endpoint.service.write(request).await {
                 return Some(format!("{group} takes no write: {failure}"));
             }
-            for (node, door) in &doors {
+            for (node, endpoint) in &endpoints {
                 let read = ReadRequest {
                     tenant: PROBE_TENANT,
                     session,
@@ -182,7 +182,7 @@ impl World {
                     tag: None,
                     revision: None,
                 };
-                match door.service.read(read).await {
+                match endpoint.service.read(read).await {
                     Ok(ReadReply::Unchanged { .. }) => {}
                     other => {
                         let found = other.err().map_or_else(
@@ -284,13 +284,13 @@ pub(super) fn are_enough(voters: &[NodeId], nodes: &BTreeSet<NodeId>) -> bool {
 /// Reads every session of the run once more. No fault is present any more, so each read must succeed.
 pub(super) async fn last_reads(lab: &Arc<Lab>) -> Result<(), Violation> {
     let sessions: BTreeSet<SessionId> = lab.ops.lock().iter().map(|op| op.session).collect();
-    let door = lab
+    let endpoint = lab
         .endpoints
         .lock()
         .iter()
         .next()
-        .map(|(node, door)| (*node, door.clone()));
-    let Some((node, door)) = door else {
+        .map(|(node, endpoint)| (*node, endpoint.clone()));
+    let Some((node, endpoint)) = endpoint else {
         return Err(not_recovered(
             "no node can be reached for the last reads".to_owned(),
         ));
@@ -307,7 +307,7 @@ pub(super) async fn last_reads(lab: &Arc<Lab>) -> Result<(), Violation> {
             tag: None,
             revision: None,
         };
-        let end = super::clients::read_end(lab, door.service.read(request).await);
+        let end = super::clients::read_end(lab, endpoint.service.read(request).await);
         let op = Op {
             client: 0,
             node,

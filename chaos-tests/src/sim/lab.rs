@@ -138,9 +138,11 @@ impl Lab {
 
     /// All nodes that clients can reach.
     pub(super) fn all_endpoints(&self) -> Vec<(NodeId, Endpoint)> {
-        let doors = self.endpoints.lock();
-        let doors = doors.iter();
-        doors.map(|(node, door)| (*node, door.clone())).collect()
+        let endpoints = self.endpoints.lock();
+        let endpoints = endpoints.iter();
+        endpoints
+            .map(|(node, endpoint)| (*node, endpoint.clone()))
+            .collect()
     }
 
     /// A random node that clients can reach.
@@ -150,9 +152,9 @@ impl Lab {
 
     /// A random node of this region that clients can reach.
     pub(super) fn endpoint_in(&self, region: RegionId, dice: &mut StdRng) -> Option<Endpoint> {
-        let mut doors = self.all_endpoints();
-        doors.retain(|(node, _)| self.plan.region_of(*node) == region);
-        doors.choose(dice).map(|(_, door)| door.clone())
+        let mut endpoints = self.all_endpoints();
+        endpoints.retain(|(node, _)| self.plan.region_of(*node) == region);
+        endpoints.choose(dice).map(|(_, endpoint)| endpoint.clone())
     }
 }
 

@@ -231,12 +231,12 @@ async fn check_session_limit(lab: &Lab, service: &Arc<Service>) -> Result<(), Vi
 /// Compares the ledger with the operations of the clients.
 pub(super) async fn check(lab: &Arc<Lab>) -> Result<(), Violation> {
     tokio::time::sleep(REPORT_TIME).await;
-    let door = lab.endpoints.lock().values().next().cloned();
-    let Some(door) = door else {
+    let endpoint = lab.endpoints.lock().values().next().cloned();
+    let Some(endpoint) = endpoint else {
         return Err(violation("no node can be reached".to_owned()));
     };
-    let ledger = read_ledger(&door.service).await?;
-    if read_ledger(&door.service).await? != ledger {
+    let ledger = read_ledger(&endpoint.service).await?;
+    if read_ledger(&endpoint.service).await? != ledger {
         return Err(violation("two reads of the ledger differ".to_owned()));
     }
     let billed = billed_sessions(&ledger)?;
@@ -252,7 +252,7 @@ pub(super) async fn check(lab: &Arc<Lab>) -> Result<(), Violation> {
     let used: BTreeSet<Month> = bounds.may.iter().map(|(month, _)| *month).collect();
     for month in used {
         let of = |set: &Billed| set.iter().filter(|(it, _)| *it == month).count();
-        let total = door.service.month(TENANT, month).await;
+        let total = endpoint.service.month(TENANT, month).await;
         let total = total.map_err(|failure| violation(failure.to_string()))?;
         let sessions = usize::try_from(total.sessions).unwrap_or(usize::MAX);
         if sessions != of(&billed) {
@@ -276,7 +276,7 @@ pub(super) async fn check(lab: &Arc<Lab>) -> Result<(), Violation> {
             false => "months billed, checked within bounds",
         });
     }
-    check_session_limit(lab, &door.service).await?;
+    check_session_limit(lab, &endpoint.service).await?;
     let sessions = u64::try_from(billed.len()).unwrap_or(u64::MAX);
     lab.coverage.add("sessions billed for a month", sessions);
     Ok(())

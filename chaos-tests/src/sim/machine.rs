@@ -1,7 +1,7 @@
 //! A machine: its disks, its clock, and the node that may run on it.
 //!
 //! The disks outlive the process of the node. A kill loses what was in the process's memory, and a power cut also what
-//! was not synced. The remains of a dead process reach neither the disks nor the network, and end by themselves.
+//! was not synced. Leftover tasks of a killed node reach neither the disks nor the network, and end by themselves.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -49,20 +49,20 @@ const FULL_DISK_PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct SyncPace(Mutex<Pace>);
 
 struct Pace {
-    dice: StdRng,
+    random: StdRng,
     /// Shortest and longest duration of a sync.
     millis: RangeInclusive<u64>,
     /// No sync ends before this moment.
-    stalled: Instant,
+    stalled_until: Instant,
 }
 
 impl SyncPace {
-    fn new(dice: StdRng, millis: RangeInclusive<u64>) -> Arc<Self> {
-        let stalled = Instant::now();
+    fn new(random: StdRng, millis: RangeInclusive<u64>) -> Arc<Self> {
+        let stalled_until = Instant::now();
         Arc::new(Self(Mutex::new(Pace {
-            dice,
+            random,
             millis,
-            stalled,
+            stalled_until,
         })))
     }
 
@@ -71,15 +71,15 @@ impl SyncPace {
     }
 
     pub(super) fn stall(&self, until: Instant) {
-        self.0.lock().stalled = until;
+        self.0.lock().stalled_until = until;
     }
 
     async fn sync(&self) {
         let until = {
             let mut pace = self.0.lock();
             let millis = pace.millis.clone();
-            let takes = Duration::from_millis(pace.dice.random_range(millis));
-            (Instant::now() + takes).max(pace.stalled)
+            let takes = Duration::from_millis(pace.random.random_range(millis));
+            (Instant::now() + takes).max(pace.stalled_until)
         };
         if until > Instant::now() {
             sleep_until(until).await;
@@ -204,7 +204,7 @@ impl Machine {
         self.running.as_ref()?.host.fatal().borrow().clone()
     }
 
-    /// Starts the node with the present disks. `first` are the first nodes of the cluster.
+    /// Starts the node with the present disks. `first` lists the nodes that bootstrap the cluster.
     pub(super) async fn start(
         &mut self,
         lab: &Arc<Lab>,
@@ -221,8 +221,8 @@ impl Machine {
         let clock: Arc<dyn Clock> = Arc::<WallClock>::clone(&self.clock);
         let node = self.node;
         let connect = self.connect(lab);
-        let attach = |ground: raft::host::HostHandle| {
-            service.attach(ground.topology, ground.peers);
+        let attach = |host_handle: raft::host::HostHandle| {
+            service.attach(host_handle.topology, host_handle.peers);
             AttachedService {
                 inbound: Arc::<Service>::clone(&service),
                 events: Arc::new(EventObserver {
@@ -255,21 +255,21 @@ impl Machine {
             }
         };
         host.sync_clock(&time);
-        let (delivering, ends) = (Arc::clone(&service), dead.clone());
+        let (background, ends) = (Arc::clone(&service), dead.clone());
         lab.tasks.spawn(async move {
             tokio::select! {
                 biased;
                 () = ends.cancelled() => {}
-                () = delivering.run_background() => {}
+                () = background.run_background() => {}
             }
         });
-        let door = Endpoint {
+        let endpoint = Endpoint {
             service: Arc::clone(&service),
             clock: time,
             dead: dead.clone(),
         };
         if !self.is_copy() {
-            lab.endpoints.lock().insert(self.node, door);
+            lab.endpoints.lock().insert(self.node, endpoint);
         }
         self.running = Some(Running {
             host,
@@ -286,7 +286,7 @@ impl Machine {
         lab: &Lab,
     ) -> impl FnOnce(Arc<dyn InboundHandler>) -> Result<Transport, TransportError> {
         let (net, name, node) = (lab.net.clone(), self.name, self.node);
-        net.set_address(name, place(self.address));
+        net.set_address(name, socket_address(self.address));
         move |inbound| {
             Ok(if name == node {
                 net.join(node, inbound)
@@ -302,20 +302,21 @@ impl Machine {
             Arc::clone(&self.pace),
             Arc::clone(writer),
         );
-        let give = move |writer| {
+        let spawn_writer = move |writer| {
             *slot.lock() = Some(tasks.spawn(write_log(writer, pace)));
         };
-        let noted = |disk: &SimDisk| TracedDisk::make(disk.clone(), self.node.0, lab.trace.clone());
+        let traced =
+            |disk: &SimDisk| TracedDisk::make(disk.clone(), self.node.0, lab.trace.clone());
         Engines {
-            log: noted(&self.log),
-            own: noted(&self.node_files),
+            log: traced(&self.log),
+            own: traced(&self.node_files),
             state: StateEngine::Memory(self.state.clone()),
             groups: PathBuf::new(),
-            writer: LogWriter::Manual(Box::new(give)),
+            writer: LogWriter::Manual(Box::new(spawn_writer)),
         }
     }
 
-    /// Kills the process. With `keeps`, the power fails, too.
+    /// Kills the process. With `keeps`, the power fails too, and `keeps` says which unsynced writes survive.
     pub(super) fn kill(&mut self, lab: &Lab, keeps: Option<CrashKeeps>) {
         if !self.is_copy() {
             lab.endpoints.lock().remove(&self.node);
@@ -326,7 +327,7 @@ impl Machine {
         self.node_files = next(&self.node_files);
         // The state is not synced with each write, so a kill loses as much of it as a power cut.
         self.state.crash();
-        // A start applies the entries of the log, and the run waits for it.
+        // A stalled state disk would block the next start, which applies the log, and with it the whole run.
         self.state.set_stalled(false);
         let Some(running) = self.running.take() else {
             return;
@@ -399,24 +400,26 @@ fn service(lab: &Lab, node: NodeId, time: &Arc<ClusterClock>) -> Arc<Service> {
 }
 
 /// The address of a port in the simulated network.
-fn place(port: u16) -> SocketAddr {
+fn socket_address(port: u16) -> SocketAddr {
     ([127, 0, 0, 1], port).into()
 }
 
 /// The address of a port, as nodes announce it.
 pub(super) fn address(port: u16) -> NodeAddress {
     NodeAddress {
-        peer: place(port).to_string(),
+        peer: socket_address(port).to_string(),
         ..NodeAddress::default()
     }
 }
 
 fn config(lab: &Lab, node: NodeId, port: u16, first: &[(NodeId, NodeAddress)]) -> HostConfig {
-    let listen = place(port);
+    let listen = socket_address(port);
     let is_first = first.iter().any(|(first, _)| *first == node);
     let region = lab.plan.region_of(node);
-    let mut elsewhere = lab.plan.first_nodes(first);
-    let own = elsewhere.extract_if(.., |it| it.region == region).next();
+    let mut other_regions = lab.plan.first_nodes(first);
+    let own = other_regions
+        .extract_if(.., |it| it.region == region)
+        .next();
     let seed = own.filter(|_| is_first).map(|own| own.nodes);
     let mut config = HostConfig {
         folder: PathBuf::new(),
@@ -425,7 +428,7 @@ fn config(lab: &Lab, node: NodeId, port: u16, first: &[(NodeId, NodeAddress)]) -
         shards: lab.plan.shards,
         seed: seed.unwrap_or_default(),
         known_cluster: None,
-        other_regions: elsewhere,
+        other_regions,
         translate: BTreeMap::new(),
         // In the other styles, no node changes its address.
         address: match lab.plan.style {
@@ -460,12 +463,12 @@ impl EventSink for EventObserver {
                 match &event.kind {
                     EventKind::Updated(live, _) => {
                         if event.tenant == TENANT {
-                            let (heard, place) = (self.lab.trace.now(), (group, event.session));
+                            let applied_at = self.lab.trace.now();
                             self.lab.month_events.lock().wrote(
-                                place.0,
-                                place.1,
+                                group,
+                                event.session,
                                 live.updated,
-                                heard,
+                                applied_at,
                             );
                         }
                         if let Some(last) = live.remembered.last() {

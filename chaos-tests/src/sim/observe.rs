@@ -90,13 +90,13 @@ impl Observer {
             replicas: BTreeMap::new(),
         };
         for look in &looks {
-            let (group, node, life) = look.replica_key;
+            let (group, node, incarnation) = look.replica_key;
             let Some(entries) = self.logs.get(&look.replica_key) else {
                 continue;
             };
             moment.replicas.entry(group).or_default().push(ReplicaView {
                 node,
-                incarnation: life,
+                incarnation,
                 replica: &look.replica,
                 entries,
                 changed: look.changed,

@@ -188,8 +188,8 @@ impl World {
     /// The node that says that it leads this group.
     pub(super) fn leader(&self, group: GroupId) -> Option<NodeId> {
         self.machines.values().find_map(|machine| {
-            let ground = machine.host()?.handle();
-            let local = ground.topology.local_replica(group)?;
+            let host_handle = machine.host()?.handle();
+            let local = host_handle.topology.local_replica(group)?;
             local.is_leader().then_some(machine.node)
         })
     }

@@ -49,9 +49,12 @@ async fn nothing_acknowledged_is_lost_when_all_nodes_are_killed_at_once() {
         for session in &sessions {
             revision_now(&cluster, session).await;
         }
-        let tally = load.check(&cluster).await;
-        println!("kill {kill}: {tally:?}, serving after {recovery:?}");
-        assert!(tally.ok > 50, "too few writes before the fault: {tally:?}");
+        let counts = load.check(&cluster).await;
+        println!("kill {kill}: {counts:?}, serving after {recovery:?}");
+        assert!(
+            counts.ok > 50,
+            "too few writes before the fault: {counts:?}"
+        );
         recoveries.push(recovery);
     }
     recoveries.sort_unstable();

@@ -55,8 +55,8 @@ async fn round(cluster: &Cluster, victim: usize, signal: Signal) -> (OutcomeCoun
         .max();
     let gap = gap.expect("there are sessions");
     cluster.node_command("start", victim);
-    let tally = load.check(cluster).await;
-    (tally, gap)
+    let counts = load.check(cluster).await;
+    (counts, gap)
 }
 
 #[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
@@ -67,14 +67,14 @@ async fn rounds(signal: Signal, limit: Duration) {
     let mut gaps = Vec::new();
     for kill in 0..count {
         let victim = kill % 3;
-        let (tally, gap) = round(&cluster, victim, signal).await;
-        println!("kill {kill} of node {victim}: {tally:?}, longest pause {gap:?}");
+        let (counts, gap) = round(&cluster, victim, signal).await;
+        println!("kill {kill} of node {victim}: {counts:?}, longest pause {gap:?}");
         assert!(
-            tally.ok > 1000,
-            "too few writes during the fault: {tally:?}"
+            counts.ok > 1000,
+            "too few writes during the fault: {counts:?}"
         );
         assert_eq!(
-            (tally.fail, tally.unknown),
+            (counts.fail, counts.unknown),
             (0, 0),
             "a client noticed the fault"
         );

@@ -84,10 +84,10 @@ async fn a_wiped_node_returns_under_a_new_id_and_is_rebuilt_under_load() {
     assert_came_by_snapshot(&cluster).await;
     load.until_progress(&cluster, 400).await;
     load.finish().await;
-    let tally = load.check(&cluster).await;
-    println!("rebuilt after {rebuilt:?} under load: {tally:?}");
+    let counts = load.check(&cluster).await;
+    println!("rebuilt after {rebuilt:?} under load: {counts:?}");
     assert_eq!(
-        (tally.fail, tally.unknown),
+        (counts.fail, counts.unknown),
         (0, 0),
         "a client noticed the fault"
     );

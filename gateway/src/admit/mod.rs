@@ -32,7 +32,7 @@ use tokio::time::timeout;
 
 use crate::auth::Identity;
 use crate::error::{ApiError, Code};
-use crate::routes::Needs;
+use crate::routes::RequiredPermissions;
 use crate::server::App;
 
 const LIMIT: HeaderName = HeaderName::from_static("ratelimit-limit");
@@ -78,7 +78,7 @@ impl RateLimitStatus {
 /// on each node.
 const CONTROL_CALLS: (u32, u32) = (2, 120);
 /// How long such a call waits for the ordinary limits before it uses this allowance.
-const CONTROL_PATIENCE: Duration = Duration::from_secs(1);
+const CONTROL_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An admitted request. Its run permit ends when this is dropped.
 pub(crate) struct Admitted {
@@ -136,7 +136,7 @@ async fn take_control(
     app: &App,
     caller: &Identity,
 ) -> Result<(Option<daily_limit::DailyCall>, fair_queue::TenantPermit), ApiError> {
-    let taken = timeout(CONTROL_PATIENCE, take(app, caller)).await;
+    let taken = timeout(CONTROL_WAIT_TIMEOUT, take(app, caller)).await;
     let late = |_late| Err(ApiError::retry(Code::Overloaded, Duration::from_secs(1)));
     taken.unwrap_or_else(late).or_else(|refused| {
         if refused.code() == Code::KeyLimit {
@@ -157,7 +157,7 @@ pub(crate) async fn admit(
     app: &App,
     key: Option<&SecretString>,
     parts: &Parts,
-    needs: Needs,
+    needs: RequiredPermissions,
     control: bool,
 ) -> Result<Admitted, ApiError> {
     let (tenancy, headers) = (&*app.tenancy, &parts.headers);

@@ -30,7 +30,7 @@ async fn check_visible(call: &Call) -> Result<(), ApiError> {
 }
 
 pub(super) async fn erase(call: Call) -> Result<Response, ApiError> {
-    let (session, desk) = (call.session()?, AuditedAdmin::for_caller(&call)?);
+    let (session, admin) = (call.session()?, AuditedAdmin::for_caller(&call)?);
     check_visible(&call).await?;
     let (tenant, timeout) = (call.caller.tenant, call.deadline(0).time);
     // An erasure is recorded for good and makes every node rewrite files, so it needs a known session. Only an owner
@@ -47,7 +47,7 @@ pub(super) async fn erase(call: Call) -> Result<Response, ApiError> {
     }
     let erased = call.app.sessions.erase(tenant, session, timeout);
     let id = session.to_string();
-    let erased = desk.revoke(tenant, "session.erase", &id, erased).await?;
+    let erased = admin.revoke(tenant, "session.erase", &id, erased).await?;
     answer(&call, &erased).await
 }
 

@@ -46,7 +46,7 @@ use crate::error::{ApiError, Code};
 use crate::server::App;
 
 pub(crate) use table::find_with_key;
-pub use table::{Needs, ROUTES, Route, Scope};
+pub use table::{ROUTES, RequiredPermissions, Route, Scope};
 
 /// The part of the path with this index. It exists, because the route has matched.
 fn path_part(call: &Call, at: usize) -> &str {
@@ -103,11 +103,13 @@ impl FrequentRoute {
     }
 
     /// The permissions that the route needs. They are the same as in the table.
-    pub(crate) const fn needs(self) -> Needs {
+    pub(crate) const fn needs(self) -> RequiredPermissions {
         match self {
-            Self::Create => Needs::Key(Permission::Write, Scope::Sessions),
-            Self::Read => Needs::Key(Permission::Read, Scope::Session),
-            Self::Put | Self::Patch | Self::Delete => Needs::Key(Permission::Write, Scope::Session),
+            Self::Create => RequiredPermissions::Key(Permission::Write, Scope::Sessions),
+            Self::Read => RequiredPermissions::Key(Permission::Read, Scope::Session),
+            Self::Put | Self::Patch | Self::Delete => {
+                RequiredPermissions::Key(Permission::Write, Scope::Session)
+            }
         }
     }
 

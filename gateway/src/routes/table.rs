@@ -26,22 +26,28 @@ pub enum Scope {
 
 /// The permissions that a route needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Needs {
+pub enum RequiredPermissions {
     /// No key.
     Nothing,
     /// A key with this permission and this scope.
     Key(Permission, Scope),
 }
 
-const READ_SESSION: Needs = Needs::Key(Permission::Read, Scope::Session);
-const READ_SESSIONS: Needs = Needs::Key(Permission::Read, Scope::Sessions);
-const READ_TENANT: Needs = Needs::Key(Permission::Read, Scope::Tenant);
-const WRITE_SESSION: Needs = Needs::Key(Permission::Write, Scope::Session);
-const WRITE_SESSIONS: Needs = Needs::Key(Permission::Write, Scope::Sessions);
-const WRITE_TENANT: Needs = Needs::Key(Permission::Write, Scope::Tenant);
-const MANAGE_TENANT: Needs = Needs::Key(Permission::Manage, Scope::Tenant);
+const READ_SESSION: RequiredPermissions =
+    RequiredPermissions::Key(Permission::Read, Scope::Session);
+const READ_SESSIONS: RequiredPermissions =
+    RequiredPermissions::Key(Permission::Read, Scope::Sessions);
+const READ_TENANT: RequiredPermissions = RequiredPermissions::Key(Permission::Read, Scope::Tenant);
+const WRITE_SESSION: RequiredPermissions =
+    RequiredPermissions::Key(Permission::Write, Scope::Session);
+const WRITE_SESSIONS: RequiredPermissions =
+    RequiredPermissions::Key(Permission::Write, Scope::Sessions);
+const WRITE_TENANT: RequiredPermissions =
+    RequiredPermissions::Key(Permission::Write, Scope::Tenant);
+const MANAGE_TENANT: RequiredPermissions =
+    RequiredPermissions::Key(Permission::Manage, Scope::Tenant);
 
-impl Needs {
+impl RequiredPermissions {
     /// Checks that the caller may use the route. Its handler checks that the session in the path is in the key's scope.
     ///
     /// # Errors
@@ -71,7 +77,7 @@ pub struct Route {
     /// The path in lower case. A name in braces (`{id}`, `{key}`, `{month}`) stands for a part that varies.
     pub path: &'static str,
     /// The permissions that it needs.
-    pub needs: Needs,
+    pub needs: RequiredPermissions,
     /// Whether the route is about the tenant itself and its keys, not about the content of sessions. Such calls have an
     /// allowance of their own when the tenant's limits are used up. Their changes are completed and audited even if the
     /// client disconnects.
@@ -83,7 +89,7 @@ impl Route {
     /// Whether the route needs no key.
     #[must_use]
     pub fn is_open(&self) -> bool {
-        self.needs == Needs::Nothing
+        self.needs == RequiredPermissions::Nothing
     }
 
     /// Whether the route accepts a method.
@@ -95,7 +101,12 @@ impl Route {
 
 type Handler = fn() -> MethodRouter<Arc<App>>;
 
-const fn row(method: Method, path: &'static str, needs: Needs, handler: Handler) -> Route {
+const fn row(
+    method: Method,
+    path: &'static str,
+    needs: RequiredPermissions,
+    handler: Handler,
+) -> Route {
     Route {
         method,
         path,
@@ -105,7 +116,12 @@ const fn row(method: Method, path: &'static str, needs: Needs, handler: Handler)
     }
 }
 
-const fn control(method: Method, path: &'static str, needs: Needs, handler: Handler) -> Route {
+const fn control(
+    method: Method,
+    path: &'static str,
+    needs: RequiredPermissions,
+    handler: Handler,
+) -> Route {
     Route {
         method,
         path,
@@ -123,13 +139,18 @@ pub(crate) fn find_with_key(method: &Method, path: &str) -> Option<&'static Rout
 
 /// All routes. Those with the same path are adjacent.
 pub const ROUTES: &[Route] = &[
-    row(Method::GET, "/", Needs::Nothing, || get(health::root)),
-    row(Method::GET, "/health", Needs::Nothing, || {
+    row(Method::GET, "/", RequiredPermissions::Nothing, || {
+        get(health::root)
+    }),
+    row(Method::GET, "/health", RequiredPermissions::Nothing, || {
         get(health::health)
     }),
-    row(Method::GET, "/openapi.json", Needs::Nothing, || {
-        get(health::openapi)
-    }),
+    row(
+        Method::GET,
+        "/openapi.json",
+        RequiredPermissions::Nothing,
+        || get(health::openapi),
+    ),
     row(Method::GET, "/api/v2/sessions", READ_SESSIONS, || {
         get(sessions::list)
     }),

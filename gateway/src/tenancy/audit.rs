@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use super::audit_record_json;
 
 /// Most records in one answer.
-const MAX_ACTS: usize = 1000;
+const MAX_PAGE_RECORDS: usize = 1000;
 /// In [`log_of_default`], how many bits of a record's number count the tenant's own records.
 const OWN_BITS: u32 = 32;
 
 /// The records of a log after a number.
 pub(crate) async fn log(tenancy: &dyn Tenancy, of: TenantId, after: u64) -> Result<Value, Failure> {
-    let (records, head) = tenancy.audit_records(of, after, MAX_ACTS).await?;
+    let (records, head) = tenancy.audit_records(of, after, MAX_PAGE_RECORDS).await?;
     let records: Vec<Value> = records.iter().map(audit_record_json).collect();
     Ok(json!({"records": records, "of": head.records}))
 }
@@ -31,8 +31,8 @@ pub(crate) async fn log_of_default(tenancy: &dyn Tenancy, after: u64) -> Result<
     let mut operators = after >> OWN_BITS;
     let mut own = after - (operators << OWN_BITS);
     let ((of_tenant, head), (of_operator, operators_head)) = try_join(
-        tenancy.audit_records(TenantId::DEFAULT, own, MAX_ACTS),
-        tenancy.audit_records(TenantId::OPERATOR, operators, MAX_ACTS),
+        tenancy.audit_records(TenantId::DEFAULT, own, MAX_PAGE_RECORDS),
+        tenancy.audit_records(TenantId::OPERATOR, operators, MAX_PAGE_RECORDS),
     )
     .await?;
     let of_tenant = of_tenant.iter().map(|record| (false, record));
@@ -40,7 +40,7 @@ pub(crate) async fn log_of_default(tenancy: &dyn Tenancy, after: u64) -> Result<
     let mut records: Vec<_> = of_tenant.chain(of_operator).collect();
     // The sort is stable, and the times of a log never go back. So the records of each log keep their order.
     records.sort_by_key(|(_, record)| record.at);
-    records.truncate(MAX_ACTS);
+    records.truncate(MAX_PAGE_RECORDS);
     let records = records.into_iter().map(|(is_operators, record)| {
         if is_operators {
             operators = record.number;

@@ -112,7 +112,7 @@ fn span(seconds: u64, most: u64, name: &str) -> Result<Duration, ApiError> {
 
 /// Creates a key. With `may_bring`, the request can contain the hash of an existing text.
 pub(crate) async fn make_key(
-    desk: &AuditedAdmin<'_>,
+    admin: &AuditedAdmin<'_>,
     of: &Tenant,
     request: KeyRequest,
     may_bring: bool,
@@ -141,8 +141,8 @@ pub(crate) async fn make_key(
     let session = session
         .transpose()
         .map_err(|_bad| bad("`session` is not a session id"))?;
-    let life = request.expires_in_seconds;
-    let life = life.map(|seconds| span(seconds, MAX_LIFETIME, "expiresInSeconds"));
+    let lifetime = request.expires_in_seconds;
+    let lifetime = lifetime.map(|seconds| span(seconds, MAX_LIFETIME, "expiresInSeconds"));
     let text = brought.is_none();
     let text = text.then(|| new_text(Some(&of.residency), None));
     let hash = match (&text, brought) {
@@ -159,36 +159,36 @@ pub(crate) async fn make_key(
         tag: request.tag,
         session,
         calls_per_second: request.calls_per_second,
-        lifetime: life.transpose()?,
+        lifetime: lifetime.transpose()?,
     };
-    let (made, spread) = make(desk, new).await?;
+    let (made, spread) = make(admin, new).await?;
     Ok(made_key(&made, text.as_ref(), &spread))
 }
 
-async fn make(desk: &AuditedAdmin<'_>, new: NewKey) -> Result<(ApiKey, Propagation), ApiError> {
+async fn make(admin: &AuditedAdmin<'_>, new: NewKey) -> Result<(ApiKey, Propagation), ApiError> {
     let (tenant, role) = (new.tenant, json!(new.role));
     let on = format!("{}, {role}, {}", new.id, new.name);
     // The check does not use the time.
     let checked = new.clone().record(UnixMillis(0)).check(Format::OLDEST);
     checked.map_err(|why| ApiError::new(Code::InvalidRequest, why))?;
-    let made = desk.tenancy.make_key(new);
-    desk.grant(tenant, "key.make", &on, made).await
+    let made = admin.tenancy.make_key(new);
+    admin.grant(tenant, "key.make", &on, made).await
 }
 
 /// Creates a key for a single session. It permits no more than the key that creates it, belongs to the same member, and
 /// ends with that key.
 pub(crate) async fn make_session_key(
-    desk: &AuditedAdmin<'_>,
+    admin: &AuditedAdmin<'_>,
     maker: &Access,
     now: UnixMillis,
     session: SessionId,
     request: SessionKeyRequest,
 ) -> Result<Value, ApiError> {
     let seconds = request.expires_in_seconds;
-    let life = span(seconds, MAX_SESSION_KEY_LIFETIME, "expiresInSeconds")?;
-    let checked = desk.tenancy.check_session_key(maker.tenant).await;
+    let lifetime = span(seconds, MAX_SESSION_KEY_LIFETIME, "expiresInSeconds")?;
+    let checked = admin.tenancy.check_session_key(maker.tenant).await;
     checked.map_err(|failure| of_a_session_key(failure.into()))?;
-    let left = maker.expires.map_or(life, |at| at.since(now));
+    let left = maker.expires.map_or(lifetime, |at| at.since(now));
     // The configured key has no id, and is valid for as long as the process runs.
     let named = Some(maker.key).filter(|key| *key != CONFIGURED_KEY);
     let text = new_text(maker.residency.as_ref(), named);
@@ -202,9 +202,9 @@ pub(crate) async fn make_session_key(
         tag: None,
         session: Some(session),
         calls_per_second: maker.calls_per_second,
-        lifetime: Some(life.min(left)),
+        lifetime: Some(lifetime.min(left)),
     };
-    let (made, spread) = make(desk, new).await.map_err(of_a_session_key)?;
+    let (made, spread) = make(admin, new).await.map_err(of_a_session_key)?;
     Ok(made_key(&made, Some(&text), &spread))
 }
 
@@ -221,7 +221,7 @@ fn of_a_session_key(error: ApiError) -> ApiError {
 
 /// Replaces a key by a new one.
 pub(crate) async fn rotate_key(
-    desk: &AuditedAdmin<'_>,
+    admin: &AuditedAdmin<'_>,
     of: &Tenant,
     old: KeyId,
     request: &RotateRequest,
@@ -231,7 +231,7 @@ pub(crate) async fn rotate_key(
         Some(0) => Duration::ZERO,
         Some(seconds) => span(seconds, MAX_LIFETIME, "graceSeconds")?,
     };
-    let keys = desk.tenancy.keys(of.id).await?;
+    let keys = admin.tenancy.keys(of.id).await?;
     // Names are still sealed if the ledger region does not answer.
     let is_open = |key: &ApiKey| {
         let member = key.member.as_deref();
@@ -245,21 +245,21 @@ pub(crate) async fn rotate_key(
     let text = new_text(Some(&of.residency), None);
     let new = (KeyId(rand::random()), hash_of(&text));
     let on = format!("{old}, its place takes {}", new.0);
-    let made = desk.tenancy.replace_key(of.id, old, new.0, new.1, grace);
-    let made = desk.grant(of.id, "key.rotate", &on, made).await;
+    let made = admin.tenancy.replace_key(of.id, old, new.0, new.1, grace);
+    let made = admin.grant(of.id, "key.rotate", &on, made).await;
     let (made, spread) = made.map_err(of_a_key)?;
     Ok(made_key(&made, Some(&text), &spread))
 }
 
 /// Revokes a key.
 pub(crate) async fn revoke_key(
-    desk: &AuditedAdmin<'_>,
+    admin: &AuditedAdmin<'_>,
     tenant: TenantId,
     key: KeyId,
 ) -> Result<Value, ApiError> {
     let id = key.to_string();
-    let revoked = desk.tenancy.revoke_key(tenant, key);
-    let revoked = desk.revoke(tenant, "key.revoke", &id, revoked).await;
+    let revoked = admin.tenancy.revoke_key(tenant, key);
+    let revoked = admin.revoke(tenant, "key.revoke", &id, revoked).await;
     let spread = revoked.map_err(of_a_key)?;
     let mut shape = json!({"id": id, "status": "revoked"});
     add_spread(&mut shape, &spread);

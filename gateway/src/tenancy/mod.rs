@@ -186,19 +186,19 @@ fn is_removal(tenant: &Tenant, change: &TenantChange) -> bool {
 
 /// Fails if the change would be refused.
 async fn check(
-    desk: &AuditedAdmin<'_>,
+    admin: &AuditedAdmin<'_>,
     tenant: TenantId,
     change: &TenantChange,
 ) -> Result<(), ApiError> {
     let change = change.clone();
     let command = TenantCommand::Change { tenant, change };
-    desk.tenancy.check_change(&command).await?;
+    admin.tenancy.check_change(&command).await?;
     Ok(())
 }
 
 /// Fails if any of the changes would be refused.
 async fn check_all(
-    desk: &AuditedAdmin<'_>,
+    admin: &AuditedAdmin<'_>,
     tenant: &Tenant,
     changes: &[TenantChange],
 ) -> Result<(), ApiError> {
@@ -209,7 +209,7 @@ async fn check_all(
     for change in changes {
         let depends = sets_copies && matches!(change, TenantChange::Regions(_));
         if !depends && !is_removal(tenant, change) {
-            check(desk, tenant.id, change).await?;
+            check(admin, tenant.id, change).await?;
         }
     }
     Ok(())
@@ -218,25 +218,25 @@ async fn check_all(
 /// Makes the changes one after another, and returns the tenant's new state. Removals come first, because grants may
 /// have to wait for a log.
 pub(crate) async fn change(
-    desk: &AuditedAdmin<'_>,
+    admin: &AuditedAdmin<'_>,
     mut tenant: Tenant,
     mut changes: Vec<TenantChange>,
 ) -> Result<Tenant, ApiError> {
     changes.sort_by_key(|change| !is_removal(&tenant, change));
     if changes.len() > 1 {
-        check_all(desk, &tenant, &changes).await?;
+        check_all(admin, &tenant, &changes).await?;
     }
     for change in changes {
         let (id, text, is_removal) = (tenant.id, text_of(&change), is_removal(&tenant, &change));
         let act = ("tenant.change", text.as_str());
         tenant = if is_removal {
-            let changed = desk.tenancy.change_tenant(id, change);
-            desk.revoke(id, act.0, act.1, changed).await?
+            let changed = admin.tenancy.change_tenant(id, change);
+            admin.revoke(id, act.0, act.1, changed).await?
         } else {
             // Check again: the change may depend on those that were made before it.
-            check(desk, id, &change).await?;
-            let changed = desk.tenancy.change_tenant(id, change);
-            desk.grant(id, act.0, act.1, changed).await?
+            check(admin, id, &change).await?;
+            let changed = admin.tenancy.change_tenant(id, change);
+            admin.grant(id, act.0, act.1, changed).await?
         };
     }
     Ok(tenant)

@@ -103,7 +103,7 @@ pub(crate) async fn analytics(
     from: Day,
     to: Day,
 ) -> Result<Value, ApiError> {
-    let portrait = tenancy.analytics(tenant).await?;
+    let statistics = tenancy.analytics(tenant).await?;
     let days = tenancy.daily_calls(tenant, from, to).await?;
     let day = |(day, counted): &(Day, CallCounts)| {
         json!({
@@ -113,14 +113,14 @@ pub(crate) async fn analytics(
             "keys": calls_of(counted),
         })
     };
-    let mut shape = statistics_json(&portrait);
+    let mut shape = statistics_json(&statistics);
     shape["from"] = from.to_string().into();
     shape["to"] = to.to_string().into();
     shape["days"] = days.iter().map(day).collect();
     Ok(shape)
 }
 
-fn statistics_json(portrait: &SessionAnalytics) -> Value {
+fn statistics_json(statistics: &SessionAnalytics) -> Value {
     let steps = |names: &[u64; 4], counts: &[u64], name: &str| -> Vec<Value> {
         let row = |(at, count): (usize, &u64)| {
             let mut row = json!({ "sessions": count });
@@ -130,14 +130,14 @@ fn statistics_json(portrait: &SessionAnalytics) -> Value {
         counts.iter().enumerate().map(row).collect()
     };
     json!({
-        "sessions": portrait.sessions,
-        "storedBytes": portrait.bytes,
-        "expired": portrait.expired,
-        "domains": portrait.domains,
-        "tags": portrait.tags,
-        "ages": steps(&DAYS, &portrait.ages, "withinDays"),
-        "sizes": steps(&SIZES, &portrait.sizes, "upToBytes"),
-        "loginsEnd": steps(&DAYS, &portrait.login_expiries, "withinDays"),
-        "truncated": portrait.truncated,
+        "sessions": statistics.sessions,
+        "storedBytes": statistics.bytes,
+        "expired": statistics.expired,
+        "domains": statistics.domains,
+        "tags": statistics.tags,
+        "ages": steps(&DAYS, &statistics.ages, "withinDays"),
+        "sizes": steps(&SIZES, &statistics.sizes, "upToBytes"),
+        "loginsEnd": steps(&DAYS, &statistics.login_expiries, "withinDays"),
+        "truncated": statistics.truncated,
     })
 }

@@ -16,7 +16,7 @@ use crate::setup::{KEY, Setup};
 const SESSIONS: &str = "/api/v2/sessions";
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
 /// Most bytes that a flood sends.
-const MOST: usize = 64 << 20;
+const MAX_SENT_BYTES: usize = 64 << 20;
 
 /// A frame of HTTP/2 (RFC 9113, section 4.1).
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
@@ -76,7 +76,7 @@ async fn headers_that_never_end_end_the_connection() {
     let more = frame(9, 0, 1, &fields);
     let mut sent = 0;
     let flood = async {
-        while sent < MOST && stream.write_all(&more).await.is_ok() {
+        while sent < MAX_SENT_BYTES && stream.write_all(&more).await.is_ok() {
             sent += more.len();
         }
     };
@@ -84,7 +84,7 @@ async fn headers_that_never_end_end_the_connection() {
         .await
         .expect("the connection is ended");
     println!("{sent} bytes of headers were sent");
-    assert!(sent < MOST, "all of it was taken");
+    assert!(sent < MAX_SENT_BYTES, "all of it was taken");
     assert_eq!(get(setup.http(), SESSIONS).await.status, StatusCode::OK);
 }
 

@@ -51,13 +51,13 @@ pub(super) struct Restored {
     /// no pack.
     pub(super) missing: u64,
     /// The tenants that were left out.
-    left_out: BTreeMap<TenantId, LeftOut>,
+    left_out: BTreeMap<TenantId, SkippedTenant>,
     /// The tenants in the backup.
     known: BTreeSet<TenantId>,
 }
 
 /// A tenant that was left out.
-struct LeftOut {
+struct SkippedTenant {
     name: String,
     why: String,
     /// The number of its sessions in the backup.
@@ -66,7 +66,7 @@ struct LeftOut {
 
 impl Restored {
     fn leave_out(&mut self, tenant: TenantId, name: String, why: String) {
-        let left_out = LeftOut {
+        let left_out = SkippedTenant {
             name,
             why,
             sessions: 0,
@@ -75,7 +75,7 @@ impl Restored {
     }
 
     /// The left-out tenants of which the backup has sessions.
-    fn with_sessions(&self) -> impl Iterator<Item = &LeftOut> {
+    fn with_sessions(&self) -> impl Iterator<Item = &SkippedTenant> {
         self.left_out.values().filter(|tenant| tenant.sessions > 0)
     }
 
@@ -86,7 +86,8 @@ impl Restored {
 
     /// Fails with a list of what was not restored, except erased sessions.
     pub(super) fn check_complete(&self) -> Result<(), Problem> {
-        let shown = |it: &LeftOut| format!("{}, {} sessions ({})", it.name, it.sessions, it.why);
+        let shown =
+            |it: &SkippedTenant| format!("{}, {} sessions ({})", it.name, it.sessions, it.why);
         let each: Vec<String> = self.with_sessions().map(shown).collect();
         let missing = format!("the backup lacks {} sessions", self.missing);
         if each.is_empty() {

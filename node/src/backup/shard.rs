@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::Method;
-use model::backup::{Frame, MAX_ONLY, content_hash};
+use model::backup::{Frame, MAX_SELECTED_SESSIONS, content_hash};
 use model::codec::Blob;
 use model::id::{SessionKey, Version};
 use model::shard::Location;
@@ -22,7 +22,7 @@ use crate::exit::{Exit, Problem};
 const PACK: usize = 64 << 20;
 /// Sessions that moved here since the last backup are requested one by one. If there are more than this, the whole
 /// shard is read again.
-const MAX_NEW: usize = 100_000;
+const MAX_MOVED_IN_SESSIONS: usize = 100_000;
 
 /// A shard that is being read.
 pub(super) struct ShardReader<'a> {
@@ -109,7 +109,7 @@ impl<'a> ShardReader<'a> {
         let frames = source.export(group, &Call::new(Method::GET, &path)).await?;
         self.take(frames, &group.group).await?;
         let is_known = match moved_since {
-            Some(_) => self.new.len() <= MAX_NEW,
+            Some(_) => self.new.len() <= MAX_MOVED_IN_SESSIONS,
             None => self.new.is_empty(),
         };
         Ok(is_known)
@@ -123,7 +123,7 @@ impl<'a> ShardReader<'a> {
         sessions: &[SessionKey],
     ) -> Result<(), Problem> {
         let path = format!("/admin/v1/backup/{}", group.group);
-        for some in sessions.chunks(MAX_ONLY) {
+        for some in sessions.chunks(MAX_SELECTED_SESSIONS) {
             let name = |SessionKey { tenant, session }: &SessionKey| json!({"tenant": tenant.0, "session": session.to_string()});
             let names: Vec<_> = some.iter().map(name).collect();
             let body = json!({ "sessions": names }).to_string().into();

@@ -3,7 +3,7 @@
 use crate::support::{Cluster, signal, until};
 
 /// Whether a process runs. A zombie does not.
-fn runs(pid: u32) -> bool {
+fn is_running(pid: u32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
         !stat
             .rsplit(')')
@@ -13,19 +13,19 @@ fn runs(pid: u32) -> bool {
 }
 
 #[tokio::test]
-async fn a_stopped_cluster_leaves_no_process_and_no_record() {
+async fn a_stopped_cluster_leaves_no_process_and_no_dev_json() {
     let mut cluster = Cluster::start().await;
     let nodes: Vec<u32> = (0..3).map(|node| cluster.pid(node)).collect();
-    assert!(nodes.iter().all(|pid| runs(*pid)));
+    assert!(nodes.iter().all(|pid| is_running(*pid)));
     assert!(cluster.stop().await.success());
-    assert!(!nodes.iter().any(|pid| runs(*pid)));
+    assert!(!nodes.iter().any(|pid| is_running(*pid)));
     assert!(!cluster.folder().join("dev.json").exists());
     for node in 0..3 {
         let log = std::fs::read_to_string(cluster.folder().join(format!("node-{node}/pspd.log")))
             .unwrap();
         assert!(
             log.contains("node stopped"),
-            "node {node} did not end its steps:\n{log}"
+            "node {node} did not finish its shutdown:\n{log}"
         );
         assert!(!log.contains("panic"), "{log}");
     }
@@ -39,7 +39,7 @@ async fn nodes_end_when_their_supervisor_is_killed() {
     supervisor.kill().unwrap();
     supervisor.wait().unwrap();
     until("all nodes ended", async || {
-        (!nodes.iter().any(|pid| runs(*pid))).then_some(())
+        (!nodes.iter().any(|pid| is_running(*pid))).then_some(())
     })
     .await;
 }
@@ -71,9 +71,9 @@ async fn a_node_killed_from_outside_stays_dead() {
     assert_eq!(
         cluster.pid(2),
         pid,
-        "dev.json keeps the line of a dead node"
+        "dev.json keeps the entry of a dead node"
     );
-    assert!(!runs(pid));
+    assert!(!is_running(pid));
     assert!(cluster.stop().await.success());
 }
 

@@ -18,7 +18,7 @@ use crate::Inner;
 use crate::error::{NotReadyReason, RETRY_AFTER, TryError};
 use crate::home_cache::LookupState;
 use crate::large::WriteTime;
-use crate::route::{AskError, Links, Target, retry_pause};
+use crate::route::{Links, RemoteCallError, Target, retry_pause};
 use crate::wire::{MAX_BODY_BYTES, Reply, Request};
 
 /// Storing a byte may take this many times as long as sending it. A try that is cut short loses what it has stored, so
@@ -238,7 +238,7 @@ impl Inner {
             let wait = Request::AwaitReplicated(key, version, budget);
             match self.ask(links, node, group, wait, deadline).await {
                 Ok(Reply::Replicated) => return Ok(()),
-                Err(AskError::NotSent | AskError::Failed(TryError::Busy)) => {
+                Err(RemoteCallError::NotSent | RemoteCallError::Failed(TryError::Busy)) => {
                     sleep(retry_pause()).await;
                 }
                 _ => return Err(TryError::Unknown),

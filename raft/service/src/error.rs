@@ -19,7 +19,7 @@ use raft::shard::{BarrierError, ProposeError};
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a request waits for its region's lease.
-const LEASE_PATIENCE: Duration = Duration::from_secs(1);
+const LEASE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How one try ended.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, thiserror::Error)]
@@ -107,9 +107,11 @@ impl TryError {
     }
 
     /// Whether to retry a request that began at `begun`. Without its region's lease, it is retried only for
-    /// [`LEASE_PATIENCE`]: after a longer time, the region does not get the lease back, because another one takes over.
+    /// [`LEASE_WAIT_TIMEOUT`]: after a longer time, the region does not get the lease back, because another one takes
+    /// over.
     pub(super) fn is_worth_retrying(&self, begun: Instant) -> bool {
-        *self != Self::NotReady(NotReadyReason::NoRegionLease) || begun.elapsed() < LEASE_PATIENCE
+        *self != Self::NotReady(NotReadyReason::NoRegionLease)
+            || begun.elapsed() < LEASE_WAIT_TIMEOUT
     }
 
     /// The answer for the client. `uncertain`: an earlier try may have been applied.

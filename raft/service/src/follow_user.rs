@@ -63,7 +63,7 @@ impl Candidate {
 
 /// How one session is used, as far as this node knows.
 #[derive(Clone, Copy, Debug, Default)]
-struct Uses {
+struct SessionUsage {
     candidate: Candidate,
     /// When the candidate's requests began.
     since: Option<Instant>,
@@ -81,7 +81,7 @@ struct PendingMove {
 
 #[derive(Default)]
 struct State {
-    uses: HashMap<SessionKey, Uses>,
+    uses: HashMap<SessionKey, SessionUsage>,
     pending: BTreeMap<SessionKey, PendingMove>,
     /// The regions of nodes, from the cluster map.
     regions: HashMap<NodeId, RegionId>,

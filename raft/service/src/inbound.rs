@@ -116,8 +116,10 @@ impl Inner {
                 let seen = self.query_local(local, &look, until(budget)).await?;
                 Ok(Reply::Queried(seen))
             }
-            Request::MoveSession(wish, budget) => {
-                let version = self.relocate_here(local, wish, until(budget)).await?;
+            Request::MoveSession(move_request, budget) => {
+                let version = self
+                    .relocate_here(local, move_request, until(budget))
+                    .await?;
                 Ok(Reply::Relocated(version))
             }
             Request::Node(_) => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),

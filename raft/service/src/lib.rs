@@ -271,8 +271,8 @@ impl Service {
     /// # Errors
     /// If the node starts or stops, or its state cannot be read.
     pub async fn homes(&self) -> Result<RegionsReport, Failure> {
-        let census = self.inner.session_counts().await;
-        census.map_err(|error| error.into_failure(false))
+        let counts = self.inner.session_counts().await;
+        counts.map_err(|error| error.into_failure(false))
     }
 
     /// Makes this master key wrap the keys of all tenants. Every node that stores sessions must have it.

@@ -43,7 +43,7 @@ pub(super) const PAGE_SIZE: usize = 64;
 
 /// What a driver may have left to do.
 #[derive(Clone, Copy)]
-enum Unfinished {
+enum PendingMoveStep {
     /// Staged sessions that must be activated or discarded.
     Arrivals,
     /// Sessions that have moved here, and whose new home other regions must learn.
@@ -283,12 +283,12 @@ impl Inner {
     pub(super) async fn finish_moves(&self) {
         // Two loops: a staged session must not wait until all regions have the homes of other sessions.
         tokio::join!(
-            self.finish_loop(Unfinished::Arrivals),
-            self.finish_loop(Unfinished::Landed)
+            self.finish_loop(PendingMoveStep::Arrivals),
+            self.finish_loop(PendingMoveStep::Landed)
         );
     }
 
-    async fn finish_loop(&self, what: Unfinished) {
+    async fn finish_loop(&self, what: PendingMoveStep) {
         loop {
             tokio::select! {
                 biased;
@@ -304,7 +304,7 @@ impl Inner {
         }
     }
 
-    async fn finish_round(&self, what: Unfinished) -> Result<(), TryError> {
+    async fn finish_round(&self, what: PendingMoveStep) -> Result<(), TryError> {
         let links = self.links()?;
         let (region, shards) = links.directory.region();
         let mut end = Ok(());
@@ -312,8 +312,8 @@ impl Inner {
             let local = links.directory.local_replica(group);
             if let Some(local) = local.filter(|local| local.is_leader()) {
                 end = end.and(match what {
-                    Unfinished::Arrivals => self.finish_arrivals(&local).await,
-                    Unfinished::Landed => self.send_pending_redirects(&local).await,
+                    PendingMoveStep::Arrivals => self.finish_arrivals(&local).await,
+                    PendingMoveStep::Landed => self.send_pending_redirects(&local).await,
                 });
             }
         }

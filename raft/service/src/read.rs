@@ -21,7 +21,7 @@ use crate::client::busy_failure;
 use crate::error::{NotReadyReason, TryError};
 use crate::home_cache::{LookupState, find_live};
 use crate::propose::stored_session;
-use crate::route::{AskError, Links, Target, retry_pause};
+use crate::route::{Links, RemoteCallError, Target, retry_pause};
 use crate::view::View;
 use crate::wire::{Query, QueryReply, Reply, Request};
 use raft::log_time::TimeStatus;
@@ -188,7 +188,7 @@ impl Inner {
             }
             Ok(_) => return Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
             Err(error) => {
-                if let AskError::Failed(TryError::NotLeader(leader)) = &error {
+                if let RemoteCallError::Failed(TryError::NotLeader(leader)) = &error {
                     self.learn_leader(group, *leader);
                     avoid.clear();
                 }

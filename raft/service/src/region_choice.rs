@@ -128,14 +128,14 @@ impl Inner {
     /// The group that has a tenant's ledger.
     pub(super) fn ledger_of(&self, links: &Links, tenant: TenantId) -> Result<GroupId, TryError> {
         let (own, shards) = links.directory.region();
-        let seat = self
+        let ledger_region = self
             .residency(links, tenant)?
             .map_or(own, |it| it.ledger_region);
-        if seat == own {
+        if ledger_region == own {
             return Ok(placement::ledger_group(tenant, own, shards));
         }
         let mut regions = links.directory.regions().into_iter();
-        let found = regions.find(|(region, _)| *region == seat);
+        let found = regions.find(|(region, _)| *region == ledger_region);
         let (region, shards) = found.ok_or(TryError::NotReady(NotReadyReason::Stale))?;
         Ok(placement::ledger_group(tenant, region, shards))
     }

@@ -57,9 +57,9 @@ pub(super) const PAGE_SIZE: usize = 512;
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time between two searches for keys to change, if no change is announced.
 const SEARCH_INTERVAL: Duration = Duration::from_mins(1);
-/// API keys that expire within this time are counted as ending, but not more than [`MAX_ENDING`].
-const ENDING_NOTICE: Duration = Duration::from_hours(14 * 24);
-const MAX_ENDING: usize = 10_000;
+/// API keys that expire within this time are counted as ending, but not more than [`MAX_EXPIRING_KEYS`].
+const EXPIRY_NOTICE: Duration = Duration::from_hours(14 * 24);
+const MAX_EXPIRING_KEYS: usize = 10_000;
 
 impl Inner {
     /// Keeps all keys up to date, until the service is closed. Does nothing on an edge.
@@ -102,7 +102,7 @@ impl Inner {
         let leads = self.directory().ok().filter(|it| it.is_leader());
         let ending = leads.and_then(|directory| {
             let view = View::of(&directory).ok()?;
-            shard::expiring_keys(&view, now, now.plus(ENDING_NOTICE), MAX_ENDING).ok()
+            shard::expiring_keys(&view, now, now.plus(EXPIRY_NOTICE), MAX_EXPIRING_KEYS).ok()
         });
         let count = u32::try_from(ending.unwrap_or(0)).unwrap_or(u32::MAX);
         self.metrics.keys_ending.set(f64::from(count));

@@ -182,7 +182,7 @@ impl Inner {
         group: GroupId,
         request: Request,
         deadline: Instant,
-    ) -> Result<Reply, AskError> {
+    ) -> Result<Reply, RemoteCallError> {
         self.metrics.forwards.increment(1);
         let time = deadline.saturating_duration_since(Instant::now());
         let bytes = request.weight();
@@ -190,7 +190,7 @@ impl Inner {
             .worker_threads
             .run(bytes, move || request.encode())
             .await;
-        let frame = frame.map_err(|_stopping| AskError::NotSent)?;
+        let frame = frame.map_err(|_stopping| RemoteCallError::NotSent)?;
         let call = links.peers.call(to, group, frame, time);
         let answer = pin!(async {
             match links.directory.local_replica(group) {
@@ -204,13 +204,13 @@ impl Inner {
         });
         let answer = self.without_permit(group, answer).await;
         let bytes: Bytes = answer.map_err(|error| match error {
-            PeerError::NotSent => AskError::NotSent,
-            PeerError::OutcomeUnknown => AskError::Lost,
+            PeerError::NotSent => RemoteCallError::NotSent,
+            PeerError::OutcomeUnknown => RemoteCallError::Lost,
         })?;
         match Reply::decode(&bytes) {
-            Ok(Reply::Failed(error)) => Err(AskError::Failed(error)),
+            Ok(Reply::Failed(error)) => Err(RemoteCallError::Failed(error)),
             Ok(reply) => Ok(reply),
-            Err(_content) => Err(AskError::Lost),
+            Err(_content) => Err(RemoteCallError::Lost),
         }
     }
 
@@ -236,7 +236,7 @@ impl Inner {
 
 /// Why another node has not answered.
 #[derive(Debug)]
-pub(super) enum AskError {
+pub(super) enum RemoteCallError {
     /// The request was not sent, so it changed nothing.
     NotSent,
     /// The request was sent, and may have been carried out.
@@ -245,7 +245,7 @@ pub(super) enum AskError {
     Failed(TryError),
 }
 
-impl AskError {
+impl RemoteCallError {
     /// The error for a request that changes nothing.
     pub(super) fn into_read_error(self) -> TryError {
         match self {

@@ -131,10 +131,10 @@ pub async fn join(
     through: SocketAddr,
     token: &JoinToken,
     attempt: &JoinAttempt,
-    wish: JoinRequest,
+    join_request: JoinRequest,
     own: Arc<dyn Disk>,
 ) -> Result<Joined, ClusterChangeError> {
-    let request = encode_request(&wish, attempt, token.secret);
+    let request = encode_request(&join_request, attempt, token.secret);
     let request = |protocol| {
         with_program(
             protocol,
@@ -143,7 +143,7 @@ pub async fn join(
         )
     };
     let answer = asking::ask(through, token.authority, request, META_TIMEOUT).await;
-    accept(answer, attempt, wish.cluster, own).await
+    accept(answer, attempt, join_request.cluster, own).await
 }
 
 /// Joins in place of a node whose disk is lost or refused, with the certificate of that node. Repeated calls give one
@@ -154,12 +154,12 @@ pub async fn join(
 pub async fn rejoin(
     through: SocketAddr,
     old: &Identity,
-    mut wish: JoinRequest,
+    mut join_request: JoinRequest,
     own: Arc<dyn Disk>,
 ) -> Result<Joined, ClusterChangeError> {
-    wish.replaces = Some(old.node());
+    join_request.replaces = Some(old.node());
     let attempt = JoinAttempt::for_rebuild(old)?;
-    let request = encode_request(&wish, &attempt, [0; 32]);
+    let request = encode_request(&join_request, &attempt, [0; 32]);
     let request = |protocol| {
         with_program(
             protocol,
@@ -168,17 +168,21 @@ pub async fn rejoin(
         )
     };
     let answer = asking::ask_as(through, old, request, META_TIMEOUT).await;
-    accept(answer, &attempt, wish.cluster, own).await
+    accept(answer, &attempt, join_request.cluster, own).await
 }
 
-pub(super) fn encode_request(wish: &JoinRequest, attempt: &JoinAttempt, secret: [u8; 32]) -> Bytes {
+pub(super) fn encode_request(
+    join_request: &JoinRequest,
+    attempt: &JoinAttempt,
+    secret: [u8; 32],
+) -> Bytes {
     codec::encode(&AdmissionRequest {
         request: attempt.request,
         secret,
-        region: wish.region,
-        address: wish.address.clone(),
-        replaces: wish.replaces,
-        role: wish.role,
+        region: join_request.region,
+        address: join_request.address.clone(),
+        replaces: join_request.replaces,
+        role: join_request.role,
         signing_request: attempt.signing_request.clone(),
     })
 }

@@ -21,7 +21,7 @@ use crate::group::view_of;
 
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// For how long after its creation a cluster counts as new. Later, its plans stay as they are.
-const IS_NEW_FOR: Duration = Duration::from_mins(5);
+const NEW_CLUSTER_PERIOD: Duration = Duration::from_mins(5);
 
 /// What the plans of a new cluster keep beside a session's current version.
 const RETENTION: Retention = Retention {
@@ -51,7 +51,7 @@ pub(super) async fn propose_retention(inner: &Inner) -> bool {
         return false;
     };
     let unchanged: Vec<TenantCommand> = plans.0.iter().filter_map(unchanged).collect();
-    if unchanged.is_empty() || now.since(created) > IS_NEW_FOR {
+    if unchanged.is_empty() || now.since(created) > NEW_CLUSTER_PERIOD {
         return true;
     }
     if meta.replica.role().is_ready_leader {

@@ -312,10 +312,10 @@ fn start(inner: &Arc<Inner>, replica: Arc<Replica>) {
             }
         });
     }
-    let door = ReplicaServer::new(Arc::clone(&replica));
+    let server = ReplicaServer::new(Arc::clone(&replica));
     let opened = Arc::new(OpenReplica {
         replica,
-        server: door,
+        server,
         kind,
     });
     inner.groups.write().insert(group, opened);

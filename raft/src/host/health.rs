@@ -52,7 +52,7 @@ const TIMER_INTERVAL: Duration = Duration::from_millis(25);
 const MEASURED_TIME: Duration = Duration::from_secs(1);
 /// A timer that is so late, in a process that used almost no processor time meanwhile, does not show a slow processor:
 /// the process was suspended, or its machine was moved.
-const SUSPENDED_FOR: Duration = Duration::from_secs(1);
+const SUSPENSION_THRESHOLD: Duration = Duration::from_secs(1);
 /// A process counts as suspended if it used less processor time than one part in this many of the timer's delay.
 const USED_WHILE_SUSPENDED: u32 = 50;
 
@@ -288,7 +288,7 @@ pub(crate) async fn watch_processor(inner: Arc<Inner>) {
         }
         let now = Instant::now();
         let used = processor_time().saturating_sub(used_before);
-        if now - due >= SUSPENDED_FOR && used < (now - due) / USED_WHILE_SUSPENDED {
+        if now - due >= SUSPENSION_THRESHOLD && used < (now - due) / USED_WHILE_SUSPENDED {
             (began, late) = (now, Duration::ZERO);
             continue;
         }

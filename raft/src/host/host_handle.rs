@@ -84,7 +84,7 @@ impl Topology for WeakHost {
 
     fn gateways(&self) -> Vec<GatewayInfo> {
         let host = self.host.upgrade();
-        host.map_or_else(Vec::new, |host| super::status::edges(&host))
+        host.map_or_else(Vec::new, |host| super::status::gateways(&host))
     }
 
     fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>> {

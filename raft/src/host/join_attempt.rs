@@ -179,7 +179,7 @@ mod tests {
     use crate::transport::Protocol;
 
     fn request(disk: &SimDisk, token: &JoinToken) -> Bytes {
-        let wish = JoinRequest {
+        let join_request = JoinRequest {
             cluster: "test".parse().unwrap(),
             region: region(),
             address: NodeAddress::default(),
@@ -187,7 +187,7 @@ mod tests {
             role: NodeRole::Store,
         };
         let attempt = JoinAttempt::load_or_create(disk, token).unwrap();
-        let request = admit::encode_request(&wish, &attempt, token.secret);
+        let request = admit::encode_request(&join_request, &attempt, token.secret);
         let program = Program::this_program(model::format::Format::NEWEST);
         with_program(Protocol::V2, request, &program)
     }

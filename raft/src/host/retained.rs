@@ -118,7 +118,7 @@ pub(crate) struct RetainedReplicas {
 
 /// What a retained replica had applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Held {
+enum AppliedState {
     /// All entries up to this index.
     UpTo(u64),
     /// Its state cannot be read.
@@ -149,7 +149,7 @@ pub(crate) async fn begin(inner: &Arc<Inner>, retained: RetainedReplicas) {
 struct Cleanup {
     inner: Arc<Inner>,
     retained: Arc<RetainedReplicas>,
-    held: BTreeMap<GroupId, Held>,
+    held: BTreeMap<GroupId, AppliedState>,
     /// When the voters were asked last.
     asked: BTreeMap<GroupId, Instant>,
 }
@@ -202,7 +202,7 @@ impl Cleanup {
         // A query is expensive for the voters, so it is sent in these cases only.
         let is_elsewhere = opened.is_none() && self.is_elsewhere(group);
         let is_asked_for = is_elsewhere || self.inner.space.is_short();
-        let Held::UpTo(index) = held else {
+        let AppliedState::UpTo(index) = held else {
             return false;
         };
         let last = self.asked.get(&group);
@@ -224,7 +224,7 @@ impl Cleanup {
     }
 
     /// What the old replica had applied; `None` while its state cannot be opened.
-    async fn held(&mut self, group: GroupId) -> Option<Held> {
+    async fn held(&mut self, group: GroupId) -> Option<AppliedState> {
         if let Some(held) = self.held.get(&group) {
             return Some(*held);
         }
@@ -232,9 +232,9 @@ impl Cleanup {
             .with(move |it| match it.state.open(&it.folder, group.to_raw()) {
                 Ok(store) => {
                     let last = fetch::last_index(store.current().applied());
-                    Ok(Held::UpTo(last.unwrap_or(0)))
+                    Ok(AppliedState::UpTo(last.unwrap_or(0)))
                 }
-                Err(error) if error.is_damage() => Ok(Held::Unreadable),
+                Err(error) if error.is_damage() => Ok(AppliedState::Unreadable),
                 Err(error) => Err(error),
             })
             .await;
@@ -337,19 +337,19 @@ impl Cleanup {
 
 /// Whether a replica has applied a committed membership without a node.
 pub(super) fn has_membership_without(replica: &Replica, node: NodeId) -> bool {
-    has_replaced(replica, node, Held::UpTo(0))
+    has_replaced(replica, node, AppliedState::UpTo(0))
 }
 
 /// Whether a replica has applied everything that the old one had, and a committed membership without the old id. A
 /// majority of the voters holds each entry that they commit.
-fn has_replaced(replica: &Replica, old: NodeId, held: Held) -> bool {
+fn has_replaced(replica: &Replica, old: NodeId, held: AppliedState) -> bool {
     let metrics = replica.parts.raft.metrics();
     let metrics = metrics.borrow_watched();
     let committed = &metrics.committed_membership_config;
     let mut voters = committed.voter_ids().peekable();
     let index = match held {
-        Held::UpTo(index) => index,
-        Held::Unreadable => 0,
+        AppliedState::UpTo(index) => index,
+        AppliedState::Unreadable => 0,
     };
     let since = committed.log_id().as_ref().map_or(u64::MAX, |id| id.index);
     voters.peek().is_some()

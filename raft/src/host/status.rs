@@ -49,33 +49,33 @@ pub(crate) fn status(inner: &Arc<Inner>) -> ClusterStatus {
 }
 
 /// The gateways of all nodes that are not leaving.
-pub(crate) fn edges(inner: &Inner) -> Vec<GatewayInfo> {
+pub(crate) fn gateways(inner: &Inner) -> Vec<GatewayInfo> {
     let map = inner.map();
     let nodes = map.nodes.iter();
-    let edge = |(id, record): (&NodeId, &NodeRecord)| {
+    let gateway = |(id, record): (&NodeId, &NodeRecord)| {
         let name = map
             .regions
             .get(&record.region)
             .map(|region| region.name.clone());
-        let (reachable, distance) = reached(inner, *id);
+        let (reachable, latency) = reachability(inner, *id);
         GatewayInfo {
             node: *id,
             region: (record.region, name.unwrap_or_default()),
             url: record.address.http.clone(),
-            round_trip: distance.map(|(round_trip, _)| round_trip),
-            jitter: distance.map_or(Duration::ZERO, |(_, jitter)| jitter),
+            round_trip: latency.map(|(round_trip, _)| round_trip),
+            jitter: latency.map_or(Duration::ZERO, |(_, jitter)| jitter),
             is_edge: record.role == NodeRole::Edge,
             reachable,
         }
     };
     nodes
         .filter(|(_, record)| record.phase == NodePhase::Active)
-        .map(edge)
+        .map(gateway)
         .collect()
 }
 
-/// Whether this node reaches another one, the round trip to it, and its jitter.
-fn reached(inner: &Inner, node: NodeId) -> (bool, Option<(Duration, Duration)>) {
+/// Whether this node reaches another one, and the median and jitter of the round trip time, if measured.
+fn reachability(inner: &Inner, node: NodeId) -> (bool, Option<(Duration, Duration)>) {
     if node == inner.me {
         return (true, Some((Duration::ZERO, Duration::ZERO)));
     }
@@ -89,11 +89,12 @@ fn reached(inner: &Inner, node: NodeId) -> (bool, Option<(Duration, Duration)>) 
 }
 
 fn node_status(inner: &Inner, id: NodeId, record: &NodeRecord, leads: u64) -> NodeStatus {
-    let (reachable, distance) = reached(inner, id);
-    let rtt = distance.filter(|_| id != inner.me).map(|(rtt, _)| rtt);
-    let program = match id == inner.me {
-        true => Some(hello::program(inner)),
-        false => (inner.peers.lock().get(&id)).and_then(|peer| peer.program.clone()),
+    let (reachable, latency) = reachability(inner, id);
+    let rtt = latency.filter(|_| id != inner.me).map(|(rtt, _)| rtt);
+    let program = if id == inner.me {
+        Some(hello::program(inner))
+    } else {
+        (inner.peers.lock().get(&id)).and_then(|peer| peer.program.clone())
     };
     let phase = match record.phase {
         NodePhase::Active => "active",
@@ -134,14 +135,18 @@ fn group_status(opened: &OpenReplica) -> GroupStatus {
         let matched = metrics.replication.as_ref()?.get(&node)?;
         Some(index(*matched))
     };
-    let one = |node: u64, role: &str| ReplicaStatus {
+    let replica_status = |node: u64, role: &str| ReplicaStatus {
         node,
         role: role.to_owned(),
         matched_index: matched(node),
         lag: matched(node).map(|matched| last.saturating_sub(matched)),
     };
-    let voters = membership.voter_ids().map(|node| one(node, "voter"));
-    let learners = membership.learner_ids().map(|node| one(node, "learner"));
+    let voters = membership
+        .voter_ids()
+        .map(|node| replica_status(node, "voter"));
+    let learners = membership
+        .learner_ids()
+        .map(|node| replica_status(node, "learner"));
     GroupStatus {
         group: replica.parts.group.to_string(),
         leader: metrics.current_leader,

@@ -41,8 +41,8 @@ pub(super) fn own_address(net: &Net, node: NodeId) -> NodeAddress {
     clippy::disallowed_methods,
     reason = "the host that starts waits for this, in a function that is not async"
 )]
-pub(super) fn greet(ground: &HostHandle, peer: NodeId) {
-    let call = ground
+pub(super) fn greet(host_handle: &HostHandle, peer: NodeId) {
+    let call = host_handle
         .peers
         .call(peer, GroupId::Meta, Bytes::new(), PATIENCE);
     let answer = tokio::task::block_in_place(|| Handle::current().block_on(call));

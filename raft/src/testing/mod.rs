@@ -245,9 +245,9 @@ impl Cluster {
         let net = self.net.clone();
         let connect = move |inbound| Ok(net.join(node, inbound));
         let greets = self.greet_at_start;
-        let attach = move |ground| {
+        let attach = move |host_handle| {
             if let Some(peer) = greets {
-                faults::greet(&ground, peer);
+                faults::greet(&host_handle, peer);
             }
             let echo = Arc::new(Echo::default());
             AttachedService {

@@ -325,8 +325,8 @@ async fn a_leader_whose_disk_is_short_of_space_hands_over_and_no_write_is_refuse
     );
     cluster
         .until("another node leads", |cluster| {
-            let ground = cluster.host(leader).handle();
-            ground
+            let host_handle = cluster.host(leader).handle();
+            host_handle
                 .topology
                 .local_replica(shard(0))
                 .and_then(|group| group.leader())

@@ -17,4 +17,4 @@ pub(super) const FULL: VarInt = VarInt::from_u32(5);
 /// The peer's main connection has ended, so its other connections are closed, too.
 pub(super) const LOST: VarInt = VarInt::from_u32(6);
 /// On a stream: the writer stopped before the end.
-pub(super) const GAVE_UP: VarInt = VarInt::from_u32(7);
+pub(super) const WRITER_ABORTED: VarInt = VarInt::from_u32(7);

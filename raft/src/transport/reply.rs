@@ -21,7 +21,7 @@ pub(super) trait ReplySink: Send + Sync {
 }
 
 /// Where a reply goes: with its call's id to the queue of a connection, or to a task that waits for it.
-enum To {
+enum ReplyTarget {
     Sink(Arc<dyn ReplySink>, u64),
     One(oneshot::Sender<Result<Bytes, RemoteError>>),
 }
@@ -29,7 +29,7 @@ enum To {
 /// Sends the reply to a call. May be moved to another task.
 #[must_use = "dropping it answers with an error"]
 pub struct Reply {
-    to: Option<To>,
+    to: Option<ReplyTarget>,
 }
 
 impl std::fmt::Debug for Reply {
@@ -41,7 +41,7 @@ impl std::fmt::Debug for Reply {
 impl Reply {
     pub(super) fn to_sink(sink: Arc<dyn ReplySink>, id: u64) -> Self {
         Self {
-            to: Some(To::Sink(sink, id)),
+            to: Some(ReplyTarget::Sink(sink, id)),
         }
     }
 
@@ -50,7 +50,7 @@ impl Reply {
         let (sender, receiver) = oneshot::channel();
         (
             Self {
-                to: Some(To::One(sender)),
+                to: Some(ReplyTarget::One(sender)),
             },
             receiver,
         )
@@ -63,8 +63,8 @@ impl Reply {
 
     fn deliver(&mut self, outcome: Result<Bytes, RemoteError>) {
         match self.to.take() {
-            Some(To::Sink(sink, id)) => sink.reply(id, outcome),
-            Some(To::One(sender)) => drop(sender.send(outcome)),
+            Some(ReplyTarget::Sink(sink, id)) => sink.reply(id, outcome),
+            Some(ReplyTarget::One(sender)) => drop(sender.send(outcome)),
             None => {}
         }
     }

@@ -168,7 +168,7 @@ impl Drop for ByteStreamWriter {
     fn drop(&mut self) {
         if let (WriteEnd::Quic(send), false) = (&mut self.to, self.finished) {
             // A stream that is already closed needs no reset.
-            drop(send.reset(close_codes::GAVE_UP));
+            drop(send.reset(close_codes::WRITER_ABORTED));
         }
     }
 }

@@ -50,7 +50,7 @@ pub enum Frame {
 }
 
 /// Maximum number of sessions in [`ExportRequest::only`].
-pub const MAX_ONLY: usize = 1000;
+pub const MAX_SELECTED_SESSIONS: usize = 1000;
 
 /// Which sessions of a shard are exported. By default, every session that lives there, with its content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,7 +60,8 @@ pub struct ExportRequest {
     pub since: Option<UnixMillis>,
     /// Also [`Frame::Located`] for each session that left the shard at this log time or later.
     pub moved_since: Option<UnixMillis>,
-    /// Only these sessions, at most [`MAX_ONLY`], and [`Frame::Located`] for each that does not live in the shard.
+    /// Only these sessions, at most [`MAX_SELECTED_SESSIONS`], and [`Frame::Located`] for each that does not live in
+    /// the shard.
     pub only: Option<Vec<SessionKey>>,
 }
 

@@ -12,7 +12,7 @@ use crate::limits::MAX_VALUE_BYTES;
 /// The version of the encoding that this build writes and reads.
 pub const FORMAT: u8 = 6;
 /// Initial capacity for values of unknown size, in bytes.
-const USUAL_BYTES: usize = 256;
+const INITIAL_CAPACITY: usize = 256;
 
 const fn config() -> impl bincode::config::Config {
     bincode::config::standard().with_limit::<MAX_VALUE_BYTES>()
@@ -41,7 +41,7 @@ pub enum CodecError {
 /// When the value is larger than [`MAX_VALUE_BYTES`]. Callers must limit what they build.
 #[must_use]
 pub fn encode<T: Encode>(value: &T) -> Bytes {
-    encode_with_capacity(value, USUAL_BYTES)
+    encode_with_capacity(value, INITIAL_CAPACITY)
 }
 
 /// Like [`encode`], with an estimate of the encoded size in bytes, so that the buffer need not grow.

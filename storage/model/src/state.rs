@@ -208,19 +208,19 @@ pub trait StateWrite: StateRead {
     /// Removes a value, if it exists.
     fn delete(&mut self, key: Key);
     /// The format by whose rules the state is changed. By default the oldest one; `apply` sets the format of the log
-    /// entry ([`InFormat`]).
+    /// entry ([`StateWithFormat`]).
     fn format(&self) -> Format {
         Format::OLDEST
     }
 }
 
 /// The state while a log entry is applied, with the format of that entry.
-pub(crate) struct InFormat<'a, S> {
+pub(crate) struct StateWithFormat<'a, S> {
     pub(crate) state: &'a mut S,
     pub(crate) format: Format,
 }
 
-impl<S: StateRead> StateRead for InFormat<'_, S> {
+impl<S: StateRead> StateRead for StateWithFormat<'_, S> {
     fn get(&self, key: &Key) -> Result<Option<Bytes>, StateError> {
         self.state.get(key)
     }
@@ -230,7 +230,7 @@ impl<S: StateRead> StateRead for InFormat<'_, S> {
     }
 }
 
-impl<S: StateWrite> StateWrite for InFormat<'_, S> {
+impl<S: StateWrite> StateWrite for StateWithFormat<'_, S> {
     fn put(&mut self, key: Key, value: Bytes) {
         self.state.put(key, value);
     }

@@ -19,7 +19,7 @@ pub(super) struct DbHandle {
     db: Option<DB>,
     pub(super) path: PathBuf,
     /// Whether the directory is removed when this is dropped.
-    pub(super) doomed: AtomicBool,
+    pub(super) remove_on_drop: AtomicBool,
     /// Damaged reads. Shared with the copies that scrubs read.
     pub(super) damaged: Arc<AtomicU64>,
 }
@@ -29,7 +29,7 @@ impl DbHandle {
         Arc::new(Self {
             db: Some(db),
             path: path.to_owned(),
-            doomed: AtomicBool::new(false),
+            remove_on_drop: AtomicBool::new(false),
             damaged,
         })
     }
@@ -41,13 +41,17 @@ impl DbHandle {
     }
 
     /// Decodes a stored value, and counts damage.
-    pub(super) fn open<'a>(&self, key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], StateError> {
+    pub(super) fn decode_value<'a>(
+        &self,
+        key: &[u8],
+        stored: &'a [u8],
+    ) -> Result<&'a [u8], StateError> {
         value_format::decode_value(key, stored)
             .map_err(|bad| self.record_damage(key, &bad.to_string()))
     }
 
     /// Converts the error of a failed read, and counts damage.
-    pub(super) fn failed(&self, key: &[u8], error: &rocksdb::Error) -> StateError {
+    pub(super) fn read_error(&self, key: &[u8], error: &rocksdb::Error) -> StateError {
         match TabletError::rocksdb_read("read of state", error) {
             TabletError::Damaged { what } => self.record_damage(key, &what),
             other => other.into(),
@@ -76,7 +80,7 @@ impl DbHandle {
 impl Drop for DbHandle {
     fn drop(&mut self) {
         drop(self.db.take());
-        if self.doomed.load(Ordering::Acquire)
+        if self.remove_on_drop.load(Ordering::Acquire)
             && let Err(error) = std::fs::remove_dir_all(&self.path)
             && error.kind() != std::io::ErrorKind::NotFound
         {

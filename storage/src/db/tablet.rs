@@ -30,7 +30,7 @@ use crate::state::txn::merge_changes;
 use crate::state::{ScrubCursor, ScrubStep, Tablet, TabletStats, Txn, Unflushed, View};
 use crate::{keys, value_format};
 
-/// Bytes that a commit counts besides its keys and values.
+/// Fixed overhead that each commit adds to the unflushed bytes, besides its keys and values.
 const COMMIT_BYTES: u64 = 64;
 /// The write buffer is written to RocksDB from this many bytes on. The last commit may exceed it.
 const WRITE_BUFFER_BYTES: usize = 512 * 1024;
@@ -96,10 +96,10 @@ impl RocksView {
             let Some((key, stored)) = iterator.item() else {
                 iterator
                     .status()
-                    .map_err(|error| handle.failed(&start, &error))?;
+                    .map_err(|error| handle.read_error(&start, &error))?;
                 break;
             };
-            let value = Bytes::copy_from_slice(handle.open(key, stored)?);
+            let value = Bytes::copy_from_slice(handle.decode_value(key, stored)?);
             let key =
                 keys::decode(key).map_err(|bad| handle.record_damage(key, &bad.to_string()))?;
             out.push((key, value));
@@ -122,9 +122,13 @@ impl StateRead for RocksView {
             .snapshot
             .borrow_dependent()
             .get_pinned(key)
-            .map_err(|error| handle.failed(&key, &error))?;
+            .map_err(|error| handle.read_error(&key, &error))?;
         stored
-            .map(|stored| handle.open(&key, &stored).map(Bytes::copy_from_slice))
+            .map(|stored| {
+                handle
+                    .decode_value(&key, &stored)
+                    .map(Bytes::copy_from_slice)
+            })
             .transpose()
     }
 
@@ -140,9 +144,10 @@ struct Head {
     /// The number of the last commit since the tablet was opened.
     generation: u64,
     /// The last commit that was written to RocksDB.
-    written: u64,
+    written_generation: u64,
+    /// The applied position of the last commit: opaque bytes that the Raft layer supplies.
     applied: Option<Bytes>,
-    ledger: UnflushedCommits,
+    unflushed_commits: UnflushedCommits,
     state: Arc<ReadState>,
 }
 
@@ -184,6 +189,7 @@ impl RocksTablet {
         Self::of(engine, handle, group)
     }
 
+    /// Wraps an open database. Fails if it belongs to another group.
     pub(super) fn of(
         engine: &RocksEngine,
         handle: Arc<DbHandle>,
@@ -197,7 +203,7 @@ impl RocksTablet {
             )));
         }
         let (written, applied) = match read_entry(&handle, &keys::APPLIED, ReadTier::All)? {
-            Some(mark) => decode_applied(&mark).map(|(written, mark)| (written, Some(mark)))?,
+            Some(entry) => decode_applied(&entry).map(|(bytes, applied)| (bytes, Some(applied)))?,
             None => (0, None),
         };
         let state = ReadState::new(Arc::clone(&handle), RecordCache::default());
@@ -207,9 +213,9 @@ impl RocksTablet {
             latest: RwLock::new(RocksView::of(&state, 0)),
             head: Mutex::new(Head {
                 generation: 0,
-                written: 0,
+                written_generation: 0,
                 applied,
-                ledger: UnflushedCommits::new(engine.commit_counter.clone(), written),
+                unflushed_commits: UnflushedCommits::new(engine.commit_counter.clone(), written),
                 state,
             }),
         })
@@ -230,7 +236,7 @@ impl RocksTablet {
 
     /// Writes the buffered commits to RocksDB. After an error RocksDB has none of them, and they stay visible.
     fn write_to_rocksdb(&self, head: &mut Head) -> Result<(), TabletError> {
-        if head.written == head.generation {
+        if head.written_generation == head.generation {
             return Ok(());
         }
         let state = &head.state;
@@ -242,13 +248,13 @@ impl RocksTablet {
                 None => batch.delete(key),
             }
         });
-        let mark = encode_applied(
-            head.ledger.total_after(0),
+        let entry = encode_applied(
+            head.unflushed_commits.total_after(0),
             head.applied.as_deref().unwrap_or(&[]),
         );
         batch.put(
             keys::APPLIED,
-            value_format::encode_value(&keys::APPLIED, &mark),
+            value_format::encode_value(&keys::APPLIED, &entry),
         );
         self.handle
             .db()
@@ -256,14 +262,14 @@ impl RocksTablet {
             .map_err(|error| self.handle.write_error("commit", &error))?;
         let records = state.records.after_write(&state.buffer, RECORD_CACHE_BYTES);
         head.state = ReadState::new(Arc::clone(&self.handle), records);
-        head.written = head.generation;
+        head.written_generation = head.generation;
         *self.latest.write() = RocksView::of(&head.state, head.generation);
         Ok(())
     }
 
     /// Removes the directory when the last view is dropped.
     pub(crate) fn remove_on_drop(&self) {
-        self.handle.doomed.store(true, Ordering::Release);
+        self.handle.remove_on_drop.store(true, Ordering::Release);
         self.handle.db().cancel_all_background_work(false);
     }
 
@@ -277,9 +283,10 @@ impl RocksTablet {
         u64::try_from(bytes).unwrap_or(u64::MAX)
     }
 
+    /// The bytes ever committed and the applied position, as of the last flush.
     fn durable(&self) -> Result<(u64, Option<Bytes>), TabletError> {
         match read_entry(&self.handle, &keys::APPLIED, ReadTier::Persisted)? {
-            Some(mark) => decode_applied(&mark).map(|(written, mark)| (written, Some(mark))),
+            Some(entry) => decode_applied(&entry).map(|(bytes, applied)| (bytes, Some(applied))),
             None => Ok((0, None)),
         }
     }
@@ -288,7 +295,7 @@ impl RocksTablet {
 impl Drop for RocksTablet {
     /// RocksDB flushes its memtables when it is closed. Commits that are not written to it are replayed from the log.
     fn drop(&mut self) {
-        if !self.handle.doomed.load(Ordering::Acquire)
+        if !self.handle.remove_on_drop.load(Ordering::Acquire)
             && let Err(error) = self.write_to_rocksdb(&mut self.head.lock())
         {
             tracing::warn!(tablet = %self.handle.path.display(), %error, "cannot write the last commits: the log will replay them");
@@ -328,7 +335,7 @@ impl Tablet for RocksTablet {
         head.state.buffer.add(txn.changes(), head.generation);
         *self.latest.write() = RocksView::of(&head.state, head.generation);
         head.applied = Some(Bytes::copy_from_slice(applied));
-        head.ledger
+        head.unflushed_commits
             .record_commit(bytes.saturating_add(COMMIT_BYTES));
         Ok(())
     }
@@ -349,7 +356,7 @@ impl Tablet for RocksTablet {
 
     fn unflushed(&self) -> Result<Unflushed, TabletError> {
         let (durable, _) = self.durable()?;
-        Ok(self.head.lock().ledger.unflushed(durable))
+        Ok(self.head.lock().unflushed_commits.unflushed(durable))
     }
 
     fn compact(&self, proceed: &(dyn Fn() -> bool + Sync)) -> Result<bool, TabletError> {
@@ -372,8 +379,8 @@ impl Tablet for RocksTablet {
                 step.next = Some(ScrubCursor(key.to_vec()));
                 return Ok(step);
             }
-            let ours = key.first() == Some(&keys::INTERNAL) || keys::decode(key).is_ok();
-            if self.handle.open(key, stored).is_err() || !ours {
+            let is_valid_key = key.first() == Some(&keys::INTERNAL) || keys::decode(key).is_ok();
+            if self.handle.decode_value(key, stored).is_err() || !is_valid_key {
                 step.damaged += 1;
             }
             step.values += 1;
@@ -385,7 +392,7 @@ impl Tablet for RocksTablet {
             // An unreadable block ends the iteration. The values after it are unknown, so the tablet is damaged.
             Err(error) => match TabletError::rocksdb_read("scrub", &error) {
                 TabletError::Damaged { .. } => {
-                    self.handle.failed(&[], &error);
+                    self.handle.read_error(&[], &error);
                     step.damaged += 1;
                 }
                 other => return Err(other),
@@ -416,9 +423,9 @@ fn read_entry(handle: &DbHandle, key: &[u8], tier: ReadTier) -> Result<Option<By
     let stored = handle
         .db()
         .get_pinned_opt(key, &options)
-        .map_err(|error| TabletError::from(handle.failed(key, &error)))?;
+        .map_err(|error| TabletError::from(handle.read_error(key, &error)))?;
     stored
-        .map(|stored| Ok(Bytes::copy_from_slice(handle.open(key, &stored)?)))
+        .map(|stored| Ok(Bytes::copy_from_slice(handle.decode_value(key, &stored)?)))
         .transpose()
 }
 

@@ -20,7 +20,7 @@ use crate::disk::{Disk, File, is_full};
 use super::config::LogConfig;
 
 /// Free files beyond this number are deleted.
-const KEPT_FREE: usize = 4;
+const MAX_FREE_FILES: usize = 4;
 /// Bytes that are filled with zeros ahead of a batch.
 const ZERO_AHEAD: u32 = 256 << 10;
 static ZEROS: [u8; ZERO_AHEAD as usize] = [0; ZERO_AHEAD as usize];
@@ -96,7 +96,7 @@ pub(crate) struct ReadableSegments(RwLock<BTreeMap<u32, Arc<Segment>>>);
 
 /// A segment in use. `live` has the first and last index of each group's entries that are still needed.
 #[derive(Debug)]
-struct Used {
+struct LiveSegment {
     segment: Arc<Segment>,
     live: BTreeMap<u32, (u64, u64)>,
 }
@@ -108,7 +108,7 @@ pub(crate) struct SegmentSet {
     segment_bytes: u32,
     spare_segments: usize,
     max_segments: usize,
-    used: VecDeque<Used>,
+    used: VecDeque<LiveSegment>,
     free: Vec<Arc<Segment>>,
     next_number: u64,
     /// Files up to this generation are retired: they are deleted instead of reused.
@@ -131,7 +131,7 @@ impl ReadableSegments {
     }
 }
 
-impl Used {
+impl LiveSegment {
     fn note(&mut self, group: u32, index: u64) {
         let span = self.live.entry(group).or_insert((index, index));
         // After a truncation, lower indexes may follow in the same segment.
@@ -308,7 +308,7 @@ impl SegmentSet {
 
     /// Returns the same for the case that these groups were purged up to these indexes.
     pub(crate) fn floor_with(&self, purges: &BTreeMap<u32, u64>) -> u64 {
-        let needs = |used: &&Used| {
+        let needs = |used: &&LiveSegment| {
             used.live
                 .iter()
                 .any(|(group, (_, last))| purges.get(group).is_none_or(|upto| last > upto))
@@ -353,7 +353,7 @@ impl SegmentSet {
         if deleted {
             self.disk.sync_dir()?;
         }
-        while self.free.len() > KEPT_FREE.max(self.spare_segments)
+        while self.free.len() > MAX_FREE_FILES.max(self.spare_segments)
             && let Some(segment) = self.free.pop()
         {
             self.disk.remove(&segment.name)?;
@@ -382,7 +382,7 @@ impl SegmentSet {
             .0
             .write()
             .insert(low_bits(segment.generation), Arc::clone(&segment));
-        self.used.push_back(Used {
+        self.used.push_back(LiveSegment {
             segment,
             live: BTreeMap::new(),
         });

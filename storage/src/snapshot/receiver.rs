@@ -31,13 +31,13 @@ pub struct SnapshotReceiver {
     manifest: SnapshotManifest,
     staging: Directory,
     /// The files that are not complete yet, by their number in the manifest.
-    arriving: BTreeMap<usize, Arriving>,
+    arriving: BTreeMap<usize, PartialFile>,
     /// Whether every value of the snapshot was read and checked.
     verified: AtomicBool,
 }
 
 /// The received part of a file: its length in bytes, and its hash.
-struct Arriving {
+struct PartialFile {
     length: u64,
     hasher: blake3::Hasher,
 }
@@ -170,7 +170,7 @@ impl SnapshotReceiver {
         };
         let hasher = self.staging.hash(&part, length)?;
         let whole = length == entry.length;
-        self.arriving.insert(file, Arriving { length, hasher });
+        self.arriving.insert(file, PartialFile { length, hasher });
         if whole {
             // An empty file may have no partial file yet, so this creates it.
             self.staging.append(&part, length, &[])?;
@@ -192,7 +192,7 @@ impl SnapshotReceiver {
         };
         let part = partial(entry);
         if *arriving.hasher.finalize().as_bytes() != entry.hash {
-            *arriving = Arriving {
+            *arriving = PartialFile {
                 length: 0,
                 hasher: blake3::Hasher::new(),
             };

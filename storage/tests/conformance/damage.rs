@@ -1,4 +1,4 @@
-//! What only a disk can break: flipped bytes, lost pointers, half-made directories. RocksDB only.
+//! Disk damage and crash leftovers: flipped bytes, a lost `CURRENT` file, incomplete directories. RocksDB only.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,6 +12,7 @@ use crate::fixture::{Fixture, assert_holds, chunk, commit, copy, send, value};
 
 const VALUES: u32 = 40;
 
+/// Even values are small enough for a table file. Odd values go to a blob file.
 fn length(number: u32) -> usize {
     if number.is_multiple_of(2) { 500 } else { 5000 }
 }
@@ -45,7 +46,7 @@ fn flip(path: &Path, at: usize) {
 }
 
 /// Whether damage was found: at the open, by a read, or by a scrub. Panics when a wrong value was served.
-fn is_found(fixture: &Fixture) -> bool {
+fn is_damage_detected(fixture: &Fixture) -> bool {
     let store = match fixture.engine.open(&fixture.path(), crate::fixture::GROUP) {
         Ok(store) => store,
         Err(error) => {
@@ -77,7 +78,7 @@ fn is_found(fixture: &Fixture) -> bool {
     found || scrubbed.is_err()
 }
 
-fn flips_are_found(extension: &str, least: usize) {
+fn flips_are_found(extension: &str, min_detected: usize) {
     let fixture = filled();
     let files = tablet_files(&fixture, extension);
     assert!(!files.is_empty());
@@ -90,9 +91,9 @@ fn flips_are_found(extension: &str, least: usize) {
         let file = &tablet_files(&image, extension)[sample % files.len()];
         let size = usize::try_from(fs::metadata(file).unwrap().len()).unwrap();
         flip(file, size * sample / samples);
-        found += usize::from(is_found(&image));
+        found += usize::from(is_damage_detected(&image));
     }
-    assert!(found >= least, "{found} of {samples}");
+    assert!(found >= min_detected, "{found} of {samples}");
 }
 
 #[test]
@@ -107,7 +108,7 @@ fn a_flipped_byte_in_a_blob_is_found_and_never_served() {
 }
 
 #[test]
-fn damage_of_what_is_in_memory_is_found_by_a_scrub_of_the_disk() {
+fn damage_hidden_by_the_cache_is_found_by_a_scrub_of_the_disk() {
     for extension in ["sst", "blob"] {
         let fixture = filled();
         let store = fixture.open();
@@ -142,7 +143,7 @@ fn a_scrub_of_the_disk_reads_the_last_commit_and_leaves_nothing() {
     assert!(!copies.exists());
     assert_eq!(store.current().damaged_reads(), 0);
     drop(store);
-    // What a crash left of one.
+    // The directory of an uncached copy that a crash left behind.
     fs::create_dir(&copies).unwrap();
     let store = fixture.open();
     assert!(!copies.exists());
@@ -159,7 +160,7 @@ fn a_truncated_file_is_found() {
         let file = tablet_files(&fixture, extension).pop().unwrap();
         let bytes = fs::read(&file).unwrap();
         fs::write(&file, &bytes[..bytes.len() * 2 / 3]).unwrap();
-        assert!(is_found(&fixture), "{extension}");
+        assert!(is_damage_detected(&fixture), "{extension}");
     }
 }
 
@@ -199,11 +200,11 @@ fn corrupt_value(fixture: &Fixture) {
 fn a_value_whose_own_checksum_does_not_hold_is_never_served() {
     let fixture = filled();
     corrupt_value(&fixture);
-    assert!(is_found(&fixture));
+    assert!(is_damage_detected(&fixture));
 }
 
 #[test]
-fn a_snapshot_with_such_a_value_is_not_installed() {
+fn a_snapshot_with_a_corrupt_value_is_not_installed() {
     let source = filled();
     corrupt_value(&source);
     let snapshot = source.open().checkpoint().unwrap().seal().unwrap();
@@ -216,7 +217,7 @@ fn a_snapshot_with_such_a_value_is_not_installed() {
     assert!(target.install(&receiver).unwrap_err().is_damage());
     assert_holds(&*target.current().view(), 3, 7);
     drop(receiver);
-    // What arrived is gone: the next one begins anew.
+    // The received files are deleted, so the next transfer starts from the beginning.
     let receiver = target.receive(snapshot.manifest().clone()).unwrap();
     let missing: u64 = receiver
         .missing()
@@ -263,7 +264,7 @@ fn a_snapshot_is_verified_before_its_install_and_a_damaged_one_is_dropped() {
 }
 
 #[test]
-fn what_does_not_open_is_set_aside_and_an_empty_store_takes_its_place() {
+fn a_group_that_does_not_open_is_quarantined_and_an_empty_store_takes_its_place() {
     let fixture = filled();
     fs::remove_file(fixture.directory().join("CURRENT")).unwrap();
     let (path, group) = (fixture.path(), crate::fixture::GROUP);
@@ -279,7 +280,7 @@ fn what_does_not_open_is_set_aside_and_an_empty_store_takes_its_place() {
 }
 
 #[test]
-fn a_snapshot_whose_file_has_changed_since_is_known() {
+fn a_snapshot_file_that_changed_after_sealing_is_detected() {
     let source = filled();
     let snapshot = source.open().checkpoint().unwrap().seal().unwrap();
     let files = &snapshot.manifest().files;
@@ -330,7 +331,7 @@ fn what_an_interrupted_install_left_is_ignored_and_removed() {
 }
 
 #[test]
-fn an_install_that_was_pointed_to_stands_and_the_old_tablet_goes() {
+fn an_install_named_in_current_survives_a_crash_and_the_old_tablet_is_removed() {
     let source = filled();
     let snapshot = source.open().checkpoint().unwrap().seal().unwrap();
     let fixture = Fixture::rocksdb();
@@ -390,7 +391,7 @@ fn a_lost_or_damaged_pointer_is_damage_and_never_an_empty_group() {
 }
 
 #[test]
-fn a_group_whose_making_was_interrupted_is_made_again() {
+fn a_group_whose_creation_was_interrupted_is_created_again() {
     let fixture = Fixture::rocksdb();
     drop(fixture.open());
     fs::remove_file(fixture.directory().join("CURRENT")).unwrap();

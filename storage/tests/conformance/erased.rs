@@ -1,4 +1,4 @@
-//! A key that was deleted or replaced is in no file once its group was rid of it.
+//! After `purge_erased`, no file of the group contains a session's wrapped key that was deleted or replaced.
 
 use std::fs;
 use std::path::Path;
@@ -9,26 +9,26 @@ use model::state::{Key, StateRead as _, StateWrite as _};
 
 use crate::fixture::{Fixture, chunk, value};
 
-/// Sessions before and after those that are deleted.
+/// Number of sessions. Only a few keys are deleted, so live keys surround each of them.
 const SESSIONS: u32 = 3000;
 
-fn secret(number: u32) -> Key {
+fn wrapped_key(number: u32) -> Key {
     let mut id = [0; 16];
     id[12..].copy_from_slice(&number.to_be_bytes());
     Key::WrappedKey(TenantId(1), SessionId::from_bytes(id))
 }
 
-/// How many of these are in any file below a folder, as they are. They are random, so no compression hides them.
-fn found(folder: &Path, wanted: &[Bytes]) -> usize {
+/// Counts the `wanted` byte strings in each file below `folder`. They are random, so compression does not hide them.
+fn count_on_disk(folder: &Path, wanted: &[Bytes]) -> usize {
     let mut count = 0;
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            count += found(&path, wanted);
+            count += count_on_disk(&path, wanted);
             continue;
         }
         let Ok(bytes) = fs::read(&path) else { continue };
-        let is_there = |form: &&Bytes| memchr::memmem::find(&bytes, form).is_some();
+        let is_there = |key_bytes: &&Bytes| memchr::memmem::find(&bytes, key_bytes).is_some();
         count += wanted.iter().filter(is_there).count();
     }
     count
@@ -38,12 +38,12 @@ fn found(folder: &Path, wanted: &[Bytes]) -> usize {
 fn deleted_keys_go_from_tables_and_snapshots_and_others_stay() {
     let fixture = Fixture::rocksdb();
     let store = fixture.open();
-    // A body begins with other bytes.
-    let form = |number| value(SESSIONS + number, 80);
+    // The offset keeps a key's bytes distinct from the start of any chunk.
+    let key_bytes = |number| value(SESSIONS + number, 80);
     for first in (0..SESSIONS).step_by(500) {
         let mut txn = store.current().begin();
         for number in first..first + 500 {
-            txn.put(secret(number), form(number));
+            txn.put(wrapped_key(number), key_bytes(number));
             txn.put(chunk(number), value(number, 3000));
         }
         store.current().commit(&txn, &first.to_be_bytes()).unwrap();
@@ -51,29 +51,32 @@ fn deleted_keys_go_from_tables_and_snapshots_and_others_stay() {
     }
     store.checkpoint().unwrap().seal().unwrap();
     let old = store.current().view();
-    let gone: Vec<u32> = (0..SESSIONS).step_by(700).collect();
+    let deleted: Vec<u32> = (0..SESSIONS).step_by(700).collect();
     let mut txn = store.current().begin();
-    for number in &gone {
-        txn.delete(secret(*number));
+    for number in &deleted {
+        txn.delete(wrapped_key(*number));
     }
-    txn.put(secret(1), form(9999));
+    txn.put(wrapped_key(1), key_bytes(9999));
     store.current().commit(&txn, b"end").unwrap();
-    // It has a view of what was before.
+    // The transaction holds a view of the state before the deletes.
     drop(txn);
     store.current().flush().unwrap();
-    let mut wanted: Vec<Bytes> = gone.iter().copied().map(form).collect();
-    wanted.push(form(1));
-    assert!(found(&fixture.directory(), &wanted) >= wanted.len());
-    assert!(!store.purge_erased(&|| false).unwrap(), "the node stops");
+    let mut wanted: Vec<Bytes> = deleted.iter().copied().map(key_bytes).collect();
+    wanted.push(key_bytes(1));
+    assert!(count_on_disk(&fixture.directory(), &wanted) >= wanted.len());
+    assert!(
+        !store.purge_erased(&|| false).unwrap(),
+        "the purge must give up when `proceed` is false"
+    );
     drop(old);
     assert!(store.purge_erased(&|| true).unwrap());
-    assert_eq!(found(&fixture.directory(), &wanted), 0);
+    assert_eq!(count_on_disk(&fixture.directory(), &wanted), 0);
     let view = store.current().view();
     for number in 0..SESSIONS {
-        let there = view.get(&secret(number)).unwrap();
+        let there = view.get(&wrapped_key(number)).unwrap();
         let expected = match number {
-            1 => Some(form(9999)),
-            number => (!gone.contains(&number)).then(|| form(number)),
+            1 => Some(key_bytes(9999)),
+            number => (!deleted.contains(&number)).then(|| key_bytes(number)),
         };
         assert_eq!(there, expected);
         assert!(view.get(&chunk(number)).unwrap().is_some());

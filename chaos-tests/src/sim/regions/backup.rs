@@ -208,10 +208,10 @@ async fn export(
     let GroupId::Shard(region, _) = group else {
         return Err(unavailable("the group has no sessions"));
     };
-    let door = lab.endpoint_in(region, dice);
-    let door = door.ok_or_else(|| unavailable("no node of the region runs"))?;
+    let endpoint = lab.endpoint_in(region, dice);
+    let endpoint = endpoint.ok_or_else(|| unavailable("no node of the region runs"))?;
     let read = async {
-        let mut export = door.service.export(group, request.clone()).await?;
+        let mut export = endpoint.service.export(group, request.clone()).await?;
         let mut bytes = Vec::new();
         while let Some(mut piece) = export.next().await? {
             bytes.append(&mut piece);
@@ -220,7 +220,7 @@ async fn export(
     };
     let bytes = tokio::select! {
         biased;
-        () = door.dead.cancelled() => return Err(unavailable("the node died")),
+        () = endpoint.dead.cancelled() => return Err(unavailable("the node died")),
         read = timeout(EXPORT_TIMEOUT, read) => read.map_err(|late| unavailable(&late.to_string()))?,
     };
     let (mut bytes, mut frames) = (bytes?, Vec::new());
@@ -310,9 +310,9 @@ pub(super) async fn restore(lab: &Arc<Lab>) -> Result<(), Violation> {
         id: "a restore does not change existing sessions",
         text,
     };
-    let door = lab.any_endpoint(&mut rng(lab.plan.seed, 500));
-    let (_, door) = door.ok_or_else(|| wrong("no node runs".to_owned()))?;
-    let restored = door.service.restore(newest.frames()).await;
+    let endpoint = lab.any_endpoint(&mut rng(lab.plan.seed, 500));
+    let (_, endpoint) = endpoint.ok_or_else(|| wrong("no node runs".to_owned()))?;
+    let restored = endpoint.service.restore(newest.frames()).await;
     match restored {
         Ok(0) => {
             lab.coverage.count("backup restored");

@@ -102,10 +102,10 @@ impl World {
         let began = Instant::now();
         loop {
             self.until(Instant::now() + CHECK_INTERVAL).await?;
-            let doors = self.lab.all_endpoints();
+            let endpoints = self.lab.all_endpoints();
             let mut behind = None;
-            for (node, door) in doors {
-                match door.service.homes().await {
+            for (node, endpoint) in endpoints {
+                match endpoint.service.homes().await {
                     Err(failure) => {
                         behind = Some(format!("{node} does not report its copies: {failure}"));
                     }
@@ -170,10 +170,10 @@ fn agrees(before: &Shown, after: &Shown) -> bool {
 }
 
 /// Reads a session through a node, and adds the answer to the history.
-async fn read(lab: &Lab, door: &Endpoint, key: SessionKey) -> Result<Shown, Failure> {
+async fn read(lab: &Lab, endpoint: &Endpoint, key: SessionKey) -> Result<Shown, Failure> {
     let asked = lab.trace.now();
     let request = read_request(key.tenant, key.session, READ_TIMEOUT);
-    match door.service.read(request).await {
+    match endpoint.service.read(request).await {
         Ok(ReadReply::Found { stored, .. }) => {
             lab.regions.history.lock().shown(&stored, Some(asked));
             Ok(Some((stored.version, marks_of(&stored))))
@@ -189,11 +189,11 @@ async fn read(lab: &Lab, door: &Endpoint, key: SessionKey) -> Result<Shown, Fail
 /// The writes in a session's conflicts, and the newest version at which a conflict ends with a deletion.
 async fn conflicts(
     lab: &Lab,
-    door: &Endpoint,
+    endpoint: &Endpoint,
     key: SessionKey,
 ) -> Result<(Marks, Option<Version>), Failure> {
     let (mut marks, mut ended_at) = (Marks::new(), None);
-    for differing in door
+    for differing in endpoint
         .service
         .conflicts(key.tenant, key.session, READ_TIMEOUT)
         .await?
@@ -205,7 +205,7 @@ async fn conflicts(
         }
         let mut request = read_request(key.tenant, key.session, READ_TIMEOUT);
         request.revision = Some(differing.version);
-        if let ReadReply::Found { stored, .. } = door.service.read(request).await? {
+        if let ReadReply::Found { stored, .. } = endpoint.service.read(request).await? {
             lab.regions.history.lock().shown(&stored, None);
             marks.extend(marks_of(&stored));
         }
@@ -229,14 +229,14 @@ pub(super) async fn last_reads(lab: &Arc<Lab>) -> Result<(), Violation> {
             violation("every node shows each session", text)
         };
         let mut first: Option<(NodeId, Shown)> = None;
-        for (node, door) in lab.all_endpoints() {
-            let shown = read(lab, &door, key).await;
+        for (node, endpoint) in lab.all_endpoints() {
+            let shown = read(lab, &endpoint, key).await;
             let shown = shown.map_err(|failure| failed(node, failure))?;
             match &first {
                 None => {
                     let found = match &shown {
                         None => (Marks::new(), None),
-                        Some(_) => conflicts(lab, &door, key)
+                        Some(_) => conflicts(lab, &endpoint, key)
                             .await
                             .map_err(|failure| failed(node, failure))?,
                     };

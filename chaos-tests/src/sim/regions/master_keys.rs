@@ -98,9 +98,9 @@ async fn rotate(lab: Arc<Lab>, number: u32) {
         keys.write(node, number);
     }
     for _ in 0..MAX_ATTEMPTS {
-        let door = lab.any_endpoint(&mut dice);
-        if let Some((_, door)) = door
-            && door.service.use_master_key(number).await.is_ok()
+        let endpoint = lab.any_endpoint(&mut dice);
+        if let Some((_, endpoint)) = endpoint
+            && endpoint.service.use_master_key(number).await.is_ok()
         {
             lab.trace
                 .record_text("fault", format!("the cluster uses master key {number}"));

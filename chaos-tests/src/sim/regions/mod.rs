@@ -135,10 +135,10 @@ async fn make_tenants(lab: &Arc<Lab>, world: &mut World) -> Result<(), Violation
     let (began, mut dice) = (Instant::now(), rng(lab.plan.seed, 21));
     loop {
         world.until(Instant::now() + CHECK_INTERVAL).await?;
-        let Some((_, door)) = lab.any_endpoint(&mut dice) else {
+        let Some((_, endpoint)) = lab.any_endpoint(&mut dice) else {
             continue;
         };
-        match users::make_tenants(lab, &door).await {
+        match users::make_tenants(lab, &endpoint).await {
             Ok(()) => return Ok(()),
             Err(failure) if began.elapsed() > TENANTS_TIMEOUT => {
                 return Err(Violation {

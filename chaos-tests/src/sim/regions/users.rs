@@ -60,14 +60,15 @@ enum End {
 ///
 /// # Errors
 /// The cluster cannot do it now.
-pub(super) async fn make_tenants(lab: &Lab, door: &Endpoint) -> Result<(), Failure> {
+pub(super) async fn make_tenants(lab: &Lab, endpoint: &Endpoint) -> Result<(), Failure> {
     for (place, mode) in TENANTS.into_iter().enumerate() {
         let name = format!("tenant-{place}");
-        let tenant = match door.service.tenant_named(&name).await? {
+        let tenant = match endpoint.service.tenant_named(&name).await? {
             Some(tenant) => tenant,
             None => {
                 let (title, plan) = (name.clone(), "payg".to_owned());
-                door.service
+                endpoint
+                    .service
                     .make_tenant(name, title, plan, Vec::new())
                     .await?
             }
@@ -81,7 +82,7 @@ pub(super) async fn make_tenants(lab: &Lab, door: &Endpoint) -> Result<(), Failu
             },
         };
         let change = TenantChange::Replication(copies);
-        door.service.change_tenant(tenant.id, change).await?;
+        endpoint.service.change_tenant(tenant.id, change).await?;
         let mut tenants = lab.regions.tenants.lock();
         if tenants.len() == place {
             tenants.push(tenant.id);
@@ -133,37 +134,37 @@ impl User {
             let count = self.lab.regions.shared.lock().len();
             let place = self.dice.random_range(0..count.max(1));
             let shared = self.lab.regions.shared.lock().get(place).copied();
-            let (Some(shared), Some(door)) = (shared, self.door()) else {
+            let (Some(shared), Some(endpoint)) = (shared, self.endpoint()) else {
                 continue;
             };
             let Some(session) = shared.session else {
-                self.create(place, shared.tenant, &door).await;
+                self.create(place, shared.tenant, &endpoint).await;
                 continue;
             };
             match self.dice.random_range(0..1000) {
-                0..=479 => self.write(session, shared.tenant, door).await,
+                0..=479 => self.write(session, shared.tenant, endpoint).await,
                 480..=899 => {
                     let is_local = self.dice.random_ratio(1, 4);
-                    self.read(session, shared.tenant, &door, is_local).await;
+                    self.read(session, shared.tenant, &endpoint, is_local).await;
                 }
-                900..=939 => self.request_move(place, session, &door).await,
+                900..=939 => self.request_move(place, session, &endpoint).await,
                 940..=979 => self.use_often(place, session).await,
-                _ => self.delete(place, session, &door).await,
+                _ => self.delete(place, session, &endpoint).await,
             }
         }
     }
 
     /// The node for the next request.
-    fn door(&mut self) -> Option<Endpoint> {
-        let doors = self.lab.endpoints.lock();
+    fn endpoint(&mut self) -> Option<Endpoint> {
+        let endpoints = self.lab.endpoints.lock();
         let is_near = |node: &&NodeId| self.lab.plan.region_of(**node) == self.region;
-        let near: Vec<NodeId> = doors.keys().filter(is_near).copied().collect();
+        let near: Vec<NodeId> = endpoints.keys().filter(is_near).copied().collect();
         let node = near.choose(&mut self.dice).copied();
         let node = node.or_else(|| {
-            let all: Vec<NodeId> = doors.keys().copied().collect();
+            let all: Vec<NodeId> = endpoints.keys().copied().collect();
             all.choose(&mut self.dice).copied()
         });
-        doors.get(&node?).cloned()
+        endpoints.get(&node?).cloned()
     }
 
     fn tenant(&self, place: usize) -> TenantId {
@@ -186,9 +187,9 @@ impl User {
         }
     }
 
-    async fn create(&mut self, place: usize, tenant: usize, door: &Endpoint) {
+    async fn create(&mut self, place: usize, tenant: usize, endpoint: &Endpoint) {
         let slot = Slot::wrapping(self.dice.random_range(0..Slot::COUNT));
-        let born = door.service.nearest(&|_| true);
+        let born = endpoint.service.nearest(&|_| true);
         let session = SessionId::new(born, slot, self.dice.random());
         let mark = {
             let mut history = self.lab.regions.history.lock();
@@ -198,7 +199,7 @@ impl User {
         };
         let op = WriteOp::Create(body(mark));
         let request = self.request(tenant, session, op);
-        if self.send(door.clone(), request, Some(mark)).await {
+        if self.send(endpoint.clone(), request, Some(mark)).await {
             let mut shared = self.lab.regions.shared.lock();
             if let Some(shared) = shared.get_mut(place).filter(|it| it.session.is_none()) {
                 (shared.session, shared.asked_to_move) = (Some(session), false);
@@ -206,13 +207,13 @@ impl User {
         }
     }
 
-    async fn write(&mut self, session: SessionId, tenant: usize, door: Endpoint) {
+    async fn write(&mut self, session: SessionId, tenant: usize, endpoint: Endpoint) {
         let mark = self.lab.regions.history.lock().sent(session);
         let request = self.request(tenant, session, WriteOp::Patch(body(mark)));
-        self.send(door, request, Some(mark)).await;
+        self.send(endpoint, request, Some(mark)).await;
     }
 
-    async fn delete(&mut self, place: usize, session: SessionId, door: &Endpoint) {
+    async fn delete(&mut self, place: usize, session: SessionId, endpoint: &Endpoint) {
         let (tenant, now) = {
             let mut all = self.lab.regions.shared.lock();
             let shared = all.get_mut(place).filter(|it| it.session == Some(session));
@@ -223,7 +224,7 @@ impl User {
         let history = &self.lab.regions.history;
         history.lock().deleted(session, now, false);
         let request = self.request(tenant, session, WriteOp::Delete);
-        if self.send(door.clone(), request, None).await {
+        if self.send(endpoint.clone(), request, None).await {
             let now = self.lab.trace.now();
             self.lab.regions.history.lock().deleted(session, now, true);
         }
@@ -231,14 +232,19 @@ impl User {
 
     /// Sends a write, and records its outcome. While the outcome is unknown, it may be repeated through another node.
     /// Returns whether it was applied.
-    async fn send(&mut self, door: Endpoint, mut request: WriteRequest, mark: Option<u64>) -> bool {
+    async fn send(
+        &mut self,
+        endpoint: Endpoint,
+        mut request: WriteRequest,
+        mark: Option<u64>,
+    ) -> bool {
         let (session, asked) = (request.session, self.lab.trace.now());
         let budget = Duration::from_millis(self.dice.random_range(1_000..=9_000));
-        request.not_after = door.clock.now().plus(budget);
-        let mut end = self.ask(&door, &request, budget).await;
+        request.not_after = endpoint.clock.now().plus(budget);
+        let mut end = self.ask(&endpoint, &request, budget).await;
         if matches!(end, End::Unknown)
             && self.dice.random_ratio(1, 2)
-            && let Some(other) = self.door()
+            && let Some(other) = self.endpoint()
         {
             self.lab.coverage.count("write sent again");
             request.not_after = other.clock.now().plus(budget);
@@ -288,11 +294,11 @@ impl User {
             .record_text("client", format!("from region {from}, {session}: {text}"));
     }
 
-    async fn ask(&self, door: &Endpoint, request: &WriteRequest, budget: Duration) -> End {
-        let answer = timeout(budget + OVERTIME, door.service.write(request.clone()));
+    async fn ask(&self, endpoint: &Endpoint, request: &WriteRequest, budget: Duration) -> End {
+        let answer = timeout(budget + OVERTIME, endpoint.service.write(request.clone()));
         let answer = tokio::select! {
             biased;
-            () = door.dead.cancelled() => return End::Unknown,
+            () = endpoint.dead.cancelled() => return End::Unknown,
             answer = answer => answer,
         };
         let wrong = |text: String| {
@@ -320,17 +326,23 @@ impl User {
         }
     }
 
-    async fn read(&mut self, session: SessionId, tenant: usize, door: &Endpoint, is_local: bool) {
+    async fn read(
+        &mut self,
+        session: SessionId,
+        tenant: usize,
+        endpoint: &Endpoint,
+        is_local: bool,
+    ) {
         let budget = Duration::from_millis(self.dice.random_range(500..=4_000));
         let mut request = read_request(self.tenant(tenant), session, budget);
         if is_local {
             request.consistency = Consistency::Local;
         }
         let asked = self.lab.trace.now();
-        let answer = timeout(budget + OVERTIME, door.service.read(request));
+        let answer = timeout(budget + OVERTIME, endpoint.service.read(request));
         let answer = tokio::select! {
             biased;
-            () = door.dead.cancelled() => return,
+            () = endpoint.dead.cancelled() => return,
             answer = answer => answer,
         };
         self.lab.coverage.count("operations");
@@ -365,7 +377,7 @@ impl User {
     }
 
     /// Asks for a move of the session to a random region.
-    async fn request_move(&mut self, place: usize, session: SessionId, door: &Endpoint) {
+    async fn request_move(&mut self, place: usize, session: SessionId, endpoint: &Endpoint) {
         let regions = self.lab.plan.all_regions();
         let to = regions.choose(&mut self.dice).copied();
         let to = to.unwrap_or(self.region);
@@ -376,12 +388,12 @@ impl User {
             shared.asked_to_move = true;
             shared.tenant
         };
-        let moved = door
+        let moved = endpoint
             .service
             .relocate(self.tenant(tenant), session, to, MOVE_TIMEOUT);
         let moved = tokio::select! {
             biased;
-            () = door.dead.cancelled() => return,
+            () = endpoint.dead.cancelled() => return,
             moved = moved => moved,
         };
         if moved.is_ok() {
@@ -401,10 +413,10 @@ impl User {
         for _ in 0..READS_IN_A_ROW {
             let shared = self.lab.regions.shared.lock().get(place).copied();
             let shared = shared.filter(|it| it.session == Some(session));
-            let (Some(shared), Some(door)) = (shared, self.door()) else {
+            let (Some(shared), Some(endpoint)) = (shared, self.endpoint()) else {
                 return;
             };
-            self.read(session, shared.tenant, &door, false).await;
+            self.read(session, shared.tenant, &endpoint, false).await;
             let is_calm = self.lab.regions.unavailable.lock().is_empty() && !shared.asked_to_move;
             if is_calm && before.is_some() && epoch(self) > before {
                 self.lab.coverage.count("session moved by use");

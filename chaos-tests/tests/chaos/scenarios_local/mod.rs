@@ -1,4 +1,5 @@
-//! Scenarios on `pspd dev`, without root. Each run has a seed, a report and two verdicts.
+//! Scenarios on `pspd dev`, without root. Each run has a seed, a report and two verdicts: the checkers found no
+//! violation, and the run reached the situations that it claims to cover.
 //!
 //! | module | scenario (the numbers are those of `docs/testing.md`) |
 //! |---|---|
@@ -32,7 +33,7 @@ use chaos_tests::scenario::{Scenario, Verdicts};
 use chaos_tests::target::Target;
 use rustix::process::{Pid, Signal, test_kill_process};
 
-/// The program of the nodes, as this package builds it.
+/// The nodes' binary: this package's own build of `pspd`, named `victim`.
 const PSPD: &str = env!("CARGO_BIN_EXE_victim");
 
 /// The seed of this run. It is printed, so that the run can be repeated.
@@ -87,7 +88,7 @@ async fn leaderships(target: &Target) -> BTreeMap<usize, usize> {
 /// Waits until all nodes are ready and no replica is more than 200 log entries behind its leader.
 async fn until_caught_up(scenario: &Scenario, target: &Target) {
     let limit = Duration::from_secs(30);
-    let whole = || async {
+    let all_caught_up = || async {
         let mut groups = 0;
         for position in 0..target.nodes.len() {
             let ready = target.admin_page(position, "/readyz").await;
@@ -109,19 +110,20 @@ async fn until_caught_up(scenario: &Scenario, target: &Target) {
                 }
             }
         }
+        // A group without a leader is not counted. A default region has six shard groups and a directory group.
         groups >= 7
     };
     scenario
         .until(
             "all nodes are ready and all replicas have caught up",
             limit,
-            whole,
+            all_caught_up,
         )
         .await;
 }
 
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 /// Ends a run: prints its result and asserts both verdicts.
+#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 async fn conclude(scenario: Scenario, cluster: Cluster) -> Verdicts {
     let verdicts = scenario.finish().await;
     let (shard, gap) = &verdicts.longest_gap;

@@ -1,7 +1,7 @@
 //! The permissions of each route, with every kind of key, without one, and in every spelling of its path.
 
 use gateway::auth::Permission;
-use gateway::routes::{Needs, ROUTES, Route, Scope};
+use gateway::routes::{ROUTES, RequiredPermissions, Route, Scope};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -60,8 +60,8 @@ GET /api/v2/analytics read tenant
 
 fn shown(route: &Route) -> String {
     let needs = match route.needs {
-        Needs::Nothing => "-".to_owned(),
-        Needs::Key(access, reach) => {
+        RequiredPermissions::Nothing => "-".to_owned(),
+        RequiredPermissions::Key(access, reach) => {
             let access = match access {
                 Permission::Read => "read",
                 Permission::Write => "write",
@@ -129,8 +129,10 @@ async fn no_route_accepts_a_key_without_the_needed_permission() {
             .replace("{version}", "1.1");
         for (key, role, reaches) in &keys {
             let permitted = match route.needs {
-                Needs::Nothing => true,
-                Needs::Key(access, reach) => *role >= access as usize && *reaches >= reach,
+                RequiredPermissions::Nothing => true,
+                RequiredPermissions::Key(access, reach) => {
+                    *role >= access as usize && *reaches >= reach
+                }
             };
             if permitted {
                 continue;

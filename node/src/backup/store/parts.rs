@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 /// How many parts are transferred at a time. One fills the line while the other waits for its answer. More would only
 /// make each of them slower.
-const AT_ONCE: usize = 2;
+const CONCURRENT_PARTS: usize = 2;
 /// Longest wait for a store to remove the parts of an upload that failed.
 const ABORT: Duration = Duration::from_secs(10);
 /// How often an object is read anew if it is replaced meanwhile.
@@ -61,7 +61,7 @@ async fn upload(store: &dyn ObjectStore, path: &Path, bytes: Bytes, part: usize)
 async fn send(upload: &mut dyn MultipartUpload, mut bytes: Bytes, part: usize) -> Result<()> {
     let mut sent = FuturesUnordered::<UploadPart>::new();
     while !bytes.is_empty() {
-        if sent.len() == AT_ONCE {
+        if sent.len() == CONCURRENT_PARTS {
             sent.try_next().await?;
         }
         let next = bytes.split_to(part.min(bytes.len()));
@@ -107,7 +107,7 @@ async fn get_parts(store: &dyn ObjectStore, object: &ObjectMeta, part: u64) -> R
     let (mut bytes, mut asked) = (Vec::<u8>::with_capacity(size), FuturesOrdered::new());
     let mut from = 0;
     loop {
-        while from < object.size && asked.len() < AT_ONCE {
+        while from < object.size && asked.len() < CONCURRENT_PARTS {
             let to = object.size.min(from + part);
             asked.push_back(get_part(store, object, from..to));
             from = to;

@@ -193,7 +193,7 @@ impl Inner {
 
     /// The group in the region in which a session lives, or has ended.
     async fn home_group(&self, key: SessionKey, deadline: Instant) -> Result<GroupId, TryError> {
-        let mut trail = LookupState::default();
+        let mut lookup = LookupState::default();
         for _ in 0..MAX_HOPS {
             let group = self.group_of(&self.links()?, key.session)?;
             let look = Query::Location(key.tenant, key.session);
@@ -212,7 +212,7 @@ impl Inner {
                     let GroupId::Shard(silent, _) = group else {
                         return Err(error);
                     };
-                    if !self.search(key, silent, &mut trail).await {
+                    if !self.search(key, silent, &mut lookup).await {
                         return Err(error);
                     }
                 }

@@ -35,7 +35,7 @@ use raft::shard::ShardGroup;
 use raft::sleep::SleepWatch;
 
 /// How long the meta group has to report the region's state, and each shard the number of its last change.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a node knows of breaks in its region's service.
 pub(super) struct Continuity {
@@ -177,7 +177,7 @@ impl Inner {
         let mut shards = self.local_shards().unwrap_or_default();
         shards.retain(|shard| !known.contains_key(&shard.id()));
         let looks = shards.into_iter().map(|shard| async move {
-            shard.barrier(ASK_TIMEOUT).await.ok()?;
+            shard.barrier(QUERY_TIMEOUT).await.ok()?;
             let head = ShardHead::load(&View::of(&shard).ok()?).ok()?;
             Some((shard.id(), head.changes))
         });
@@ -189,7 +189,7 @@ impl Inner {
     /// Whether the meta group has reported the region's current state.
     async fn ask_meta_group(&self) -> bool {
         let heard = match self.meta() {
-            Ok(meta) => meta.barrier(ASK_TIMEOUT).await.is_ok(),
+            Ok(meta) => meta.barrier(QUERY_TIMEOUT).await.is_ok(),
             Err(_starting) => false,
         };
         let map = self.read_meta(MetaState::load).ok().filter(|_| heard);

@@ -33,7 +33,7 @@ use crate::Inner;
 use crate::client::busy_failure;
 use crate::error::{NotReadyReason, TryError};
 use crate::index_tokens::IndexTokenizer;
-use crate::route::{AskError, Links, Target, retry_pause};
+use crate::route::{Links, RemoteCallError, Target, retry_pause};
 use crate::view::View;
 use crate::wire::{Reply, Request};
 use raft::shard::ShardGroup;
@@ -373,7 +373,7 @@ impl Inner {
             let request = request(Self::time_left(until)?);
             let error = match self.ask(links, node, group, request, until).await {
                 Ok(reply) => return Ok(reply),
-                Err(AskError::Failed(error)) if !error.may_retry() => return Err(error),
+                Err(RemoteCallError::Failed(error)) if !error.may_retry() => return Err(error),
                 Err(error) => error.into_read_error(),
             };
             if let TryError::NotLeader(leader) = error {

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 /// Between two tries whether the master key is there.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Tenants that are tried at a time.
-const MAX_TRIED: usize = 32;
+const MAX_TENANTS_PER_ATTEMPT: usize = 32;
 /// Most tenants that are remembered one by one. Sessions of further tenants are sent and refused each time.
 const MAX_TENANTS: usize = 10_000;
 /// Further tenants share this many entries, by their numbers. Tenants that share an entry count as held back together.
@@ -115,11 +115,11 @@ impl HeldBack {
         let after = last.map_or(Bound::Unbounded, Bound::Excluded);
         let next = state.tenants.range((after, Bound::Unbounded));
         let due: Vec<_> = next
-            .take(MAX_TRIED)
+            .take(MAX_TENANTS_PER_ATTEMPT)
             .map(|(tenant, placed)| (*tenant, *placed))
             .collect();
         // After the last tenant, the first one is next.
-        let last = due.last().filter(|_| due.len() == MAX_TRIED);
+        let last = due.last().filter(|_| due.len() == MAX_TENANTS_PER_ATTEMPT);
         state.tried = Some((Instant::now(), last.map(|(tenant, _)| *tenant)));
         due
     }
@@ -175,7 +175,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn all_tenants_are_tried_in_turn() {
         let held = HeldBack::default();
-        let count = u32::try_from(MAX_TRIED).unwrap() + 1;
+        let count = u32::try_from(MAX_TENANTS_PER_ATTEMPT).unwrap() + 1;
         for tenant in 0..count {
             held.add(TenantId(tenant), (u64::from(tenant), session(1)));
         }
@@ -184,6 +184,6 @@ mod tests {
             advance(RETRY_INTERVAL).await;
             tried.push(held.due_for_retry().len());
         }
-        assert_eq!(tried, [MAX_TRIED, 1, MAX_TRIED]);
+        assert_eq!(tried, [MAX_TENANTS_PER_ATTEMPT, 1, MAX_TENANTS_PER_ATTEMPT]);
     }
 }

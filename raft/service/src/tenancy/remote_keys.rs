@@ -396,24 +396,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_that_was_on_its_way_does_not_restore_a_denied_key() {
-        let (elsewhere, hash) = (RemoteKeyCache::default(), KeyHash([1; 32]));
+        let (cache, hash) = (RemoteKeyCache::default(), KeyHash([1; 32]));
         let (age, tick) = (Duration::from_mins(15), Duration::from_millis(100));
         let asked = Instant::now();
         tokio::time::advance(tick).await;
-        elsewhere.deny(hash);
+        cache.deny(hash);
         tokio::time::advance(tick).await;
-        assert_eq!(elsewhere.store_answer(hash, Some(key()), asked), None);
-        assert!(matches!(elsewhere.find(&hash, age), Found::Fresh(None)));
+        assert_eq!(cache.store_answer(hash, Some(key()), asked), None);
+        assert!(matches!(cache.find(&hash, age), Found::Fresh(None)));
         tokio::time::advance(REFRESH_AFTER).await;
-        assert!(matches!(elsewhere.find(&hash, age), Found::Nothing));
+        assert!(matches!(cache.find(&hash, age), Found::Nothing));
         let asked = Instant::now();
-        assert!(elsewhere.store_answer(hash, Some(key()), asked).is_some());
-        assert!(matches!(elsewhere.find(&hash, age), Found::Fresh(Some(_))));
+        assert!(cache.store_answer(hash, Some(key()), asked).is_some());
+        assert!(matches!(cache.find(&hash, age), Found::Fresh(Some(_))));
         tokio::time::advance(REFRESH_AFTER).await;
         // One request refreshes the record, and the others use the cached one.
-        assert!(matches!(elsewhere.find(&hash, age), Found::Stale(_)));
-        assert!(matches!(elsewhere.find(&hash, age), Found::Fresh(Some(_))));
+        assert!(matches!(cache.find(&hash, age), Found::Stale(_)));
+        assert!(matches!(cache.find(&hash, age), Found::Fresh(Some(_))));
         tokio::time::advance(age).await;
-        assert!(matches!(elsewhere.find(&hash, age), Found::Nothing));
+        assert!(matches!(cache.find(&hash, age), Found::Nothing));
     }
 }

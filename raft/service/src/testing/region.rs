@@ -35,11 +35,11 @@ struct Network {
 /// A fault of a call between nodes.
 #[derive(Clone, Copy, Debug)]
 pub enum CallFault {
-    /// The call is not sent.
+    /// The call is not sent, and the caller knows that.
     NotSent,
     /// The call arrives, and its answer is lost.
     AnswerLost,
-    /// The call is lost.
+    /// The request is lost on its way, so the caller cannot tell whether it was handled.
     RequestLost,
 }
 
@@ -203,7 +203,7 @@ impl FakeRegion {
         let directory = placement::directory_group(region);
         let groups: HashMap<_, _> = placement::all_groups(region, shards)
             .map(|id| {
-                // Every node has a replica of the directory.
+                // Every node has a replica of the directory group.
                 let replicas = if id == directory { nodes } else { replicas };
                 let sinks = (1..=replicas).map(|node| {
                     let node = NodeId(node);
@@ -234,7 +234,7 @@ impl FakeRegion {
                 .services
                 .lock()
                 .insert(*node, Arc::downgrade(service));
-            let map = NodeView {
+            let topology = NodeView {
                 me: *node,
                 region,
                 shards,
@@ -246,7 +246,7 @@ impl FakeRegion {
                 from: *node,
                 network: Arc::clone(&network),
             };
-            service.attach(Arc::new(map), Arc::new(link));
+            service.attach(Arc::new(topology), Arc::new(link));
         }
         Self {
             clock,
@@ -285,7 +285,7 @@ impl FakeRegion {
         Arc::clone(&self.services[&NodeId(node)])
     }
 
-    /// The group of a session.
+    /// The shard group in which a session is created.
     ///
     /// # Panics
     /// When the session is of another region.
@@ -308,7 +308,7 @@ impl FakeRegion {
         self.groups.values()
     }
 
-    /// Adds a fault for a later call between nodes.
+    /// Queues a fault. Each call between nodes takes the oldest queued fault.
     pub fn call_fault(&self, fault: CallFault) {
         self.network.faults.lock().push_back(fault);
     }

@@ -122,13 +122,13 @@ impl Inner {
             _permit: place,
         };
         let deadline = Instant::now() + START_TIMEOUT;
-        let mut trail = LookupState::default();
+        let mut lookup = LookupState::default();
         let source = loop {
             let error = match begin(&mut watched, from, deadline).await {
                 Ok(source) => break source,
                 Err(error) => error,
             };
-            if self.is_redirected(session, &error, &mut trail) {
+            if self.is_redirected(session, &error, &mut lookup) {
                 continue;
             }
             let pause = retry_pause();

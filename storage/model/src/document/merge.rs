@@ -38,14 +38,14 @@ struct Members<'a> {
 
 /// Which nested objects' members are read, too.
 #[derive(Clone, Copy)]
-enum Deeper<'b, 'a> {
+enum NestedObjects<'b, 'a> {
     None,
     All,
     /// Those that will be merged with these members.
     Like(&'b Members<'a>),
 }
 
-impl Deeper<'_, '_> {
+impl NestedObjects<'_, '_> {
     /// The setting for the value of `key`.
     fn of(self, key: Text<'_>) -> Self {
         let Self::Like(members) = self else {
@@ -58,7 +58,7 @@ impl Deeper<'_, '_> {
 }
 
 /// The members of an object's text. Empty for a value of another type.
-fn read<'a>(object: &'a [u8], deeper: Deeper<'_, '_>) -> Result<Members<'a>, DocumentError> {
+fn read<'a>(object: &'a [u8], deeper: NestedObjects<'_, '_>) -> Result<Members<'a>, DocumentError> {
     let mut reader = Reader::for_checked_text(object, "");
     if object.is_empty() || reader.kind()? != Kind::Object {
         return Ok(Members::default());
@@ -68,13 +68,13 @@ fn read<'a>(object: &'a [u8], deeper: Deeper<'_, '_>) -> Result<Members<'a>, Doc
 
 fn read_members<'a>(
     reader: &mut Reader<'a>,
-    deeper: Deeper<'_, '_>,
+    deeper: NestedObjects<'_, '_>,
 ) -> Result<Members<'a>, DocumentError> {
     let mut all = Vec::new();
     reader.enter_object()?;
     while let Some(key) = reader.next_key()? {
         let deeper = deeper.of(key);
-        let goes_on = !matches!(deeper, Deeper::None) && reader.kind()? == Kind::Object;
+        let goes_on = !matches!(deeper, NestedObjects::None) && reader.kind()? == Kind::Object;
         let (raw, members_of) = reader.capture_with(|reader| {
             if goes_on {
                 return read_members(reader, deeper);
@@ -93,7 +93,7 @@ fn read_members<'a>(
         all = without_duplicates(all);
     }
     let mut objects = BTreeMap::new();
-    if matches!(deeper, Deeper::All) {
+    if matches!(deeper, NestedObjects::All) {
         let places = all.iter().enumerate();
         let places = places.filter(|(_, (_, value))| value.text.starts_with(b"{"));
         objects.extend(places.map(|(at, (key, _))| (key.content(), at)));
@@ -112,13 +112,13 @@ pub(super) fn merge_objects(
 ) -> Result<Vec<u8>, DocumentError> {
     let mut out = Vec::with_capacity(under.len().saturating_add(over.len()));
     let deeper = match rule {
-        MergeRule::Replace => Deeper::None,
-        MergeRule::Merge => Deeper::All,
+        MergeRule::Replace => NestedObjects::None,
+        MergeRule::Merge => NestedObjects::All,
     };
     let over = read(over, deeper)?;
     let deeper = match rule {
-        MergeRule::Replace => Deeper::None,
-        MergeRule::Merge => Deeper::Like(&over),
+        MergeRule::Replace => NestedObjects::None,
+        MergeRule::Merge => NestedObjects::Like(&over),
     };
     push_laid_over(&mut out, &read(under, deeper)?, &over, rule);
     Ok(out)

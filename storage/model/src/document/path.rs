@@ -20,7 +20,7 @@ pub(super) enum Step<'a> {
 pub(super) fn push_step(path: &mut String, step: Step<'_>) {
     let written = match step {
         Step::Item(position) => write!(path, "[{position}]"),
-        Step::Key(key, position) => match KNOWN.iter().find(|known| key.is(known)) {
+        Step::Key(key, position) => match KNOWN_FIELD_NAMES.iter().find(|known| key.is(known)) {
             Some(known) if path.is_empty() => write!(path, "{known}"),
             Some(known) => write!(path, ".{known}"),
             None => write!(path, "{{{position}}}"),
@@ -30,7 +30,7 @@ pub(super) fn push_step(path: &mut String, step: Step<'_>) {
 }
 
 /// The field names of the protocol and of Playwright's storage state.
-const KNOWN: [&str; 108] = [
+const KNOWN_FIELD_NAMES: [&str; 108] = [
     "$schema",
     "protocolVersion",
     "id",

@@ -19,7 +19,7 @@ pub(super) const DEFAULT_SOURCE: &str = r#"{"type":"api","captureMethod":"manual
 const DEFAULT_NAME_JSON: &str = r#""Untitled Session""#;
 
 /// Initial capacity for the generated fields, in bytes.
-const MADE_BYTES: usize = 1024;
+const GENERATED_FIELDS_CAPACITY: usize = 1024;
 
 /// A document with the data of its session's record.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,12 @@ pub struct Served<'a> {
 /// The document in version 2 of the API.
 #[must_use]
 pub fn serve(served: &Served<'_>) -> Vec<u8> {
-    let mut out = Vec::with_capacity(served.sections.len().saturating_add(MADE_BYTES));
+    let mut out = Vec::with_capacity(
+        served
+            .sections
+            .len()
+            .saturating_add(GENERATED_FIELDS_CAPACITY),
+    );
     push_document(&mut out, served);
     push_checksum(&mut out, served.sections);
     out
@@ -54,7 +59,7 @@ pub fn serve_v1(served: &Served<'_>) -> Vec<u8> {
         .sections
         .len()
         .saturating_mul(2)
-        .saturating_add(MADE_BYTES);
+        .saturating_add(GENERATED_FIELDS_CAPACITY);
     let mut out = Vec::with_capacity(room);
     push_document(&mut out, served);
     push_v1(&mut out, served);

@@ -131,7 +131,7 @@ pub(super) fn push_json(out: &mut Vec<u8>, text: &str) {
 /// One escape: its character and its length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Escape {
-    pub(super) meaning: Meaning,
+    pub(super) meaning: CodePoint,
     /// Length in bytes, including the backslash. A surrogate pair has 12.
     pub(super) length: usize,
     /// Whether `JSON.stringify` writes it in the same way.
@@ -140,7 +140,7 @@ pub(super) struct Escape {
 
 /// A character or a lone surrogate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum CodePoint {
     Char(char),
     Surrogate(u16),
 }
@@ -149,7 +149,7 @@ pub(super) enum Meaning {
 pub(super) fn read_escape(input: &[u8]) -> Option<Escape> {
     let short = |char, canonical| {
         Some(Escape {
-            meaning: Meaning::Char(char),
+            meaning: CodePoint::Char(char),
             length: 2,
             canonical,
         })
@@ -177,7 +177,7 @@ fn read_unicode(input: &[u8]) -> Option<Escape> {
         && char.len_utf16() == 2
     {
         return Some(Escape {
-            meaning: Meaning::Char(char),
+            meaning: CodePoint::Char(char),
             length: 12,
             canonical: false,
         });
@@ -187,13 +187,13 @@ fn read_unicode(input: &[u8]) -> Option<Escape> {
         Some(char) => {
             let named = matches!(char, '\u{8}' | '\t' | '\n' | '\u{c}' | '\r');
             Escape {
-                meaning: Meaning::Char(char),
+                meaning: CodePoint::Char(char),
                 length: 6,
                 canonical: lower && char < ' ' && !named,
             }
         }
         None => Escape {
-            meaning: Meaning::Surrogate(unit),
+            meaning: CodePoint::Surrogate(unit),
             length: 6,
             canonical: lower,
         },
@@ -231,8 +231,8 @@ impl<'a> Iterator for Parts<'a> {
         let escape = read_escape(after)?;
         self.rest = after.get(escape.length..)?;
         Some(match escape.meaning {
-            Meaning::Char(char) => Part::Char(char),
-            Meaning::Surrogate(unit) => Part::Surrogate(unit),
+            CodePoint::Char(char) => Part::Char(char),
+            CodePoint::Surrogate(unit) => Part::Surrogate(unit),
         })
     }
 }

@@ -23,7 +23,7 @@ use crate::codec;
 use crate::format::Format;
 use crate::id::{GroupId, NodeId, RegionId, RequestId, TenantId};
 use crate::placement;
-use crate::state::{self, InFormat, Key, StateError, StateRead, StateWrite};
+use crate::state::{self, Key, StateError, StateRead, StateWithFormat, StateWrite};
 use crate::time::UnixMillis;
 
 /// How many admissions are remembered. A retried admission gets the same node id.
@@ -262,7 +262,7 @@ pub fn apply(
     entry: &MetaEntry,
 ) -> Result<Vec<MetaOutcome>, StateError> {
     let format = Format::of_apply_version(entry.apply_version);
-    let state = &mut InFormat { state, format };
+    let state = &mut StateWithFormat { state, format };
     let mut meta = MetaState::load(state)?;
     meta.log_time = meta.log_time.max(entry.log_time);
     let mut outcomes = Vec::with_capacity(entry.commands.len());

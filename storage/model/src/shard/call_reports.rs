@@ -25,7 +25,7 @@ const KEPT_DAYS: u32 = 400;
 /// Most old rows that are removed when a report begins a minute.
 const DROPPED: usize = 4;
 /// Most API keys with counts of their own in a day. The others are counted together.
-const MAX_KEYS_A_DAY: usize = 256;
+const MAX_KEYS_PER_DAY: usize = 256;
 /// Stands for all API keys without counts of their own.
 pub const OTHER_KEYS: KeyId = KeyId([0xFF; 8]);
 
@@ -59,7 +59,7 @@ impl CallCounts {
         more(&mut self.total, before.total, after.total);
         for (key, calls) in &after.keys {
             let old = before.keys.get(key).copied().unwrap_or_default();
-            let fits = self.keys.len() < MAX_KEYS_A_DAY || self.keys.contains_key(key);
+            let fits = self.keys.len() < MAX_KEYS_PER_DAY || self.keys.contains_key(key);
             let key = if fits { *key } else { OTHER_KEYS };
             let sum = self.keys.entry(key).or_default();
             more(&mut sum.reads, old.reads, calls.reads);

@@ -36,7 +36,7 @@ use crate::time::UnixMillis;
 use crate::limits::TOMBSTONE_TTL;
 
 /// Most sessions of an erased tenant that one command removes.
-const AT_ONCE: usize = 64;
+const MAX_SESSIONS_PER_COMMAND: usize = 64;
 
 /// What to erase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -50,7 +50,8 @@ pub enum Erase {
     },
     /// Everything of the tenant in this shard, by destroying its keys.
     Tenant,
-    /// Removes the remains of an erased tenant, [`AT_ONCE`] sessions at a time. It is repeated until nothing is left.
+    /// Removes the remains of an erased tenant, [`MAX_SESSIONS_PER_COMMAND`] sessions at a time. It is repeated until
+    /// nothing is left.
     Remains,
 }
 
@@ -169,9 +170,9 @@ fn destroy(
             replication::update_counts(state, tenant, live.feed_position, None)?;
             write::remove_content(state, SessionKey { tenant, session }, &live)?;
             blind_index::update_tokens(state, SessionKey { tenant, session }, &live.marks, &[]);
-            let mut tally = TenantCounters::today(state, tenant, Day::of(now))?;
-            tally.deleted(live.plain_bytes);
-            tally.put(state, tenant);
+            let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
+            counters.deleted(live.plain_bytes);
+            counters.put(state, tenant);
             events.push(Event {
                 tenant,
                 session,
@@ -217,7 +218,7 @@ fn remove_rest(
     state.delete(Key::WrappedKey(tenant, INDEX_KEY_ID));
     let first = Key::Session(tenant, SessionId::from_bytes([0; 16]));
     let mut swept: u32 = 0;
-    for (key, value) in state.scan(&first, AT_ONCE)? {
+    for (key, value) in state.scan(&first, MAX_SESSIONS_PER_COMMAND)? {
         let Key::Session(owner, session) = key else {
             break;
         };
@@ -292,9 +293,9 @@ pub(super) fn undelete(
     replication::update_counts(state, tenant, None, live.feed_position)?;
     write::schedule_expiry(state, SessionKey { tenant, session }, live.expires);
     blind_index::update_tokens(state, SessionKey { tenant, session }, &[], &live.marks);
-    let mut tally = TenantCounters::today(state, tenant, Day::of(now))?;
-    tally.add_session(live.plain_bytes);
-    tally.put(state, tenant);
+    let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
+    counters.add_session(live.plain_bytes);
+    counters.put(state, tenant);
     if live.home != session.birth_region() {
         // The birth region has learned of the deletion, and must learn that the session lives again.
         state.put(

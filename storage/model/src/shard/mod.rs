@@ -104,7 +104,7 @@ use crate::calendar::Month;
 use crate::codec::{self, Blob};
 use crate::format::Format;
 use crate::id::{ChunkId, RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
-use crate::state::{self, InFormat, Key, StateError, StateRead, StateWrite};
+use crate::state::{self, Key, StateError, StateRead, StateWithFormat, StateWrite};
 use crate::tenant::Policy;
 use crate::time::UnixMillis;
 
@@ -335,7 +335,7 @@ impl ShardHead {
 /// Only when the state cannot be read. The caller must then discard all changes of the entry.
 pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied, StateError> {
     let format = Format::of_apply_version(entry.apply_version);
-    let state = &mut InFormat { state, format };
+    let state = &mut StateWithFormat { state, format };
     let before = ShardHead::load(state)?;
     let now = before.log_time.max(entry.log_time);
     if now != before.log_time {

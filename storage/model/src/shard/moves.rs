@@ -252,9 +252,9 @@ fn commit(
         write::remove_content(state, key, &live)?;
         state.put(Key::Session(tenant, session), Record::Moved(away).encode());
     }
-    let mut tally = TenantCounters::today(state, tenant, Day::of(now))?;
-    tally.remove_session(bytes);
-    tally.put(state, tenant);
+    let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
+    counters.remove_session(bytes);
+    counters.put(state, tenant);
     events.push(Event {
         tenant,
         session,
@@ -403,12 +403,12 @@ pub(super) fn install(
     }
     write::schedule_expiry(state, key, live.expires);
     blind_index::update_tokens(state, key, &[], &live.marks);
-    let mut tally = TenantCounters::today(state, tenant, Day::of(now))?;
-    tally.add_session(live.plain_bytes);
+    let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
+    counters.add_session(live.plain_bytes);
     if from != home {
-        tally.count_move();
+        counters.count_move();
     }
-    tally.put(state, tenant);
+    counters.put(state, tenant);
     state.put(
         Key::Session(tenant, session),
         Record::Live(live.clone()).encode(),

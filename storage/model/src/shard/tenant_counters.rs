@@ -91,21 +91,21 @@ impl TenantCounters {
         tenant: TenantId,
         day: Day,
     ) -> Result<Self, StateError> {
-        let mut tally = Self::load(state, tenant)?;
-        if tally.day < day {
-            if tally != Self::default() {
-                let key = Key::DailyFigures(tenant, tally.day);
-                state.put(key, codec::encode(&tally.daily()));
-                drop_old(state, tenant, tally.day, day)?;
+        let mut counters = Self::load(state, tenant)?;
+        if counters.day < day {
+            if counters != Self::default() {
+                let key = Key::DailyFigures(tenant, counters.day);
+                state.put(key, codec::encode(&counters.daily()));
+                drop_old(state, tenant, counters.day, day)?;
             }
-            tally = Self {
-                live: tally.live,
-                bytes: tally.bytes,
+            counters = Self {
+                live: counters.live,
+                bytes: counters.bytes,
                 day,
                 ..Self::default()
             };
         }
-        Ok(tally)
+        Ok(counters)
     }
 
     pub(super) fn put(&self, state: &mut impl StateWrite, tenant: TenantId) {
@@ -222,9 +222,9 @@ pub fn daily_figures(
         }
         days.push((day, codec::decode(&value)?));
     }
-    let tally = TenantCounters::load(state, tenant)?;
-    if tally != TenantCounters::default() && tally.day <= to {
-        days.push((tally.day, tally.daily()));
+    let counters = TenantCounters::load(state, tenant)?;
+    if counters != TenantCounters::default() && counters.day <= to {
+        days.push((counters.day, counters.daily()));
     }
     let before = days.iter().filter(|(day, _)| *day < from).count();
     days.drain(..before.saturating_sub(1));

@@ -61,9 +61,9 @@ pub(super) fn write_tombstone(
     );
     let end = now.plus(TOMBSTONE_TTL);
     state.put(Key::Due(end, Due::Tombstone(tenant, session)), Bytes::new());
-    let mut tally = TenantCounters::today(state, tenant, Day::of(now))?;
-    tally.deleted(bytes);
-    tally.put(state, tenant);
+    let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
+    counters.deleted(bytes);
+    counters.put(state, tenant);
     events.push(Event {
         tenant,
         session,

@@ -240,9 +240,9 @@ fn create(
         feed_position: None,
         lost_branches: Vec::new(),
     };
-    let mut tally = TenantCounters::today(state, target.tenant, Day::of(target.now))?;
-    tally.created(content.plain_bytes);
-    tally.put(state, target.tenant);
+    let mut counters = TenantCounters::today(state, target.tenant, Day::of(target.now))?;
+    counters.created(content.plain_bytes);
+    counters.put(state, target.tenant);
     store(state, target, live, content, policy, events)
 }
 
@@ -264,9 +264,9 @@ fn update(
     let key = SessionKey::new(target.tenant, target.session);
     let loose = revision::archive_current(state, key, &mut live, policy.retention, target.now)?;
     live.version = live.version.next();
-    let mut tally = TenantCounters::today(state, target.tenant, Day::of(target.now))?;
-    tally.written(live.plain_bytes, content.plain_bytes);
-    tally.put(state, target.tenant);
+    let mut counters = TenantCounters::today(state, target.tenant, Day::of(target.now))?;
+    counters.written(live.plain_bytes, content.plain_bytes);
+    counters.put(state, target.tenant);
     // The new references come first, so that a chunk that both bodies share is not removed.
     let outcome = store(state, target, live, content, policy, events)?;
     chunk::remove_references(state, &loose)?;

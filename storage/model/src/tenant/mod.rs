@@ -58,7 +58,7 @@ pub const MAX_MEMBERS: usize = 1000;
 pub const MAX_ALERTS: usize = 16;
 /// The tolerated difference between the log times of two groups. A key that is made just after its member was added may
 /// seem to be older than the member.
-const CLOCKS_APART: Duration = Duration::from_secs(5);
+const MAX_LOG_TIME_SKEW: Duration = Duration::from_secs(5);
 
 /// The terms of a tenant from a month on.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
@@ -162,7 +162,7 @@ impl Tenant {
             return Some(key.role);
         };
         let member = self.member(name)?;
-        let is_his = key.created.plus(CLOCKS_APART) >= member.added;
+        let is_his = key.created.plus(MAX_LOG_TIME_SKEW) >= member.added;
         is_his.then(|| member.role.min(key.role))
     }
 

@@ -163,7 +163,7 @@ impl NewKey {
             session: self.session,
             calls_per_second: self.calls_per_second,
             created: now,
-            expires: self.lifetime.map(|life| now.plus(life)),
+            expires: self.lifetime.map(|lifetime| now.plus(lifetime)),
             revoked: None,
             replaced_by: None,
         }

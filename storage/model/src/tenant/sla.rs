@@ -16,7 +16,7 @@ pub struct SlaResult {
 /// Credits in percent, each for an availability below so many millionths. The first match counts.
 const CREDITS: [(u64, u8); 2] = [(950_000, 100), (990_000, 25)];
 /// The credit in percent for any broken promise.
-const LEAST_CREDIT: u8 = 10;
+const MIN_CREDIT_PERCENT: u8 = 10;
 
 /// Compares the counted calls with the promise. `None` promises nothing.
 #[must_use]
@@ -34,7 +34,7 @@ pub fn evaluate(good: u64, total: u64, promised_ppm: Option<u32>) -> SlaResult {
     let failed = total.saturating_sub(good);
     let broken = promised_ppm.is_some() && failed > budget;
     let steps = CREDITS.iter().find(|(below, _)| good_ppm < *below);
-    let credit = steps.map_or(LEAST_CREDIT, |(_, percent)| *percent);
+    let credit = steps.map_or(MIN_CREDIT_PERCENT, |(_, percent)| *percent);
     SlaResult {
         good_ppm,
         budget,

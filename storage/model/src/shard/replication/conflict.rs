@@ -370,9 +370,9 @@ pub(super) fn add_conflict(
     if let Some((version, older)) = older {
         older.remove(state, session_key, version)?;
     }
-    let mut tally = TenantCounters::today(state, session_key.tenant, Day::of(now))?;
-    tally.count_conflict();
-    tally.put(state, session_key.tenant);
+    let mut counters = TenantCounters::today(state, session_key.tenant, Day::of(now))?;
+    counters.count_conflict();
+    counters.put(state, session_key.tenant);
     Ok(Outcome::Done { changed: 1 })
 }
 

@@ -163,9 +163,9 @@ pub(super) fn replace_by_remote(
             blind_index::update_tokens(state, key, &live.marks, &[]);
             leave_feed(state, live.feed_position);
             update_counts(state, key.tenant, live.feed_position, None)?;
-            let mut tally = TenantCounters::today(state, key.tenant, Day::of(now))?;
-            tally.remove_session(live.plain_bytes);
-            tally.put(state, key.tenant);
+            let mut counters = TenantCounters::today(state, key.tenant, Day::of(now))?;
+            counters.remove_session(live.plain_bytes);
+            counters.put(state, key.tenant);
             events.push(Event {
                 tenant: key.tenant,
                 session: key.session,

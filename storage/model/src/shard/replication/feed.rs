@@ -210,9 +210,9 @@ pub(super) fn count_degraded(
 ) -> Result<u32, StateError> {
     let minute = u32::try_from(now.0 / 60_000).unwrap_or(u32::MAX);
     for tenant in tenants {
-        let mut tally = TenantCounters::today(state, *tenant, Day::of(now))?;
-        tally.count_degraded_minute(minute);
-        tally.put(state, *tenant);
+        let mut counters = TenantCounters::today(state, *tenant, Day::of(now))?;
+        counters.count_degraded_minute(minute);
+        counters.put(state, *tenant);
     }
     Ok(0)
 }

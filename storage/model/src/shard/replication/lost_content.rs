@@ -36,9 +36,9 @@ pub(super) fn take_lost_content(
     chunk::add_references(state, body.chunks())?;
     chunk::remove_references(state, &loose)?;
     write::cancel_expiry(state, key.tenant, key.session, live.expires);
-    let mut tally = TenantCounters::today(state, key.tenant, Day::of(now))?;
-    tally.written(live.plain_bytes, other.plain_bytes);
-    tally.put(state, key.tenant);
+    let mut counters = TenantCounters::today(state, key.tenant, Day::of(now))?;
+    counters.written(live.plain_bytes, other.plain_bytes);
+    counters.put(state, key.tenant);
     blind_index::update_tokens(state, key, &live.marks, &other.marks);
     let epoch = live
         .highest_epoch

@@ -72,11 +72,12 @@ fn session(random: u8) -> SessionId {
 
 /// A stand-in for the index token of a text.
 fn index_token(text: &str) -> IndexToken {
-    let mut mark = [0; 8];
-    mark.iter_mut()
+    let mut token = [0; 8];
+    token
+        .iter_mut()
         .zip(text.bytes())
         .for_each(|(to, from)| *to = from);
-    mark
+    token
 }
 
 fn content(text: &'static str) -> Content {
@@ -90,6 +91,7 @@ fn content(text: &'static str) -> Content {
 }
 
 impl Shard {
+    /// A new request id, with a deadline in ten seconds.
     fn tag(&mut self) -> RequestTag {
         self.requests = self.requests.wrapping_add(1);
         let mut id = [0; 16];
@@ -226,7 +228,7 @@ fn an_update_from_an_old_version_is_refused_and_names_the_current_one() {
 }
 
 #[test]
-fn a_command_after_its_time_is_refused_unless_it_was_carried_out() {
+fn a_command_past_its_deadline_is_refused_unless_it_was_already_applied() {
     let mut shard = shard();
     let (first, _) = shard.create(session(1), content("a"));
     let request = shard.tag();
@@ -260,7 +262,7 @@ fn log_time_does_not_go_back() {
 }
 
 #[test]
-fn a_session_remembers_its_last_requests_and_refuses_more_live_ones_than_it_may() {
+fn a_session_remembers_its_last_requests_and_refuses_too_many_unexpired_ones() {
     let mut shard = shard();
     shard.create(session(1), content("a"));
     let mut revision = 1;
