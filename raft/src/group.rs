@@ -58,7 +58,7 @@ impl ShardReplica {
                 false => Command::Sweep,
             };
             match self.proposer.propose(Some(sweep), deadline).await {
-                Ok(Some(Outcome::Done { changed: swept })) if swept > 0 => {}
+                Ok(Some(Outcome::Done { changed })) if changed > 0 => {}
                 _ => return,
             }
         }

@@ -132,14 +132,14 @@ async fn a_socket_delivers_each_change_with_its_version() {
         .ask(json!({"type": "subscribe", "sessionId": two}))
         .await;
     renamed(&setup, &one, "changed").await;
-    let told = socket.receive().await;
-    assert_eq!(told["type"], "session.updated");
+    let received = socket.receive().await;
+    assert_eq!(received["type"], "session.updated");
     assert_eq!(
-        (&told["sessionId"], &told["version"]),
+        (&received["sessionId"], &received["version"]),
         (&json!(one), &json!("1.2"))
     );
     assert_eq!(
-        (&told["session"]["id"], &told["session"]["name"]),
+        (&received["session"]["id"], &received["session"]["name"]),
         (&json!(one), &json!("changed"))
     );
     let expired = WatchEvent::Expired {
@@ -181,9 +181,9 @@ async fn a_socket_resumes_from_a_version() {
     socket
         .ask(json!({"type": "subscribe", "sessionId": id, "from": "1.1"}))
         .await;
-    let told = socket.receive().await;
+    let received = socket.receive().await;
     assert_eq!(
-        (&told["version"], &told["resync"]),
+        (&received["version"], &received["resync"]),
         (&json!("1.3"), &json!(true))
     );
     socket

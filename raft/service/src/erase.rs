@@ -63,12 +63,12 @@ impl Inner {
     ) -> Result<bool, TryError> {
         let groups = self.groups_for_session(&self.links()?, SessionKey { tenant, session })?;
         let until = Instant::now() + ALL_REGIONS_TIMEOUT;
-        let look =
+        let query =
             |group: &GroupId| self.query_group(*group, Query::Location(tenant, session), until);
-        let seen = join_all(groups.iter().map(look)).await;
-        let unknown = |seen| matches!(seen, Ok(QueryReply::Location(Location::Unknown)));
+        let queried = join_all(groups.iter().map(query)).await;
+        let unknown = |queried| matches!(queried, Ok(QueryReply::Location(Location::Unknown)));
         // A region that does not answer may know the session.
-        Ok(!seen.into_iter().all(unknown))
+        Ok(!queried.into_iter().all(unknown))
     }
 
     /// See [`model::service::Sessions::erase`].
@@ -78,23 +78,25 @@ impl Inner {
         deadline: Instant,
     ) -> Result<Receipt, TryError> {
         let mut groups = self.groups_for_session(&self.links()?, key)?;
-        let erase = |tell| {
+        let erase = |notify_regions| {
             let session = key.session;
             Command::Erase(
                 key.tenant,
                 Erase::Session {
                     session,
-                    notify_regions: tell,
+                    notify_regions,
                 },
             )
         };
-        let (tell, mut end) = (
+        let (notify_regions, mut end) = (
             groups.len() > 1,
             Err(TryError::NotReady(NotReadyReason::Unreachable)),
         );
         for (place, group) in groups.iter().enumerate() {
             let until = deadline.min(Instant::now() + REGION_TIMEOUT);
-            end = self.propose_accepted(*group, erase(tell), until).await;
+            end = self
+                .propose_accepted(*group, erase(notify_regions), until)
+                .await;
             if end.is_ok() {
                 groups.remove(place);
                 break;
@@ -162,23 +164,23 @@ impl Inner {
             }
         };
         let until = Instant::now() + ALL_REGIONS_TIMEOUT;
-        let looks = groups.iter();
-        let looks =
-            looks.map(|group| self.query_group(*group, Query::Erasure(tenant, session), until));
-        let seen = join_all(looks).await;
+        let queries = groups.iter();
+        let queries =
+            queries.map(|group| self.query_group(*group, Query::Erasure(tenant, session), until));
+        let queried = join_all(queries).await;
         let (mut regions, mut silent) = (BTreeSet::new(), None);
         let mut erased: BTreeMap<RegionId, Vec<(GroupId, u64)>> = BTreeMap::new();
-        for (group, seen) in groups.into_iter().zip(seen) {
+        for (group, queried) in groups.into_iter().zip(queried) {
             let Some(region) = region_of(group) else {
                 continue;
             };
-            match seen {
+            match queried {
                 Ok(QueryReply::Erasure(Some(number))) => {
                     erased.entry(region).or_default().push((group, number));
                 }
-                seen => {
+                queried => {
                     regions.insert(region);
-                    silent = seen.err().or(silent);
+                    silent = queried.err().or(silent);
                 }
             }
         }

@@ -224,19 +224,19 @@ impl Inner {
     pub(super) async fn query_group(
         &self,
         group: GroupId,
-        look: Query,
+        query: Query,
         deadline: Instant,
     ) -> Result<QueryReply, TryError> {
         let links = self.links()?;
         if let Some(local) = links.directory.local_replica(group) {
-            match self.query_local(&local, &look, deadline).await {
+            match self.query_local(&local, &query, deadline).await {
                 Err(error) if error.may_retry() || error == TryError::Damaged => {}
                 end => return end,
             }
         }
-        let asked = |timeout: Duration| Request::Query(look.clone(), timeout);
+        let asked = |timeout: Duration| Request::Query(query.clone(), timeout);
         match self.ask_replicas(&links, group, asked, deadline).await? {
-            Reply::Queried(seen) => Ok(seen),
+            Reply::Queried(queried) => Ok(queried),
             _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
         }
     }
@@ -245,13 +245,13 @@ impl Inner {
     pub(super) async fn query_local(
         &self,
         group: &Arc<dyn ShardGroup>,
-        look: &Query,
+        query: &Query,
         deadline: Instant,
     ) -> Result<QueryReply, TryError> {
         let timeout = Self::time_left(deadline)?.min(self.config.barrier_timeout);
         group.barrier(timeout).await?;
         let view = View::of(group)?;
-        Ok(match look {
+        Ok(match query {
             Query::Unbooked(tenant) => QueryReply::Unbooked(shard::unbooked_activations(
                 &view,
                 Some(*tenant),
@@ -284,9 +284,9 @@ impl Inner {
             }
             Query::BadMinutes(tenant, month) => {
                 let (tenant, span) = (*tenant, minutes_of(*month));
-                let look =
+                let query =
                     move || shard::failed_minutes(&view, tenant, span.0, span.1, MAX_MINUTES);
-                QueryReply::BadMinutes(self.worker_threads.run(LARGE_QUERY, look).await??)
+                QueryReply::BadMinutes(self.worker_threads.run(LARGE_QUERY, query).await??)
             }
             Query::Revisions(tenant, session) => {
                 let session_key = SessionKey::new(*tenant, *session);
@@ -308,8 +308,8 @@ impl Inner {
             {
                 QueryReply::Erasure(erasure_of_names(&view, *tenant)?)
             }
-            Query::Names(look) => {
-                QueryReply::Names(self.convert_names_here(group, look, deadline).await?)
+            Query::Names(query) => {
+                QueryReply::Names(self.convert_names_here(group, query, deadline).await?)
             }
             Query::Erasure(tenant, session) => {
                 QueryReply::Erasure(shard::erasure(&view, *tenant, *session)?)
@@ -326,7 +326,8 @@ impl Inner {
             | Query::Conflicts(..)
             | Query::Conflicting(_)
             | Query::LocationAfterMove(..) => {
-                self.query_replication(group, &view, look, deadline).await?
+                self.query_replication(group, &view, query, deadline)
+                    .await?
             }
             Query::Analytics(tenant) => {
                 let now = group.log_time().max(ShardHead::load(&view)?.log_time);
@@ -344,8 +345,8 @@ impl Inner {
         after: Option<SessionId>,
         count: usize,
     ) -> Result<QueryReply, TryError> {
-        let look = move || list::ids(&view, tenant, after, count);
-        let (ids, read_to) = self.worker_threads.run(LARGE_QUERY, look).await??;
+        let query = move || list::ids(&view, tenant, after, count);
+        let (ids, read_to) = self.worker_threads.run(LARGE_QUERY, query).await??;
         Ok(QueryReply::Ids(ids, read_to))
     }
 
@@ -354,10 +355,10 @@ impl Inner {
         &self,
         group: &Arc<dyn ShardGroup>,
         view: &View,
-        look: &Query,
+        query: &Query,
         deadline: Instant,
     ) -> Result<QueryReply, TryError> {
-        Ok(match look {
+        Ok(match query {
             Query::Ids(tenant, after, count) => {
                 self.query_ids(view.clone(), *tenant, *after, *count)
                     .await?

@@ -203,9 +203,9 @@ impl Inner {
         let asked = others.map(|(region, _)| {
             let group = Self::group_in_region(&links, session, region);
             async move {
-                let look = Query::Location(tenant, session);
+                let query = Query::Location(tenant, session);
                 match self
-                    .query_group(group?, look, Instant::now() + SEARCH_TIMEOUT)
+                    .query_group(group?, query, Instant::now() + SEARCH_TIMEOUT)
                     .await?
                 {
                     QueryReply::Location(Location::Here(epoch, _)) => Ok(Some((region, epoch))),

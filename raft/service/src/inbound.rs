@@ -112,9 +112,9 @@ impl Inner {
                 let outcome = self.propose_local(local, command, until(budget)).await?;
                 Ok(Reply::Proposed(outcome))
             }
-            Request::Query(look, budget) => {
-                let seen = self.query_local(local, &look, until(budget)).await?;
-                Ok(Reply::Queried(seen))
+            Request::Query(query, budget) => {
+                let queried = self.query_local(local, &query, until(budget)).await?;
+                Ok(Reply::Queried(queried))
             }
             Request::MoveSession(move_request, budget) => {
                 let version = self

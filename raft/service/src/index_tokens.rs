@@ -61,10 +61,10 @@ impl IndexTokenizer {
     /// All tokens of a session, each once.
     pub(super) fn of(&self, summary: &Summary) -> Vec<IndexToken> {
         let tags = summary.tags.iter().map(|tag| self.of_tag(tag));
-        let mut marks: Vec<IndexToken> = tags.chain([self.of_name(&summary.name)]).collect();
-        marks.sort_unstable();
-        marks.dedup();
-        marks
+        let mut index_tokens: Vec<IndexToken> = tags.chain([self.of_name(&summary.name)]).collect();
+        index_tokens.sort_unstable();
+        index_tokens.dedup();
+        index_tokens
     }
 }
 
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_is_of_one_text_of_one_kind_under_one_key() {
+    fn a_token_is_of_one_text_of_one_kind_under_one_key() {
         let (one, two) = (
             IndexTokenizer(Secret::random()),
             IndexTokenizer(Secret::random()),

@@ -139,9 +139,9 @@ impl Inner {
             .map_err(|_unknown| Refused::Invalid("there is no such region".to_owned()))?;
         self.check_target(relocation)?;
         // A region that cannot be reached must not stop writes, so ask it before the session is prepared.
-        let look = Query::Location(relocation.tenant, relocation.session);
+        let query = Query::Location(relocation.tenant, relocation.session);
         let until = deadline.min(Instant::now() + REACHABILITY_TIMEOUT);
-        self.query_group(there, look, until).await?;
+        self.query_group(there, query, until).await?;
         let mut sent = BTreeSet::new();
         if live.chunks > 0 {
             let chunks = load_body(&view, relocation.session_key())?
@@ -356,9 +356,9 @@ impl Inner {
     ) -> Result<(), TryError> {
         let epoch = arrival.moving.epoch;
         let old = Self::group_in_region(&self.links()?, session, arrival.from)?;
-        let look = Query::LocationAfterMove(tenant, session);
+        let query = Query::LocationAfterMove(tenant, session);
         let step = match self
-            .query_group(old, look, Instant::now() + STEP_TIMEOUT)
+            .query_group(old, query, Instant::now() + STEP_TIMEOUT)
             .await?
         {
             QueryReply::Location(Location::Moved(away))

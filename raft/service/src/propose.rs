@@ -122,9 +122,9 @@ impl Inner {
         tenant: TenantId,
         summary: &Summary,
     ) -> Result<Vec<IndexToken>, TryError> {
-        let marker = IndexTokenizer::load(&View::of(group)?, &self.keys, tenant)?;
-        let marker = marker.ok_or(ContentError::Missing("the key of a tenant's index"))?;
-        Ok(marker.of(summary))
+        let tokenizer = IndexTokenizer::load(&View::of(group)?, &self.keys, tenant)?;
+        let tokenizer = tokenizer.ok_or(ContentError::Missing("the key of a tenant's index"))?;
+        Ok(tokenizer.of(summary))
     }
 
     /// Proposes a change, and releases the write lock at once, so that the next change can build on this one.

@@ -395,18 +395,19 @@ impl Inner {
         SessionKey { tenant, session }: SessionKey,
         timeout: Duration,
     ) -> Result<Vec<(Version, Revision)>, Failure> {
-        let look = async {
+        let query = async {
             let group = self.group_of(&self.links()?, session)?;
-            let look = Query::Revisions(tenant, session);
+            let query = Query::Revisions(tenant, session);
             match self
-                .query_group(group, look, Self::deadline_in(timeout))
+                .query_group(group, query, Self::deadline_in(timeout))
                 .await?
             {
                 QueryReply::Revisions(revisions) => Ok(revisions),
                 _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
             }
         };
-        look.await
+        query
+            .await
             .map_err(|error: TryError| error.into_failure(false))
     }
 }

@@ -278,7 +278,7 @@ impl Inner {
                 .propose(command, Instant::now() + STEP_TIMEOUT)
                 .await?
             {
-                Outcome::Done { changed: swept } => Ok(swept),
+                Outcome::Done { changed } => Ok(changed),
                 _ => Err(TryError::NotReady(NotReadyReason::TenantKeyChanged)),
             }
         };
@@ -356,17 +356,17 @@ impl Inner {
     /// The numbers of a tenant's keys in each of its shards.
     async fn keys_in_shards(&self, tenant: TenantId) -> Result<Vec<(GroupId, Vec<u32>)>, TryError> {
         let groups = self.shards_of(&self.links()?, tenant)?;
-        let looks = groups.into_iter().map(|group| async move {
-            let look = Query::TenantKeys(tenant);
+        let queries = groups.into_iter().map(|group| async move {
+            let query = Query::TenantKeys(tenant);
             match self
-                .query_group(group, look, Instant::now() + STEP_TIMEOUT)
+                .query_group(group, query, Instant::now() + STEP_TIMEOUT)
                 .await?
             {
                 QueryReply::TenantKeys(keys) => Ok((group, keys)),
                 _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
             }
         });
-        join_all(looks).await.into_iter().collect()
+        join_all(queries).await.into_iter().collect()
     }
 
     /// See [`crate::Service::use_master_key`].

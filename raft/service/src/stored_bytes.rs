@@ -203,8 +203,8 @@ impl Inner {
             return limits;
         }
         let changes = self.stored_bytes.changes();
-        let look = |view: &View| Ok((tenants::load(view, tenant)?, Plans::load(view)?));
-        let Ok((record, plans)) = self.read_meta(look) else {
+        let query = |view: &View| Ok((tenants::load(view, tenant)?, Plans::load(view)?));
+        let Ok((record, plans)) = self.read_meta(query) else {
             return Limits::NONE;
         };
         let limits = record.map_or(Limits::NONE, |record| record.limits(&plans));
@@ -259,13 +259,16 @@ impl Inner {
         let groups = self
             .links()
             .and_then(|links| self.shards_of(&links, tenant));
-        let looks = groups.unwrap_or_default().into_iter();
-        let looks = looks
+        let queries = groups.unwrap_or_default().into_iter();
+        let queries = queries
             .map(|group| self.query_group(group, Query::LiveBytes(tenant), now + QUERY_TIMEOUT));
-        let bytes = join_all(looks).await.into_iter().map(|seen| match seen {
-            Ok(QueryReply::LiveBytes(bytes)) => bytes,
-            _ => 0,
-        });
+        let bytes = join_all(queries)
+            .await
+            .into_iter()
+            .map(|queried| match queried {
+                Ok(QueryReply::LiveBytes(bytes)) => bytes,
+                _ => 0,
+            });
         let bytes = bytes.fold(0, u64::saturating_add);
         let learnt = self.stored_bytes.with(tenant, |known| {
             known.answer = Some((bytes, now));

@@ -44,8 +44,10 @@ async fn lose_all_data(cluster: &mut Cluster) {
 
 async fn why_it_ends(cluster: &Cluster, node: NodeId) -> Fatal {
     let mut fatal = cluster.host(node).fatal();
-    let told = timeout(LIMIT, fatal.wait_for(Option::is_some)).await;
-    let reason = told.expect("it ends in time").expect("the host is there");
+    let reported = timeout(LIMIT, fatal.wait_for(Option::is_some)).await;
+    let reason = reported
+        .expect("it ends in time")
+        .expect("the host is there");
     reason.clone().expect("there is a reason")
 }
 

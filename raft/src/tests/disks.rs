@@ -72,8 +72,10 @@ async fn has_all(cluster: &Cluster, node: NodeId, chunks: u64) {
 
 async fn why_it_ends(cluster: &Cluster, node: NodeId) -> Fatal {
     let mut fatal = cluster.host(node).fatal();
-    let told = timeout(MOVES_WITHIN, fatal.wait_for(Option::is_some)).await;
-    let reason = told.expect("it ends in time").expect("the host is there");
+    let reported = timeout(MOVES_WITHIN, fatal.wait_for(Option::is_some)).await;
+    let reason = reported
+        .expect("it ends in time")
+        .expect("the host is there");
     reason.clone().expect("there is a reason")
 }
 
@@ -113,8 +115,8 @@ async fn a_log_that_fails_without_writes_ends_its_node() {
         .log_disk(quiet)
         .fail_sync(0, std::io::ErrorKind::Other);
     let mut fatal = cluster.host(quiet).fatal();
-    let told = timeout(MOVES_WITHIN + BARRIER, fatal.wait_for(Option::is_some)).await;
-    assert!(told.expect("in time").is_ok());
+    let reported = timeout(MOVES_WITHIN + BARRIER, fatal.wait_for(Option::is_some)).await;
+    assert!(reported.expect("in time").is_ok());
     cluster.stop_all().await;
 }
 

@@ -387,8 +387,8 @@ async fn a_node_with_a_wiped_disk_is_refused() {
     cluster.add(wiped);
     cluster.start(wiped).await.unwrap();
     let mut fatal = cluster.host(wiped).fatal();
-    let told = tokio::time::timeout(BARRIER, fatal.wait_for(Option::is_some)).await;
-    let reason = told.expect("in time").unwrap().clone();
+    let reported = tokio::time::timeout(BARRIER, fatal.wait_for(Option::is_some)).await;
+    let reason = reported.expect("in time").unwrap().clone();
     assert!(
         matches!(reason, Some(crate::error::Fatal::Rebuild { .. })),
         "{reason:?}"

@@ -28,7 +28,7 @@
 //! - **S-6** A chunk to which a body refers exists. A chunk without a reference is removed after [`limits::CHUNK_TTL`]
 //!   at the latest.
 //! - **S-7** The same state and entry give the same state, outcomes and events on every replica.
-//! - **M-1** A node id is assigned once.
+//! - **Unique node ids.** A node id is assigned once.
 //! - **U-1** A session that is created, written or read (linearizably) in a month is in its tenant's ledger once for
 //!   that month. A session with only local reads may be there too.
 //! - **U-2** Nothing else is billed. The records of a ledger are numbered without a gap, and none is ever changed.

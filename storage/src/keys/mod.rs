@@ -200,8 +200,8 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::Audit(tenant, number) => of_tenant(kind::AUDIT, *tenant).and(&number.to_be_bytes()),
         Key::AuditHead(tenant) => of_tenant(kind::AUDIT_HEAD, *tenant),
         Key::TenantKeys(tenant) => of_tenant(kind::TENANT_KEYS, *tenant),
-        Key::IndexToken(tenant, mark, id) => of_tenant(kind::INDEX_TOKEN, *tenant)
-            .and(mark)
+        Key::IndexToken(tenant, token, id) => of_tenant(kind::INDEX_TOKEN, *tenant)
+            .and(token)
             .and(id.as_bytes()),
         Key::FeedEntry(number) => KeyBytes::new(kind::FEED_ENTRY).and(&number.to_be_bytes()),
         Key::ReplicationCounts(tenant) => of_tenant(kind::REPLICATION_COUNTS, *tenant),

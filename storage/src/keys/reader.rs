@@ -36,6 +36,11 @@ impl Reader<'_> {
         ))
     }
 
+    /// Decodes a tenant and a session, and makes a key of them.
+    fn of_session<K>(&mut self, key: impl FnOnce(TenantId, SessionId) -> K) -> Option<K> {
+        self.session().map(|it| key(it.tenant, it.session))
+    }
+
     fn version(&mut self) -> Option<Version> {
         Some(Version {
             epoch: u32::from_be_bytes(self.take()?),
@@ -61,24 +66,9 @@ impl Reader<'_> {
             kind::HEAD => Key::Head,
             kind::META => Key::Meta,
             kind::FORMAT => Key::Format,
-            kind::SESSION => self.session().map(
-                |SessionKey {
-                     tenant: t,
-                     session: id,
-                 }| Key::Session(t, id),
-            )?,
-            kind::BODY => self.session().map(
-                |SessionKey {
-                     tenant: t,
-                     session: id,
-                 }| Key::Body(t, id),
-            )?,
-            kind::WRAPPED_KEY => self.session().map(
-                |SessionKey {
-                     tenant: t,
-                     session: id,
-                 }| Key::WrappedKey(t, id),
-            )?,
+            kind::SESSION => self.of_session(Key::Session)?,
+            kind::BODY => self.of_session(Key::Body)?,
+            kind::WRAPPED_KEY => self.of_session(Key::WrappedKey)?,
             kind::CHUNK_INFO => Key::ChunkInfo(self.chunk()?),
             kind::CHUNK => Key::Chunk(self.chunk()?),
             kind::IDEMPOTENCY => Key::Idempotency(self.tenant()?, self.slot()?, self.take()?),
@@ -128,24 +118,14 @@ impl Reader<'_> {
             kind::REVISION => self
                 .versioned()
                 .map(|(t, id, at)| Key::Revision(t, id, at))?,
-            kind::STAGED_SESSION => self.session().map(
-                |SessionKey {
-                     tenant: t,
-                     session: id,
-                 }| Key::StagedSession(t, id),
-            )?,
-            kind::PENDING_REDIRECT => self.session().map(
-                |SessionKey {
-                     tenant: t,
-                     session: id,
-                 }| Key::PendingRedirect(t, id),
-            )?,
+            kind::STAGED_SESSION => self.of_session(Key::StagedSession)?,
+            kind::PENDING_REDIRECT => self.of_session(Key::PendingRedirect)?,
             kind::AUDIT => Key::Audit(self.tenant()?, u64::from_be_bytes(self.take()?)),
             kind::AUDIT_HEAD => Key::AuditHead(self.tenant()?),
             kind::TENANT_KEYS => Key::TenantKeys(self.tenant()?),
             kind::INDEX_TOKEN => {
-                let (tenant, mark) = (self.tenant()?, self.take()?);
-                Key::IndexToken(tenant, mark, SessionId::from_bytes(self.take()?))
+                let (tenant, token) = (self.tenant()?, self.take()?);
+                Key::IndexToken(tenant, token, SessionId::from_bytes(self.take()?))
             }
             kind::REVISION_BODY => self
                 .versioned()
@@ -203,33 +183,13 @@ impl Reader<'_> {
     fn due(&mut self) -> Option<Due> {
         let [first] = self.take()?;
         Some(match first {
-            kind::DUE_EXPIRE => self.session().map(
-                |SessionKey {
-                     tenant: t,
-                     session: id,
-                 }| Due::Expire(t, id),
-            )?,
-            kind::DUE_PURGE => self.session().map(
-                |SessionKey {
-                     tenant: t,
-                     session: id,
-                 }| Due::Purge(t, id),
-            )?,
-            kind::DUE_TOMBSTONE => self.session().map(
-                |SessionKey {
-                     tenant: t,
-                     session: id,
-                 }| Due::Tombstone(t, id),
-            )?,
+            kind::DUE_EXPIRE => self.of_session(Due::Expire)?,
+            kind::DUE_PURGE => self.of_session(Due::Purge)?,
+            kind::DUE_TOMBSTONE => self.of_session(Due::Tombstone)?,
             kind::DUE_IDEMPOTENCY => Due::Idempotency(self.tenant()?, self.slot()?, self.take()?),
             kind::DUE_CHUNK => Due::Chunk(self.chunk()?),
             kind::DUE_API_KEY => Due::Credential(KeyHash(self.take()?)),
-            kind::DUE_ABORT_MOVE => self.session().map(
-                |SessionKey {
-                     tenant: t,
-                     session: id,
-                 }| Due::AbortMove(t, id),
-            )?,
+            kind::DUE_ABORT_MOVE => self.of_session(Due::AbortMove)?,
             kind::DUE_REVISION => self
                 .versioned()
                 .map(|(t, id, at)| Due::Revision(t, id, at))?,

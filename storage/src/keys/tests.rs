@@ -123,8 +123,8 @@ fn any_tenant_key() -> impl Strategy<Value = Key> {
                     tenant: t,
                     session: id,
                 },
-                mark,
-            )| Key::IndexToken(t, mark, id)
+                token,
+            )| Key::IndexToken(t, token, id)
         ),
     ]
 }

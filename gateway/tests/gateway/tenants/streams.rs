@@ -54,9 +54,9 @@ async fn open_streams_end_within_a_second_of_their_key() {
         let (mut stream, mut seen) = events_with(&setup, &session, shown, "").await;
         end(&setup, &owner, &made, how).await;
         let begun = Instant::now();
-        let told = socket.receive().await;
+        let received = socket.receive().await;
         let expected = (&json!("error"), &json!("unauthorized"));
-        assert_eq!((&told["type"], &told["code"]), expected, "{how}");
+        assert_eq!((&received["type"], &received["code"]), expected, "{how}");
         assert_eq!(socket.close_code().await, 1008, "{how}");
         read_until(&mut stream, &mut seen, "event: ended\ndata: {").await;
         read_until(&mut stream, &mut seen, "\"unauthorized\"").await;
@@ -85,9 +85,9 @@ async fn a_session_that_is_delivered_is_a_read() {
         setup
             .fake
             .send_current(tenant, session.parse().expect("an id"));
-        let told = socket.receive().await;
-        if told["type"] != "session.updated" {
-            break told;
+        let received = socket.receive().await;
+        if received["type"] != "session.updated" {
+            break received;
         }
         delivered += 1;
         assert!(delivered < 12, "deliveries take calls of the day");

@@ -177,7 +177,7 @@ fn arrival(version: Version) -> SessionTransfer {
         updated: at,
         expires: None,
         summary: Blob::default(),
-        marks: Vec::new(),
+        index_tokens: Vec::new(),
         plain_bytes: 1,
         chunks: 0,
         revisions: 0,

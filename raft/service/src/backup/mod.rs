@@ -145,7 +145,7 @@ impl Inner {
                 .propose_to_group(group, &command, Instant::now() + STEP_TIMEOUT)
                 .await?
             {
-                Outcome::Done { changed: swept } => Ok(u64::from(swept)),
+                Outcome::Done { changed } => Ok(u64::from(changed)),
                 // The session's tenant was erased since.
                 Outcome::Rejected(Rejection::Erased) => Ok(0),
                 Outcome::Rejected(Rejection::Invalid(why)) => Err(Refused::Invalid(why).into()),

@@ -196,9 +196,9 @@ impl Inner {
         let mut lookup = LookupState::default();
         for _ in 0..MAX_HOPS {
             let group = self.group_of(&self.links()?, key.session)?;
-            let look = Query::Location(key.tenant, key.session);
+            let query = Query::Location(key.tenant, key.session);
             let until = deadline.min(Instant::now() + QUERY_TIMEOUT);
-            match self.query_group(group, look, until).await {
+            match self.query_group(group, query, until).await {
                 Ok(QueryReply::Location(Location::Moved(away))) => {
                     if !self.home_cache.learn(key.session, away.home, away.epoch) {
                         return Self::group_in_region(&self.links()?, key.session, away.home);
@@ -237,16 +237,16 @@ impl Inner {
         };
         let groups = self.groups_for_session(&self.links()?, key)?.into_iter();
         let until = deadline.min(Instant::now() + QUERY_TIMEOUT);
-        let looks = groups.filter(serves).map(async |group| {
-            let look = Query::Conflicts(key.tenant, key.session);
-            match self.query_group(group, look, until).await? {
+        let queries = groups.filter(serves).map(async |group| {
+            let query = Query::Conflicts(key.tenant, key.session);
+            match self.query_group(group, query, until).await? {
                 QueryReply::Conflicts(found) => Ok((!found.is_empty()).then_some(group)),
                 _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
             }
         });
         let (mut found, mut end) = (None, Ok(asked));
-        for seen in join_all(looks).await {
-            match seen {
+        for queried in join_all(queries).await {
+            match queried {
                 Ok(group) => found = found.or(group),
                 Err(error) => end = Err(error),
             }
@@ -261,8 +261,8 @@ impl Inner {
         deadline: Instant,
     ) -> Result<Vec<ConflictSummary>, TryError> {
         let group = self.home_group(key, deadline).await?;
-        let look = Query::Conflicts(key.tenant, key.session);
-        match self.query_group(group, look, deadline).await? {
+        let query = Query::Conflicts(key.tenant, key.session);
+        match self.query_group(group, query, deadline).await? {
             QueryReply::Conflicts(found) => Ok(found),
             _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
         }
@@ -275,13 +275,13 @@ impl Inner {
         deadline: Instant,
     ) -> Result<Vec<(SessionId, u32)>, TryError> {
         let shards = self.serving_shards(&self.links()?, tenant)?;
-        let looks = shards.into_iter();
-        let looks =
-            looks.map(|shard| self.query_group(shard, Query::Conflicting(tenant), deadline));
+        let queries = shards.into_iter();
+        let queries =
+            queries.map(|shard| self.query_group(shard, Query::Conflicting(tenant), deadline));
         // A conflict that is not delivered yet may be in two regions.
         let mut all = BTreeMap::new();
-        for seen in try_join_all(looks).await? {
-            let QueryReply::Conflicting(found) = seen else {
+        for queried in try_join_all(queries).await? {
+            let QueryReply::Conflicting(found) = queried else {
                 return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
             };
             for (session, count) in found {

@@ -136,9 +136,9 @@ impl Inner {
         own: RegionId,
         loss: u32,
     ) -> Result<u64, TryError> {
-        let look = Query::TakenOver(own);
+        let query = Query::TakenOver(own);
         match self
-            .query_group(there, look, Instant::now() + QUERY_TIMEOUT)
+            .query_group(there, query, Instant::now() + QUERY_TIMEOUT)
             .await?
         {
             QueryReply::TakenOver(taken, changes) if taken.loss >= loss => Ok(changes),

@@ -64,8 +64,8 @@ impl LostRegion<'_> {
 
 /// Adjusts the location that the successor reports for a staged session. A deletion in another epoch than the staged
 /// version's is not the deletion of that version.
-const fn relative_location(seen: Location, arrived: Version) -> Location {
-    match seen {
+const fn relative_location(queried: Location, arrived: Version) -> Location {
+    match queried {
         // The session was undeleted since that deletion.
         Location::Deleted(Some(ended)) if ended.epoch < arrived.epoch => Location::Unknown,
         // The session continued without the staged version, and was deleted later. The staged version becomes a
@@ -73,7 +73,7 @@ const fn relative_location(seen: Location, arrived: Version) -> Location {
         Location::Deleted(Some(ended)) if ended.epoch > arrived.epoch => {
             Location::Here(ended.epoch, None)
         }
-        seen => seen,
+        queried => queried,
     }
 }
 
@@ -310,14 +310,14 @@ impl Inner {
         }
         let epoch = arrival.moving.epoch;
         let there = Self::group_in_region(&self.links()?, key.session, successor)?;
-        let look = Query::Location(key.tenant, key.session);
-        let seen = self
-            .query_group(there, look, Instant::now() + QUERY_TIMEOUT)
+        let query = Query::Location(key.tenant, key.session);
+        let queried = self
+            .query_group(there, query, Instant::now() + QUERY_TIMEOUT)
             .await?;
-        let QueryReply::Location(seen) = seen else {
+        let QueryReply::Location(queried) = queried else {
             return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
         };
-        let step = match relative_location(seen, arrival.live.version) {
+        let step = match relative_location(queried, arrival.live.version) {
             // The successor knows of the move, so the old region had committed it.
             Location::Moved(away) if (away.home, away.epoch) == (self.region, epoch) => {
                 MoveStep::Activate(epoch)

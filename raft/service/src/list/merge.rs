@@ -300,13 +300,13 @@ impl Inner {
         count: usize,
         deadline: Instant,
     ) -> Result<Vec<(Vec<SessionId>, Option<SessionId>)>, TryError> {
-        let looks = groups.iter().copied().map(|group| async move {
-            let look = Query::Ids(request.tenant, after, count);
-            match self.query_group(group, look, deadline).await? {
+        let queries = groups.iter().copied().map(|group| async move {
+            let query = Query::Ids(request.tenant, after, count);
+            match self.query_group(group, query, deadline).await? {
                 QueryReply::Ids(ids, read_to) => Ok((ids, read_to)),
                 _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
             }
         });
-        try_join_all(looks).await
+        try_join_all(queries).await
     }
 }

@@ -66,10 +66,10 @@ impl PartRequest {
     }
 
     /// An index token that all requested sessions have.
-    fn index_token(&self, marker: &IndexTokenizer) -> Option<IndexToken> {
-        let name = self.name.iter().map(|name| marker.of_name(name));
+    fn index_token(&self, tokenizer: &IndexTokenizer) -> Option<IndexToken> {
+        let name = self.name.iter().map(|name| tokenizer.of_name(name));
         let tags = self.tag.iter().chain(&self.scope);
-        name.chain(tags.map(|tag| marker.of_tag(tag))).next()
+        name.chain(tags.map(|tag| tokenizer.of_tag(tag))).next()
     }
 }
 

@@ -174,8 +174,8 @@ impl Inner {
         group: GroupId,
         deadline: Instant,
     ) -> Result<Location, TryError> {
-        let look = Query::Location(request.tenant, session);
-        match self.query_group(group, look, deadline).await? {
+        let query = Query::Location(request.tenant, session);
+        match self.query_group(group, query, deadline).await? {
             QueryReply::Location(known) => Ok(known),
             _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
         }

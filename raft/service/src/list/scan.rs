@@ -55,8 +55,8 @@ fn records(
     among: Option<IndexToken>,
     limit: usize,
 ) -> Result<Vec<(SessionId, Record)>, StateError> {
-    if let Some(mark) = among {
-        let marked = shard::sessions_with_token(view, tenant, mark, begin, limit)?;
+    if let Some(token) = among {
+        let marked = shard::sessions_with_token(view, tenant, token, begin, limit)?;
         let records = marked.into_iter().map(|session| {
             let record = Record::load(view, tenant, session)?;
             let lost = || StateError::Damaged("the index has what is not there".to_owned());
@@ -149,7 +149,7 @@ impl<V: StateRead> Reader<'_, V> {
         let among = match request.is_filtered() {
             false => None,
             true => match IndexTokenizer::load(self.view, self.keys, tenant)? {
-                Some(marker) => request.index_token(&marker),
+                Some(tokenizer) => request.index_token(&tokenizer),
                 // The tenant never had a session here.
                 None => return Ok(scanned),
             },

@@ -380,9 +380,9 @@ impl Inner {
                 AckState::Wait(waits, until) => {
                     sent.wake.notify_one();
                     let left = permit::release_while_waiting();
-                    let told = timeout_at(until.min(deadline), waits).await;
+                    let notice = timeout_at(until.min(deadline), waits).await;
                     drop(left);
-                    match told {
+                    match notice {
                         Ok(Ok(())) => return Ok(true),
                         // The stream has begun again.
                         Ok(Err(_)) => continue,

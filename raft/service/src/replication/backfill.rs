@@ -168,9 +168,9 @@ impl Inner {
             let same = placement::overlapping_shards(shard, shards, others);
             for other in same.filter(|_| region != own) {
                 let there = GroupId::Shard(region, other);
-                let look = Query::ReplicaCount(tenant);
+                let query = Query::ReplicaCount(tenant);
                 match self
-                    .query_group(there, look, Instant::now() + CHANGE_TIMEOUT)
+                    .query_group(there, query, Instant::now() + CHANGE_TIMEOUT)
                     .await?
                 {
                     // The answer is the number of copies.

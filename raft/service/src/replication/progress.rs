@@ -18,9 +18,9 @@ pub(super) struct ProgressUpdates {
 
 impl ProgressUpdates {
     /// For a region that has recorded that it has all changes up to here.
-    pub(super) const fn new(told: u64) -> Self {
+    pub(super) const fn new(recorded: u64) -> Self {
         Self {
-            recorded: told,
+            recorded,
             last_complete: None,
             is_in_flight: false,
         }

@@ -85,13 +85,13 @@ impl Inner {
         until: Instant,
     ) -> Result<TenantContext, TryError> {
         let keys = Box::pin(self.tenant_keys(group, tenant, until)).await?;
-        let marker =
+        let tokenizer =
             IndexTokenizer::load(&View::of(group)?, &self.keys, tenant).map_err(open_error)?;
-        let marker = marker.ok_or(ContentError::Missing("the key of a tenant's index"))?;
+        let tokenizer = tokenizer.ok_or(ContentError::Missing("the key of a tenant's index"))?;
         Ok(TenantContext {
             tenant,
             keys,
-            tokenizer: marker,
+            tokenizer,
         })
     }
 
@@ -114,7 +114,7 @@ impl Inner {
             .open_session_key(&context.keys, session_key, &key.0);
         let opened = opened.map_err(open_error)?;
         let summary = content::open_summary(&opened, session_key, &live.summary)?;
-        live.marks = context.tokenizer.of(&summary);
+        live.index_tokens = context.tokenizer.of(&summary);
         Ok(())
     }
 

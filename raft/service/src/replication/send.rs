@@ -331,9 +331,9 @@ impl Inner {
         let batches = std::mem::take(&mut part.batches).into_iter();
         let view = &part.view;
         let taken = batches.map(|(there, batch)| self.deliver_batch(there, batch, view));
-        let told = try_join_all(taken).await?;
-        let upto = told.iter().map(|(upto, _)| *upto).min().unwrap_or(0);
-        part.refused.extend(told.into_iter().flat_map(|it| it.1));
+        let answers = try_join_all(taken).await?;
+        let upto = answers.iter().map(|(upto, _)| *upto).min().unwrap_or(0);
+        part.refused.extend(answers.into_iter().flat_map(|it| it.1));
         Ok((part, upto))
     }
 

@@ -171,9 +171,9 @@ impl Inner {
     /// Reads this node's copy of the directory's state.
     pub(super) fn read_directory<T>(
         &self,
-        look: impl FnOnce(&View) -> Result<T, StateError>,
+        query: impl FnOnce(&View) -> Result<T, StateError>,
     ) -> Result<T, TryError> {
-        Ok(look(&View::of(&self.directory()?)?)?)
+        Ok(query(&View::of(&self.directory()?)?)?)
     }
 
     /// See [`model::tenant::service::Tenancy::identify`].
@@ -207,8 +207,8 @@ impl Inner {
             return access.retention;
         }
         let begun = self.identities.generation();
-        let look = |view: &View| Ok((tenants::load(view, TenantId::DEFAULT)?, Plans::load(view)?));
-        let Ok((Some(tenant), plans)) = self.read_meta(look) else {
+        let query = |view: &View| Ok((tenants::load(view, TenantId::DEFAULT)?, Plans::load(view)?));
+        let Ok((Some(tenant), plans)) = self.read_meta(query) else {
             return Retention::NONE;
         };
         let access = Access {
@@ -260,8 +260,8 @@ impl Inner {
 
     /// What a valid key permits, by this node's copy of tenants and plans.
     pub(super) fn access_of(&self, key: ApiKey) -> Result<Option<Arc<Access>>, TryError> {
-        let look = |view: &View| Ok((tenants::load(view, key.tenant)?, Plans::load(view)?));
-        let (tenant, plans) = self.read_meta(look)?;
+        let query = |view: &View| Ok((tenants::load(view, key.tenant)?, Plans::load(view)?));
+        let (tenant, plans) = self.read_meta(query)?;
         let access = tenant.and_then(|tenant| Access::of(key, &tenant, &plans));
         Ok(access.map(Arc::new))
     }

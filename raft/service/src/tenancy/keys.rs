@@ -114,10 +114,10 @@ impl Inner {
             return Err(TryError::Busy);
         }
         let denial = NodeRequest::Deny(tenant, key, hash);
-        let told = self.notify_all(&denial);
+        let notified = self.notify_all(&denial);
         let revoke = KeyCommand::Revoke { tenant, key };
         let logged = self.change_key(revoke, Instant::now() + REVOKE_TIMEOUT);
-        let (mut spread, logged) = tokio::join!(told, logged);
+        let (mut spread, logged) = tokio::join!(notified, logged);
         spread.committed = logged.is_ok();
         Ok(spread)
     }
@@ -125,13 +125,13 @@ impl Inner {
     /// The hash of a tenant's key: from this node's copy of the directory, brought up to date if need be, or else from
     /// the region that has all keys.
     async fn find_key(&self, tenant: TenantId, key: KeyId) -> Result<KeyHash, TryError> {
-        let look = |view: &View| ApiKey::hash_of(view, tenant, key);
+        let query = |view: &View| ApiKey::hash_of(view, tenant, key);
         if self.stores_keys_of(tenant)? {
-            if let Some(hash) = self.read_directory(look)? {
+            if let Some(hash) = self.read_directory(query)? {
                 return Ok(hash);
             }
             self.directory()?.barrier(CONFIRM_TIMEOUT).await?;
-            if let Some(hash) = self.read_directory(look)? {
+            if let Some(hash) = self.read_directory(query)? {
                 return Ok(hash);
             }
         }
@@ -216,15 +216,15 @@ impl Inner {
         let me = links.directory.me();
         let nodes = links.directory.nodes();
         let tell = |node: NodeId| async move {
-            let told = match node == me {
+            let notified = match node == me {
                 true => self.handle_node_request(what).await.map(drop),
                 false => self.request_node(node, what.clone()).await.map(drop),
             };
-            (node, told.is_ok())
+            (node, notified.is_ok())
         };
         let mut spread = Propagation::default();
-        for (node, told) in join_all(nodes.into_iter().map(tell)).await {
-            match told {
+        for (node, notified) in join_all(nodes.into_iter().map(tell)).await {
+            match notified {
                 true => spread.confirmed.push(node),
                 false => spread.missing.push(node),
             }

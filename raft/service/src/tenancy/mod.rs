@@ -68,11 +68,11 @@ impl Inner {
     /// Reads this node's copy of the meta group's state.
     pub(crate) fn read_meta<T>(
         &self,
-        look: impl FnOnce(&View) -> Result<T, model::state::StateError>,
+        query: impl FnOnce(&View) -> Result<T, model::state::StateError>,
     ) -> Result<T, TryError> {
         let view = self.meta()?.view();
         let view = view.map_err(|_closed| TryError::NotReady(NotReadyReason::Stale))?;
-        Ok(look(&View::from(view))?)
+        Ok(query(&View::from(view))?)
     }
 
     /// Refuses a change of tenants or plans that the meta group would refuse. This node's copy may be behind, so it is
@@ -176,8 +176,8 @@ impl Tenancy for Service {
     }
 
     fn stored_tenant(&self, tenant: TenantId) -> Result<Option<Tenant>, Failure> {
-        let look = |view: &View| tenants::load(view, tenant);
-        self.inner.read_meta(look).map_err(fail)
+        let query = |view: &View| tenants::load(view, tenant);
+        self.inner.read_meta(query).map_err(fail)
     }
 
     async fn tenant_named(&self, name: &str) -> Result<Option<Tenant>, Failure> {

@@ -293,11 +293,11 @@ impl Inner {
     async fn query_keys(
         &self,
         region: RegionId,
-        look: Query,
+        query: Query,
     ) -> Result<Vec<(KeyHash, ApiKey)>, TryError> {
         let group = placement::directory_group(region);
         match self
-            .query_group(group, look, Instant::now() + QUERY_TIMEOUT)
+            .query_group(group, query, Instant::now() + QUERY_TIMEOUT)
             .await?
         {
             QueryReply::ApiKeys(keys) => Ok(keys),

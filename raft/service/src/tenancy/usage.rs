@@ -52,8 +52,8 @@ impl Inner {
         deadline: Instant,
     ) -> Result<(), TryError> {
         loop {
-            let look = Query::Unbooked(tenant);
-            let QueryReply::Unbooked(rows) = self.query_group(shard, look, deadline).await? else {
+            let query = Query::Unbooked(tenant);
+            let QueryReply::Unbooked(rows) = self.query_group(shard, query, deadline).await? else {
                 return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
             };
             let last = rows.len() < MAX_BOOKED_ACTIVATIONS;
@@ -88,8 +88,8 @@ impl Inner {
     ) -> Result<(Vec<LedgerRecord>, LedgerHead), TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let ledger = self.book_all(tenant, deadline).await?;
-        let look = Query::Records(tenant, after, limit.min(MAX_RECORDS));
-        match self.query_group(ledger, look, deadline).await? {
+        let query = Query::Records(tenant, after, limit.min(MAX_RECORDS));
+        match self.query_group(ledger, query, deadline).await? {
             QueryReply::Records(records, head) => Ok((records, head)),
             _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
         }
@@ -104,12 +104,12 @@ impl Inner {
     ) -> Result<Vec<DayUsage>, TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let (_, shards) = self.ledger_and_shards(tenant)?;
-        let looks = shards
+        let queries = shards
             .into_iter()
             .map(|shard| self.query_group(shard, Query::Days(tenant, (from, to)), deadline));
         let mut of_shards = Vec::new();
-        for seen in try_join_all(looks).await? {
-            let QueryReply::Days(days) = seen else {
+        for queried in try_join_all(queries).await? {
+            let QueryReply::Days(days) = queried else {
                 return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
             };
             of_shards.push(days);
@@ -163,9 +163,9 @@ impl Inner {
         limit: usize,
     ) -> Result<(Vec<AuditRecord>, LedgerHead), TryError> {
         let (ledger, _) = self.ledger_and_shards(tenant)?;
-        let look = Query::Audit(tenant, after, limit.min(MAX_RECORDS));
+        let query = Query::Audit(tenant, after, limit.min(MAX_RECORDS));
         match self
-            .query_group(ledger, look, Instant::now() + CHANGE_TIMEOUT)
+            .query_group(ledger, query, Instant::now() + CHANGE_TIMEOUT)
             .await?
         {
             QueryReply::Audit(records, head) => Ok((records, head)),
@@ -179,9 +179,9 @@ impl Inner {
             return Ok(LedgerHead::default());
         }
         let (ledger, _) = self.ledger_and_shards(tenant)?;
-        let look = Query::AuditRemoved(tenant);
+        let query = Query::AuditRemoved(tenant);
         match self
-            .query_group(ledger, look, Instant::now() + CHANGE_TIMEOUT)
+            .query_group(ledger, query, Instant::now() + CHANGE_TIMEOUT)
             .await?
         {
             QueryReply::AuditRemoved(ended) => Ok(ended),
@@ -204,9 +204,9 @@ impl Inner {
         to: Day,
     ) -> Result<Vec<(Day, CallCounts)>, TryError> {
         let (ledger, _) = self.ledger_and_shards(tenant)?;
-        let look = Query::Calls(tenant, (from, to));
+        let query = Query::Calls(tenant, (from, to));
         match self
-            .query_group(ledger, look, Instant::now() + CHANGE_TIMEOUT)
+            .query_group(ledger, query, Instant::now() + CHANGE_TIMEOUT)
             .await?
         {
             QueryReply::Calls(days) => Ok(days),
@@ -221,9 +221,9 @@ impl Inner {
         month: Month,
     ) -> Result<Vec<(u32, u64, u64)>, TryError> {
         let (ledger, _) = self.ledger_and_shards(tenant)?;
-        let look = Query::BadMinutes(tenant, month);
+        let query = Query::BadMinutes(tenant, month);
         match self
-            .query_group(ledger, look, Instant::now() + CHANGE_TIMEOUT)
+            .query_group(ledger, query, Instant::now() + CHANGE_TIMEOUT)
             .await?
         {
             QueryReply::BadMinutes(minutes) => Ok(minutes),
@@ -234,12 +234,12 @@ impl Inner {
     pub(super) async fn analytics(&self, tenant: TenantId) -> Result<SessionAnalytics, TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let (_, shards) = self.ledger_and_shards(tenant)?;
-        let looks = shards
+        let queries = shards
             .into_iter()
             .map(|shard| self.query_group(shard, Query::Analytics(tenant), deadline));
         let mut whole = SessionAnalytics::default();
-        for seen in try_join_all(looks).await? {
-            let QueryReply::Analytics(part) = seen else {
+        for queried in try_join_all(queries).await? {
+            let QueryReply::Analytics(part) = queried else {
                 return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
             };
             whole = whole.merge(&part);

@@ -98,7 +98,7 @@ impl Local {
                     continue;
                 }
             };
-            let told = if self.reload {
+            let notice = if self.reload {
                 self.current_document(watched, &replica).await
             } else if let Some(event) = self.backlog.pop_front() {
                 self.event_to_change(watched, &replica, &event).await
@@ -114,7 +114,7 @@ impl Local {
                     }
                 }
             };
-            match told {
+            match notice {
                 Ok(Some(next)) => return next,
                 Ok(None) => {}
                 // Another replica may have the session undamaged.

@@ -1,6 +1,6 @@
 //! [`Sessions`]: the interface between the gateway and the replicated store.
 //!
-//! The gateway uses it, `raft` implements it, and `node` connects the two. A call ends with an answer, with a final
+//! The gateway uses it, `service` implements it, and `node` connects the two. A call ends with an answer, with a final
 //! refusal ([`Refused`]), or with a failure that says whether anything may have changed ([`Failure`]).
 
 mod failure;

@@ -25,10 +25,10 @@ pub(super) fn update_tokens(
     old: &[IndexToken],
     new: &[IndexToken],
 ) {
-    for gone in old.iter().filter(|mark| !new.contains(mark)) {
+    for gone in old.iter().filter(|token| !new.contains(token)) {
         state.delete(Key::IndexToken(tenant, *gone, session));
     }
-    for come in new.iter().filter(|mark| !old.contains(mark)) {
+    for come in new.iter().filter(|token| !old.contains(token)) {
         state.put(Key::IndexToken(tenant, *come, session), Bytes::new());
     }
 }
@@ -40,16 +40,16 @@ pub(super) fn update_tokens(
 pub fn sessions_with_token(
     state: &impl StateRead,
     tenant: TenantId,
-    mark: IndexToken,
+    token: IndexToken,
     from: SessionId,
     limit: usize,
 ) -> Result<Vec<SessionId>, StateError> {
-    let rows = state.scan(&Key::IndexToken(tenant, mark, from), limit)?;
+    let rows = state.scan(&Key::IndexToken(tenant, token, from), limit)?;
     let own = rows.into_iter().map_while(|(key, _)| {
         let Key::IndexToken(owner, under, session) = key else {
             return None;
         };
-        ((owner, under) == (tenant, mark)).then_some(session)
+        ((owner, under) == (tenant, token)).then_some(session)
     });
     Ok(own.collect())
 }

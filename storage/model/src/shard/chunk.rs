@@ -141,15 +141,15 @@ pub(super) fn remove_unreferenced(
     tenant: TenantId,
     chunks: &[ChunkId],
 ) -> Result<Outcome, StateError> {
-    let mut swept: u32 = 0;
+    let mut changed: u32 = 0;
     for &chunk in chunks {
         let info = load(state, chunk)?;
         if info.is_some_and(|info| info.tenant == tenant && info.references == 0) {
             remove_if_unreferenced(state, chunk)?;
-            swept = swept.saturating_add(1);
+            changed = changed.saturating_add(1);
         }
     }
-    Ok(Outcome::Done { changed: swept })
+    Ok(Outcome::Done { changed })
 }
 
 /// Removes a chunk if it still has no reference.

@@ -156,17 +156,17 @@ pub(super) fn rewrap(
     state: &mut impl StateWrite,
     forms: &[RewrappedKey],
 ) -> Result<Outcome, StateError> {
-    let mut swept: u32 = 0;
+    let mut changed: u32 = 0;
     for form in forms {
         let place = Key::WrappedKey(form.tenant, form.session);
         if state.get(&place)?.is_some_and(|there| there == form.old.0)
             && refusal(state, form.tenant, &form.new)?.is_none()
         {
             state.put(place, form.new.0.clone());
-            swept = swept.saturating_add(1);
+            changed = changed.saturating_add(1);
         }
     }
-    Ok(Outcome::Done { changed: swept })
+    Ok(Outcome::Done { changed })
 }
 
 pub(super) fn apply(

@@ -103,22 +103,28 @@ impl Erase {
         now: UnixMillis,
         events: &mut Vec<Event>,
     ) -> Result<Outcome, StateError> {
-        let swept = match self {
+        let changed = match self {
             Self::Session {
                 session,
-                notify_regions: tell,
-            } => erase_session(state, SessionKey { tenant, session }, tell, now, events)?,
+                notify_regions,
+            } => erase_session(
+                state,
+                SessionKey { tenant, session },
+                notify_regions,
+                now,
+                events,
+            )?,
             Self::Tenant => erase_tenant(state, tenant)?,
             Self::Remains => remove_rest(state, tenant, now, events)?,
         };
-        Ok(Outcome::Done { changed: swept })
+        Ok(Outcome::Done { changed })
     }
 }
 
 fn erase_session(
     state: &mut impl StateWrite,
     SessionKey { tenant, session }: SessionKey,
-    tell: bool,
+    notify_regions: bool,
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<u32, StateError> {
@@ -130,7 +136,7 @@ fn erase_session(
     let number = encryption_keys::count_erasure(state)?;
     let erased = Record::Erased(Erasure { number, at: now });
     state.put(Key::Session(tenant, session), erased.encode());
-    if tell {
+    if notify_regions {
         state.put(
             Key::PendingRedirect(tenant, session),
             codec::encode(&session.birth_region()),
@@ -169,7 +175,12 @@ fn destroy(
         Some(Record::Live(live)) => {
             replication::update_counts(state, tenant, live.feed_position, None)?;
             write::remove_content(state, SessionKey { tenant, session }, &live)?;
-            blind_index::update_tokens(state, SessionKey { tenant, session }, &live.marks, &[]);
+            blind_index::update_tokens(
+                state,
+                SessionKey { tenant, session },
+                &live.index_tokens,
+                &[],
+            );
             let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
             counters.deleted(live.plain_bytes);
             counters.put(state, tenant);
@@ -217,7 +228,7 @@ fn remove_rest(
     }
     state.delete(Key::WrappedKey(tenant, INDEX_KEY_ID));
     let first = Key::Session(tenant, SessionId::from_bytes([0; 16]));
-    let mut swept: u32 = 0;
+    let mut changed: u32 = 0;
     for (key, value) in state.scan(&first, MAX_SESSIONS_PER_COMMAND)? {
         let Key::Session(owner, session) = key else {
             break;
@@ -233,9 +244,9 @@ fn remove_rest(
             events,
         )?;
         state.delete(key);
-        swept = swept.saturating_add(1);
+        changed = changed.saturating_add(1);
     }
-    Ok(swept)
+    Ok(changed)
 }
 
 /// Restores a deleted session.
@@ -292,7 +303,12 @@ pub(super) fn undelete(
     };
     replication::update_counts(state, tenant, None, live.feed_position)?;
     write::schedule_expiry(state, SessionKey { tenant, session }, live.expires);
-    blind_index::update_tokens(state, SessionKey { tenant, session }, &[], &live.marks);
+    blind_index::update_tokens(
+        state,
+        SessionKey { tenant, session },
+        &[],
+        &live.index_tokens,
+    );
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.add_session(live.plain_bytes);
     counters.put(state, tenant);

@@ -232,7 +232,12 @@ fn commit(
         return Ok(Outcome::Rejected(Rejection::Moving));
     };
     state.delete(Key::Due(moving.until, Due::AbortMove(tenant, session)));
-    blind_index::update_tokens(state, SessionKey { tenant, session }, &live.marks, &[]);
+    blind_index::update_tokens(
+        state,
+        SessionKey { tenant, session },
+        &live.index_tokens,
+        &[],
+    );
     replication::update_counts(state, tenant, live.feed_position, None)?;
     let (version, bytes, key) = (
         live.version,
@@ -402,7 +407,7 @@ pub(super) fn install(
         idempotency::import(state, tenant, hash, &kept)?;
     }
     write::schedule_expiry(state, key, live.expires);
-    blind_index::update_tokens(state, key, &[], &live.marks);
+    blind_index::update_tokens(state, key, &[], &live.index_tokens);
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.add_session(live.plain_bytes);
     if from != home {

@@ -73,8 +73,8 @@ pub struct Content {
 
 impl Content {
     pub(super) fn weight(&self) -> usize {
-        let marks = size_of_val(self.index_tokens.as_slice());
-        let summary = self.summary.0.len().saturating_add(marks);
+        let index_tokens = size_of_val(self.index_tokens.as_slice());
+        let summary = self.summary.0.len().saturating_add(index_tokens);
         self.body.weight().saturating_add(summary)
     }
 }
@@ -121,7 +121,7 @@ pub struct Live {
     /// The encrypted summary, for lists.
     pub summary: Blob,
     /// The index tokens of the name and the tags, without duplicates.
-    pub marks: Vec<IndexToken>,
+    pub index_tokens: Vec<IndexToken>,
     /// Length of the document's sections before compression, in bytes.
     pub plain_bytes: u64,
     /// The number of chunks of the body. If it is zero, the body can be replaced without reading it.
@@ -219,8 +219,8 @@ impl Record {
 
     pub(super) fn encode(&self) -> Bytes {
         let about = |live: &Live| {
-            let marks = size_of_val(live.marks.as_slice());
-            live.summary.0.len().saturating_add(marks)
+            let index_tokens = size_of_val(live.index_tokens.as_slice());
+            live.summary.0.len().saturating_add(index_tokens)
         };
         let summary = match self {
             Self::Live(live) => about(live),

@@ -98,7 +98,7 @@ pub(super) fn trim(
         revision: 0,
     };
     let first = Key::Retained(tenant, UnixMillis(0), SessionId::from_bytes([0; 16]), none);
-    let mut swept: u32 = 0;
+    let mut changed: u32 = 0;
     for (key, _) in state.scan(&first, MAX_TRIMMED)? {
         let Key::Retained(owner, since, session, version) = key else {
             break;
@@ -112,9 +112,9 @@ pub(super) fn trim(
             version,
             since,
         };
-        swept = swept.saturating_add(u32::from(retained.discard(state)?));
+        changed = changed.saturating_add(u32::from(retained.discard(state)?));
     }
-    Ok(Outcome::Done { changed: swept })
+    Ok(Outcome::Done { changed })
 }
 
 impl Retained {

@@ -33,7 +33,12 @@ pub(super) fn write_tombstone(
     let change =
         replication::refresh_position(state, SessionKey { tenant, session }, live.feed_position)?;
     replication::update_counts(state, tenant, live.feed_position.take(), None)?;
-    blind_index::update_tokens(state, SessionKey { tenant, session }, &live.marks, &[]);
+    blind_index::update_tokens(
+        state,
+        SessionKey { tenant, session },
+        &live.index_tokens,
+        &[],
+    );
     if live.home != session.birth_region() {
         // The birth region, which requests ask first, must learn of the deletion.
         state.put(

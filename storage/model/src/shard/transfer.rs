@@ -90,9 +90,9 @@ impl SessionTransfer {
         let bodies = bodies.chain([&self.body]).map(Body::weight).sum::<usize>();
         let kept = self.idempotency_outcomes.len().saturating_mul(128);
         let summary = self.live.summary.0.len();
-        let marks = size_of_val(self.live.marks.as_slice());
+        let index_tokens = size_of_val(self.live.index_tokens.as_slice());
         let remembered = self.live.remembered.weight();
-        [kept, summary, marks, remembered, self.key.0.len()]
+        [kept, summary, index_tokens, remembered, self.key.0.len()]
             .into_iter()
             .fold(bodies, usize::saturating_add)
     }
@@ -163,7 +163,7 @@ fn all_of(
     with_revisions: bool,
 ) -> Result<SessionTransfer, StateError> {
     // Index tokens are valid in this shard only.
-    live.marks.clear();
+    live.index_tokens.clear();
     let key = state.get(&Key::WrappedKey(tenant, session))?;
     let body: Option<Body> = state::load(state, &Key::Body(tenant, session))?;
     let (Some(key), Some(body)) = (key, body) else {

@@ -229,7 +229,7 @@ fn create(
         updated: target.now,
         expires: None,
         summary: content.summary.clone(),
-        marks: Vec::new(),
+        index_tokens: Vec::new(),
         plain_bytes: content.plain_bytes,
         chunks: 0,
         revisions: 0,
@@ -318,10 +318,10 @@ fn store(
     blind_index::update_tokens(
         state,
         SessionKey { tenant, session },
-        &live.marks,
+        &live.index_tokens,
         &content.index_tokens,
     );
-    live.marks.clone_from(&content.index_tokens);
+    live.index_tokens.clone_from(&content.index_tokens);
     live.plain_bytes = content.plain_bytes;
     live.chunks = u32::try_from(content.body.chunks().len()).unwrap_or(u32::MAX);
     schedule_expiry(state, SessionKey { tenant, session }, live.expires);

@@ -117,31 +117,31 @@ impl Inner {
     pub(crate) async fn convert_names_here(
         &self,
         directory: &Arc<dyn ShardGroup>,
-        look: &NamesQuery,
+        query: &NamesQuery,
         until: Instant,
     ) -> Result<Vec<String>, TryError> {
-        let mut keys = TenantKeys::load(&View::of(directory)?, look.tenant)?;
-        if look.seal && keys.newest() == 0 {
-            keys = self.make_name_key(directory, look.tenant, until).await?;
+        let mut keys = TenantKeys::load(&View::of(directory)?, query.tenant)?;
+        if query.seal && keys.newest() == 0 {
+            keys = self.make_name_key(directory, query.tenant, until).await?;
         }
         if keys.newest() == 0 {
-            return Ok(look.names.clone());
+            return Ok(query.names.clone());
         }
-        let key = self.keys.tenant_key(look.tenant, &keys, keys.newest());
+        let key = self.keys.tenant_key(query.tenant, &keys, keys.newest());
         let key = key.map_err(|error| match error {
             // An edge has no master key: another node is asked.
             SealError::NoMasterKey(_) => TryError::NotReady(NotReadyReason::NoMasterKey),
             error => ContentError::from(error).into(),
         })?;
-        let cipher = NameCipher::new(look.tenant, &key);
+        let cipher = NameCipher::new(query.tenant, &key);
         let other_form = |name: &String| {
-            if look.seal {
+            if query.seal {
                 cipher.seal(name)
             } else {
                 cipher.open(name).unwrap_or_else(|| name.clone())
             }
         };
-        Ok(look.names.iter().map(other_form).collect())
+        Ok(query.names.iter().map(other_form).collect())
     }
 
     /// Makes a tenant's name key. This node must lead the directory. If another request has made one meanwhile, that
@@ -171,14 +171,14 @@ impl Inner {
     async fn convert_names(
         &self,
         ledger_region: RegionId,
-        look: NamesQuery,
+        query: NamesQuery,
         timeout: Duration,
     ) -> Result<Vec<String>, TryError> {
         let (group, until) = (
             placement::directory_group(ledger_region),
             Instant::now() + timeout,
         );
-        match self.query_group(group, Query::Names(look), until).await? {
+        match self.query_group(group, Query::Names(query), until).await? {
             QueryReply::Names(names) => Ok(names),
             _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
         }
@@ -189,14 +189,14 @@ impl Inner {
         if !is_title(name) {
             return Err(invalid_title());
         }
-        let look = NamesQuery {
+        let query = NamesQuery {
             tenant: record.id,
             seal: true,
             names: vec![name.to_owned()],
         };
         let ledger_region = record.residency.ledger_region;
         let sealed = self
-            .convert_names(ledger_region, look, SEAL_TIMEOUT)
+            .convert_names(ledger_region, query, SEAL_TIMEOUT)
             .await?;
         let sealed = sealed.into_iter().next();
         sealed.ok_or(TryError::NotReady(NotReadyReason::NotUnderstood))
@@ -378,15 +378,15 @@ impl Inner {
         let Ok(ledger_region) = self.ledger_region_of(tenant) else {
             return;
         };
-        let looks = sealed.chunks(PAGE_NAMES).map(|page| {
-            let look = NamesQuery {
+        let queries = sealed.chunks(PAGE_NAMES).map(|page| {
+            let query = NamesQuery {
                 tenant,
                 seal: false,
                 names: page.iter().map(|name| (**name).clone()).collect(),
             };
-            self.convert_names(ledger_region, look, OPEN_TIMEOUT)
+            self.convert_names(ledger_region, query, OPEN_TIMEOUT)
         });
-        let opened = join_all(looks).await;
+        let opened = join_all(queries).await;
         for (page, opened) in sealed.chunks_mut(PAGE_NAMES).zip(opened) {
             match opened {
                 Ok(opened) => {

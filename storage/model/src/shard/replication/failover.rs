@@ -160,7 +160,7 @@ pub(super) fn replace_by_remote(
                 conflict::keep_as_conflict(state, key, live, now)?;
             }
             write::remove_content(state, key, live)?;
-            blind_index::update_tokens(state, key, &live.marks, &[]);
+            blind_index::update_tokens(state, key, &live.index_tokens, &[]);
             leave_feed(state, live.feed_position);
             update_counts(state, key.tenant, live.feed_position, None)?;
             let mut counters = TenantCounters::today(state, key.tenant, Day::of(now))?;
@@ -255,9 +255,9 @@ impl FailoverStep {
                 all,
                 sessions,
             } => {
-                let mut swept: u32 = 0;
+                let mut changed: u32 = 0;
                 if TakeoverState::load(state, *from)?.loss >= *loss {
-                    return Ok(Outcome::Done { changed: swept });
+                    return Ok(Outcome::Done { changed });
                 }
                 let takeover = Takeover {
                     from: *from,
@@ -267,9 +267,9 @@ impl FailoverStep {
                 };
                 for session_key in sessions {
                     let promoted = promote(state, *session_key, takeover, now, events)?;
-                    swept = swept.saturating_add(u32::from(promoted));
+                    changed = changed.saturating_add(u32::from(promoted));
                 }
-                Ok(Outcome::Done { changed: swept })
+                Ok(Outcome::Done { changed })
             }
             Self::TakeoverCompleted(region, loss) => {
                 let last = TakeoverState::load(state, *region)?;

@@ -173,7 +173,7 @@ pub(super) fn set_replication(
     wanted: ReplicationKind,
     again: bool,
 ) -> Result<u32, StateError> {
-    let mut swept: u32 = 0;
+    let mut changed: u32 = 0;
     for key in sessions {
         if let Some(Record::Live(mut live)) = Record::load(state, key.tenant, key.session)?
             && (again || live.replication_kind() != wanted)
@@ -185,10 +185,10 @@ pub(super) fn set_replication(
                 Key::Session(key.tenant, key.session),
                 Record::Live(live).encode(),
             );
-            swept = swept.saturating_add(1);
+            changed = changed.saturating_add(1);
         }
     }
-    Ok(swept)
+    Ok(changed)
 }
 
 /// Notes that all of a tenant's sessions were sent to these regions.

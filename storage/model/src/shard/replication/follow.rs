@@ -73,7 +73,7 @@ pub(super) fn remove_replicas(
     sessions: &[SessionKey],
     round: u32,
 ) -> Result<u32, StateError> {
-    let mut swept: u32 = 0;
+    let mut changed: u32 = 0;
     for key in sessions {
         let record = Record::load(state, key.tenant, key.session)?;
         let Some(Record::Replica(copied)) = record.filter(|it| it.is_copy_before(round)) else {
@@ -81,13 +81,13 @@ pub(super) fn remove_replicas(
         };
         remove_replica(state, *key, &copied)?;
         leave_pointer(state, *key, copied.pointer);
-        swept = swept.saturating_add(1);
+        changed = changed.saturating_add(1);
     }
-    if swept > 0 {
+    if changed > 0 {
         // The copies' keys must be removed from all disks.
         encryption_keys::count_erasure(state)?;
     }
-    Ok(swept)
+    Ok(changed)
 }
 
 /// Replaces a copy by a pointer. It expires if the session lives in its birth region, because requests ask there first.

@@ -39,7 +39,7 @@ pub(super) fn take_lost_content(
     let mut counters = TenantCounters::today(state, key.tenant, Day::of(now))?;
     counters.written(live.plain_bytes, other.plain_bytes);
     counters.put(state, key.tenant);
-    blind_index::update_tokens(state, key, &live.marks, &other.marks);
+    blind_index::update_tokens(state, key, &live.index_tokens, &other.index_tokens);
     let epoch = live
         .highest_epoch
         .max(other.highest_epoch)
@@ -54,7 +54,7 @@ pub(super) fn take_lost_content(
         updated: now,
         expires: sweep::renewable_expiry(other.expires, now),
         summary: other.summary.clone(),
-        marks: other.marks.clone(),
+        index_tokens: other.index_tokens.clone(),
         plain_bytes: other.plain_bytes,
         chunks: other.chunks,
         feed_position: refresh_position(state, key, live.feed_position)?,

@@ -107,7 +107,7 @@ impl ReplicationStep {
         now: UnixMillis,
         events: &mut Vec<Event>,
     ) -> Result<Outcome, StateError> {
-        let swept = match self {
+        let changed = match self {
             Self::ApplyBatch(batch) => return batch.apply(state, now, events),
             Self::SetReplication {
                 sessions,
@@ -125,6 +125,6 @@ impl ReplicationStep {
             Self::Failover(step) => return step.apply(state, now, events),
             Self::SweepIsolated => return sweep::apply(state, now, true, events),
         };
-        Ok(Outcome::Done { changed: swept })
+        Ok(Outcome::Done { changed })
     }
 }

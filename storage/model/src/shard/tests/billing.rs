@@ -46,12 +46,12 @@ impl Shard {
     fn deliver(&mut self) -> u32 {
         let rows =
             unbooked_activations(&self.state, None, None, 1000).expect("memory does not fail");
-        let Outcome::Done { changed: swept } = self.apply(Command::Book(rows.clone())) else {
+        let Outcome::Done { changed } = self.apply(Command::Book(rows.clone())) else {
             panic!("a booking is never refused");
         };
         let rows = rows.iter().map(|row| (row.tenant, row.session, row.month));
         self.apply(Command::DropBooked(rows.collect()));
-        swept
+        changed
     }
 
     fn total(&self, month: Month) -> MonthTotal {

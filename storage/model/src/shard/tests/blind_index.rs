@@ -13,8 +13,8 @@ pub(super) fn assert_consistent(state: &MemoryState) {
         if let Key::Session(tenant, session) = key
             && let Record::Live(live) = codec::decode(value).expect("a record")
         {
-            let marks = live.marks.iter();
-            wanted.extend(marks.map(|mark| Key::IndexToken(*tenant, *mark, *session)));
+            let index_tokens = live.index_tokens.iter();
+            wanted.extend(index_tokens.map(|token| Key::IndexToken(*tenant, *token, *session)));
         }
     }
     assert_eq!(

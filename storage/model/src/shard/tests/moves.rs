@@ -100,7 +100,7 @@ impl World {
         {
             let arrival = prepared_transfer(&self.shards[from].state, SESSION).expect("reads");
             let mut arrival = arrival.expect("it is frozen");
-            arrival.live.marks = vec![index_token("made there")];
+            arrival.live.index_tokens = vec![index_token("made there")];
             assert_eq!(arrival.moving, moving);
             let done = 0;
             self.drives.push(Drive {

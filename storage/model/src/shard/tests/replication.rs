@@ -320,13 +320,13 @@ fn a_tenant_that_wants_copies_later_gets_them_for_all_sessions() {
         })
     };
     assert_eq!(feed_entries(&shard.state, 0, 10).expect("reads"), []);
-    for (backing, swept, counts) in [
+    for (backing, changed, counts) in [
         (ReplicationKind::Copied, 2, (2, 0)),
         (ReplicationKind::Copied, 0, (2, 0)),
         (ReplicationKind::Leased, 2, (0, 2)),
         (ReplicationKind::None, 2, (0, 0)),
     ] {
-        assert_eq!(shard.apply(back(backing)), Outcome::Done { changed: swept });
+        assert_eq!(shard.apply(back(backing)), Outcome::Done { changed });
         let copying = ReplicationCounts::load(&shard.state, TENANT).expect("reads");
         assert_eq!((copying.without_lease, copying.with_lease), counts);
     }

@@ -10,10 +10,10 @@ impl Shard {
     fn trim(&mut self, budget: u64) -> u32 {
         let tenant = TENANT;
         let trimmed = self.apply(Command::TrimRetained { tenant, budget });
-        let Outcome::Done { changed: swept } = trimmed else {
+        let Outcome::Done { changed } = trimmed else {
             panic!("{trimmed:?}")
         };
-        swept
+        changed
     }
 
     fn retains(&self) -> u64 {
