@@ -80,6 +80,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// The last entry of the snapshot that was installed last by this process.
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn installed_snapshot(&self) -> Option<LogId> {
         *self.installed.lock()
     }
