@@ -139,7 +139,7 @@ impl Inner {
                 Some(Box::new(Live {
                     // Lists do not need these fields.
                     feed_position: None,
-                    marks: Vec::new(),
+                    index_tokens: Vec::new(),
                     remembered: RememberedRequests::default(),
                     ..live
                 }))
