@@ -337,7 +337,7 @@ mod tests {
             updated: UnixMillis(0),
             expires: None,
             summary: Blob::default(),
-            marks: Vec::new(),
+            index_tokens: Vec::new(),
             plain_bytes: 0,
             chunks: 0,
             revisions: 0,
