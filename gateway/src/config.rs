@@ -164,7 +164,8 @@ fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<usize, D::Error> {
         Size::Bytes(bytes) => return Ok(bytes),
         Size::Text(text) => text,
     };
-    let size: ByteSize = text.parse().map_err(serde::de::Error::custom)?;
+    let digits = text.strip_prefix('+').unwrap_or(&text);
+    let size: ByteSize = digits.parse().map_err(serde::de::Error::custom)?;
     usize::try_from(size.0).map_err(serde::de::Error::custom)
 }
 
@@ -184,6 +185,14 @@ mod tests {
             LimitsConfig::default().connections
         );
         assert!(serde_json::from_str::<GatewayConfig>(r#"{"htpp": "127.0.0.1:1"}"#).is_err());
+    }
+
+    #[test]
+    fn a_size_is_a_number_of_bytes_or_has_a_unit() {
+        for text in ["2048", r#""2KiB""#, r#""2 KiB""#, r#""+2KiB""#] {
+            let mut json = serde_json::Deserializer::from_str(text);
+            assert_eq!(size(&mut json).expect("a size"), 2048, "{text}");
+        }
     }
 
     #[test]

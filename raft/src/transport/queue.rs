@@ -26,8 +26,6 @@ pub struct LaneLimits {
     pub waiting_bytes: usize,
 }
 
-/// Maximum number of bytes that are passed to the connection at once. What comes after them waits for this many bytes
-
 type Outcome = Result<Bytes, CallError>;
 
 /// A call without a reply.
