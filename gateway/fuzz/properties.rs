@@ -54,13 +54,17 @@ pub(crate) fn path(data: &[u8]) {
     let Some(text) = text(data) else { return };
     let target = path::split(text);
     assert!(target.path.starts_with('/'));
-    assert!(!target.path.bytes().any(|byte| byte.is_ascii_uppercase()));
+    let is_name = |part: &str| part.starts_with('@') || part.starts_with("%40");
+    let mut parts = target.path.split('/').filter(|part| !is_name(part));
+    assert!(parts.all(|part| part == part.to_ascii_lowercase()));
     let shown = format!("{target:?}");
     if let Some(key) = &target.key {
         let key = key.expose_secret();
         let upper = key.bytes().any(|byte| byte.is_ascii_uppercase());
         // Only a key that cannot also be part of the path itself.
-        assert!(!upper || key.len() < 8 || !target.path.contains(key));
+        assert!(
+            !upper || key.len() < 8 || !target.path.contains(key) || text.matches(key).count() > 1
+        );
         assert!(shown.contains("***"));
     }
 }

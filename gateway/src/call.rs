@@ -3,7 +3,7 @@
 //! A handler that takes a [`Call`] runs only for a request that was admitted (`admit`), and before any byte of the body
 //! is read. All headers and query parameters are checked here.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -12,15 +12,17 @@ use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
 use model::id::{RequestId, SessionId, Version};
 use model::limits::MAX_DOCUMENT_BYTES;
+use model::name::SessionName;
 use model::service::Consistency;
 use model::shard::IdempotencyTag;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::address::{self, Address, BadAddress};
 use crate::auth::Identity;
 use crate::body::{self, ReceivedBody};
 use crate::error::{ApiError, Code};
-use crate::etag::{self, Condition, Format};
+use crate::etag::{self, Condition, Format, Tag};
 use crate::negotiate::{self, Coding};
 use crate::query::Query;
 use crate::server::App;
@@ -44,6 +46,10 @@ pub(crate) struct Call {
     pub(crate) app: Arc<App>,
     pub(crate) caller: Identity,
     pub(crate) parts: Parts,
+    /// The session in the path, for routes that have one.
+    address: Result<Address, BadAddress>,
+    /// The session that the name in the path stands for, once that is known.
+    resolved: OnceLock<SessionId>,
     /// The mutex is never locked. It makes the body `Sync`, which the future of a handler needs.
     body: Mutex<Body>,
 }
@@ -54,7 +60,13 @@ impl FromRequest<Arc<App>> for Call {
     async fn from_request(request: Request, app: &Arc<App>) -> Result<Self, ApiError> {
         let (mut parts, body) = request.into_parts();
         let caller = caller(&mut parts)?;
-        Ok(Self::new(app, caller, parts, body))
+        let call = Self::new(app, caller, parts, body);
+        // The frequent routes do not come this way: they pass the name on, and save a round trip.
+        let is_of_session = call.parts.uri.path().split('/').nth(3) == Some("sessions");
+        if is_of_session && let Ok(name @ Address::Name(_)) = &call.address {
+            call.set_resolved(name.resolve(app, &call.caller).await?);
+        }
+        Ok(call)
     }
 }
 
@@ -67,7 +79,10 @@ pub(crate) fn caller(parts: &mut Parts) -> Result<Identity, ApiError> {
 impl Call {
     /// Creates a call from an admitted request.
     pub(crate) fn new(app: &Arc<App>, caller: Identity, parts: Parts, body: Body) -> Self {
+        let address = parts.uri.path().split('/').nth(4);
         Self {
+            address: address.map_or(Err(BadAddress::Id), Address::parse),
+            resolved: OnceLock::new(),
             app: Arc::clone(app),
             caller,
             parts,
@@ -78,10 +93,45 @@ impl Call {
     /// The session in the path. An id that is not valid, not one of this product, or outside the key's scope gives the
     /// same error as a session that does not exist.
     pub(crate) fn session(&self) -> Result<SessionId, ApiError> {
-        let named = session_in(self.parts.uri.path());
-        let only = self.caller.access.session;
-        let named = named.filter(|named| only.is_none_or(|only| only == *named));
-        named.ok_or_else(|| Code::SessionNotFound.into())
+        match self.address()? {
+            Address::Id(session) => Ok(session),
+            Address::Name(_) => Err(Code::SessionNotFound.into()),
+        }
+    }
+
+    /// The session in the path: by its name if that is not resolved yet, otherwise as [`Self::session`] has it.
+    pub(crate) fn address(&self) -> Result<Address, ApiError> {
+        match (self.address.clone()?, self.resolved()) {
+            (_, Some(session)) => Ok(Address::Id(session)),
+            (Address::Id(session), None) => {
+                address::visible(&self.caller, session).map(Address::Id)
+            }
+            (name, None) => Ok(name),
+        }
+    }
+
+    /// The name in the path, if there is one.
+    pub(crate) const fn name(&self) -> Option<&SessionName> {
+        match &self.address {
+            Ok(Address::Name(name)) => Some(name),
+            Ok(Address::Id(_)) | Err(_) => None,
+        }
+    }
+
+    /// The session that the name in the path stands for, once that is known.
+    pub(crate) fn resolved(&self) -> Option<SessionId> {
+        self.resolved.get().copied()
+    }
+
+    /// Notes the session that the name in the path stands for.
+    pub(crate) fn set_resolved(&self, session: SessionId) {
+        self.resolved.get_or_init(|| session);
+    }
+
+    /// Whether a tag can be one of the session in the path. A tag that names its session is not, while the name in the
+    /// path is not resolved.
+    pub(crate) fn is_own(&self, tag: &Tag) -> bool {
+        tag.session.is_none() || tag.session == self.session().ok()
     }
 
     /// The query.
@@ -118,18 +168,22 @@ impl Call {
         Ok(joined)
     }
 
-    fn condition(&self, name: &HeaderName) -> Result<Option<Condition>, ApiError> {
+    /// `If-Match` or `If-None-Match`.
+    pub(crate) fn condition(&self, name: &HeaderName) -> Result<Option<Condition>, ApiError> {
         let value = self.header(name)?;
         value
             .map(|value| etag::parse(&value).map_err(|_bad| invalid(name)))
             .transpose()
     }
 
-    /// The versions in `If-Match`. `None` without the header, and for `*`.
+    /// The versions in `If-Match` that can be of the session in the path. `None` without the header, and for `*`.
     pub(crate) fn if_match(&self) -> Result<Option<Vec<Version>>, ApiError> {
         Ok(match self.condition(&header::IF_MATCH)? {
             None | Some(Condition::Any) => None,
-            Some(Condition::Tags(tags)) => Some(tags.iter().map(|tag| tag.version).collect()),
+            Some(Condition::Tags(tags)) => {
+                let own = tags.iter().filter(|tag| self.is_own(tag));
+                Some(own.map(|tag| tag.version).collect())
+            }
         })
     }
 
@@ -291,12 +345,6 @@ pub(crate) struct Deadline {
     pub(crate) at: Instant,
     /// The deadline for a change of the largest possible document. Only the store knows the size of a stored document.
     pub(crate) latest: Instant,
-}
-
-/// The session id in `/api/vN/sessions/ID/...`, if it has the form of this product's ids.
-fn session_in(path: &str) -> Option<SessionId> {
-    let id: SessionId = path.split('/').nth(4)?.parse().ok()?;
-    id.is_well_formed().then_some(id)
 }
 
 /// A random id for a write. All retries within the cluster use the same one.

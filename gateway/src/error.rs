@@ -54,6 +54,7 @@ codes! {
     InvalidHeader 400 "invalid_header" "A request header is not valid"
     InvalidToken 400 "invalid_consistency_token" "The PSP-Consistency token is damaged, or of another tenant or cluster: send the request without it"
     InvalidCursor 400 "invalid_cursor" "The cursor is damaged, or of another tenant or cluster: begin the list anew"
+    InvalidName 400 "invalid_name" "A session's name has 1 to 128 of A-Z, a-z, 0-9, `.`, `_` and `-`, as in @github"
     InvalidCoding 400 "invalid_content_coding" "The body is not what its Content-Encoding says"
     BodyIncomplete 400 "body_incomplete" "The body ended early"
     Unauthorized 401 "unauthorized" "A valid API key is required"
@@ -73,6 +74,8 @@ codes! {
     MethodNotAllowed 405 "method_not_allowed" "The method is not allowed here"
     RequestTimeout 408 "request_timeout" "The body did not arrive in time"
     BranchLost 409 "branch_lost" "The version in PSP-Consistency was lost with a region: drop the token, and read again"
+    NameTaken 409 "name_taken" "Another session has this name: delete that one first, or choose another name"
+    AlreadyNamed 409 "already_named" "The session has another name, and a name cannot be changed: save the session under the new name"
     SessionExpired 410 "session_expired" "Session has expired"
     VersionMismatch 412 "version_mismatch" "The session has another version than If-Match names"
     BodyTooLarge 413 "body_too_large" "The body is larger than 52428800 bytes after decoding"
@@ -218,7 +221,9 @@ impl IntoResponse for ApiError {
 impl From<Refused> for ApiError {
     fn from(refused: Refused) -> Self {
         match refused {
-            Refused::NotFound => Code::SessionNotFound.into(),
+            Refused::NotFound | Refused::OutdatedBinding(_) => Code::SessionNotFound.into(),
+            Refused::NameTaken => Code::NameTaken.into(),
+            Refused::AlreadyNamed => Code::AlreadyNamed.into(),
             Refused::Expired { at } => {
                 Self::from(Code::SessionExpired).field("expired", format_date(at))
             }

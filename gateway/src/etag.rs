@@ -3,7 +3,8 @@
 //! Guarantees:
 //!
 //! - A tag names exactly one sequence of bytes.
-//! - `If-Match` compares the version alone.
+//! - The tag of an answer by name ends with `@` and the session's id, so it never matches a later session of that name.
+//! - `If-Match` compares only the version and that id.
 //! - The number of tags in a header is limited.
 //! - Tags of another form are not an error. They match nothing.
 //!
@@ -11,7 +12,7 @@
 //! 13.1.1: the version in them is still exact.
 
 use http::HeaderValue;
-use model::id::Version;
+use model::id::{SessionId, Version};
 
 use crate::negotiate::Coding;
 
@@ -51,6 +52,8 @@ pub struct Tag {
     pub coding: Coding,
     /// Whether the tag is weak, for example because a proxy compressed the answer.
     pub weak: bool,
+    /// The session, if the tag is from an answer by name.
+    pub session: Option<SessionId>,
 }
 
 impl Tag {
@@ -65,9 +68,15 @@ impl Tag {
             format,
             coding,
             weak,
+            session,
         } = self;
+        let session = session.map_or_else(String::new, |id| format!("@{id}"));
         let weak = if *weak { "W/" } else { "" };
-        let text = format!("{weak}\"{version}{}{}\"", format.suffix(), coding.suffix());
+        let text = format!(
+            "{weak}\"{version}{}{}{session}\"",
+            format.suffix(),
+            coding.suffix()
+        );
         HeaderValue::from_str(&text).expect("a tag is visible ASCII")
     }
 }
@@ -81,8 +90,18 @@ pub fn plain(version: Version) -> HeaderValue {
         format,
         coding,
         weak: false,
+        session: None,
     }
     .value()
+}
+
+/// The versions of those tags that name their session.
+#[must_use]
+pub fn versions_by_session(tags: &[Tag]) -> Vec<(SessionId, Version)> {
+    let named = tags
+        .iter()
+        .filter_map(|tag| Some((tag.session?, tag.version)));
+    named.collect()
 }
 
 /// The value of `If-Match` or `If-None-Match`.
@@ -137,6 +156,10 @@ pub fn parse(value: &str) -> Result<Condition, BadCondition> {
 
 /// Parses the text of a tag. `None` if no gateway issues such tags.
 fn ours(opaque: &str, weak: bool) -> Option<Tag> {
+    let (opaque, session) = match opaque.split_once('@') {
+        Some((opaque, id)) => (opaque, Some(id.parse().ok()?)),
+        None => (opaque, None),
+    };
     let (version, suffix) = match opaque.split_once('-') {
         Some((version, suffix)) => (version, suffix),
         None => (opaque, ""),
@@ -164,6 +187,7 @@ fn ours(opaque: &str, weak: bool) -> Option<Tag> {
         format,
         coding,
         weak,
+        session,
     })
 }
 
@@ -183,14 +207,22 @@ mod tests {
             Just(Coding::Gzip),
             Just(Coding::Zstd)
         ];
-        (any::<u32>(), any::<u64>(), format, coding, any::<bool>()).prop_map(
-            |(epoch, revision, format, coding, weak)| Tag {
+        let session = any::<Option<[u8; 16]>>().prop_map(|id| id.map(SessionId::from_bytes));
+        (
+            any::<u32>(),
+            any::<u64>(),
+            format,
+            coding,
+            any::<bool>(),
+            session,
+        )
+            .prop_map(|(epoch, revision, format, coding, weak, session)| Tag {
                 version: Version { epoch, revision },
                 format,
                 coding,
                 weak,
-            },
-        )
+                session,
+            })
     }
 
     proptest! {

@@ -1,12 +1,15 @@
 //! Normalizes the path of a request for the router: without the key of `/k/KEY/...`, in lower case, without a trailing
 //! slash.
 //!
-//! The key keeps its case. The normalized path does not contain it, so it cannot get into a log.
+//! The key and a session's `@NAME` keep their case. The normalized path does not contain the key,
+//! so it cannot get into a log.
 
 use std::fmt;
+use std::ops::Range;
 
 use secrecy::SecretString;
 
+use crate::address::name_part;
 use crate::query::{PlusSign, decode};
 
 /// A normalized path, and the key that it contained.
@@ -42,10 +45,22 @@ pub fn split(raw: &str) -> Target {
     };
     let trimmed = rest.strip_suffix('/').unwrap_or(rest);
     let mut path = trimmed.to_ascii_lowercase();
+    if let Some(name) = session_name_in(&path) {
+        path.replace_range(name.clone(), &trimmed[name]);
+    }
     if !path.starts_with('/') {
         path.insert(0, '/');
     }
     Target { path, key }
+}
+
+/// The place of `@NAME` in `/api/vN/sessions/@NAME/...`, which is in lower case.
+fn session_name_in(lower: &str) -> Option<Range<usize>> {
+    let after = lower.strip_prefix("/api/v2/sessions/");
+    let after = after.or_else(|| lower.strip_prefix("/api/v1/sessions/"))?;
+    name_part(after)?;
+    let start = lower.len() - after.len();
+    Some(start..start + after.find('/').unwrap_or(after.len()))
 }
 
 #[cfg(test)]
@@ -76,6 +91,17 @@ mod tests {
             ("/k/%ff/api", "/api", Some("")),
             ("/k", "/k", None),
             ("*", "/*", None),
+            (
+                "/API/v2/sessions/@Hub/STATS",
+                "/api/v2/sessions/@Hub/stats",
+                None,
+            ),
+            (
+                "/k/K/api/v1/Sessions/%40Hub/",
+                "/api/v1/sessions/%40Hub",
+                Some("K"),
+            ),
+            ("/api/v2/keys/@Hub", "/api/v2/keys/@hub", None),
         ];
         for (raw, path, key) in rows {
             assert_eq!(

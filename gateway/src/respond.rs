@@ -13,8 +13,9 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
-use http::header::{self, HeaderMap, HeaderValue};
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use model::id::Version;
+use model::name::SessionName;
 use tokio::time::timeout;
 
 use crate::body::AnswerBody;
@@ -54,7 +55,7 @@ impl Answer {
     }
 
     /// Adds a header.
-    pub(crate) fn header(mut self, name: header::HeaderName, value: HeaderValue) -> Self {
+    pub(crate) fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.insert(name, value);
         self
     }
@@ -92,12 +93,16 @@ impl Answer {
         if let Some(name) = coding.name() {
             headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(name));
         }
+        if let Some(name) = call.name() {
+            insert_name(&mut headers, name);
+        }
         if let Some((version, format)) = tag {
             let tag = Tag {
                 version,
                 format,
                 coding,
                 weak: false,
+                session: call.resolved(),
             };
             headers.insert(header::ETAG, tag.value());
         }
@@ -111,6 +116,12 @@ impl Answer {
         *response.headers_mut() = headers;
         Ok(response)
     }
+}
+
+/// Adds `PSP-Name`.
+pub(crate) fn insert_name(headers: &mut HeaderMap, name: &SessionName) {
+    let value = HeaderValue::from_str(name.as_str()).expect("a name is visible ASCII");
+    headers.insert(HeaderName::from_static("psp-name"), value);
 }
 
 async fn encode(parts: Vec<Bytes>, coding: Coding, length: usize) -> Result<Bytes, ApiError> {

@@ -45,6 +45,12 @@ impl SeenVersions {
         entry.map(|(_, version)| *version)
     }
 
+    /// All sessions with their versions.
+    #[must_use]
+    pub fn all(&self) -> &[(SessionId, Version)] {
+        &self.0
+    }
+
     /// Adds the version in an answer.
     #[must_use]
     pub fn with(&self, session: SessionId, version: Version) -> Self {

@@ -8,6 +8,8 @@ use model::id::{SessionId, Version};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::address::{Address, BadAddress};
+
 /// Largest message from a client, in bytes.
 pub const MAX_MESSAGE: usize = 4096;
 /// Longest id in a `ping` that is repeated in the answer, in bytes.
@@ -19,14 +21,14 @@ pub enum ClientMessage {
     /// Subscribe to a session: to the changes after a version, or from now on.
     Subscribe {
         /// The session.
-        session: SessionId,
+        session: Address,
         /// The version after which to begin.
         from: Option<Version>,
     },
     /// Unsubscribe from a session.
     Unsubscribe {
         /// The session.
-        session: SessionId,
+        session: Address,
     },
     /// Check the connection. The answer repeats the id.
     Ping(Option<String>),
@@ -40,9 +42,9 @@ pub enum BadMessage {
         "a message must be a JSON object with the type subscribe, unsubscribe or ping, and its members"
     )]
     Shape,
-    /// It has no valid session id, which counts as an unknown session.
-    #[error("Session not found")]
-    Session,
+    /// It names no session.
+    #[error(transparent)]
+    Session(#[from] BadAddress),
     /// It has no valid version.
     #[error("from must be a version, as in 1.7")]
     Version,
@@ -74,19 +76,13 @@ pub fn parse(text: &str) -> Result<ClientMessage, BadMessage> {
     if text.len() > MAX_MESSAGE {
         return Err(BadMessage::Shape);
     }
-    let session = |id: &str| {
-        id.parse()
-            .ok()
-            .filter(SessionId::is_well_formed)
-            .ok_or(BadMessage::Session)
-    };
     match serde_json::from_str(text).map_err(|_shape| BadMessage::Shape)? {
         Shape::Subscribe { session_id, from } => Ok(ClientMessage::Subscribe {
-            session: session(&session_id)?,
+            session: Address::parse(&session_id)?,
             from: from.as_deref().map(version).transpose()?,
         }),
         Shape::Unsubscribe { session_id } => Ok(ClientMessage::Unsubscribe {
-            session: session(&session_id)?,
+            session: Address::parse(&session_id)?,
         }),
         Shape::Ping { id } => Ok(ClientMessage::Ping(id.filter(|id| id.len() <= MAX_ECHO))),
     }
@@ -97,10 +93,11 @@ pub fn parse(text: &str) -> Result<ClientMessage, BadMessage> {
 /// # Errors
 /// [`BadMessage::Version`].
 pub fn version(text: &str) -> Result<Version, BadMessage> {
-    text.trim()
-        .trim_matches('"')
-        .parse()
-        .map_err(|_bad| BadMessage::Version)
+    let tag = text.trim().trim_matches('"');
+    let version = tag
+        .split_once('@')
+        .map_or(tag, |(version, _session)| version);
+    version.parse().map_err(|_bad| BadMessage::Version)
 }
 
 /// A change of a session, as a message to a client.
@@ -199,7 +196,7 @@ mod tests {
         assert_eq!(
             read(r#"{"type":"subscribe","sessionId":"ID"}"#),
             Ok(ClientMessage::Subscribe {
-                session: id,
+                session: Address::Id(id),
                 from: None
             })
         );
@@ -207,12 +204,17 @@ mod tests {
             let text = format!(r#"{{"type":"subscribe","sessionId":"ID","{name}":"1.7","x":1}}"#);
             assert_eq!(
                 read(&text),
-                Ok(ClientMessage::Subscribe { session: id, from })
+                Ok(ClientMessage::Subscribe {
+                    session: Address::Id(id),
+                    from
+                })
             );
         }
         assert_eq!(
             read(r#"{"type":"unsubscribe","sessionId":"ID"}"#),
-            Ok(ClientMessage::Unsubscribe { session: id })
+            Ok(ClientMessage::Unsubscribe {
+                session: Address::Id(id)
+            })
         );
         assert_eq!(
             read(r#"{"type":"ping","id":"a"}"#),
@@ -221,7 +223,7 @@ mod tests {
         assert_eq!(read(r#"{"type":"ping"}"#), Ok(ClientMessage::Ping(None)));
         assert_eq!(
             read(r#"{"type":"subscribe","sessionId":"x"}"#),
-            Err(BadMessage::Session)
+            Err(BadMessage::Session(BadAddress::Id))
         );
         assert_eq!(
             read(r#"{"type":"subscribe","sessionId":"ID","from":"7"}"#),

@@ -6,7 +6,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use model::id::{GroupId, NodeId};
 use model::meta::{MetaCommand, MetaOutcome, MetaState};
-use model::shard::{Command, KeyCommand, MoveStep, Outcome, ReplicationStep, ShardHead, next_due};
+use model::shard::{
+    Command, KeyCommand, MoveStep, NameStep, Outcome, ReplicationStep, ShardHead, next_due,
+};
 use model::state::StateRead;
 use model::time::UnixMillis;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -103,6 +105,7 @@ impl ShardGroup for ShardReplica {
             | Command::ReportCalls(_) => false,
             Command::Move(_, _, step) => !matches!(step, MoveStep::Stage(_)),
             Command::Replicate(step) => !matches!(step, ReplicationStep::ApplyBatch(_)),
+            Command::Name(_, step) => !matches!(step, NameStep::Swap { new: Some(_), .. }),
             Command::ApiKey(change) => {
                 matches!(
                     change,

@@ -2,7 +2,9 @@
 //!
 //! | file | routes |
 //! |---|---|
-//! | `sessions` | version 2: create, read, change, delete, list, stats, clean |
+//! | `sessions` | version 2: create, change, delete, clean |
+//! | `reads`, `lists` | version 2: read, stats; list |
+//! | `names` | gives a session a name |
 //! | `revisions` | older versions of a session |
 //! | `erase` | erases a session; restores a deleted one |
 //! | `home` | moves a session to another region |
@@ -25,6 +27,9 @@ mod edges;
 mod erase;
 mod health;
 mod home;
+mod lists;
+mod names;
+mod reads;
 mod revisions;
 mod sessions;
 mod table;
@@ -116,7 +121,7 @@ impl FrequentRoute {
     pub(crate) async fn carry_out(self, call: Call) -> Result<Response, ApiError> {
         match self {
             Self::Create => sessions::create(call).await,
-            Self::Read => sessions::read(call).await,
+            Self::Read => reads::read(call).await,
             Self::Put => sessions::put(call).await,
             Self::Patch => sessions::patch(call).await,
             Self::Delete => sessions::delete(call).await,

@@ -10,7 +10,7 @@ use model::shard::Revision;
 use serde_json::{Value, json};
 use tokio::time::timeout_at;
 
-use super::sessions::{render, timeout_error};
+use super::reads::{render, timeout_error};
 use super::{check_exists, path_part};
 use crate::call::Call;
 use crate::error::{ApiError, Code};

@@ -1,4 +1,4 @@
-//! The routes for sessions in version 2: create, read, change, delete, list, stats, clean.
+//! The routes that write a session: create, change, delete, clean. A `PUT` by name also creates.
 //!
 //! A write is passed to the store once, under one request id. 200 and 201 mean that a quorum has it on disk. After 504
 //! the outcome is unknown. `Location` never contains a key.
@@ -8,26 +8,24 @@ use bytes::Bytes;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
 use model::codec::Blob;
-use model::document::{self, playwright};
-use model::id::SessionId;
-use model::limits::MAX_LIST;
-use model::service::{
-    ListRequest, ReadReply, ReadRequest, StoredSession, WriteOp, WriteReply, WriteRequest,
-};
+use model::document::playwright;
+use model::id::Version;
+use model::name::SessionName;
+use model::service::{Failure, NamedWrite, Refused, WriteOp, WriteReply, WriteRequest};
 use tokio::time::timeout_at;
 
 use super::birth;
-use crate::api::{self, Page};
+use super::reads::{fetch, render};
+use crate::address::{Address, by_name};
+use crate::api;
 use crate::body::ReceivedBody;
 use crate::call::{CONSISTENCY, Call, new_request_id};
 use crate::error::{ApiError, Code};
-use crate::etag::{Condition, Format, Tag};
+use crate::etag::{self, Condition, Format};
 use crate::media::{self, Accepts};
 use crate::negotiate::INLINE_BYTES;
-use crate::respond::{Answer, empty, run_blocking};
-use crate::token::SeenVersions;
+use crate::respond::{Answer, empty, insert_name, run_blocking};
 
-const STALENESS: HeaderName = HeaderName::from_static("psp-staleness-ms");
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 
@@ -48,12 +46,7 @@ pub(super) async fn create(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Response, ApiError> {
-    if let Some(cap) = call.caller.access.spending_cap {
-        call.app
-            .spending
-            .check(&call.app, call.caller.tenant, cap)
-            .await?;
-    }
+    check_spending(&call).await?;
     media::check(&call.parts, Accepts::JsonOrText)?;
     let format = call.format()?;
     let body = call.body().await?;
@@ -69,14 +62,24 @@ pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Resp
     };
     let session = None;
     let done = write(&call, Write { session, op, body }).await?;
-    let location = HeaderValue::from_str(&format!("/api/v2/sessions/{}", done.reply.session));
-    let location = location.expect("an id is a header value");
-    let answer = done.answer(StatusCode::CREATED, "created", form).await?;
-    answer.header(header::LOCATION, location).send(&call).await
+    done.created(&call, form).await
+}
+
+/// Fails if the tenant's spending cap permits no new session.
+async fn check_spending(call: &Call) -> Result<(), ApiError> {
+    match call.caller.access.spending_cap {
+        Some(cap) => {
+            call.app
+                .spending
+                .check(&call.app, call.caller.tenant, cap)
+                .await
+        }
+        None => Ok(()),
+    }
 }
 
 pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
-    let session = Some(call.session()?);
+    let session = Some(call.address()?);
     media::check(&call.parts, Accepts::Json)?;
     let format = call.format()?;
     let body = call.body().await?;
@@ -85,6 +88,9 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
         Format::Psp | Format::V1 => WriteOp::Put(Blob(body.bytes.clone())),
     };
     let done = write(&call, Write { session, op, body }).await?;
+    if done.reply.version == Version::FIRST {
+        return done.created(&call, Format::Psp).await;
+    }
     done.answer(StatusCode::OK, "updated", Format::Psp)
         .await?
         .send(&call)
@@ -92,7 +98,7 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn patch(mut call: Call) -> Result<Response, ApiError> {
-    let session = Some(call.session()?);
+    let session = Some(call.address()?);
     media::check(&call.parts, Accepts::Json)?;
     if call.format()? != Format::Psp {
         return Err(ApiError::new(
@@ -112,7 +118,7 @@ pub(super) async fn patch(mut call: Call) -> Result<Response, ApiError> {
 /// Deletes the session, if it has a version that `If-Match` permits.
 pub(super) async fn remove(call: &Call) -> Result<AppliedWrite, ApiError> {
     let write_of = Write {
-        session: Some(call.session()?),
+        session: Some(call.address()?),
         op: WriteOp::Delete,
         body: ReceivedBody::default(),
     };
@@ -132,7 +138,7 @@ pub(super) async fn delete(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn clean(call: Call) -> Result<Response, ApiError> {
-    let session = Some(call.session()?);
+    let session = Some(call.address()?);
     let body = ReceivedBody::default();
     let done = write(
         &call,
@@ -158,7 +164,7 @@ pub(super) async fn clean(call: Call) -> Result<Response, ApiError> {
 
 struct Write {
     /// `None` for a new session.
-    session: Option<SessionId>,
+    session: Option<Address>,
     op: WriteOp,
     body: ReceivedBody,
 }
@@ -172,6 +178,14 @@ pub(super) struct AppliedWrite {
 }
 
 impl AppliedWrite {
+    /// Sends the answer to a write that has created its session.
+    async fn created(self, call: &Call, form: Format) -> Result<Response, ApiError> {
+        let location = HeaderValue::from_str(&format!("/api/v2/sessions/{}", self.reply.session));
+        let location = location.expect("an id is a header value");
+        let answer = self.answer(StatusCode::CREATED, "created", form).await?;
+        answer.header(header::LOCATION, location).send(call).await
+    }
+
     async fn answer(
         self,
         status: StatusCode,
@@ -209,26 +223,30 @@ impl AppliedWrite {
 }
 
 async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
-    if call.parts.method != Method::POST && call.if_none_match()?.is_some() {
-        return Err(ApiError::new(
-            Code::InvalidHeader,
-            "If-None-Match has no meaning for a change; use If-Match",
-        ));
-    }
+    let only_creates = only_creates(call)?;
     let minimal = call.prefers_minimal()?;
     let seen = call.seen_versions()?;
     let idempotency = call.idempotency(&write.body).await?;
     let creates = write.session.is_none();
-    let session = write
-        .session
-        .unwrap_or_else(|| birth::new_session_id(call, idempotency));
+    let session = match &write.session {
+        Some(Address::Id(session)) => *session,
+        // The name finds the first attempt of a repeated request, so the session is born near the client.
+        Some(Address::Name(_)) => birth::new_session_id(call, None),
+        None => birth::new_session_id(call, idempotency),
+    };
     let deadline = call.deadline(write.body.bytes.len());
     let request = WriteRequest {
         tenant: call.caller.tenant,
         session,
         request: new_request_id(),
         not_after: call.app.clock.now().plus(deadline.time),
-        if_match: if creates { None } else { call.if_match()? },
+        if_match: if creates {
+            None
+        } else if only_creates {
+            Some(Vec::new())
+        } else {
+            call.if_match()?
+        },
         idempotency,
         want_document: !minimal && !matches!(write.op, WriteOp::Delete | WriteOp::Clean),
         op: write.op,
@@ -240,12 +258,24 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
     } else {
         deadline.latest
     };
-    let reply = timeout_at(end + RESULT_GRACE, call.app.sessions.write(request)).await;
+    let applied = async {
+        match write.session {
+            Some(Address::Name(name)) => {
+                Box::pin(write_named(call, name, request, only_creates)).await
+            }
+            Some(Address::Id(_)) | None => Ok(call.app.sessions.write(request).await?),
+        }
+    };
+    let reply = timeout_at(end + RESULT_GRACE, applied).await;
     let mut reply = reply.map_err(|_late| ApiError::from(Code::OutcomeUnknown))??;
     drop(write.body);
     if creates && reply.replayed && reply.stored.is_none() && !minimal {
         // The session has moved or ended since the first attempt. Read it from where it lives now.
-        let found = timeout_at(deadline.at, Box::pin(fetch(call, reply.session, &[]))).await;
+        let found = timeout_at(
+            deadline.at,
+            Box::pin(fetch(call, Address::Id(reply.session), &[])),
+        )
+        .await;
         let found = found.ok().and_then(Result::ok);
         reply.stored = found.and_then(|it| it.stored.ok()).map(|it| *it);
     }
@@ -254,6 +284,11 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
         CONSISTENCY,
         call.consistency_token(&seen, reply.session, reply.version),
     );
+    let stored = reply.stored.as_ref();
+    let own_name = stored.and_then(|stored| stored.sections.summary().unique_name.as_ref());
+    if let Some(name) = call.name().or(own_name) {
+        insert_name(&mut headers, name);
+    }
     if minimal {
         headers.insert(
             PREFERENCE_APPLIED,
@@ -270,210 +305,71 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
     })
 }
 
-pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
-    let format = call.format()?;
-    read_as(call, format).await
-}
-
-pub(super) async fn read_as(call: Call, format: Format) -> Result<Response, ApiError> {
-    let session = call.session()?;
-    let none_match = call.if_none_match()?;
-    let known: Vec<Tag> = match &none_match {
-        Some(Condition::Tags(tags)) => tags
-            .iter()
-            .filter(|tag| tag.format == format)
-            .copied()
-            .collect(),
-        Some(Condition::Any) | None => Vec::new(),
-    };
-    let found = fetch(&call, session, &known).await?;
-    let version = found.version();
-    if let Some(wanted) = call.if_match()?
-        && !wanted.contains(&version)
-    {
-        return Err(model::service::Refused::VersionMismatch { current: version }.into());
+/// Whether the request is a `PUT` by name with `If-None-Match: *`. The header has no meaning for other changes.
+fn only_creates(call: &Call) -> Result<bool, ApiError> {
+    if call.parts.method == Method::POST {
+        return Ok(false);
     }
-    let known = known.into_iter().find(|tag| tag.version == version);
-    let stored = match found.stored {
-        Ok(stored) if known.is_none() && none_match != Some(Condition::Any) => stored,
-        Ok(_) | Err(_) => {
-            let tag = known.unwrap_or_else(|| Tag {
-                version,
-                format,
-                coding: call.coding(),
-                weak: false,
-            });
-            let mut response = empty(StatusCode::NOT_MODIFIED);
-            *response.headers_mut() = found.headers;
-            response
-                .headers_mut()
-                .insert(header::ETAG, Tag { weak: false, ..tag }.value());
-            response
-                .headers_mut()
-                .append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
-            return Ok(response);
-        }
-    };
-    let document = render(*stored, format).await?;
-    let answer = Answer {
-        headers: found.headers,
-        ..Answer::json(StatusCode::OK, vec![document])
-    };
-    answer.tagged(version, format).send(&call).await
-}
-
-pub(super) async fn stats(call: Call) -> Result<Response, ApiError> {
-    let session = call.session()?;
-    let found = fetch(&call, session, &[]).await?;
-    let Ok(stored) = found.stored else {
-        return Err(Code::Internal.into());
-    };
-    let now = call.app.clock.now();
-    let large = stored.sections.len() > INLINE_BYTES;
-    let compute = move || document::stats(&api::served(&stored), now);
-    let text = if large {
-        run_blocking(compute).await??
-    } else {
-        compute()?
-    };
-    let answer = Answer::json(StatusCode::OK, vec![text.into()]);
-    Answer {
-        headers: found.headers,
-        ..answer
-    }
-    .send(&call)
-    .await
-}
-
-/// The result of a read: the session, or only its version if the client has that one.
-struct Found {
-    stored: Result<Box<StoredSession>, model::id::Version>,
-    headers: HeaderMap,
-}
-
-impl Found {
-    const fn version(&self) -> model::id::Version {
-        match &self.stored {
-            Ok(stored) => stored.version,
-            Err(version) => *version,
-        }
-    }
-}
-
-/// Reads a session, unless the client has the present version (`known`).
-async fn fetch(call: &Call, session: SessionId, known: &[Tag]) -> Result<Found, ApiError> {
-    let seen = call.seen_versions()?;
-    let consistency = call.consistency()?;
-    let deadline = call.deadline(0);
-    let request = ReadRequest {
-        tenant: call.caller.tenant,
-        session,
-        consistency,
-        at_least: seen.version(session),
-        known_versions: known.iter().map(|tag| tag.version).collect(),
-        timeout: deadline.time,
-        tag: call.caller.access.tag.clone(),
-        revision: None,
-    };
-    let reply = timeout_at(deadline.at, call.app.sessions.read(request)).await;
-    let reply = reply.map_err(|_late| timeout_error())??;
-    let (stored, staleness) = match reply {
-        ReadReply::Found { stored, staleness } => (Ok(stored), staleness),
-        ReadReply::Unchanged { version, staleness } => (Err(version), staleness),
-    };
-    let mut found = Found {
-        stored,
-        headers: HeaderMap::new(),
-    };
-    if seen
-        .version(session)
-        .is_some_and(|seen| found.version() < seen)
-    {
-        return Err(older_than_seen(&seen, session));
-    }
-    let token = call.consistency_token(&seen, session, found.version());
-    found.headers.insert(CONSISTENCY, token);
-    if let Some(staleness) = staleness {
-        let millis = HeaderValue::from_str(&staleness.as_millis().to_string());
-        found
-            .headers
-            .insert(STALENESS, millis.expect("digits are a header value"));
-    }
-    Ok(found)
-}
-
-/// A linearizable read is never older than what a client has seen, unless that version was lost with a region.
-fn older_than_seen(seen: &SeenVersions, session: SessionId) -> ApiError {
-    let error = ApiError::from(Code::BranchLost);
-    match seen.version(session) {
-        Some(version) => error.field("version", version.to_string()),
-        None => error,
-    }
-}
-
-pub(super) fn timeout_error() -> ApiError {
-    ApiError::retry(Code::Unavailable, std::time::Duration::from_secs(1))
-}
-
-pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
-    let query = call.query()?;
-    let number = |name: &str, default: usize| match query.get(name) {
-        None | Some("") => Ok(default),
-        Some(text) if text.bytes().all(|byte| byte.is_ascii_digit()) => {
-            // A number that is too large counts as the largest possible one.
-            Ok(text.parse().unwrap_or(usize::MAX))
+    match call.if_none_match()? {
+        None => Ok(false),
+        Some(Condition::Any) if call.parts.method == Method::PUT && call.name().is_some() => {
+            Ok(true)
         }
         Some(_) => Err(ApiError::new(
-            Code::InvalidQuery,
-            format!("{name} must be a whole number"),
+            Code::InvalidHeader,
+            "If-None-Match has no meaning for a change; use If-Match, or `If-None-Match: *` in a PUT by name",
         )),
-    };
-    let limit = number("limit", MAX_LIST)?.min(MAX_LIST);
-    let offset = number("offset", 0)?;
-    if limit == 0 {
-        return Err(ApiError::new(
-            Code::InvalidQuery,
-            "limit must be at least 1",
-        ));
     }
-    let after = match query.get("cursor").filter(|cursor| !cursor.is_empty()) {
-        None => None,
-        Some(cursor) => {
-            let after = call.app.tokens.open_cursor(call.caller.tenant, cursor);
-            Some(after.map_err(|_bad| ApiError::from(Code::InvalidCursor))?)
-        }
-    };
-    let text = |name: &str| {
-        query
-            .get(name)
-            .filter(|text| !text.is_empty())
-            .map(str::to_owned)
-    };
-    let deadline = call.deadline(0);
-    let request = ListRequest {
-        tenant: call.caller.tenant,
-        after,
-        offset,
-        limit,
-        tag: text("tag"),
-        name: text("name"),
-        timeout: deadline.time,
-        scope: call.caller.access.tag.clone(),
-    };
-    let reply = timeout_at(deadline.at, call.app.sessions.list(request)).await;
-    let reply = reply.map_err(|_late| timeout_error())??;
-    let next = reply
-        .next
-        .map(|after| call.app.tokens.seal_cursor(call.caller.tenant, after));
-    let body = api::list_reply(&reply, Page { limit, offset }, next.as_deref());
-    Answer::json(StatusCode::OK, vec![body]).send(&call).await
 }
 
-pub(super) async fn render(stored: StoredSession, format: Format) -> Result<Bytes, ApiError> {
-    if stored.sections.len() > INLINE_BYTES && format != Format::Psp {
-        return run_blocking(move || api::document(&stored, format)).await?;
+/// Carries out a write by name. A `PUT` without `If-Match` creates the session if no session has the name.
+async fn write_named(
+    call: &Call,
+    name: SessionName,
+    request: WriteRequest,
+    only_creates: bool,
+) -> Result<WriteReply, ApiError> {
+    let is_put = call.parts.method == Method::PUT;
+    let condition = call.condition(&header::IF_MATCH)?;
+    // Why the write must not create a session. It is the answer if there is none.
+    let refusal = match &condition {
+        _ if !is_put => Some(Code::SessionNotFound.into()),
+        Some(_) => Some(ApiError::new(
+            Code::VersionMismatch,
+            "No session has this name: leave out If-Match to create it",
+        )),
+        None => check_spending(call).await.err(),
+    };
+    let write = NamedWrite {
+        name,
+        request,
+        may_create: refusal.is_none(),
+        if_match: match &condition {
+            Some(Condition::Tags(tags)) if !only_creates => etag::versions_by_session(tags),
+            Some(_) | None => Vec::new(),
+        },
+        only: call.caller.access.session,
+    };
+    match by_name(&call.app)?.write_named(write).await {
+        Ok(reply) => {
+            call.set_resolved(reply.session);
+            Ok(reply)
+        }
+        Err(Failure::Refused(Refused::NotFound)) => {
+            Err(refusal.unwrap_or_else(|| Code::SessionNotFound.into()))
+        }
+        Err(Failure::Refused(Refused::VersionMismatch { .. })) if only_creates => {
+            Err(ApiError::new(
+                Code::VersionMismatch,
+                "A session has this name already: leave out If-None-Match to replace it",
+            ))
+        }
+        // The error has no `ETag`: one without the session's id could match a later session of this name.
+        Err(Failure::Refused(Refused::VersionMismatch { current })) => {
+            Err(ApiError::from(Code::VersionMismatch).field("version", current.to_string()))
+        }
+        Err(failure) => Err(failure.into()),
     }
-    api::document(&stored, format)
 }
 
 async fn from_playwright(body: &ReceivedBody) -> Result<Bytes, ApiError> {

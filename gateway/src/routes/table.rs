@@ -6,7 +6,8 @@ use axum::routing::{MethodFilter, MethodRouter, delete, get, on, patch, post, pu
 use http::Method;
 
 use super::{
-    browsers, conflicts, edges, erase, health, home, revisions, sessions, tenants, v1, watch,
+    browsers, conflicts, edges, erase, health, home, lists, names, reads, revisions, sessions,
+    tenants, v1, watch,
 };
 use crate::auth::{Identity, Permission};
 use crate::error::{ApiError, Code};
@@ -152,13 +153,13 @@ pub const ROUTES: &[Route] = &[
         || get(health::openapi),
     ),
     row(Method::GET, "/api/v2/sessions", READ_SESSIONS, || {
-        get(sessions::list)
+        get(lists::list)
     }),
     row(Method::POST, "/api/v2/sessions", WRITE_SESSIONS, || {
         post(sessions::create)
     }),
     row(Method::GET, "/api/v2/sessions/{id}", READ_SESSION, || {
-        get(sessions::read)
+        get(reads::read)
     }),
     row(Method::PUT, "/api/v2/sessions/{id}", WRITE_SESSION, || {
         put(sessions::put)
@@ -179,7 +180,7 @@ pub const ROUTES: &[Route] = &[
         Method::GET,
         "/api/v2/sessions/{id}/stats",
         READ_SESSION,
-        || get(sessions::stats),
+        || get(reads::stats),
     ),
     row(
         Method::GET,
@@ -204,6 +205,12 @@ pub const ROUTES: &[Route] = &[
         "/api/v2/sessions/{id}/conflicts/{version}",
         WRITE_TENANT,
         || post(conflicts::choose),
+    ),
+    row(
+        Method::PUT,
+        "/api/v2/sessions/{id}/name",
+        WRITE_SESSIONS,
+        || put(names::give),
     ),
     row(
         Method::POST,

@@ -13,6 +13,7 @@ use model::tenant::service::KeyLookup;
 use serde_json::{Value, json};
 
 use super::{check_exists, path_part};
+use crate::address::Address;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::export::{Export, ExportFormat, ExportedLog};
@@ -79,7 +80,15 @@ pub(super) async fn keys(call: Call) -> Result<Response, ApiError> {
 
 pub(super) async fn make_key(mut call: Call) -> Result<Response, ApiError> {
     let received = json_body(&mut call).await?;
-    let request: KeyRequest = tenancy::parse_json(&received.bytes)?;
+    let mut request: KeyRequest = tenancy::parse_json(&received.bytes)?;
+    if let Some(session) = request
+        .session
+        .as_mut()
+        .filter(|text| text.starts_with('@'))
+    {
+        let name = Address::parse(session)?;
+        *session = name.resolve(&call.app, &call.caller).await?.to_string();
+    }
     let created = tenancy::make_key(
         &AuditedAdmin::for_caller(&call)?,
         &own_tenant(&call).await?,

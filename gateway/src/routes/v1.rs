@@ -5,6 +5,7 @@ use axum::response::Response;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::etag::Format;
+use crate::routes::reads;
 use crate::routes::sessions::{self, Creation};
 
 pub(super) async fn create(call: Call) -> Result<Response, ApiError> {
@@ -12,5 +13,5 @@ pub(super) async fn create(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
-    sessions::read_as(call, Format::V1).await
+    reads::read_as(call, Format::V1).await
 }

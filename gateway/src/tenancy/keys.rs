@@ -33,7 +33,7 @@ pub(crate) struct KeyRequest {
     role: Role,
     member: Option<String>,
     tag: Option<String>,
-    session: Option<String>,
+    pub(crate) session: Option<String>,
     calls_per_second: Option<u32>,
     expires_in_seconds: Option<u64>,
     /// The hash of an existing text that the key is to have. Only the operator can give one.

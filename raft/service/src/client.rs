@@ -18,6 +18,7 @@ use crate::Inner;
 use crate::error::{NotReadyReason, RETRY_AFTER, TryError};
 use crate::home_cache::LookupState;
 use crate::large::WriteTime;
+use crate::names::NameCheck;
 use crate::route::{Links, RemoteCallError, Target, retry_pause};
 use crate::wire::{MAX_BODY_BYTES, Reply, Request};
 
@@ -77,8 +78,12 @@ pub(super) const fn body_bytes(op: &WriteOp) -> usize {
 }
 
 impl Inner {
-    /// See [`model::service::Sessions::write`].
-    pub(super) async fn write(&self, mut request: WriteRequest) -> Result<WriteReply, Failure> {
+    /// See [`model::service::Sessions::write`]. `name`: what a write by name needs of the session's name.
+    pub(super) async fn write(
+        &self,
+        mut request: WriteRequest,
+        name: Option<&NameCheck>,
+    ) -> Result<WriteReply, Failure> {
         let Some(_admitted) = self.client_admission.admit(body_bytes(&request.op)) else {
             self.metrics.refused_busy.increment(1);
             return Err(busy_failure());
@@ -92,14 +97,18 @@ impl Inner {
         let mut time = WriteTime::new(&request, now, begun);
         let stored = self.known_size(&request);
         time.allow(&mut request, stored);
-        let result = self.write_until(request, time).await;
-        self.metrics.write_ended(begun.elapsed(), &result);
+        let result = self.write_until(request, name, time).await;
+        // An outdated binding is a step of a lookup, and no end of a client's write.
+        if !matches!(result, Err(Failure::Refused(Refused::OutdatedBinding(_)))) {
+            self.metrics.write_ended(begun.elapsed(), &result);
+        }
         result
     }
 
     async fn write_until(
         &self,
         mut request: WriteRequest,
+        name: Option<&NameCheck>,
         mut time: WriteTime,
     ) -> Result<WriteReply, Failure> {
         let begun = Instant::now();
@@ -111,7 +120,7 @@ impl Inner {
         let mut lookup = LookupState::default();
         loop {
             self.begin_try(request.session, &mut lookup);
-            let tried = self.try_write(&request, &time, &mut avoid, &mut lookup);
+            let tried = self.try_write(&request, name, &time, &mut avoid, &mut lookup);
             let error = match tried.await {
                 Ok(reply) => {
                     self.learn_size(&reply);
@@ -161,6 +170,7 @@ impl Inner {
     async fn try_write(
         &self,
         request: &WriteRequest,
+        name: Option<&NameCheck>,
         time: &WriteTime,
         avoid: &mut Vec<NodeId>,
         lookup: &mut LookupState,
@@ -173,10 +183,10 @@ impl Inner {
         match self.leader(&links, group, avoid)? {
             Target::Local(local) => {
                 self.note_local_use(group, key);
-                self.write_here(&local, request, deadline).await
+                self.write_here(&local, request, name, deadline).await
             }
             Target::Node(node) => {
-                let tried = self.write_there(&links, node, group, request, deadline);
+                let tried = self.write_there(&links, node, group, request, name, deadline);
                 let result = self
                     .or_search(key, group, lookup, TryError::Unknown, tried)
                     .await;
@@ -201,11 +211,16 @@ impl Inner {
         node: NodeId,
         group: GroupId,
         request: &WriteRequest,
+        name: Option<&NameCheck>,
         deadline: Instant,
     ) -> Result<WriteReply, TryError> {
         let time = deadline.saturating_duration_since(Instant::now());
         // The leader has less time than this node waits, so it can still report that nothing was applied.
-        let write = Request::Write(request.clone(), time * 4 / 5);
+        let (copy, budget) = (request.clone(), time * 4 / 5);
+        let write = match name {
+            None => Request::Write(copy, budget),
+            Some(name) => Request::WriteNamed(copy, Box::new(name.clone()), budget),
+        };
         // While it waits for a long call, the request releases its run permit. With several regions, `ask` does that.
         let is_long = time > 2 * self.config.try_timeout && !self.has_other_regions();
         let _released = is_long.then(permit::release_while_waiting);

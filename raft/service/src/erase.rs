@@ -145,7 +145,8 @@ impl Inner {
         self.finish_redirect(key, true).await
     }
 
-    /// The receipt for the erasure of a session, or of a whole tenant. `None` if nothing was erased.
+    /// The receipt for the erasure of a session, or of a whole tenant. `None` if nothing was erased. It first
+    /// removes the bindings of names that an erased session still has.
     pub(super) async fn receipt(
         &self,
         tenant: TenantId,
@@ -187,6 +188,18 @@ impl Inner {
         // The erasure of a tenant begins in the meta group, so the shards may not have it yet.
         if erased.is_empty() && (session.is_some() || silent.is_some()) {
             return silent.map_or(Ok(None), Err);
+        }
+        if let Some(session) = session {
+            let until = Instant::now() + ALL_REGIONS_TIMEOUT;
+            let key = SessionKey { tenant, session };
+            for (group, number) in self.erase_bindings(key, until).await? {
+                match (region_of(group), number) {
+                    (Some(region), Ok(number)) => {
+                        erased.entry(region).or_default().push((group, number));
+                    }
+                    (region, _) => regions.extend(region),
+                }
+            }
         }
         let asked = erased.into_iter().flat_map(|(region, groups)| {
             let nodes = links.directory.nodes_of(region).into_iter();

@@ -95,6 +95,9 @@ pub(super) enum NotReadyReason {
     /// The request needs a newer format than the cluster writes.
     #[error("the cluster is being upgraded")]
     Upgrading,
+    /// The region that keeps the bindings of the tenant's names is lost.
+    #[error("the region that knows the tenant's names is lost")]
+    NamesLost,
 }
 
 impl TryError {
@@ -145,6 +148,7 @@ const fn is_lasting(refused: &Refused) -> bool {
         | Refused::VersionMismatch { .. }
         | Refused::BadDocument { .. }
         | Refused::KeyReused
+        | Refused::OutdatedBinding(_)
         | Refused::BranchLost => true,
         Refused::Expired { .. }
         | Refused::TooLarge
@@ -155,6 +159,8 @@ const fn is_lasting(refused: &Refused) -> bool {
         | Refused::NoRevision
         | Refused::Residency
         | Refused::Erased
+        | Refused::NameTaken
+        | Refused::AlreadyNamed
         | Refused::Invalid(_) => false,
     }
 }

@@ -11,9 +11,9 @@ use model::id::{GroupId, NodeId, SessionId, SessionKey, TenantId};
 use model::limits::{INVOICE_CLOSE_DELAY, MAX_BOOKED_ACTIVATIONS, MAX_LIST};
 use model::placement;
 use model::shard::{
-    self, Command, FailoverStep, FeedProgress, LedgerHead, Location, MonthTotal, MoveStep, Outcome,
-    Record, ReplicationCounts, ReplicationStep, SessionTransfer, ShardHead, TakeoverState,
-    TenantCounters, TenantKeys,
+    self, Command, FailoverStep, FeedProgress, LedgerHead, Location, MonthTotal, MoveStep,
+    NameErasure, Outcome, Record, ReplicationCounts, ReplicationStep, SessionTransfer, ShardHead,
+    TakeoverState, TenantCounters, TenantKeys,
 };
 use model::tenant::service::minutes_of;
 use model::tenant::{ApiKey, MAX_REVISIONS};
@@ -56,6 +56,7 @@ pub(super) const fn is_idempotent(command: &Command) -> bool {
         | Command::Replicate(_)
         | Command::TrimRetained { .. }
         | Command::DropChunks { .. }
+        | Command::Name(..)
         | Command::Audit(..) => true,
         // A second one would name another epoch.
         Command::Move(_, _, step) => !matches!(step, MoveStep::Prepare(_)),
@@ -314,6 +315,7 @@ impl Inner {
             Query::Erasure(tenant, session) => {
                 QueryReply::Erasure(shard::erasure(&view, *tenant, *session)?)
             }
+            Query::NameErasure(key) => QueryReply::NameErasure(NameErasure::of(&view, *key)?),
             Query::TenantKeys(tenant) => {
                 let keys = TenantKeys::load(&view, *tenant)?.keys.into_iter();
                 QueryReply::TenantKeys(keys.map(|(number, _)| number).collect())

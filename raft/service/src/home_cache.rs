@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use model::id::{GroupId, RegionId, SessionId, SessionKey};
-use model::service::Refused;
+use model::service::{NameState, Refused};
 use model::shard::{Live, Location, Record, SessionTransfer};
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep};
@@ -127,7 +127,9 @@ impl Inner {
     ) -> bool {
         match error {
             TryError::Moved(home, epoch) => self.home_cache.learn(session, *home, *epoch),
-            TryError::Refused(Refused::NotFound) if !lookup.has_dropped_home => {
+            TryError::Refused(
+                Refused::NotFound | Refused::OutdatedBinding(NameState::Ended | NameState::Missing),
+            ) if !lookup.has_dropped_home => {
                 lookup.has_dropped_home = true;
                 self.home_cache.drop_home(session) || lookup.is_cached_home
             }

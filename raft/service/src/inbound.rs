@@ -7,10 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::id::{GroupId, NodeId, SessionKey};
 use model::limits::MAX_NOT_AFTER;
-use model::service::ReadReply;
+use model::service::{ReadReply, WriteRequest};
 use tokio::time::Instant;
 
 use crate::error::{NotReadyReason, TryError};
+use crate::names::NameCheck;
 use crate::wire::{Reply, Request};
 use crate::{Inner, group_client};
 use raft::shard::ShardGroup;
@@ -45,7 +46,9 @@ impl Inner {
         let bytes = request.weight();
         let _admitted = self.peer_admission.admit(bytes).ok_or(TryError::Busy)?;
         let key = match &request {
-            Request::Write(it, _) => Some(SessionKey::new(it.tenant, it.session)),
+            Request::Write(it, _) | Request::WriteNamed(it, ..) => {
+                Some(SessionKey::new(it.tenant, it.session))
+            }
             Request::Read(it) => Some(SessionKey::new(it.tenant, it.session)),
             _ => None,
         };
@@ -58,6 +61,26 @@ impl Inner {
         Ok(reply)
     }
 
+    async fn answer_write(
+        &self,
+        local: &Arc<dyn ShardGroup>,
+        request: &WriteRequest,
+        name: Option<&NameCheck>,
+        from: NodeId,
+        deadline: Instant,
+    ) -> Result<Reply, TryError> {
+        // A node of this region waits for the other region with a second request (`AwaitReplicated`). Meanwhile it
+        // releases the run permit of its client's request.
+        let asks_again =
+            self.must_ask_leader(request.tenant)? && self.region_of(from) == Some(self.region);
+        let reply = if asks_again {
+            self.apply_here(local, request, name, deadline).await?
+        } else {
+            self.write_here(local, request, name, deadline).await?
+        };
+        Ok(Reply::Written(Box::new(reply), !asks_again))
+    }
+
     async fn answer_request(
         &self,
         local: &Arc<dyn ShardGroup>,
@@ -67,16 +90,16 @@ impl Inner {
         let until = |timeout: Duration| Instant::now() + timeout.min(MAX_NOT_AFTER);
         match request {
             Request::Write(request, budget) => {
-                let deadline = until(budget);
-                // A node of this region waits for the other region with a second request (`AwaitReplicated`). Meanwhile
-                // it releases the run permit of its client's request.
-                let asks_again = self.must_ask_leader(request.tenant)?
-                    && self.region_of(from) == Some(self.region);
-                let reply = match asks_again {
-                    true => self.apply_here(local, &request, deadline).await?,
-                    false => self.write_here(local, &request, deadline).await?,
-                };
-                Ok(Reply::Written(Box::new(reply), !asks_again))
+                self.answer_write(local, &request, None, from, until(budget))
+                    .await
+            }
+            Request::WriteNamed(request, name, budget) => {
+                self.answer_write(local, &request, Some(&name), from, until(budget))
+                    .await
+            }
+            Request::Binding(request, budget) => {
+                let binding = self.binding_here(local, &request, until(budget)).await?;
+                Ok(Reply::Binding(binding))
             }
             Request::AwaitReplicated(key, version, budget) => {
                 self.check_has_version(local, key, version)?;

@@ -6,7 +6,8 @@
 
 use model::document::Summary;
 use model::id::{SessionKey, TenantId};
-use model::shard::{INDEX_KEY_ID, IndexToken, TenantKeys};
+use model::name::SessionName;
+use model::shard::{INDEX_KEY_ID, IndexToken, NameToken, TenantKeys};
 use model::state::{Key, StateRead};
 
 use crate::content::ContentError;
@@ -15,6 +16,7 @@ use crate::keys::{KeyRing, SealingKey, Secret};
 /// The kind of a text, as the first byte of the hashed input. So a name never finds a tag.
 const NAME: u8 = 1;
 const TAG: u8 = 2;
+const UNIQUE_NAME: u8 = 3;
 
 /// Computes a tenant's index tokens in one shard.
 pub(super) struct IndexTokenizer(Secret);
@@ -40,10 +42,10 @@ impl IndexTokenizer {
         Ok(Some(Self(key)))
     }
 
-    fn token(&self, what: u8, text: &str) -> IndexToken {
+    fn token<const BYTES: usize>(&self, what: u8, text: &str) -> [u8; BYTES] {
         let mut hasher = blake3::Hasher::new_keyed(self.0.bytes());
         hasher.update(&[what]).update(text.as_bytes());
-        let mut token = IndexToken::default();
+        let mut token = [0; BYTES];
         hasher.finalize_xof().fill(&mut token);
         token
     }
@@ -51,6 +53,11 @@ impl IndexTokenizer {
     /// The token of a name.
     pub(super) fn of_name(&self, name: &str) -> IndexToken {
         self.token(NAME, name)
+    }
+
+    /// The token under which a name's binding is stored.
+    pub(super) fn of_unique_name(&self, name: &SessionName) -> NameToken {
+        self.token(UNIQUE_NAME, name.as_str())
     }
 
     /// The token of a tag.

@@ -14,23 +14,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::document::{self, CleanReport, DocumentError, PreparedDocument, Sections};
+use model::document::{CleanReport, Sections};
 use model::id::{RequestId, SessionKey, TenantId, Version};
 use model::service::{Refused, WriteOp, WriteReply, WriteRequest};
-use model::shard::{self, FeedPosition, Live, Record, RequestTag};
-use model::tenant::ReplicationKind;
-use model::time::UnixMillis;
+use model::shard::{self, Record, RequestTag};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Inner;
-use crate::cache::DecryptedDocument;
-use crate::content::{self, ContentError, SealedDocument};
+use crate::content::SealedDocument;
 use crate::error::{NotReadyReason, RETRY_AFTER, TryError};
 use crate::home_cache::find_live;
 use crate::keys::SealingKey;
-use crate::queue::{LockError, Pipelined, WriteLock};
-use crate::view::{View, job_size};
+use crate::names::NameCheck;
+use crate::queue::{LockError, WriteLock};
+use crate::view::View;
 use raft::shard::ShardGroup;
 
 /// How long a refusal because of the storage limit waits for the tenant's writes in progress.
@@ -40,6 +38,8 @@ const PENDING_WRITES_TIMEOUT: Duration = Duration::from_millis(350);
 pub(super) struct WriteJob<'a> {
     pub(super) group: &'a Arc<dyn ShardGroup>,
     pub(super) request: &'a WriteRequest,
+    /// For a write by name: what it needs of the session's name.
+    pub(super) name: Option<&'a NameCheck>,
     pub(super) deadline: Instant,
 }
 
@@ -114,9 +114,10 @@ impl Inner {
         &self,
         group: &Arc<dyn ShardGroup>,
         request: &WriteRequest,
+        name: Option<&NameCheck>,
         deadline: Instant,
     ) -> Result<WriteReply, TryError> {
-        let reply = self.apply_here(group, request, deadline).await?;
+        let reply = self.apply_here(group, request, name, deadline).await?;
         let key = SessionKey::new(request.tenant, reply.session);
         self.until_replicated_here(group, key, deadline).await?;
         Ok(reply)
@@ -159,11 +160,13 @@ impl Inner {
         &self,
         group: &Arc<dyn ShardGroup>,
         request: &WriteRequest,
+        name: Option<&NameCheck>,
         deadline: Instant,
     ) -> Result<WriteReply, TryError> {
         let job = WriteJob {
             group,
             request,
+            name,
             deadline,
         };
         let mut fresh = false;
@@ -175,7 +178,8 @@ impl Inner {
                 return Err(TryError::NotLeader(group.leader()));
             }
             let left = Self::time_left(deadline)?;
-            let is_new = matches!(request.op, WriteOp::Create(_) | WriteOp::CreateV1(_));
+            let is_new = matches!(request.op, WriteOp::Create(_) | WriteOp::CreateV1(_))
+                || name.is_some_and(NameCheck::may_create);
             self.note_acknowledged(group, job.session_key(), is_new)?;
             match self.round(&job, write_lock, fresh).await? {
                 RoundResult::Done(reply) => {
@@ -248,6 +252,16 @@ impl Inner {
             let change = self.new_session(job, body.0.clone(), v1).await?;
             return self.propose(job, change, write_lock).await;
         }
+        if let Some(name) = job.name {
+            let checked = self.check_name(job, name, &view, record.as_ref(), now);
+            if let Some(end) = Box::pin(checked).await? {
+                return Ok(end);
+            }
+            if let (None, WriteOp::Put(body)) = (&record, &job.request.op) {
+                let change = self.new_session(job, body.0.clone(), false).await?;
+                return self.propose(job, change, write_lock).await;
+            }
+        }
         let Some(live) = find_live(&view, job.session_key(), record)? else {
             return Ok(RoundResult::Refuse(Refused::NotFound));
         };
@@ -285,182 +299,6 @@ impl Inner {
             Err(refused) => Ok(RoundResult::Refuse(refused)),
         }
     }
-
-    /// Merges the change into the version that is not applied yet. `None` if only the applied state can tell the
-    /// result.
-    async fn merge_pipelined(
-        &self,
-        job: &WriteJob<'_>,
-        pipelined: Pipelined,
-    ) -> Result<Option<Change>, TryError> {
-        let view = View::of(job.group)?;
-        let now = job.group.log_time();
-        let session_key = job.session_key();
-        let record = Record::load(&view, session_key.tenant, session_key.session)?;
-        let change = record.as_ref().and_then(Record::feed_position);
-        self.may_serve(job.group.id(), change)?;
-        let idempotency = job.request.idempotency.as_ref();
-        if shard::earlier_outcome(
-            &view,
-            session_key.tenant,
-            session_key.session,
-            record.as_ref(),
-            job.tag(),
-            idempotency,
-            now,
-        )?
-        .is_some()
-        {
-            return Ok(None);
-        }
-        let (
-            op,
-            Pipelined {
-                version,
-                request: by,
-                plain,
-            },
-        ) = (job.request.op.clone(), pipelined);
-        let before = plain.sections.len();
-        let bytes = super::client::body_bytes(&op).saturating_add(before);
-        let before = u64::try_from(before).unwrap_or(u64::MAX);
-        let room = self.uploads.admit(bytes, job.deadline).await?;
-        let key = plain.key.clone();
-        let work = move || {
-            merge(&plain, &op, now)
-                .map(|(input, _)| content::seal_document(&plain.key, session_key, input))
-        };
-        let made = self.worker_threads.run(bytes, work).await?;
-        Ok(made.ok().map(|prepared| Change {
-            prepared,
-            key,
-            clean: None,
-            base: ChangeBase::Version(version, Some(by)),
-            before: Some(before),
-            room,
-        }))
-    }
-
-    async fn new_session(
-        &self,
-        job: &WriteJob<'_>,
-        body: Bytes,
-        v1: bool,
-    ) -> Result<Change, TryError> {
-        let session_key = job.session_key();
-        // The gateway that chose this region may not know yet that the tenant may no longer use it.
-        self.check_residency(session_key.tenant, self.region)?;
-        let backing = self.replication_kind(session_key.tenant)?;
-        if backing != ReplicationKind::None {
-            let position = FeedPosition {
-                // A new session comes after all others in the feed.
-                number: u64::MAX,
-                leased: backing == ReplicationKind::Leased,
-            };
-            self.may_serve(job.group.id(), Some(position))?;
-        }
-        if self.keys.lacks_cluster_key() {
-            return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
-        }
-        let keys = self
-            .tenant_keys(job.group, session_key.tenant, job.deadline)
-            .await?;
-        let created = self.keys.create_session_key(&keys, session_key);
-        let (key, wrapped) = created.map_err(ContentError::from)?;
-        let sealing = key.clone();
-        let work = move || -> Result<SealedDocument, DocumentError> {
-            let input = if v1 {
-                document::create_v1(&body)?
-            } else {
-                document::create(&body)?
-            };
-            Ok(content::seal_document(&sealing, session_key, input))
-        };
-        let bytes = super::client::body_bytes(&job.request.op);
-        let room = self.uploads.admit(bytes, job.deadline).await?;
-        let prepared = self
-            .worker_threads
-            .run(bytes, work)
-            .await?
-            .map_err(|error| from_document_error(&error))?;
-        if !job.is_in_scope(&prepared.sections) {
-            return Err(Refused::OutOfScope.into());
-        }
-        Ok(Change {
-            prepared,
-            key,
-            clean: None,
-            base: ChangeBase::New(wrapped),
-            before: None,
-            room,
-        })
-    }
-
-    /// Merges the change into the applied session. The inner error is a refusal for the client.
-    async fn merge_applied(
-        &self,
-        job: &WriteJob<'_>,
-        view: &View,
-        live: &Live,
-        now: UnixMillis,
-    ) -> Result<Result<Change, Refused>, TryError> {
-        if let Some(at) = live.expires.filter(|at| *at <= now)
-            && job.request.op == WriteOp::Clean
-        {
-            return Ok(Err(Refused::Expired { at }));
-        }
-        let session_key = job.session_key();
-        let bytes = super::client::body_bytes(&job.request.op);
-        let bytes = bytes.saturating_add(job_size(live.plain_bytes));
-        let room = self.uploads.admit(bytes, job.deadline).await?;
-        let plain = self.open(view, session_key, live).await?;
-        let (op, key) = (job.request.op.clone(), plain.key.clone());
-        let work = move || -> Result<(SealedDocument, Option<CleanReport>), DocumentError> {
-            let (input, clean) = merge(&plain, &op, now)?;
-            Ok((
-                content::seal_document(&plain.key, session_key, input),
-                clean,
-            ))
-        };
-        match self
-            .worker_threads
-            .run(bytes, work)
-            .await?
-            .map_err(|error| from_document_error(&error))
-        {
-            Ok((prepared, _)) if !job.is_in_scope(&prepared.sections) => {
-                Ok(Err(Refused::OutOfScope))
-            }
-            Ok((prepared, clean)) => Ok(Ok(Change {
-                prepared,
-                key,
-                clean,
-                base: ChangeBase::Version(live.version, None),
-                before: Some(live.plain_bytes),
-                room,
-            })),
-            Err(TryError::Refused(refused)) => Ok(Err(refused)),
-            Err(error) => Err(error),
-        }
-    }
-}
-
-/// The document that an operation makes from another one.
-fn merge(
-    plain: &DecryptedDocument,
-    op: &WriteOp,
-    now: UnixMillis,
-) -> Result<(PreparedDocument, Option<CleanReport>), DocumentError> {
-    match op {
-        WriteOp::Put(body) => Ok((document::put(&plain.sections, &body.0)?, None)),
-        WriteOp::Patch(body) => Ok((document::patch(&plain.sections, &body.0)?, None)),
-        WriteOp::Clean => {
-            document::clean(&plain.sections, now).map(|(input, report)| (input, Some(report)))
-        }
-        WriteOp::Create(_) | WriteOp::CreateV1(_) | WriteOp::Delete => {
-            unreachable!("only operations that change a document are merged")
-        }
-    }
 }
 
 pub(super) fn lock_error(error: LockError) -> TryError {
@@ -473,21 +311,4 @@ pub(super) fn lock_error(error: LockError) -> TryError {
 pub(super) fn too_many_requests() -> TryError {
     let retry_after = RETRY_AFTER;
     Refused::TooManyRequests { retry_after }.into()
-}
-
-fn from_document_error(error: &DocumentError) -> TryError {
-    match error {
-        DocumentError::TooLarge { .. } => Refused::TooLarge.into(),
-        DocumentError::Stored { .. } => TryError::Damaged,
-        DocumentError::Malformed { .. }
-        | DocumentError::NotASession { .. }
-        | DocumentError::InvalidUtf8 { .. }
-        | DocumentError::TooDeep { .. }
-        | DocumentError::WrongType { .. }
-        | DocumentError::InvalidDate { .. } => Refused::BadDocument {
-            text: error.to_string(),
-            path: error.path().map(str::to_owned),
-        }
-        .into(),
-    }
 }

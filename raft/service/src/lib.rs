@@ -4,13 +4,15 @@
 //!
 //! | file | content |
 //! |---|---|
+//! | `sessions.rs` | the calls of the gateway |
 //! | `client.rs` | a client's write: sent to the leader's node, retried under one request id until it has an outcome |
-//! | `leader.rs` | the write on the leader's node: read, modify, seal |
+//! | `leader.rs`, `change.rs` | the write on the leader's node: read, modify, seal |
 //! | `propose.rs`, `clean_report.rs` | proposing the change, and its outcome; the report of a `clean` |
 //! | `chunks.rs`, `large.rs` | chunks of large documents, and the extra time for changing one |
 //! | `queue.rs` | a short queue for each session |
 //! | `read.rs`, `acknowledged.rs` | linearizable and local reads; which writes clients may see |
 //! | `list/`, `index_tokens.rs` | lists over all shards, and the index that finds names and tags |
+//! | `names/` | sessions by name |
 //! | `watch/` | the changes of a session, in order |
 //! | `content.rs`, `pack.rs`, `seal.rs` | compression, encryption, chunks |
 //! | `keys.rs`, `wrap.rs`, `rotate.rs`, `rewrap.rs` | keys, and their rotation |
@@ -32,6 +34,7 @@
 mod acknowledged;
 mod backup;
 mod cache;
+mod change;
 mod chunks;
 mod clean_report;
 mod client;
@@ -51,6 +54,7 @@ mod leader;
 mod list;
 mod metrics;
 mod moves;
+mod names;
 mod pack;
 mod propose;
 mod queue;
@@ -64,6 +68,7 @@ mod rotate;
 mod route;
 mod seal;
 mod session_counts;
+mod sessions;
 mod stored_bytes;
 mod tenancy;
 #[cfg(any(test, feature = "testing"))]
@@ -83,19 +88,13 @@ pub use tenancy::UnsentLedger;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
-use model::placement;
-use model::service::{
-    ConflictChoice, ConflictSummary, Failure, GatewayInfo, ListReply, ListRequest, ReadReply,
-    ReadRequest, Receipt, Sessions, Watch, WriteReply, WriteRequest,
-};
-use model::shard::{Event, EventKind, LedgerRecord, Revision};
+use model::id::{GroupId, NodeId, RegionId, SessionKey, TenantId};
+use model::service::Failure;
+use model::shard::{Event, EventKind, LedgerRecord};
 use model::status::{MasterKeyStatus, RegionRequest, RegionsReport};
-use model::tenant::Policy;
 use model::tenant::service::HeldCalls;
 use model::time::Clock;
 use parking_lot::RwLock;
@@ -116,6 +115,7 @@ struct Inner {
     links: RwLock<Option<route::Links>>,
     leader_hints: RwLock<HashMap<GroupId, NodeId>>,
     home_cache: home_cache::HomeCache,
+    names: names::NameCache,
     redirects: redirects::Redirects,
     access_tracker: follow_user::AccessTracker,
     replication: replication::ReplicationState,
@@ -172,6 +172,7 @@ impl Service {
             links: RwLock::default(),
             leader_hints: RwLock::default(),
             home_cache: home_cache::HomeCache::default(),
+            names: names::NameCache::default(),
             redirects: redirects::Redirects::default(),
             access_tracker: follow_user::AccessTracker::default(),
             replication: replication::ReplicationState::default(),
@@ -231,6 +232,7 @@ impl Service {
             self.inner.deliver_conflicts(),
             self.inner.maintain_keys(),
             self.inner.maintain_stored_bytes(),
+            self.inner.remove_unused_bindings(),
             self.inner.drop_failed_chunks()
         );
     }
@@ -308,170 +310,6 @@ impl Service {
         self.inner.closed.cancel();
         *self.inner.links.write() = None;
         self.inner.cache.clear();
-    }
-}
-
-#[async_trait]
-impl Sessions for Service {
-    fn own_region(&self) -> RegionId {
-        self.inner.region
-    }
-
-    fn regions(&self) -> Vec<RegionId> {
-        let links = self.inner.links();
-        let known = links.map(|links| links.directory.regions());
-        let known = known.unwrap_or_else(|_starting| vec![(self.inner.region, 0)]);
-        known.into_iter().map(|(region, _)| region).collect()
-    }
-
-    fn nearest(&self, among: &dyn Fn(RegionId) -> bool) -> RegionId {
-        self.inner.nearest(among)
-    }
-
-    fn successor(&self, region: RegionId, tenant: TenantId) -> Option<RegionId> {
-        let successor = self.inner.successor_of(region, tenant);
-        successor.unwrap_or(Some(region))
-    }
-
-    fn gateways(&self) -> Vec<GatewayInfo> {
-        let links = self.inner.links();
-        links.map_or_else(|_starting| Vec::new(), |links| links.directory.gateways())
-    }
-
-    async fn write(&self, request: WriteRequest) -> Result<WriteReply, Failure> {
-        self.inner.write(request).await
-    }
-
-    async fn read(&self, request: ReadRequest) -> Result<ReadReply, Failure> {
-        self.inner.read(&request).await
-    }
-
-    async fn revisions(
-        &self,
-        tenant: TenantId,
-        session: SessionId,
-        timeout: Duration,
-    ) -> Result<Vec<(Version, Revision)>, Failure> {
-        self.inner
-            .revisions(SessionKey { tenant, session }, timeout)
-            .await
-    }
-
-    async fn relocate(
-        &self,
-        tenant: TenantId,
-        session: SessionId,
-        to: RegionId,
-        timeout: Duration,
-    ) -> Result<Version, Failure> {
-        let request = moves::MoveRequest {
-            tenant,
-            session,
-            to,
-        };
-        self.inner
-            .relocate(request, Inner::deadline_in(timeout))
-            .await
-    }
-
-    async fn is_known(&self, tenant: TenantId, session: SessionId) -> Result<bool, Failure> {
-        let known = self.inner.knows(SessionKey { tenant, session }).await;
-        known.map_err(|error| error.into_failure(false))
-    }
-
-    async fn erase(
-        &self,
-        tenant: TenantId,
-        session: SessionId,
-        timeout: Duration,
-    ) -> Result<Receipt, Failure> {
-        let erased = self
-            .inner
-            .erase(SessionKey { tenant, session }, Inner::deadline_in(timeout));
-        erased.await.map_err(|error| error.into_failure(false))
-    }
-
-    async fn erasure(
-        &self,
-        tenant: TenantId,
-        session: SessionId,
-    ) -> Result<Option<Receipt>, Failure> {
-        let receipt = self.inner.receipt(tenant, Some(session)).await;
-        receipt.map_err(|error| error.into_failure(false))
-    }
-
-    async fn undelete(
-        &self,
-        tenant: TenantId,
-        session: SessionId,
-        policy: Policy,
-        timeout: Duration,
-    ) -> Result<Version, Failure> {
-        let deadline = Inner::deadline_in(timeout);
-        let back = self
-            .inner
-            .undelete(SessionKey { tenant, session }, policy, deadline);
-        back.await.map_err(|error| error.into_failure(false))
-    }
-
-    async fn conflicts(
-        &self,
-        tenant: TenantId,
-        session: SessionId,
-        timeout: Duration,
-    ) -> Result<Vec<ConflictSummary>, Failure> {
-        let deadline = Inner::deadline_in(timeout);
-        let found = self
-            .inner
-            .conflicts(SessionKey { tenant, session }, deadline);
-        found.await.map_err(|error| error.into_failure(false))
-    }
-
-    async fn sessions_with_conflicts(
-        &self,
-        tenant: TenantId,
-        timeout: Duration,
-    ) -> Result<Vec<(SessionId, u32)>, Failure> {
-        let found = self.inner.conflicting(tenant, Inner::deadline_in(timeout));
-        found.await.map_err(|error| error.into_failure(false))
-    }
-
-    async fn resolve_conflict(
-        &self,
-        key: SessionKey,
-        choice: ConflictChoice,
-        policy: Policy,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let deadline = Inner::deadline_in(timeout);
-        let chosen = self.inner.choose(key, choice, policy, deadline);
-        chosen.await.map_err(|error| error.into_failure(false))
-    }
-
-    async fn list(&self, request: ListRequest) -> Result<ListReply, Failure> {
-        self.inner.list(&request).await
-    }
-
-    async fn watch(
-        &self,
-        tenant: TenantId,
-        session: SessionId,
-        from: Option<Version>,
-    ) -> Result<Watch, Failure> {
-        self.inner.watch(tenant, session, from).await
-    }
-
-    fn leaderless(&self) -> Vec<GroupId> {
-        let Ok(links) = self.inner.links() else {
-            return Vec::new();
-        };
-        let (region, shards) = links.directory.region();
-        placement::all_groups(region, shards)
-            .filter(|group| {
-                let local = links.directory.local_replica(*group);
-                local.is_some_and(|local| local.leader().is_none())
-            })
-            .collect()
     }
 }
 

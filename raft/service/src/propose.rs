@@ -166,7 +166,7 @@ impl Inner {
             session,
             request: job.tag(),
             idempotency: job.request.idempotency,
-            expected: job.request.if_match.as_ref().map(|_| current),
+            expected: (job.request.if_match.is_some() || job.name.is_some()).then_some(current),
         };
         let outcome = job.group.propose(command, job.deadline).await?;
         self.finish_write(job, outcome, None).await
@@ -237,6 +237,10 @@ impl Inner {
             | Outcome::CallsGranted(_)
             | Outcome::FeedReceived { .. }
             | Outcome::Prepared(_) => Err(TryError::Unknown),
+            // Another leader has created or deleted the session. The next round finds out what the name means now.
+            Outcome::Rejected(Rejection::Exists | Rejection::NotFound) if job.name.is_some() => {
+                Ok(RoundResult::Again)
+            }
             Outcome::Rejected(rejection) => rejected(&rejection),
         }
     }

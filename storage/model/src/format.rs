@@ -8,6 +8,7 @@
 //! | 8 | pspd 0.3.0 | limits of stored bytes and of audit logs, sealed names, counts of API keys, rules for edges |
 //! | 9 | pspd 0.4.0 | kept nodes, renewal of sessions that a write left expired, epochs for lost branches |
 //! | 10 | pspd 0.5.0 | removal of failed writes' chunks ([`Command::DropChunks`](crate::shard::Command::DropChunks)) |
+//! | 11 | pspd 0.6.0 | names of sessions ([`Command::Name`](crate::shard::Command::Name)) |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -35,7 +36,7 @@ impl Format {
     /// The oldest format that this program reads and writes.
     pub const OLDEST: Self = Self(6);
     /// The newest format that this program reads and writes.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
     /// The first format that counts the bytes of older versions and deleted sessions ([`Key::RetainedBytes`]), and in
     /// which plans may limit stored bytes.
     pub const RETAINED_BYTES: Self = Self(8);
@@ -61,6 +62,8 @@ impl Format {
     /// The first format in which a leader removes the chunks of a failed write at once. From then on, every node can
     /// also list sessions of several regions in order of their ids.
     pub const DROP_CHUNKS: Self = Self(10);
+    /// The first format in which sessions can have names ([`SessionName`](crate::name::SessionName)).
+    pub const SESSION_NAMES: Self = Self(11);
 
     /// The format's number in log entries, in their field `apply_version`.
     #[must_use]
@@ -110,6 +113,6 @@ mod tests {
     fn entries_of_the_first_released_program_name_format_six() {
         assert_eq!(Format::of_apply_version(1), Format(6));
         assert_eq!(Format(6).apply_version(), 1);
-        assert_eq!(Format::NEWEST.apply_version(), 5);
+        assert_eq!(Format::NEWEST.apply_version(), 6);
     }
 }

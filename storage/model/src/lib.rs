@@ -6,6 +6,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`id`], [`time`], [`calendar`], [`limits`] | identifiers, points in time, days and months, limits |
+//! | [`name`] | the names by which tenants address sessions |
 //! | [`units`] | durations and sizes as people write them |
 //! | [`document`] | the PSP document: tokenizer, checksum, merge, conversions |
 //! | [`shard`] | a shard's commands and their `apply` |
@@ -52,6 +53,7 @@ pub mod id;
 pub mod leadership;
 pub mod limits;
 pub mod meta;
+pub mod name;
 pub mod placement;
 pub mod rebalance;
 pub mod service;

@@ -15,6 +15,8 @@ pub const MAX_CHUNK_BYTES: usize = 256 * 1024;
 pub const MAX_CHUNKS: usize = 256;
 /// Longest time between a request's arrival and the log time at which its command may still be applied.
 pub const MAX_NOT_AFTER: Duration = Duration::from_secs(65);
+/// How long after a name was claimed its session can be created. If it does not exist then, the name is free again.
+pub const NAME_CLAIM_TTL: Duration = MAX_NOT_AFTER;
 /// A session remembers at least this many request outcomes, even if they have expired.
 pub const MIN_REMEMBERED_REQUESTS: usize = 16;
 /// Maximum number of request outcomes of a session that have not expired; more requests get 429.

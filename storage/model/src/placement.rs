@@ -1,6 +1,7 @@
 //! Maps sessions to shards and groups. Each shard has a contiguous range of slots, which never changes.
 
 use crate::id::{GroupId, RegionId, SessionId, ShardId, Slot, TenantId};
+use crate::name::SessionName;
 use crate::tenant::slot_of;
 
 /// The shard of a slot in a region with `shards` shards (at least one).
@@ -60,6 +61,17 @@ pub fn all_groups(region: RegionId, shards: u16) -> impl Iterator<Item = GroupId
 #[must_use]
 pub fn ledger_group(tenant: TenantId, region: RegionId, shards: u16) -> GroupId {
     GroupId::Shard(region, shard_of(slot_of(tenant), shards))
+}
+
+/// The group that keeps the binding of a tenant's name, in the tenant's ledger region.
+#[must_use]
+pub fn name_group(tenant: TenantId, name: &SessionName, region: RegionId, shards: u16) -> GroupId {
+    let mut hasher = blake3::Hasher::new_derive_key("psp-edge 2026 shard of a session's name");
+    hasher.update(&tenant.0.to_be_bytes());
+    hasher.update(name.as_str().as_bytes());
+    let [a, b, ..] = *hasher.finalize().as_bytes();
+    let slot = Slot::wrapping(u16::from_be_bytes([a, b]));
+    GroupId::Shard(region, shard_of(slot, shards))
 }
 
 /// The birth region of a session that is created with an `Idempotency-Key`, among `regions`. Every gateway that knows

@@ -122,6 +122,12 @@ pub enum Key {
     ApiKeyCounts(TenantId),
     /// The number and the hash of the removed oldest records of a tenant's audit log (`shard::LedgerHead`).
     AuditTruncated(TenantId),
+    /// The session that a name is bound to, by the name's keyed hash (`shard::NameBinding`).
+    Name(TenantId, [u8; 16]),
+    /// The keyed hash of a name that is bound to a session; the value is empty.
+    NameOfSession(TenantId, SessionId, [u8; 16]),
+    /// The number of the erasure that removed the bindings to a session (a `u64`).
+    NameErasure(TenantId, SessionId),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.

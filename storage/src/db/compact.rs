@@ -20,7 +20,7 @@ use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use super::tablet::RocksTablet;
 use crate::db::options::BLOB_GC_AGE;
 use crate::error::TabletError;
-use crate::keys::WRAPPED_KEY_KINDS;
+use crate::keys::ERASABLE_KINDS;
 use crate::snapshot::directory::Directory;
 use crate::state::Tablet as _;
 
@@ -54,7 +54,7 @@ impl RocksTablet {
     ) -> Result<bool, TabletError> {
         self.flush()?;
         self.wait_for_old_views(proceed)?;
-        for (from, to) in &WRAPPED_KEY_KINDS {
+        for (from, to) in &ERASABLE_KINDS {
             if !proceed() || !self.compact_range(Some((from, to)), proceed)? {
                 return Ok(false);
             }

@@ -79,6 +79,9 @@ mod kind {
     pub(super) const RETAINED: u8 = 0x2D;
     pub(super) const API_KEY_COUNTS: u8 = 0x2E;
     pub(super) const AUDIT_TRUNCATED: u8 = 0x2F;
+    pub(super) const NAME: u8 = 0x30;
+    pub(super) const NAME_OF_SESSION: u8 = 0x31;
+    pub(super) const NAME_ERASURE: u8 = 0x32;
 
     pub(super) const DUE_EXPIRE: u8 = 0x01;
     pub(super) const DUE_PURGE: u8 = 0x02;
@@ -149,9 +152,9 @@ pub fn encode(key: &Key) -> KeyBytes {
     match key {
         Key::Head => KeyBytes::new(kind::HEAD),
         Key::Meta => KeyBytes::new(kind::META),
-        Key::Session(tenant, id) => session(KeyBytes::new(kind::SESSION), *tenant, id),
-        Key::Body(tenant, id) => session(KeyBytes::new(kind::BODY), *tenant, id),
-        Key::WrappedKey(tenant, id) => session(KeyBytes::new(kind::WRAPPED_KEY), *tenant, id),
+        Key::Session(tenant, id) => of_session(kind::SESSION, *tenant, id),
+        Key::Body(tenant, id) => of_session(kind::BODY, *tenant, id),
+        Key::WrappedKey(tenant, id) => of_session(kind::WRAPPED_KEY, *tenant, id),
         Key::ChunkInfo(chunk) => KeyBytes::new(kind::CHUNK_INFO).and(&chunk.0),
         Key::Chunk(chunk) => KeyBytes::new(kind::CHUNK).and(&chunk.0),
         Key::Idempotency(tenant, slot, hash) => {
@@ -170,8 +173,7 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::ApiKey(hash) => KeyBytes::new(kind::API_KEY).and(&hash.0),
         Key::ApiKeyHash(tenant, key) => of_tenant(kind::API_KEY_HASH, *tenant).and(&key.0),
         Key::UnbookedActivation(tenant, id, month) => {
-            session(KeyBytes::new(kind::UNBOOKED_ACTIVATION), *tenant, id)
-                .and(&month.0.to_be_bytes())
+            of_session(kind::UNBOOKED_ACTIVATION, *tenant, id).and(&month.0.to_be_bytes())
         }
         Key::DailyFigures(tenant, day) => {
             of_tenant(kind::DAILY_FIGURES, *tenant).and(&day.0.to_be_bytes())
@@ -193,10 +195,8 @@ pub fn encode(key: &Key) -> KeyBytes {
             of_tenant(kind::DAILY_CALLS, *tenant).and(&day.0.to_be_bytes())
         }
         Key::SinkPosition(tenant) => of_tenant(kind::SINK_POSITION, *tenant),
-        Key::StagedSession(tenant, id) => session(KeyBytes::new(kind::STAGED_SESSION), *tenant, id),
-        Key::PendingRedirect(tenant, id) => {
-            session(KeyBytes::new(kind::PENDING_REDIRECT), *tenant, id)
-        }
+        Key::StagedSession(tenant, id) => of_session(kind::STAGED_SESSION, *tenant, id),
+        Key::PendingRedirect(tenant, id) => of_session(kind::PENDING_REDIRECT, *tenant, id),
         Key::Audit(tenant, number) => of_tenant(kind::AUDIT, *tenant).and(&number.to_be_bytes()),
         Key::AuditHead(tenant) => of_tenant(kind::AUDIT_HEAD, *tenant),
         Key::TenantKeys(tenant) => of_tenant(kind::TENANT_KEYS, *tenant),
@@ -214,7 +214,7 @@ pub fn encode(key: &Key) -> KeyBytes {
         }
         Key::SessionIdempotency(tenant, id, Reverse(until), hash) => {
             let newest_first = (!until.0).to_be_bytes();
-            session(KeyBytes::new(kind::SESSION_IDEMPOTENCY), *tenant, id)
+            of_session(kind::SESSION_IDEMPOTENCY, *tenant, id)
                 .and(&newest_first)
                 .and(hash)
         }
@@ -222,6 +222,11 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::Retained(tenant, since, id, at) => retained(*tenant, *since, id, *at),
         Key::ApiKeyCounts(tenant) => of_tenant(kind::API_KEY_COUNTS, *tenant),
         Key::AuditTruncated(tenant) => of_tenant(kind::AUDIT_TRUNCATED, *tenant),
+        Key::Name(tenant, token) => of_tenant(kind::NAME, *tenant).and(token),
+        Key::NameOfSession(tenant, id, token) => {
+            of_session(kind::NAME_OF_SESSION, *tenant, id).and(token)
+        }
+        Key::NameErasure(tenant, id) => of_session(kind::NAME_ERASURE, *tenant, id),
         Key::Revision(tenant, id, at) => versioned(KeyBytes::new(kind::REVISION), *tenant, id, *at),
         Key::RevisionBody(tenant, id, at) => {
             versioned(KeyBytes::new(kind::REVISION_BODY), *tenant, id, *at)
@@ -259,6 +264,11 @@ fn of_tenant(kind: u8, tenant: TenantId) -> KeyBytes {
     KeyBytes::new(kind).and(&tenant.0.to_be_bytes())
 }
 
+/// Encodes a key that begins with a tenant and a session, or its first part.
+fn of_session(kind: u8, tenant: TenantId, id: &SessionId) -> KeyBytes {
+    session(KeyBytes::new(kind), tenant, id)
+}
+
 /// Decodes a key.
 ///
 /// # Errors
@@ -276,7 +286,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
-pub fn first_of_kinds() -> [Key; 47] {
+pub fn first_of_kinds() -> [Key; 50] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version {
@@ -332,14 +342,18 @@ pub fn first_of_kinds() -> [Key; 47] {
         Key::Retained(tenant, UnixMillis(0), id, version),
         Key::ApiKeyCounts(tenant),
         Key::AuditTruncated(tenant),
+        Key::Name(tenant, [0; 16]),
+        Key::NameOfSession(tenant, id, [0; 16]),
+        Key::NameErasure(tenant, id),
     ]
 }
 
-/// The ranges of the kinds whose values are wrapped keys of content: the first byte, and the first byte after the
-/// range. An erased key leaves the disk when these ranges are rewritten.
-pub const WRAPPED_KEY_KINDS: [([u8; 1], [u8; 1]); 2] = [
+/// The ranges of the kinds that an erasure must remove from the disk, the wrapped keys of content and the bindings of
+/// names: the first byte, and the first byte after the range. What was erased leaves the disk when these are rewritten.
+pub const ERASABLE_KINDS: [([u8; 1], [u8; 1]); 3] = [
     ([kind::WRAPPED_KEY], [kind::WRAPPED_KEY + 1]),
     ([kind::TENANT_KEYS], [kind::TENANT_KEYS + 1]),
+    ([kind::NAME], [kind::NAME_OF_SESSION + 1]),
 ];
 
 /// Returns the end (exclusive) of the range of keys of the same kind as `key`.

@@ -168,6 +168,18 @@ impl Reader<'_> {
             }
             kind::API_KEY_COUNTS => Key::ApiKeyCounts(self.tenant()?),
             kind::AUDIT_TRUNCATED => Key::AuditTruncated(self.tenant()?),
+            kind => return self.name_key(kind),
+        })
+    }
+
+    fn name_key(&mut self, kind: u8) -> Option<Key> {
+        Some(match kind {
+            kind::NAME => Key::Name(self.tenant()?, self.take()?),
+            kind::NAME_OF_SESSION => {
+                let SessionKey { tenant, session } = self.session()?;
+                Key::NameOfSession(tenant, session, self.take()?)
+            }
+            kind::NAME_ERASURE => self.of_session(Key::NameErasure)?,
             _ => return None,
         })
     }

@@ -163,6 +163,13 @@ fn any_counter_key() -> impl Strategy<Value = Key> {
         )),
         tenant().prop_map(Key::ApiKeyCounts),
         tenant().prop_map(Key::AuditTruncated),
+        (tenant(), any::<[u8; 16]>()).prop_map(|(tenant, token)| Key::Name(tenant, token)),
+        (session_key(), any::<[u8; 16]>()).prop_map(|(key, token)| Key::NameOfSession(
+            key.tenant,
+            key.session,
+            token
+        )),
+        session_key().prop_map(|key| Key::NameErasure(key.tenant, key.session)),
     ]
 }
 
@@ -439,6 +446,23 @@ fn the_bytes_of_keys_of_format_eight_do_not_change() {
         ),
         (Key::ApiKeyCounts(tenant), "2e01020304".to_owned()),
         (Key::AuditTruncated(tenant), "2f01020304".to_owned()),
+    ]);
+}
+
+#[test]
+fn the_bytes_of_the_keys_of_names_stay() {
+    let (tenant, id) = (TenantId(0x0102_0304), SessionId::from_bytes([0xab; 16]));
+    let (id_hex, token_hex) = ("ab".repeat(16), "cd".repeat(16));
+    assert_encoded_as(&[
+        (
+            Key::Name(tenant, [0xcd; 16]),
+            format!("3001020304{token_hex}"),
+        ),
+        (
+            Key::NameOfSession(tenant, id, [0xcd; 16]),
+            format!("3101020304{id_hex}{token_hex}"),
+        ),
+        (Key::NameErasure(tenant, id), format!("3201020304{id_hex}")),
     ]);
 }
 

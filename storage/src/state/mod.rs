@@ -83,7 +83,7 @@ pub trait Tablet: Send + Sync + fmt::Debug + 'static {
         Ok(proceed())
     }
 
-    /// Rewrites the part of the tablet that has wrapped content keys ([`crate::keys::WRAPPED_KEY_KINDS`]). Afterwards
+    /// Rewrites the part of the tablet that has wrapped content keys ([`crate::keys::ERASABLE_KINDS`]). Afterwards
     /// no file of the tablet has a key that was deleted or replaced before the call. Returns `false` as
     /// [`Tablet::compact`] does.
     ///

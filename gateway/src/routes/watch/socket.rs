@@ -1,6 +1,6 @@
 //! Delivers the changes of many sessions over a WebSocket.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +11,14 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use http::header::{self, HeaderValue};
 use model::id::{SessionId, Version};
+use model::name::SessionName;
 use model::service::WatchEvent;
 use serde_json::json;
 use tokio::time::{Instant, Interval, timeout};
 use tokio_stream::StreamMap;
 
 use super::{WatchPermit, change_message, changes, heartbeat};
+use crate::address::Address;
 use crate::admit;
 use crate::auth::Identity;
 use crate::call::caller;
@@ -60,6 +62,7 @@ pub(in crate::routes) async fn socket(
             socket,
             subscriptions: StreamMap::new(),
             sessions: HashSet::new(),
+            names: HashMap::new(),
             last_received: Instant::now(),
         };
         tokio::select! {
@@ -79,6 +82,8 @@ struct Watcher {
     subscriptions: StreamMap<SessionId, BoxStream<'static, Option<WatchEvent>>>,
     /// The same sessions, because a search in `subscriptions` is slow.
     sessions: HashSet<SessionId>,
+    /// The names by which sessions were subscribed.
+    names: HashMap<SessionId, SessionName>,
     heartbeat: Interval,
     last_received: Instant,
 }
@@ -205,12 +210,16 @@ impl Watcher {
     fn unsubscribe(&mut self, session: SessionId) {
         self.subscriptions.remove(&session);
         self.sessions.remove(&session);
+        self.names.remove(&session);
     }
 
     async fn handle_message(&mut self, text: &str) -> Result<(), Closed> {
         match parse(text) {
             Ok(ClientMessage::Subscribe { session, from }) => self.subscribe(session, from).await,
             Ok(ClientMessage::Unsubscribe { session }) => {
+                let Some(session) = self.subscribed(&session) else {
+                    return self.refuse(&Code::SessionNotFound.into(), None).await;
+                };
                 self.unsubscribe(session);
                 let text = json!({"type": "unsubscribed", "sessionId": session.to_string()});
                 self.send(Message::text(text.to_string())).await
@@ -222,22 +231,40 @@ impl Watcher {
                 }
                 self.send(Message::text(text.to_string())).await
             }
+            Err(BadMessage::Session(bad)) => self.refuse(&bad.into(), None).await,
             Err(error) => {
-                let code = match error {
-                    BadMessage::Session => Code::SessionNotFound,
-                    BadMessage::Shape | BadMessage::Version => Code::InvalidRequest,
-                };
-                self.refuse(&ApiError::new(code, error.to_string()), None)
-                    .await
+                let error = ApiError::new(Code::InvalidRequest, error.to_string());
+                self.refuse(&error, None).await
             }
         }
     }
 
-    async fn subscribe(&mut self, session: SessionId, from: Option<Version>) -> Result<(), Closed> {
-        // A subscription counts as a request.
-        if let Err(refused) = admit::check_rate(&self.app, &self.caller) {
-            return self.refuse(&refused, Some(session)).await;
+    /// The session of an address. A name stands for the session that was subscribed by it.
+    fn subscribed(&self, address: &Address) -> Option<SessionId> {
+        match address {
+            Address::Id(session) => Some(*session),
+            Address::Name(name) => self
+                .names
+                .iter()
+                .find_map(|(session, own)| (own == name).then_some(*session)),
         }
+    }
+
+    async fn subscribe(&mut self, address: Address, from: Option<Version>) -> Result<(), Closed> {
+        // A subscription counts as a request.
+        let resolved = match admit::check_rate(&self.app, &self.caller) {
+            Ok(()) => address.resolve(&self.app, &self.caller).await,
+            Err(refused) => Err(refused),
+        };
+        let session = match (resolved, &address) {
+            (Ok(session), _) => session,
+            (Err(error), Address::Id(session)) => return self.refuse(&error, Some(*session)).await,
+            (Err(error), Address::Name(name)) => {
+                return self
+                    .refuse(&error.field("pspName", name.as_str()), None)
+                    .await;
+            }
+        };
         let most = self.app.limits.subscriptions;
         if !self.sessions.contains(&session) && self.sessions.len() >= most {
             let text = format!("A connection may watch at most {most} sessions");
@@ -254,11 +281,15 @@ impl Watcher {
                     .boxed();
                 self.subscriptions.insert(session, changes);
                 self.sessions.insert(session);
-                let text = json!({
+                let mut text = json!({
                     "type": "subscribed",
                     "sessionId": session.to_string(),
                     "version": watch.after.to_string(),
                 });
+                if let Address::Name(name) = address {
+                    text["pspName"] = name.as_str().into();
+                    self.names.insert(session, name);
+                }
                 self.send(Message::text(text.to_string())).await
             }
             Err(error) => self.refuse(&error, Some(session)).await,

@@ -25,6 +25,7 @@ GET /api/v2/sessions/{id}/revisions read session
 GET /api/v2/sessions/{id}/revisions/{version} read session
 GET /api/v2/sessions/{id}/conflicts read tenant
 POST /api/v2/sessions/{id}/conflicts/{version} write tenant
+PUT /api/v2/sessions/{id}/name write sessions
 POST /api/v2/sessions/{id}/move write session
 POST /api/v2/sessions/{id}/erase write session
 GET /api/v2/sessions/{id}/erase read session

@@ -14,15 +14,17 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::backup::Frame;
 use model::codec::Blob;
 use model::format::Format;
-use model::id::{SessionId, TenantId};
+use model::id::{SessionId, SessionKey, TenantId};
 use model::meta::{MetaCommand, MetaOutcome, TenantCommand, tenants};
 use model::placement;
 use model::service::{Failure, Refused};
-use model::shard::{Command, KeyCommand, Outcome, Rejection, TenantKeyStep};
+use model::shard::{
+    Command, KeyCommand, Outcome, Rejection, SessionTransfer, TenantKeyStep, TenantKeys,
+};
 use tokio::time::Instant;
 
-use crate::content::ContentError;
-use crate::error::TryError;
+use crate::content::{ContentError, open_summary};
+use crate::error::{NotReadyReason, TryError};
 use crate::{Inner, Service};
 
 /// Sessions, or chunks of bodies, that are restored at a time.
@@ -61,7 +63,7 @@ impl Service {
 
 impl Inner {
     async fn restore(&self, frames: Vec<Frame>) -> Result<u64, TryError> {
-        let (mut pieces, mut sessions) = (Vec::new(), Vec::new());
+        let (mut pieces, mut sessions, mut named) = (Vec::new(), Vec::new(), Vec::new());
         for frame in frames {
             match frame {
                 Frame::Chunk(tenant, session, chunk, data) => {
@@ -73,6 +75,10 @@ impl Inner {
                     pieces.push((session, put));
                 }
                 Frame::Session(tenant, session, mut arrival) => {
+                    let key = SessionKey::new(tenant, session);
+                    if self.may_have_name(key, &arrival)? {
+                        named.push(key);
+                    }
                     arrival.prepare_restore(self.clock.now());
                     let home = session.birth_region();
                     let restore = Command::Restore(tenant, session, home, arrival);
@@ -106,7 +112,41 @@ impl Inner {
         self.check_tenants_exist(&sessions).await?;
         // A body comes after the chunks that it refers to.
         self.restore_commands(pieces).await?;
-        self.restore_commands(sessions).await
+        let restored = self.restore_commands(sessions).await?;
+        self.restore_names(named).await?;
+        Ok(restored)
+    }
+
+    /// Whether a session in a backup has a name, or this node cannot tell. Fails if the cluster knows no names yet.
+    fn may_have_name(&self, key: SessionKey, arrival: &SessionTransfer) -> Result<bool, TryError> {
+        // A key in transport form needs none of the tenant's keys.
+        let opened = self
+            .keys
+            .open_session_key(&TenantKeys::default(), key, &arrival.key.0);
+        let summary = opened
+            .ok()
+            .and_then(|opened| open_summary(&opened, key, &arrival.live.summary).ok());
+        match summary.map(|summary| summary.unique_name) {
+            None => Ok(true),
+            Some(None) => Ok(false),
+            Some(Some(_)) => self.needs_format(Format::SESSION_NAMES).map(|()| true),
+        }
+    }
+
+    /// Binds the names of restored sessions. A backup has no bindings.
+    async fn restore_names(&self, sessions: Vec<SessionKey>) -> Result<(), TryError> {
+        let each = stream::iter(sessions).map(Ok);
+        each.try_for_each_concurrent(CONCURRENT_COMMANDS, |key| async move {
+            match self
+                .reconcile_name(key, Instant::now() + STEP_TIMEOUT)
+                .await
+            {
+                Ok(_) => Ok(()),
+                // The batch is sent again.
+                Err(_undecided) => Err(TryError::NotReady(NotReadyReason::NoQuorum)),
+            }
+        })
+        .await
     }
 
     /// Refuses sessions of unknown tenants: the next new tenant could get such a tenant's number, and with it the

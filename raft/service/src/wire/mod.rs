@@ -20,7 +20,7 @@ use model::service::{
 };
 use model::shard::{
     Activation, AuditRecord, CallCounts, Command, DailyFigures, FeedProgress, LedgerHead,
-    LedgerRecord, Location, MonthTotal, Outcome, Revision, TakeoverState,
+    LedgerRecord, Location, MonthTotal, NameBinding, NameErasure, Outcome, Revision, TakeoverState,
 };
 use model::tenant::analytics::SessionAnalytics;
 use model::tenant::{ApiKey, KeyHash, KeyId};
@@ -30,6 +30,7 @@ use crate::client::body_bytes;
 use crate::error::TryError;
 use crate::list::{Part, PartRequest};
 use crate::moves::MoveRequest;
+use crate::names::{BindingRequest, NameCheck};
 
 /// The version of the encoding that this build writes and reads.
 const FORMAT: u8 = 8;
@@ -62,6 +63,10 @@ pub(super) enum Request {
     AwaitReplicated(SessionKey, Version, Duration),
     /// Return a group's part of a list, only of sessions that have come from other regions lately. Since format 10.
     ListArrived(PartRequest),
+    /// Carry out a write by name. The node must lead the group. Since format 11.
+    WriteNamed(WriteRequest, Box<NameCheck>, Duration),
+    /// Return the binding of a name, after a swap for which the node must lead the group. Since format 11.
+    Binding(BindingRequest, Duration),
 }
 
 /// A query of a group's state.
@@ -119,6 +124,8 @@ pub(super) enum Query {
     /// About this many ids of a tenant's sessions after one, of those that live here or are staged here. Since format
     /// 10.
     Ids(TenantId, Option<SessionId>, usize),
+    /// How far the bindings of names to a session are erased. Since format 11.
+    NameErasure(SessionKey),
 }
 
 /// Names of a tenant that are to be sealed, or opened.
@@ -165,6 +172,7 @@ pub(super) enum QueryReply {
     Names(Vec<String>),
     /// The ids, and the last id up to which the shard was searched: `None` if there are no more.
     Ids(Vec<SessionId>, Option<SessionId>),
+    NameErasure(NameErasure),
 }
 
 /// A request to a node that is not about a group. The answer is a number, 0 where nothing else is said.
@@ -207,6 +215,7 @@ pub(super) enum Reply {
     Replicated,
     /// Also the ids of sessions that are staged here, or have left again.
     ListedArrived(Part, Vec<SessionId>),
+    Binding(Option<NameBinding>),
     Failed(TryError),
 }
 
@@ -252,6 +261,7 @@ enum ReplyHead {
     Relocated(Version),
     Replicated,
     ArrivedListed(Part, Vec<SessionId>),
+    Binding(Option<NameBinding>),
 }
 
 fn frame(head: &Bytes, body: &[u8]) -> Bytes {
@@ -292,7 +302,7 @@ impl Request {
     /// About how many bytes are copied to encode it.
     pub(super) fn weight(&self) -> usize {
         match self {
-            Self::Write(request, _) => body_bytes(&request.op),
+            Self::Write(request, _) | Self::WriteNamed(request, ..) => body_bytes(&request.op),
             Self::Propose(command, _) => command.weight(),
             Self::Read(_)
             | Self::Count(..)
@@ -301,13 +311,14 @@ impl Request {
             | Self::Node(_)
             | Self::MoveSession(..)
             | Self::ListArrived(_)
+            | Self::Binding(..)
             | Self::AwaitReplicated(..) => 0,
         }
     }
 
     pub(super) fn encode(mut self) -> Bytes {
         let mut body = Blob::default();
-        if let Self::Write(request, _) = &mut self
+        if let Self::Write(request, _) | Self::WriteNamed(request, ..) = &mut self
             && let Some(place) = body_of(&mut request.op)
         {
             body = std::mem::take(place);
@@ -317,7 +328,7 @@ impl Request {
 
     pub(super) fn decode(bytes: &Bytes) -> Result<Self, NotUnderstood> {
         let (mut request, body) = unframe::<Self>(bytes)?;
-        if let Self::Write(request, _) = &mut request
+        if let Self::Write(request, _) | Self::WriteNamed(request, ..) = &mut request
             && let Some(place) = body_of(&mut request.op)
         {
             *place = Blob(body);
@@ -363,6 +374,7 @@ impl Reply {
             | Self::Node(_)
             | Self::Relocated(_)
             | Self::Replicated
+            | Self::Binding(_)
             | Self::ListedArrived(..)
             | Self::Failed(_) => None,
         };
@@ -398,6 +410,7 @@ impl Reply {
             Self::Relocated(version) => (ReplyHead::Relocated(version), None),
             Self::Replicated => (ReplyHead::Replicated, None),
             Self::ListedArrived(part, moving) => (ReplyHead::ArrivedListed(part, moving), None),
+            Self::Binding(binding) => (ReplyHead::Binding(binding), None),
             Self::Failed(error) => (ReplyHead::Failed(error), None),
         };
         frame(&codec::encode(&head), &body.unwrap_or_default())
@@ -432,6 +445,7 @@ impl Reply {
             ReplyHead::Relocated(version) => Self::Relocated(version),
             ReplyHead::Replicated => Self::Replicated,
             ReplyHead::ArrivedListed(part, moving) => Self::ListedArrived(part, moving),
+            ReplyHead::Binding(binding) => Self::Binding(binding),
             ReplyHead::Failed(error) => Self::Failed(error),
         })
     }

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::limits::MAX_DOCUMENT_BYTES;
+use crate::name::SessionName;
 use crate::time::UnixMillis;
 
 use super::compact::part;
@@ -36,6 +37,14 @@ pub struct PreparedDocument {
     pub summary: Summary,
     /// The expiry in the document, if any.
     pub expires: Option<UnixMillis>,
+}
+
+impl PreparedDocument {
+    /// Gives the session the name by which it is addressed, or removes it. Later changes of the document keep it.
+    pub fn set_unique_name(&mut self, name: Option<SessionName>) {
+        self.sections.summary.unique_name.clone_from(&name);
+        self.summary.unique_name = name;
+    }
 }
 
 /// A new document from a version 2 body. An empty body, `{}` and `[]` give the defaults.

@@ -9,7 +9,7 @@
 //! | `parse`, `compact` | a body, cut into its fields |
 //! | `sections` | the stored sections of a document, and their bytes |
 //! | `change`, `members`, `merge` | `POST`, `PUT` and `PATCH`; merging objects |
-//! | `clean`, `stats`, `summary` | removal of expired cookies, statistics, entries of lists |
+//! | `clean`, `stats`, `summary`, `summary_codec` | removal of expired cookies, statistics, entries of lists |
 //! | `serve`, `v1`, `date` | the document in an answer; API version 1; points in time as text |
 //! | [`playwright`] | conversion from and to Playwright's storage state |
 //! | `error`, `body_errors`, `path` | errors, which name the place and never show a value |
@@ -38,6 +38,7 @@ mod sections;
 mod serve;
 mod stats;
 mod summary;
+mod summary_codec;
 mod text;
 mod token;
 mod tokenizer;

@@ -2,9 +2,8 @@
 
 use std::fmt;
 
-use bincode::{Decode, Encode};
-
 use crate::id::{SessionId, Version};
+use crate::name::SessionName;
 use crate::time::UnixMillis;
 
 use super::date::format_date;
@@ -27,7 +26,7 @@ const MAX_DATE_BYTES: usize = 64;
 /// The part of a document that lists show. Long texts are truncated, so no summary has more than 64 KiB.
 ///
 /// [`Default`] is the summary of the document that an empty body makes.
-#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Summary {
     /// The session's name, truncated to 1,024 bytes.
     pub name: String,
@@ -49,6 +48,8 @@ pub struct Summary {
     pub captured: Option<String>,
     /// The first expiry of its login cookies, which are those with `httpOnly`. `None` if none expires.
     pub login_expires: Option<UnixMillis>,
+    /// The name by which the tenant addresses the session. It is no field of the document, so no body changes it.
+    pub unique_name: Option<SessionName>,
 }
 
 impl Default for Summary {
@@ -64,6 +65,7 @@ impl Default for Summary {
             source: None,
             captured: None,
             login_expires: None,
+            unique_name: None,
         }
     }
 }
@@ -117,6 +119,10 @@ pub fn write_list_entry(out: &mut Vec<u8>, line: &ListEntry<'_>) {
     push_json(out, &line.id.to_string());
     out.extend_from_slice(b",\"name\":");
     push_json(out, name);
+    if let Some(name) = &line.summary.unique_name {
+        out.extend_from_slice(b",\"pspName\":");
+        push_json(out, name.as_str());
+    }
     if let Some(description) = description {
         out.extend_from_slice(b",\"description\":");
         push_json(out, description);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
+use super::NameState;
 use crate::id::Version;
 use crate::time::UnixMillis;
 
@@ -75,6 +76,15 @@ pub enum Refused {
         /// The limit.
         bytes: u64,
     },
+    /// Another session of the tenant has the name.
+    #[error("the name is taken")]
+    NameTaken,
+    /// The session has another name.
+    #[error("the session has another name")]
+    AlreadyNamed,
+    /// The session is not what the name's binding says. The store handles this itself.
+    #[error("the name's binding is out of date")]
+    OutdatedBinding(NameState),
 }
 
 /// Why a call has no result.

@@ -4,9 +4,11 @@
 //! refusal ([`Refused`]), or with a failure that says whether anything may have changed ([`Failure`]).
 
 mod failure;
+mod names;
 pub mod permit;
 
 pub use failure::{Failure, Refused};
+pub use names::{NameState, NamedRead, NamedSessions, NamedWrite};
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -328,6 +330,11 @@ pub trait Sessions: Send + Sync + 'static {
     /// The gateways of all regions, as this node sees them.
     fn gateways(&self) -> Vec<GatewayInfo> {
         Vec::new()
+    }
+
+    /// The same sessions by name. `None` if the store knows no names.
+    fn by_name(&self) -> Option<&dyn NamedSessions> {
+        None
     }
 
     /// Applies a write once, and answers when a quorum has it on disk. It retries with the same request id until

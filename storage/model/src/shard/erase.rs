@@ -26,7 +26,7 @@ use crate::shard::retained::Retained;
 use crate::shard::transfer::SessionTransfer;
 use crate::shard::{
     Event, EventKind, INDEX_KEY_ID, Outcome, Rejection, TenantCounters, blind_index, chunk,
-    live_sessions, replication, sweep, write,
+    live_sessions, names, replication, sweep, write,
 };
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::Policy;
@@ -87,7 +87,9 @@ pub fn erasure(
 /// # Errors
 /// When the state cannot be read.
 pub fn has_remains(state: &impl StateRead, tenant: TenantId) -> Result<bool, StateError> {
-    if state.get(&Key::WrappedKey(tenant, INDEX_KEY_ID))?.is_some() {
+    if state.get(&Key::WrappedKey(tenant, INDEX_KEY_ID))?.is_some()
+        || !names::first_of_tenant(state, tenant)?.is_empty()
+    {
         return Ok(true);
     }
     let first = Key::Session(tenant, SessionId::from_bytes([0; 16]));
@@ -227,6 +229,7 @@ fn remove_rest(
         return Ok(0);
     }
     state.delete(Key::WrappedKey(tenant, INDEX_KEY_ID));
+    names::remove_first_of_tenant(state, tenant)?;
     let first = Key::Session(tenant, SessionId::from_bytes([0; 16]));
     let mut changed: u32 = 0;
     for (key, value) in state.scan(&first, MAX_SESSIONS_PER_COMMAND)? {

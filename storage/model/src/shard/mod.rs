@@ -25,6 +25,7 @@
 //! | `api_keys.rs` | `ApiKey`: API keys, in a region's directory |
 //! | `audit.rs` | `Audit`: a tenant's audit log |
 //! | `blind_index.rs` | the blind index, which finds sessions by name and tag |
+//! | `names.rs` | `Name`: the bindings of names to sessions |
 //! | `encryption_keys.rs` | `TenantKey`, `RewrapKeys`: encryption keys of tenants and sessions |
 //! | `replication/` | `Replicate`: copies in other regions, and the loss of a region |
 //! | `erase.rs` | `Erase`, `Undelete`, `Restore` |
@@ -43,6 +44,7 @@ mod erase;
 mod idempotency;
 mod ledger;
 mod moves;
+mod names;
 mod outcome;
 mod record;
 mod redirects;
@@ -80,6 +82,7 @@ pub use ledger::{
     unsent_ledgers,
 };
 pub use moves::{Location, MoveStep, Moved, PendingMove};
+pub use names::{NameBinding, NameErasure, NameStep, NameToken, name_bindings};
 pub use outcome::{Event, EventKind, Outcome, Rejection};
 pub use record::{Body, Content, Live, Record, RequestOutcome, Tombstone};
 pub use redirects::pending_redirects;
@@ -265,6 +268,8 @@ pub enum Command {
         /// At most `limits::MAX_CHUNKS`.
         chunks: Vec<ChunkId>,
     },
+    /// Changes the bindings of a tenant's names. Since format 11.
+    Name(TenantId, NameStep),
 }
 
 impl Command {
@@ -294,6 +299,7 @@ impl Command {
             | Self::Erase(..)
             | Self::Undelete { .. }
             | Self::TrimRetained { .. }
+            | Self::Name(..)
             | Self::GrantCalls(_) => 0,
         })
     }
@@ -398,6 +404,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
             Command::Replicate(step) => step.apply(state, now, &mut applied.events)?,
             Command::Audit(tenant, act) => audit::apply(state, *tenant, act, now)?,
             Command::TrimRetained { tenant, budget } => retained::trim(state, *tenant, *budget)?,
+            Command::Name(tenant, step) => step.apply(state, *tenant)?,
             Command::DropChunks { tenant, chunks } => {
                 chunk::remove_unreferenced(state, *tenant, chunks)?
             }

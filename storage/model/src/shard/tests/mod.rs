@@ -11,6 +11,7 @@ mod erase;
 mod expiry;
 mod keys;
 mod moves;
+mod names;
 mod pipelined;
 mod replication;
 mod retained_bytes;

@@ -1,0 +1,88 @@
+//! How a request names a session: by its id, or by `@NAME`.
+
+use model::id::SessionId;
+use model::name::{InvalidName, SessionName};
+use model::service::{Failure, NamedSessions};
+
+use crate::auth::Identity;
+use crate::error::{ApiError, Code};
+use crate::server::App;
+
+/// A session, as a client names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Address {
+    /// Its id.
+    Id(SessionId),
+    /// Its name.
+    Name(SessionName),
+}
+
+/// A text that is no [`Address`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadAddress {
+    /// It is not an id of this product. That counts as a session that does not exist.
+    #[error("Session not found")]
+    Id,
+    /// It begins with `@`, but no name follows.
+    #[error(transparent)]
+    Name(#[from] InvalidName),
+}
+
+impl From<BadAddress> for ApiError {
+    fn from(bad: BadAddress) -> Self {
+        match bad {
+            BadAddress::Id => Code::SessionNotFound.into(),
+            BadAddress::Name(_) => Code::InvalidName.into(),
+        }
+    }
+}
+
+/// The text after the `@` of an address. Many HTTP libraries escape the `@` in a path.
+pub(crate) fn name_part(text: &str) -> Option<&str> {
+    text.strip_prefix('@').or_else(|| text.strip_prefix("%40"))
+}
+
+impl Address {
+    /// Parses a part of a path, or a member of a message.
+    ///
+    /// # Errors
+    /// See [`BadAddress`].
+    pub fn parse(text: &str) -> Result<Self, BadAddress> {
+        if let Some(name) = name_part(text) {
+            return Ok(Self::Name(name.parse()?));
+        }
+        let id = text.parse().ok().filter(SessionId::is_well_formed);
+        id.map(Self::Id).ok_or(BadAddress::Id)
+    }
+
+    /// The session's id. A name stands for the session that has it, or else for the deleted one that had it last.
+    pub(crate) async fn resolve(
+        &self,
+        app: &App,
+        caller: &Identity,
+    ) -> Result<SessionId, ApiError> {
+        let session = match self {
+            Self::Id(session) => *session,
+            Self::Name(name) => {
+                let timeout = app.limits.request_timeout;
+                by_name(app)?.resolve(caller.tenant, name, timeout).await?
+            }
+        };
+        visible(caller, session)
+    }
+}
+
+/// The session, unless the caller's key is for another one.
+pub(crate) fn visible(caller: &Identity, session: SessionId) -> Result<SessionId, ApiError> {
+    if caller.access.session.is_some_and(|only| only != session) {
+        return Err(Code::SessionNotFound.into());
+    }
+    Ok(session)
+}
+
+/// The store's interface for sessions by name.
+pub(crate) fn by_name(app: &App) -> Result<&dyn NamedSessions, ApiError> {
+    app.sessions
+        .by_name()
+        .ok_or_else(|| Failure::Upgrading.into())
+}

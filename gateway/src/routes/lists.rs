@@ -1,0 +1,67 @@
+//! Lists a tenant's sessions, a page at a time.
+
+use axum::response::Response;
+use http::StatusCode;
+use model::limits::MAX_LIST;
+use model::service::ListRequest;
+use tokio::time::timeout_at;
+
+use super::reads::timeout_error;
+use crate::api::{self, Page};
+use crate::call::Call;
+use crate::error::{ApiError, Code};
+use crate::respond::Answer;
+
+pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
+    let query = call.query()?;
+    let number = |name: &str, default: usize| match query.get(name) {
+        None | Some("") => Ok(default),
+        Some(text) if text.bytes().all(|byte| byte.is_ascii_digit()) => {
+            // A number that is too large counts as the largest possible one.
+            Ok(text.parse().unwrap_or(usize::MAX))
+        }
+        Some(_) => Err(ApiError::new(
+            Code::InvalidQuery,
+            format!("{name} must be a whole number"),
+        )),
+    };
+    let limit = number("limit", MAX_LIST)?.min(MAX_LIST);
+    let offset = number("offset", 0)?;
+    if limit == 0 {
+        return Err(ApiError::new(
+            Code::InvalidQuery,
+            "limit must be at least 1",
+        ));
+    }
+    let after = match query.get("cursor").filter(|cursor| !cursor.is_empty()) {
+        None => None,
+        Some(cursor) => {
+            let after = call.app.tokens.open_cursor(call.caller.tenant, cursor);
+            Some(after.map_err(|_bad| ApiError::from(Code::InvalidCursor))?)
+        }
+    };
+    let text = |name: &str| {
+        query
+            .get(name)
+            .filter(|text| !text.is_empty())
+            .map(str::to_owned)
+    };
+    let deadline = call.deadline(0);
+    let request = ListRequest {
+        tenant: call.caller.tenant,
+        after,
+        offset,
+        limit,
+        tag: text("tag"),
+        name: text("name"),
+        timeout: deadline.time,
+        scope: call.caller.access.tag.clone(),
+    };
+    let reply = timeout_at(deadline.at, call.app.sessions.list(request)).await;
+    let reply = reply.map_err(|_late| timeout_error())??;
+    let next = reply
+        .next
+        .map(|after| call.app.tokens.seal_cursor(call.caller.tenant, after));
+    let body = api::list_reply(&reply, Page { limit, offset }, next.as_deref());
+    Answer::json(StatusCode::OK, vec![body]).send(&call).await
+}

@@ -1,0 +1,198 @@
+//! The routes that read one session: its document, and its statistics.
+
+use axum::response::Response;
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use model::document;
+use model::id::SessionId;
+use model::service::{NamedRead, ReadReply, ReadRequest, StoredSession};
+use tokio::time::timeout_at;
+
+use crate::address::{Address, by_name};
+use crate::api;
+use crate::call::{CONSISTENCY, Call};
+use crate::error::{ApiError, Code};
+use crate::etag::{self, Condition, Format, Tag};
+use crate::negotiate::INLINE_BYTES;
+use crate::respond::{Answer, empty, insert_name, run_blocking};
+use crate::token::SeenVersions;
+
+const STALENESS: HeaderName = HeaderName::from_static("psp-staleness-ms");
+
+pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
+    let format = call.format()?;
+    read_as(call, format).await
+}
+
+pub(super) async fn read_as(call: Call, format: Format) -> Result<Response, ApiError> {
+    let address = call.address()?;
+    let none_match = call.if_none_match()?;
+    let known: Vec<Tag> = match &none_match {
+        Some(Condition::Tags(tags)) => tags
+            .iter()
+            .filter(|tag| tag.format == format)
+            .copied()
+            .collect(),
+        Some(Condition::Any) | None => Vec::new(),
+    };
+    let found = fetch(&call, address, &known).await?;
+    let version = found.version();
+    if let Some(wanted) = call.if_match()?
+        && !wanted.contains(&version)
+    {
+        return Err(model::service::Refused::VersionMismatch { current: version }.into());
+    }
+    let known = known
+        .into_iter()
+        .find(|tag| tag.version == version && call.is_own(tag));
+    let stored = match found.stored {
+        Ok(stored) if known.is_none() && none_match != Some(Condition::Any) => stored,
+        Ok(_) | Err(_) => {
+            let tag = known.unwrap_or_else(|| Tag {
+                version,
+                format,
+                coding: call.coding(),
+                weak: false,
+                session: call.resolved(),
+            });
+            let mut response = empty(StatusCode::NOT_MODIFIED);
+            *response.headers_mut() = found.headers;
+            response
+                .headers_mut()
+                .insert(header::ETAG, Tag { weak: false, ..tag }.value());
+            response
+                .headers_mut()
+                .append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+            return Ok(response);
+        }
+    };
+    let document = render(*stored, format).await?;
+    let answer = Answer {
+        headers: found.headers,
+        ..Answer::json(StatusCode::OK, vec![document])
+    };
+    answer.tagged(version, format).send(&call).await
+}
+
+pub(super) async fn stats(call: Call) -> Result<Response, ApiError> {
+    let found = fetch(&call, call.address()?, &[]).await?;
+    let Ok(stored) = found.stored else {
+        return Err(Code::Internal.into());
+    };
+    let now = call.app.clock.now();
+    let large = stored.sections.len() > INLINE_BYTES;
+    let compute = move || document::stats(&api::served(&stored), now);
+    let text = if large {
+        run_blocking(compute).await??
+    } else {
+        compute()?
+    };
+    let answer = Answer::json(StatusCode::OK, vec![text.into()]);
+    Answer {
+        headers: found.headers,
+        ..answer
+    }
+    .send(&call)
+    .await
+}
+
+/// The result of a read: the session, or only its version if the client has that one.
+pub(super) struct Found {
+    pub(super) stored: Result<Box<StoredSession>, model::id::Version>,
+    headers: HeaderMap,
+}
+
+impl Found {
+    const fn version(&self) -> model::id::Version {
+        match &self.stored {
+            Ok(stored) => stored.version,
+            Err(version) => *version,
+        }
+    }
+}
+
+/// Reads a session, unless the client has the present version (`known`).
+pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Result<Found, ApiError> {
+    let seen = call.seen_versions()?;
+    let deadline = call.deadline(0);
+    let own = known.iter().filter(|tag| call.is_own(tag));
+    let mut request = ReadRequest {
+        tenant: call.caller.tenant,
+        session: SessionId::FIRST,
+        consistency: call.consistency()?,
+        at_least: None,
+        known_versions: own.map(|tag| tag.version).collect(),
+        timeout: deadline.time,
+        tag: call.caller.access.tag.clone(),
+        revision: None,
+    };
+    let (session, reply) = match address {
+        Address::Id(session) => {
+            (request.session, request.at_least) = (session, seen.version(session));
+            let reply = timeout_at(deadline.at, call.app.sessions.read(request)).await;
+            (session, reply.map_err(|_late| timeout_error())??)
+        }
+        Address::Name(name) => {
+            let read = by_name(&call.app)?.read_named(NamedRead {
+                name,
+                request,
+                seen: seen.all().to_vec(),
+                known: etag::versions_by_session(known),
+                only: call.caller.access.session,
+            });
+            let found = timeout_at(deadline.at, read).await;
+            let (session, reply) = found.map_err(|_late| timeout_error())??;
+            call.set_resolved(session);
+            (session, reply)
+        }
+    };
+    let (stored, staleness) = match reply {
+        ReadReply::Found { stored, staleness } => (Ok(stored), staleness),
+        ReadReply::Unchanged { version, staleness } => (Err(version), staleness),
+    };
+    let mut found = Found {
+        stored,
+        headers: HeaderMap::new(),
+    };
+    if seen
+        .version(session)
+        .is_some_and(|seen| found.version() < seen)
+    {
+        return Err(older_than_seen(&seen, session));
+    }
+    let token = call.consistency_token(&seen, session, found.version());
+    found.headers.insert(CONSISTENCY, token);
+    let stored = found.stored.as_ref().ok();
+    let own_name = stored.and_then(|stored| stored.sections.summary().unique_name.as_ref());
+    if let Some(name) = call.name().or(own_name) {
+        insert_name(&mut found.headers, name);
+    }
+    if let Some(staleness) = staleness {
+        let millis = HeaderValue::from_str(&staleness.as_millis().to_string());
+        found
+            .headers
+            .insert(STALENESS, millis.expect("digits are a header value"));
+    }
+    Ok(found)
+}
+
+/// A linearizable read is never older than what a client has seen, unless that version was lost with a region.
+fn older_than_seen(seen: &SeenVersions, session: SessionId) -> ApiError {
+    let error = ApiError::from(Code::BranchLost);
+    match seen.version(session) {
+        Some(version) => error.field("version", version.to_string()),
+        None => error,
+    }
+}
+
+pub(super) fn timeout_error() -> ApiError {
+    ApiError::retry(Code::Unavailable, std::time::Duration::from_secs(1))
+}
+
+pub(super) async fn render(stored: StoredSession, format: Format) -> Result<Bytes, ApiError> {
+    if stored.sections.len() > INLINE_BYTES && format != Format::Psp {
+        return run_blocking(move || api::document(&stored, format)).await?;
+    }
+    api::document(&stored, format)
+}

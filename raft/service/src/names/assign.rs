@@ -1,0 +1,187 @@
+//! Names for sessions that exist: a name that a client gives, and the name of a session that comes back by an
+//! undeletion, a restore, a takeover or the choice in a conflict.
+//!
+//! A session that comes back keeps its name if no other session has it. Otherwise it loses it, in a new version.
+
+use bytes::Bytes;
+use model::codec::Blob;
+use model::format::Format;
+use model::id::{RequestId, SessionId, SessionKey, TenantId, Version};
+use model::limits::NAME_CLAIM_TTL;
+use model::meta::tenants;
+use model::name::SessionName;
+use model::service::{Failure, NameState, Refused, WriteOp, WriteRequest};
+use model::shard::NameBinding;
+use model::tenant::{Plans, Policy};
+use model::time::UnixMillis;
+use tokio::time::Instant;
+
+use super::bindings::Swap;
+use super::check::{NameAction, NameCheck};
+use crate::Inner;
+use crate::error::{NotReadyReason, TryError};
+use crate::keys::random;
+use crate::view::View;
+
+/// A binding that says nothing of a session: it is closed, and knows no epoch.
+pub(super) const fn unbound(session: SessionId) -> NameBinding {
+    NameBinding {
+        session,
+        epoch: 0,
+        open_until: UnixMillis(0),
+        previous: None,
+    }
+}
+
+/// The failure of a step that cannot have carried out the client's request, whatever its own outcome is.
+pub(super) fn nothing_changed(failure: Failure) -> Failure {
+    match failure {
+        Failure::Unknown => TryError::NotReady(NotReadyReason::NoQuorum).into_failure(false),
+        failure => failure,
+    }
+}
+
+impl Inner {
+    /// See [`model::service::NamedSessions::give_name`].
+    pub(super) async fn give_name(
+        &self,
+        key: SessionKey,
+        name: &SessionName,
+        policy: Policy,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let format = self.needs_format(Format::SESSION_NAMES);
+        format.map_err(|error| error.into_failure(false))?;
+        let mut binding = unbound(key.session);
+        let mut state = self.inspect(key.tenant, &binding, deadline).await?;
+        loop {
+            let is_named = match state {
+                NameState::Named(own, _) if own != *name => {
+                    return Err(Refused::AlreadyNamed.into());
+                }
+                NameState::Named(_, epoch) => {
+                    binding.epoch = epoch;
+                    true
+                }
+                NameState::Unnamed(epoch) => {
+                    binding.epoch = epoch;
+                    binding.open_until = self.clock.now().plus(NAME_CLAIM_TTL);
+                    false
+                }
+                NameState::Pending | NameState::Ended | NameState::Missing => {
+                    return Err(Refused::NotFound.into());
+                }
+            };
+            if !self.bind(key.tenant, name, binding, deadline).await? {
+                return Err(Refused::NameTaken.into());
+            }
+            if is_named {
+                return Ok(());
+            }
+            let request = WriteRequest {
+                policy,
+                ..self.empty_write(key, deadline)
+            };
+            let check = NameCheck::new(NameAction::Give(name.clone()), &binding);
+            match self.write(request, Some(&check)).await {
+                Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
+                end => return end.map(drop),
+            }
+        }
+    }
+
+    /// Binds a session's name to it again, or takes the name from it if another session has it. Returns the version
+    /// that the removal made. It can be repeated.
+    pub(crate) async fn reconcile_name(
+        &self,
+        key: SessionKey,
+        deadline: Instant,
+    ) -> Result<Option<Version>, Failure> {
+        match self.needs_format(Format::SESSION_NAMES) {
+            Err(TryError::NotReady(NotReadyReason::Upgrading)) => return Ok(None),
+            format => format.map_err(|error| error.into_failure(false))?,
+        }
+        let mut binding = unbound(key.session);
+        let mut state = self.inspect(key.tenant, &binding, deadline).await?;
+        while let NameState::Named(name, epoch) = state {
+            binding.epoch = epoch;
+            if self.bind(key.tenant, &name, binding, deadline).await? {
+                break;
+            }
+            let policy = self.policy_of(key.tenant);
+            let request = WriteRequest {
+                policy: policy.map_err(|error| error.into_failure(false))?,
+                ..self.empty_write(key, deadline)
+            };
+            let check = NameCheck::new(NameAction::Remove(name), &binding);
+            match self.write(request, Some(&check)).await {
+                Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
+                end => return end.map(|reply| Some(reply.version)),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Binds a name to the session of `wanted`, for its epoch at least. Returns `false` if another session has the
+    /// name, or may be about to get it.
+    async fn bind(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        wanted: NameBinding,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let (mut expected, mut new) = (None, wanted);
+        loop {
+            let swap = Some(Swap { expected, new });
+            expected = self.binding(tenant, name, swap, deadline).await?;
+            new = match expected {
+                None => wanted,
+                Some(stored) if stored.session == wanted.session => NameBinding {
+                    epoch: stored.epoch.max(wanted.epoch),
+                    open_until: stored.open_until.max(wanted.open_until),
+                    ..stored
+                },
+                Some(stored) => match self.inspect(tenant, &stored, deadline).await? {
+                    NameState::Named(own, _) if own == *name => return Ok(false),
+                    NameState::Pending => return Ok(false),
+                    _ => NameBinding {
+                        previous: Some(stored.session),
+                        ..wanted
+                    },
+                },
+            };
+            if expected == Some(new) {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// A write that leaves the session's document as it is.
+    pub(super) fn empty_write(&self, key: SessionKey, deadline: Instant) -> WriteRequest {
+        let time = deadline.saturating_duration_since(Instant::now());
+        WriteRequest {
+            tenant: key.tenant,
+            session: key.session,
+            request: RequestId(random()),
+            not_after: self.clock.now().plus(time),
+            op: WriteOp::Put(Blob(Bytes::from_static(b"{}"))),
+            if_match: None,
+            idempotency: None,
+            want_document: false,
+            policy: Policy::default(),
+            tag: None,
+        }
+    }
+
+    /// The settings for a change of one of a tenant's sessions that no client has asked for.
+    fn policy_of(&self, tenant: TenantId) -> Result<Policy, TryError> {
+        let query = |view: &View| Ok((tenants::load(view, tenant)?, Plans::load(view)?));
+        let (record, plans) = self.read_meta(query)?;
+        Ok(record.map_or_else(Policy::default, |record| Policy {
+            version: record.version,
+            retention: record.retention(&plans),
+            ..Policy::default()
+        }))
+    }
+}

@@ -1,0 +1,194 @@
+//! Writes and reads by name. With a cached binding, each takes the same round trips as one by id.
+
+use model::codec::Blob;
+use model::id::{SessionId, SessionKey, TenantId, Version};
+use model::limits::IDEMPOTENCY_TTL;
+use model::name::SessionName;
+use model::service::{
+    Failure, NameState, NamedRead, NamedWrite, ReadReply, ReadRequest, Refused, WriteOp,
+    WriteReply, WriteRequest,
+};
+use model::shard::NameBinding;
+use tokio::time::Instant;
+
+use super::assign::unbound;
+use super::check::{NameAction, NameCheck};
+use super::lookup::NameLookup;
+use crate::Inner;
+
+/// The versions that belong to one session.
+fn versions_of(
+    versions: &[(SessionId, Version)],
+    session: SessionId,
+) -> impl Iterator<Item = Version> {
+    let own = versions.iter().filter(move |(owner, _)| *owner == session);
+    own.map(|(_, version)| *version)
+}
+
+/// Whether a state is what a binding of this name says.
+fn confirms(state: &NameState, name: &SessionName, binding: &NameBinding) -> bool {
+    matches!(state, NameState::Named(own, epoch) if own == name && *epoch == binding.epoch)
+}
+
+impl Inner {
+    /// See [`model::service::NamedSessions::write_named`].
+    pub(super) async fn write_named(&self, write: NamedWrite) -> Result<WriteReply, Failure> {
+        let NamedWrite { name, request, .. } = &write;
+        let may_create =
+            write.may_create && write.only.is_none() && matches!(request.op, WriteOp::Put(_));
+        let (action, birth) = if may_create {
+            (NameAction::Save(name.clone()), Some(request.session))
+        } else {
+            (NameAction::Use(name.clone()), None)
+        };
+        let deadline = Self::deadline_in(request.not_after.since(self.clock.now()));
+        let mut lookup = NameLookup::new(self, request.tenant, name, birth, deadline);
+        let mut binding = lookup.first().await?;
+        let mut tried = None;
+        loop {
+            if let Some(previous) = binding.previous.filter(|it| tried != Some(*it))
+                && let Some(reply) = self.replay_at(previous, &binding, &write).await?
+            {
+                return Ok(reply);
+            }
+            let state = if write.only.is_some_and(|only| only != binding.session) {
+                NameState::Missing
+            } else {
+                let mut request = request.clone();
+                request.session = binding.session;
+                if let Some(versions) = &mut request.if_match {
+                    versions.extend(versions_of(&write.if_match, binding.session));
+                }
+                let check = NameCheck::new(action.clone(), &binding);
+                match self.write(request, Some(&check)).await {
+                    Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
+                    end => {
+                        if end.as_ref().is_ok_and(|reply| !reply.replayed) {
+                            lookup.succeeded(binding);
+                        }
+                        return end;
+                    }
+                }
+            };
+            tried = Some(binding.session);
+            binding = lookup.next(binding, &state).await?;
+        }
+    }
+
+    /// The answer that a write with the same idempotency key got from the session that had the name before. Without
+    /// this, a repeated deletion would delete that session's successor.
+    async fn replay_at(
+        &self,
+        previous: SessionId,
+        binding: &NameBinding,
+        write: &NamedWrite,
+    ) -> Result<Option<WriteReply>, Failure> {
+        let is_recent = self.clock.now() <= binding.open_until.plus(IDEMPOTENCY_TTL);
+        let is_visible = write.only.is_none_or(|only| only == previous);
+        if write.request.idempotency.is_none() || !is_recent || !is_visible {
+            return Ok(None);
+        }
+        let op = match write.request.op {
+            // Its answer has a report.
+            WriteOp::Clean => WriteOp::Clean,
+            _ => WriteOp::Patch(Blob::default()),
+        };
+        let request = WriteRequest {
+            session: previous,
+            op,
+            ..write.request.clone()
+        };
+        let check = NameCheck::new(NameAction::Inspect, &unbound(previous));
+        match self.write(request, Some(&check)).await {
+            Err(Failure::Refused(Refused::OutdatedBinding(_))) => Ok(None),
+            end => end.map(Some),
+        }
+    }
+
+    /// See [`model::service::NamedSessions::read_named`].
+    pub(super) async fn read_named(
+        &self,
+        read: NamedRead,
+    ) -> Result<(SessionId, ReadReply), Failure> {
+        let NamedRead { name, request, .. } = &read;
+        let deadline = Self::deadline_in(request.timeout);
+        let mut lookup = NameLookup::new(self, request.tenant, name, None, deadline);
+        let mut binding = lookup.first().await?;
+        loop {
+            let session = binding.session;
+            if read.only.is_some_and(|only| only != session) {
+                binding = lookup.next(binding, &NameState::Missing).await?;
+                continue;
+            }
+            let mut request = ReadRequest {
+                session,
+                at_least: versions_of(&read.seen, session).next(),
+                timeout: deadline.saturating_duration_since(Instant::now()),
+                ..request.clone()
+            };
+            let known = versions_of(&read.known, session);
+            request.known_versions.extend(known);
+            let reply = self.read(&request).await;
+            let shows_name = match &reply {
+                Ok(ReadReply::Found { stored, .. }) => {
+                    stored.version.epoch == binding.epoch
+                        && stored.sections.summary().unique_name.as_ref() == Some(name)
+                }
+                Ok(ReadReply::Unchanged { version, .. }) => {
+                    version.epoch == binding.epoch && lookup.is_cached()
+                }
+                Err(Failure::Refused(Refused::NotFound | Refused::Expired { .. })) => false,
+                Err(failure) => return Err(failure.clone()),
+            };
+            if !shows_name {
+                let state = self.inspect(request.tenant, &binding, deadline).await?;
+                if !confirms(&state, name, &binding) {
+                    binding = lookup.next(binding, &state).await?;
+                    continue;
+                }
+            }
+            lookup.succeeded(binding);
+            return Ok((session, reply?));
+        }
+    }
+
+    /// See [`model::service::NamedSessions::resolve`].
+    pub(super) async fn resolve(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        deadline: Instant,
+    ) -> Result<SessionId, Failure> {
+        let mut lookup = NameLookup::new(self, tenant, name, None, deadline);
+        let mut binding = lookup.first().await?;
+        loop {
+            let state = self.inspect(tenant, &binding, deadline).await?;
+            if confirms(&state, name, &binding) {
+                lookup.succeeded(binding);
+                return Ok(binding.session);
+            }
+            if state == NameState::Ended && !lookup.is_cached() {
+                return Ok(binding.session);
+            }
+            binding = lookup.next(binding, &state).await?;
+        }
+    }
+
+    /// Asks the leader of a binding's session for the session's state. Nothing is changed or billed.
+    pub(super) async fn inspect(
+        &self,
+        tenant: TenantId,
+        binding: &NameBinding,
+        deadline: Instant,
+    ) -> Result<NameState, Failure> {
+        let request = self.empty_write(SessionKey::new(tenant, binding.session), deadline);
+        let check = NameCheck::new(NameAction::Inspect, binding);
+        match self.write(request, Some(&check)).await {
+            Err(Failure::Refused(Refused::OutdatedBinding(state))) => Ok(state),
+            // No region has such an id.
+            Err(Failure::Refused(Refused::NotFound)) => Ok(NameState::Missing),
+            Err(failure) => Err(super::assign::nothing_changed(failure)),
+            Ok(_) => Err(Failure::Unknown),
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Implements [`Sessions`]: passes each call of the gateway to the part of the service that carries it out.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
+use model::placement;
+use model::service::{
+    ConflictChoice, ConflictSummary, Failure, GatewayInfo, ListReply, ListRequest, NamedSessions,
+    ReadReply, ReadRequest, Receipt, Sessions, Watch, WriteReply, WriteRequest,
+};
+use model::shard::Revision;
+use model::tenant::Policy;
+
+use crate::{Inner, Service, moves};
+
+#[async_trait]
+impl Sessions for Service {
+    fn own_region(&self) -> RegionId {
+        self.inner.region
+    }
+
+    fn regions(&self) -> Vec<RegionId> {
+        let links = self.inner.links();
+        let known = links.map(|links| links.directory.regions());
+        let known = known.unwrap_or_else(|_starting| vec![(self.inner.region, 0)]);
+        known.into_iter().map(|(region, _)| region).collect()
+    }
+
+    fn nearest(&self, among: &dyn Fn(RegionId) -> bool) -> RegionId {
+        self.inner.nearest(among)
+    }
+
+    fn successor(&self, region: RegionId, tenant: TenantId) -> Option<RegionId> {
+        let successor = self.inner.successor_of(region, tenant);
+        successor.unwrap_or(Some(region))
+    }
+
+    fn gateways(&self) -> Vec<GatewayInfo> {
+        let links = self.inner.links();
+        links.map_or_else(|_starting| Vec::new(), |links| links.directory.gateways())
+    }
+
+    fn by_name(&self) -> Option<&dyn NamedSessions> {
+        Some(self)
+    }
+
+    async fn write(&self, request: WriteRequest) -> Result<WriteReply, Failure> {
+        self.inner.write(request, None).await
+    }
+
+    async fn read(&self, request: ReadRequest) -> Result<ReadReply, Failure> {
+        self.inner.read(&request).await
+    }
+
+    async fn revisions(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        timeout: Duration,
+    ) -> Result<Vec<(Version, Revision)>, Failure> {
+        self.inner
+            .revisions(SessionKey { tenant, session }, timeout)
+            .await
+    }
+
+    async fn relocate(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        to: RegionId,
+        timeout: Duration,
+    ) -> Result<Version, Failure> {
+        let request = moves::MoveRequest {
+            tenant,
+            session,
+            to,
+        };
+        self.inner
+            .relocate(request, Inner::deadline_in(timeout))
+            .await
+    }
+
+    async fn is_known(&self, tenant: TenantId, session: SessionId) -> Result<bool, Failure> {
+        let known = self.inner.knows(SessionKey { tenant, session }).await;
+        known.map_err(|error| error.into_failure(false))
+    }
+
+    async fn erase(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        timeout: Duration,
+    ) -> Result<Receipt, Failure> {
+        let erased = self
+            .inner
+            .erase(SessionKey { tenant, session }, Inner::deadline_in(timeout));
+        erased.await.map_err(|error| error.into_failure(false))
+    }
+
+    async fn erasure(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+    ) -> Result<Option<Receipt>, Failure> {
+        let receipt = self.inner.receipt(tenant, Some(session)).await;
+        receipt.map_err(|error| error.into_failure(false))
+    }
+
+    async fn undelete(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        policy: Policy,
+        timeout: Duration,
+    ) -> Result<Version, Failure> {
+        let deadline = Inner::deadline_in(timeout);
+        let key = SessionKey { tenant, session };
+        let undeleted = self.inner.undelete(key, policy, deadline).await;
+        let version = undeleted.map_err(|error| error.into_failure(false))?;
+        // The session is back. The client learns whether it has its name by repeating the request.
+        let renamed = self.inner.reconcile_name(key, deadline).await;
+        Ok(renamed
+            .map_err(|_undecided| Failure::Unknown)?
+            .unwrap_or(version))
+    }
+
+    async fn conflicts(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        timeout: Duration,
+    ) -> Result<Vec<ConflictSummary>, Failure> {
+        let deadline = Inner::deadline_in(timeout);
+        let found = self
+            .inner
+            .conflicts(SessionKey { tenant, session }, deadline);
+        found.await.map_err(|error| error.into_failure(false))
+    }
+
+    async fn sessions_with_conflicts(
+        &self,
+        tenant: TenantId,
+        timeout: Duration,
+    ) -> Result<Vec<(SessionId, u32)>, Failure> {
+        let found = self.inner.conflicting(tenant, Inner::deadline_in(timeout));
+        found.await.map_err(|error| error.into_failure(false))
+    }
+
+    async fn resolve_conflict(
+        &self,
+        key: SessionKey,
+        choice: ConflictChoice,
+        policy: Policy,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let deadline = Inner::deadline_in(timeout);
+        let take_lost = choice.take_lost;
+        let chosen = self.inner.choose(key, choice, policy, deadline).await;
+        chosen.map_err(|error| error.into_failure(false))?;
+        // The lost content may bring a name. The choice cannot be repeated, so it counts whatever becomes of that.
+        if take_lost && let Err(error) = self.inner.reconcile_name(key, deadline).await {
+            tracing::info!(%error, "the name of a session was not bound again after a conflict");
+        }
+        Ok(())
+    }
+
+    async fn list(&self, request: ListRequest) -> Result<ListReply, Failure> {
+        self.inner.list(&request).await
+    }
+
+    async fn watch(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        from: Option<Version>,
+    ) -> Result<Watch, Failure> {
+        self.inner.watch(tenant, session, from).await
+    }
+
+    fn leaderless(&self) -> Vec<GroupId> {
+        let Ok(links) = self.inner.links() else {
+            return Vec::new();
+        };
+        let (region, shards) = links.directory.region();
+        placement::all_groups(region, shards)
+            .filter(|group| {
+                let local = links.directory.local_replica(*group);
+                local.is_some_and(|local| local.leader().is_none())
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,210 @@
+//! `Name`: the bindings of a tenant's names to sessions. Since format 11.
+//!
+//! A binding is stored in the tenant's ledger region, in the shard that the name's hash chooses, under a keyed hash of
+//! the name. It changes only by compare-and-swap. It says where to look: the session's own summary says whether the
+//! session has the name.
+//!
+//! Invariant: each binding has exactly one row under its session's id, by which an erasure finds it.
+
+use bincode::{Decode, Encode};
+use bytes::Bytes;
+
+use crate::codec;
+use crate::id::{SessionId, SessionKey, TenantId};
+use crate::shard::{Outcome, Rejection, TenantKeys, encryption_keys};
+use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::time::UnixMillis;
+
+/// Most bindings that one command removes.
+const MAX_REMOVALS: usize = 64;
+
+/// The keyed hash of a name. It is long enough that two names never have the same.
+pub type NameToken = [u8; 16];
+
+/// The session that a name is bound to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct NameBinding {
+    /// The session. It may not exist yet, or not any more.
+    pub session: SessionId,
+    /// The session's epoch for which the binding holds. A session that was deleted returns only in a later epoch, so it
+    /// is not used by its name before the binding has been renewed.
+    pub epoch: u32,
+    /// Until this log time, a write by the name may create the session or give it the name.
+    pub open_until: UnixMillis,
+    /// The session that the name was bound to before. It may remember the idempotency key of a repeated request.
+    pub previous: Option<SessionId>,
+}
+
+/// A change of a tenant's bindings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum NameStep {
+    /// Replaces a name's binding, if it is the expected one. `None` stands for no binding.
+    Swap {
+        /// The name.
+        token: NameToken,
+        /// The binding that the name must have.
+        expected: Option<NameBinding>,
+        /// The binding that it gets.
+        new: Option<NameBinding>,
+    },
+    /// Removes the bindings to an erased session, and counts that as an erasure if there were any.
+    Erase(SessionId),
+}
+
+/// How far the bindings to a session are erased in one shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum NameErasure {
+    /// The shard has no binding to the session, and has erased none.
+    Unbound,
+    /// The shard has a binding to the session.
+    Bound,
+    /// The bindings were removed by the shard's erasure with this number.
+    Erased(u64),
+}
+
+impl NameBinding {
+    /// The binding of a name.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn load(
+        state: &impl StateRead,
+        tenant: TenantId,
+        token: NameToken,
+    ) -> Result<Option<Self>, StateError> {
+        state::load(state, &Key::Name(tenant, token))
+    }
+}
+
+impl NameErasure {
+    /// How far the bindings to a session are erased.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn of(state: &impl StateRead, key: SessionKey) -> Result<Self, StateError> {
+        if !tokens_of(state, key)?.is_empty() {
+            return Ok(Self::Bound);
+        }
+        let number = state::load(state, &Key::NameErasure(key.tenant, key.session))?;
+        Ok(number.map_or(Self::Unbound, Self::Erased))
+    }
+}
+
+/// The bindings of all tenants in order, from this tenant and token on, at most `limit`.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn name_bindings(
+    state: &impl StateRead,
+    tenant: TenantId,
+    token: NameToken,
+    limit: usize,
+) -> Result<Vec<(TenantId, NameToken, NameBinding)>, StateError> {
+    let mut bindings = Vec::new();
+    for (key, value) in state.scan(&Key::Name(tenant, token), limit)? {
+        if let Key::Name(tenant, token) = key {
+            bindings.push((tenant, token, codec::decode(&value)?));
+        }
+    }
+    Ok(bindings)
+}
+
+impl NameStep {
+    pub(super) fn apply(
+        self,
+        state: &mut impl StateWrite,
+        tenant: TenantId,
+    ) -> Result<Outcome, StateError> {
+        let changed = match self {
+            Self::Swap { new: Some(_), .. }
+                if TenantKeys::load(state, tenant)?.erased.is_some() =>
+            {
+                return Ok(Outcome::Rejected(Rejection::Erased));
+            }
+            Self::Swap {
+                token,
+                expected,
+                new,
+            } => swap(state, tenant, token, expected, new)?,
+            Self::Erase(session) => erase(state, SessionKey { tenant, session })?,
+        };
+        Ok(Outcome::Done {
+            changed: u32::from(changed),
+        })
+    }
+}
+
+fn swap(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    token: NameToken,
+    expected: Option<NameBinding>,
+    new: Option<NameBinding>,
+) -> Result<bool, StateError> {
+    if NameBinding::load(state, tenant, token)? != expected {
+        return Ok(false);
+    }
+    if let Some(old) = expected {
+        remove(state, SessionKey::new(tenant, old.session), token);
+    }
+    if let Some(new) = new {
+        state.put(Key::Name(tenant, token), codec::encode(&new));
+        state.put(Key::NameOfSession(tenant, new.session, token), Bytes::new());
+    }
+    Ok(true)
+}
+
+fn erase(state: &mut impl StateWrite, key: SessionKey) -> Result<bool, StateError> {
+    let tokens = tokens_of(state, key)?;
+    if tokens.is_empty() {
+        return Ok(false);
+    }
+    for token in tokens {
+        remove(state, key, token);
+    }
+    let number = encryption_keys::count_erasure(state)?;
+    state.put(
+        Key::NameErasure(key.tenant, key.session),
+        codec::encode(&number),
+    );
+    Ok(true)
+}
+
+fn remove(state: &mut impl StateWrite, key: SessionKey, token: NameToken) {
+    state.delete(Key::Name(key.tenant, token));
+    state.delete(Key::NameOfSession(key.tenant, key.session, token));
+}
+
+/// The names that are bound to a session. There are several only if clients tried to give it several at once.
+fn tokens_of(state: &impl StateRead, key: SessionKey) -> Result<Vec<NameToken>, StateError> {
+    let first = Key::NameOfSession(key.tenant, key.session, NameToken::default());
+    let rows = state.scan(&first, MAX_REMOVALS)?.into_iter();
+    let own = rows.map_while(|(row, _)| {
+        let Key::NameOfSession(tenant, session, token) = row else {
+            return None;
+        };
+        (SessionKey { tenant, session } == key).then_some(token)
+    });
+    Ok(own.collect())
+}
+
+/// The first bindings of a tenant.
+pub(super) fn first_of_tenant(
+    state: &impl StateRead,
+    tenant: TenantId,
+) -> Result<Vec<(NameToken, NameBinding)>, StateError> {
+    let rows = name_bindings(state, tenant, NameToken::default(), MAX_REMOVALS)?.into_iter();
+    let own = rows.take_while(|(owner, ..)| *owner == tenant);
+    Ok(own.map(|(_, token, binding)| (token, binding)).collect())
+}
+
+/// Removes the first bindings of an erased tenant. Their tokens say nothing any more, because its keys are gone.
+pub(super) fn remove_first_of_tenant(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+) -> Result<(), StateError> {
+    for (token, binding) in first_of_tenant(state, tenant)? {
+        remove(state, SessionKey::new(tenant, binding.session), token);
+    }
+    Ok(())
+}
