@@ -22,7 +22,7 @@ use crate::address::{self, Address, BadAddress};
 use crate::auth::Identity;
 use crate::body::{self, ReceivedBody};
 use crate::error::{ApiError, Code};
-use crate::etag::{self, Condition, Format, Tag};
+use crate::etag::{self, Condition, Tag};
 use crate::negotiate::{self, Coding};
 use crate::query::Query;
 use crate::server::App;
@@ -142,18 +142,6 @@ impl Call {
                 format!("The query is not valid: {error}"),
             )
         })
-    }
-
-    /// The requested format of documents.
-    pub(crate) fn format(&self) -> Result<Format, ApiError> {
-        match self.query()?.get("format") {
-            None | Some("psp") => Ok(Format::Psp),
-            Some("playwright") => Ok(Format::Playwright),
-            Some(_) => Err(ApiError::new(
-                Code::InvalidQuery,
-                "format must be psp or playwright",
-            )),
-        }
     }
 
     /// A header as text. The values of a repeated header are joined by commas (RFC 9110).

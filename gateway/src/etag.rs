@@ -12,6 +12,8 @@
 //! 13.1.1: the version in them is still exact.
 
 use http::HeaderValue;
+use model::document::forms::Output;
+use model::document::playwright::Encoding;
 use model::id::{SessionId, Version};
 
 use crate::negotiate::Coding;
@@ -27,16 +29,34 @@ pub enum Format {
     Psp,
     /// The version 2 document with version 1's fields.
     V1,
-    /// Playwright's storage state.
-    Playwright,
+    /// The form of a tool.
+    Tool(Output),
 }
 
 impl Format {
+    const ALL: [Self; 9] = [
+        Self::Psp,
+        Self::V1,
+        Self::Tool(Output::Playwright(None)),
+        Self::Tool(Output::Playwright(Some(Encoding::Objects))),
+        Self::Tool(Output::Playwright(Some(Encoding::Arrays))),
+        Self::Tool(Output::Puppeteer),
+        Self::Tool(Output::Selenium),
+        Self::Tool(Output::Cdp),
+        Self::Tool(Output::Netscape),
+    ];
+
     const fn suffix(self) -> &'static str {
         match self {
             Self::Psp => "",
             Self::V1 => "-v1",
-            Self::Playwright => "-pw",
+            Self::Tool(Output::Playwright(None)) => "-pw",
+            Self::Tool(Output::Playwright(Some(Encoding::Objects))) => "-pw65",
+            Self::Tool(Output::Playwright(Some(Encoding::Arrays))) => "-pw66",
+            Self::Tool(Output::Puppeteer) => "-pptr",
+            Self::Tool(Output::Selenium) => "-sel",
+            Self::Tool(Output::Cdp) => "-cdp",
+            Self::Tool(Output::Netscape) => "-txt",
         }
     }
 }
@@ -170,12 +190,9 @@ fn ours(opaque: &str, weak: bool) -> Option<Tag> {
         None if matches!(suffix, "gzip" | "zstd") => ("", suffix),
         None => (suffix, ""),
     };
-    let format = match format {
-        "" => Format::Psp,
-        "v1" => Format::V1,
-        "pw" => Format::Playwright,
-        _ => return None,
-    };
+    let format = Format::ALL
+        .into_iter()
+        .find(|known| known.suffix().trim_start_matches('-') == format)?;
     let coding = match coding {
         "" => Coding::Identity,
         "gzip" => Coding::Gzip,
@@ -197,11 +214,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn any_tag() -> impl Strategy<Value = Tag> {
-        let format = prop_oneof![
-            Just(Format::Psp),
-            Just(Format::V1),
-            Just(Format::Playwright)
-        ];
+        let format = prop::sample::select(Format::ALL.to_vec());
         let coding = prop_oneof![
             Just(Coding::Identity),
             Just(Coding::Gzip),

@@ -1,7 +1,8 @@
 //! Checks the content types of request bodies.
 //!
 //! All media types for JSON are accepted. A body without a type is read as JSON, and so is text in a `POST`. Anything
-//! else is answered with 415.
+//! else is answered with 415. `POST` and `PUT` of a session in version 2 do not check the type:
+//! the body shows its form.
 
 use http::Method;
 use http::header::{self, HeaderValue};

@@ -38,7 +38,7 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// An answer with JSON.
+    /// An answer with JSON, unless its headers get another content type.
     pub(crate) fn json(status: StatusCode, parts: Vec<Bytes>) -> Self {
         Self {
             status,
@@ -106,10 +106,8 @@ impl Answer {
             };
             headers.insert(header::ETAG, tag.value());
         }
-        headers.insert(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("application/json"),
-        );
+        let json = HeaderValue::from_static("application/json");
+        headers.entry(header::CONTENT_TYPE).or_insert(json);
         headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
         let mut response = Response::new(Body::new(AnswerBody::new(parts, hold)));
         *response.status_mut() = status;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `sessions` | version 2: create, change, delete, clean |
 //! | `reads`, `lists` | version 2: read, stats; list |
+//! | `forms`, `replaced` | for these routes: the forms of tools; what a `PUT` of a whole login removes |
 //! | `names` | gives a session a name |
 //! | `revisions` | older versions of a session |
 //! | `erase` | erases a session; restores a deleted one |
@@ -25,11 +26,13 @@ mod browsers;
 mod conflicts;
 mod edges;
 mod erase;
+mod forms;
 mod health;
 mod home;
 mod lists;
 mod names;
 mod reads;
+mod replaced;
 mod revisions;
 mod sessions;
 mod table;

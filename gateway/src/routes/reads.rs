@@ -1,7 +1,6 @@
 //! The routes that read one session: its document, and its statistics.
 
 use axum::response::Response;
-use bytes::Bytes;
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use model::document;
@@ -9,11 +8,12 @@ use model::id::SessionId;
 use model::service::{NamedRead, ReadReply, ReadRequest, StoredSession};
 use tokio::time::timeout_at;
 
+use super::forms::View;
 use crate::address::{Address, by_name};
 use crate::api;
 use crate::call::{CONSISTENCY, Call};
 use crate::error::{ApiError, Code};
-use crate::etag::{self, Condition, Format, Tag};
+use crate::etag::{self, Condition, Tag};
 use crate::negotiate::INLINE_BYTES;
 use crate::respond::{Answer, empty, insert_name, run_blocking};
 use crate::token::SeenVersions;
@@ -21,17 +21,18 @@ use crate::token::SeenVersions;
 const STALENESS: HeaderName = HeaderName::from_static("psp-staleness-ms");
 
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
-    let format = call.format()?;
-    read_as(call, format).await
+    let view = View::of(&call)?;
+    read_as(call, view).await
 }
 
-pub(super) async fn read_as(call: Call, format: Format) -> Result<Response, ApiError> {
+pub(super) async fn read_as(call: Call, view: View) -> Result<Response, ApiError> {
     let address = call.address()?;
-    let none_match = call.if_none_match()?;
+    let format = view.format();
+    let none_match = call.if_none_match()?.filter(|_| format.is_some());
     let known: Vec<Tag> = match &none_match {
         Some(Condition::Tags(tags)) => tags
             .iter()
-            .filter(|tag| tag.format == format)
+            .filter(|tag| Some(tag.format) == format)
             .copied()
             .collect(),
         Some(Condition::Any) | None => Vec::new(),
@@ -51,7 +52,7 @@ pub(super) async fn read_as(call: Call, format: Format) -> Result<Response, ApiE
         Ok(_) | Err(_) => {
             let tag = known.unwrap_or_else(|| Tag {
                 version,
-                format,
+                format: format.unwrap_or_default(),
                 coding: call.coding(),
                 weak: false,
                 session: call.resolved(),
@@ -67,12 +68,8 @@ pub(super) async fn read_as(call: Call, format: Format) -> Result<Response, ApiE
             return Ok(response);
         }
     };
-    let document = render(*stored, format).await?;
-    let answer = Answer {
-        headers: found.headers,
-        ..Answer::json(StatusCode::OK, vec![document])
-    };
-    answer.tagged(version, format).send(&call).await
+    let answer = view.answer(&call, *stored, found.headers).await?;
+    answer.send(&call).await
 }
 
 pub(super) async fn stats(call: Call) -> Result<Response, ApiError> {
@@ -188,11 +185,4 @@ fn older_than_seen(seen: &SeenVersions, session: SessionId) -> ApiError {
 
 pub(super) fn timeout_error() -> ApiError {
     ApiError::retry(Code::Unavailable, std::time::Duration::from_secs(1))
-}
-
-pub(super) async fn render(stored: StoredSession, format: Format) -> Result<Bytes, ApiError> {
-    if stored.sections.len() > INLINE_BYTES && format != Format::Psp {
-        return run_blocking(move || api::document(&stored, format)).await?;
-    }
-    api::document(&stored, format)
 }

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use bytes::Bytes;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use model::document::format_date;
 use model::id::Version;
 use model::service::{Consistency, ReadReply, ReadRequest};
@@ -10,7 +10,8 @@ use model::shard::Revision;
 use serde_json::{Value, json};
 use tokio::time::timeout_at;
 
-use super::reads::{render, timeout_error};
+use super::forms::View;
+use super::reads::timeout_error;
 use super::{check_exists, path_part};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
@@ -42,7 +43,7 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
 
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
-    let format = call.format()?;
+    let view = View::of(&call)?;
     let version: Option<Version> = path_part(&call, 6).parse().ok();
     let deadline = call.deadline(0);
     let request = ReadRequest {
@@ -59,12 +60,11 @@ pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     let ReadReply::Found { stored, .. } = reply.map_err(|_late| timeout_error())?? else {
         return Err(Code::Internal.into());
     };
-    let (version, mut stored) = (stored.version, *stored);
+    let mut stored = *stored;
     // The expiry of that version: the session may have another one today.
     let retention = call.caller.access.policy().retention;
     let kept = retention.end(stored.created, stored.updated);
     stored.expires = stored.expires.into_iter().chain(kept).min();
-    let document = render(stored, format).await?;
-    let answer = Answer::json(StatusCode::OK, vec![document]);
-    answer.tagged(version, format).send(&call).await
+    let answer = view.answer(&call, stored, HeaderMap::new()).await?;
+    answer.send(&call).await
 }

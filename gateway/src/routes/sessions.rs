@@ -4,18 +4,19 @@
 //! the outcome is unknown. `Location` never contains a key.
 
 use axum::response::Response;
-use bytes::Bytes;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
 use model::codec::Blob;
-use model::document::playwright;
+use model::document::forms::{Form, Imported};
 use model::id::Version;
 use model::name::SessionName;
 use model::service::{Failure, NamedWrite, Refused, WriteOp, WriteReply, WriteRequest};
 use tokio::time::timeout_at;
 
 use super::birth;
-use super::reads::{fetch, render};
+use super::forms::{self, render};
+use super::reads::fetch;
+use super::replaced::{self, Lookup};
 use crate::address::{Address, by_name};
 use crate::api;
 use crate::body::ReceivedBody;
@@ -23,8 +24,7 @@ use crate::call::{CONSISTENCY, Call, new_request_id};
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Format};
 use crate::media::{self, Accepts};
-use crate::negotiate::INLINE_BYTES;
-use crate::respond::{Answer, empty, insert_name, run_blocking};
+use crate::respond::{Answer, empty, insert_name};
 
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
@@ -47,13 +47,17 @@ pub(super) async fn create(call: Call) -> Result<Response, ApiError> {
 
 pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Response, ApiError> {
     check_spending(&call).await?;
-    media::check(&call.parts, Accepts::JsonOrText)?;
-    let format = call.format()?;
+    if creation == Creation::V1 {
+        media::check(&call.parts, Accepts::JsonOrText)?;
+    }
+    let named = forms::named_form(&call)?;
     let body = call.body().await?;
-    let op = match (creation, format) {
-        (Creation::V1, _) => WriteOp::CreateV1(Blob(body.bytes.clone())),
-        (Creation::V2, Format::Playwright) => WriteOp::Create(Blob(from_playwright(&body).await?)),
-        (Creation::V2, Format::Psp | Format::V1) => WriteOp::Create(Blob(body.bytes.clone())),
+    let (op, warnings) = match creation {
+        Creation::V1 => (WriteOp::CreateV1(Blob(body.bytes.clone())), Vec::new()),
+        Creation::V2 => {
+            let imported = forms::import(&body.bytes, named).await?;
+            (WriteOp::Create(Blob(imported.body)), imported.warnings)
+        }
     };
     let form = if creation == Creation::V1 {
         Format::V1
@@ -62,7 +66,7 @@ pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Resp
     };
     let session = None;
     let done = write(&call, Write { session, op, body }).await?;
-    done.created(&call, form).await
+    AppliedWrite { warnings, ..done }.created(&call, form).await
 }
 
 /// Fails if the tenant's spending cap permits no new session.
@@ -79,15 +83,39 @@ async fn check_spending(call: &Call) -> Result<(), ApiError> {
 }
 
 pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
-    let session = Some(call.address()?);
-    media::check(&call.parts, Accepts::Json)?;
-    let format = call.format()?;
+    let address = call.address()?;
+    let named = forms::named_form(&call)?;
     let body = call.body().await?;
-    let op = match format {
-        Format::Playwright => WriteOp::Put(Blob(add_empty(from_playwright(&body).await?).await?)),
-        Format::Psp | Format::V1 => WriteOp::Put(Blob(body.bytes.clone())),
+    let Imported {
+        body: document,
+        mut warnings,
+        storage,
+    } = forms::import(&body.bytes, named).await?;
+    let (session, op) = (Some(address), WriteOp::Put(Blob(document)));
+    let change = Write { session, op, body };
+    let done = match storage.filter(|storage| !storage.has_origins || !storage.has_databases) {
+        Some(storage) => {
+            let is_state = named == Some(Form::Playwright) || storage.has_origins;
+            let lookup = if is_state {
+                Lookup::Meanwhile
+            } else {
+                Lookup::Before
+            };
+            let written = Box::pin(write(&call, change));
+            let (earlier, done) = Box::pin(replaced::with_earlier(
+                &call,
+                call.address()?,
+                lookup,
+                written,
+            ))
+            .await;
+            let done = done?;
+            warnings.extend(replaced::warning(earlier, lookup, storage, &done.reply));
+            done
+        }
+        None => write(&call, change).await?,
     };
-    let done = write(&call, Write { session, op, body }).await?;
+    let done = AppliedWrite { warnings, ..done };
     if done.reply.version == Version::FIRST {
         return done.created(&call, Format::Psp).await;
     }
@@ -100,7 +128,7 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
 pub(super) async fn patch(mut call: Call) -> Result<Response, ApiError> {
     let session = Some(call.address()?);
     media::check(&call.parts, Accepts::Json)?;
-    if call.format()? != Format::Psp {
+    if forms::named_form(&call)?.is_some_and(|form| form != Form::Psp) {
         return Err(ApiError::new(
             Code::InvalidQuery,
             "a merge patch has no other format: leave out `format`",
@@ -175,6 +203,8 @@ pub(super) struct AppliedWrite {
     headers: HeaderMap,
     /// Whether the client wants no document back.
     minimal: bool,
+    /// What the conversion of the body has removed or changed.
+    warnings: Vec<String>,
 }
 
 impl AppliedWrite {
@@ -199,16 +229,16 @@ impl AppliedWrite {
             ..
         } = self.reply;
         let deleted = word == "deleted";
-        let mut unknown = Vec::new();
+        let mut warnings = self.warnings;
         let (document, shown) = match stored.filter(|_| !self.minimal && !deleted) {
             Some(stored) => {
                 let shown = stored.version;
-                unknown = stored.sections.unknown_fields();
+                forms::add_document_warnings(&stored, &mut warnings).await?;
                 (Some(render(stored, form).await?), shown)
             }
             None => (None, version),
         };
-        let parts = api::write_reply(session, word, document, &unknown);
+        let parts = api::write_reply(session, word, document, &warnings);
         let answer = Answer {
             headers: self.headers,
             ..Answer::json(status, parts)
@@ -302,6 +332,7 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
         reply,
         headers,
         minimal,
+        warnings: Vec::new(),
     })
 }
 
@@ -369,28 +400,5 @@ async fn write_named(
             Err(ApiError::from(Code::VersionMismatch).field("version", current.to_string()))
         }
         Err(failure) => Err(failure.into()),
-    }
-}
-
-async fn from_playwright(body: &ReceivedBody) -> Result<Bytes, ApiError> {
-    let bytes = body.bytes.clone();
-    let convert = move || playwright::from_playwright(&bytes);
-    let large = body.bytes.len() > INLINE_BYTES;
-    let converted = if large {
-        run_blocking(convert).await?
-    } else {
-        convert()
-    };
-    Ok(converted?.into())
-}
-
-/// A storage state replaces the whole login. Without empty parts, databases of the previous login would stay.
-async fn add_empty(body: Bytes) -> Result<Bytes, ApiError> {
-    let large = body.len() > INLINE_BYTES;
-    let complete = move || api::with_defaults(&body, &[("indexedDB", "[]"), ("playwright", "{}")]);
-    if large {
-        run_blocking(complete).await?
-    } else {
-        complete()
     }
 }

@@ -5,6 +5,7 @@ use axum::response::Response;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::etag::Format;
+use crate::routes::forms::View;
 use crate::routes::reads;
 use crate::routes::sessions::{self, Creation};
 
@@ -13,5 +14,5 @@ pub(super) async fn create(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
-    reads::read_as(call, Format::V1).await
+    reads::read_as(call, View::Tagged(Format::V1)).await
 }

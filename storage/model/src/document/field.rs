@@ -99,6 +99,8 @@ pub(super) enum ValueType {
     TextOrTexts,
     /// A string or an object.
     TextOrObject,
+    /// An object by origin, with an object of strings for each; or an array of strings.
+    Permissions,
 }
 
 /// A cookie's fields.
@@ -170,7 +172,7 @@ const BROWSER_CONTEXT: &[(&str, ValueType)] = &[
     ("userAgent", ValueType::Text),
     ("viewport", ValueType::Fields(VIEWPORT)),
     ("geolocation", ValueType::Fields(GEOLOCATION)),
-    ("permissions", ValueType::List(&ValueType::Text)),
+    ("permissions", ValueType::Permissions),
     ("timezoneId", ValueType::Text),
     ("locale", ValueType::Text),
     ("colorScheme", ValueType::Text),
@@ -235,6 +237,7 @@ impl ValueType {
                 Ok(())
             }
             Self::Storage => check_storage(reader),
+            Self::Permissions => check_permissions(reader),
             Self::TextOrTexts => match reader.kind()? {
                 Kind::Text => reader.text().map(|_| ()),
                 Kind::Array => Self::List(&Self::Text).check(reader),
@@ -279,6 +282,25 @@ fn check_storage(reader: &mut Reader<'_>) -> Result<(), DocumentError> {
         }
         Kind::Text | Kind::Number | Kind::Boolean | Kind::Null => {
             Err(reader.wrong_type("an array or an object"))
+        }
+    }
+}
+
+fn check_permissions(reader: &mut Reader<'_>) -> Result<(), DocumentError> {
+    match reader.kind()? {
+        Kind::Array => ValueType::List(&ValueType::Text).check(reader),
+        Kind::Object => {
+            reader.enter_object()?;
+            while reader.next_key()?.is_some() {
+                reader.enter_object()?;
+                while reader.next_key()?.is_some() {
+                    reader.text()?;
+                }
+            }
+            Ok(())
+        }
+        Kind::Text | Kind::Number | Kind::Boolean | Kind::Null => {
+            Err(reader.wrong_type("an object by origin, or an array of strings"))
         }
     }
 }

@@ -11,6 +11,7 @@
 //! | `change`, `members`, `merge` | `POST`, `PUT` and `PATCH`; merging objects |
 //! | `clean`, `stats`, `summary`, `summary_codec` | removal of expired cookies, statistics, entries of lists |
 //! | `serve`, `v1`, `date` | the document in an answer; API version 1; points in time as text |
+//! | [`forms`] | detection and conversion of the forms in which tools keep a login |
 //! | [`playwright`] | conversion from and to Playwright's storage state |
 //! | `error`, `body_errors`, `path` | errors, which name the place and never show a value |
 //!
@@ -26,6 +27,7 @@ mod compact;
 mod date;
 mod error;
 mod field;
+pub mod forms;
 mod keys;
 mod members;
 mod merge;

@@ -7,6 +7,8 @@ mod api;
 #[cfg(test)]
 mod corpus;
 #[cfg(test)]
+mod forms;
+#[cfg(test)]
 mod large;
 #[cfg(test)]
 mod node;

@@ -14,6 +14,7 @@ use super::databases::export_database;
 use super::notes::{
     COOKIE_IDENTITY, Members, Note, Notes, ORIGIN_IDENTITY, field, identity_of, text_field,
 };
+use super::recode::{Encoding, recode_database};
 use super::storage::{close_list, export_storage, push_members};
 
 /// The storage state of a document. Unchanged data from Playwright is exported as it was imported. The [parent
@@ -22,14 +23,32 @@ use super::storage::{close_list, export_storage, push_members};
 /// # Errors
 /// [`DocumentError::Stored`] when the stored document cannot be read.
 pub fn to_playwright(sections: &Sections) -> Result<Vec<u8>, DocumentError> {
+    let mut cookies = Vec::new();
+    let mut separator = b'[';
+    for_each_cookie(sections, |_stored, exported| {
+        if !exported.is_empty() {
+            cookies.push(std::mem::replace(&mut separator, b','));
+            cookies.extend_from_slice(exported);
+        }
+        Ok(())
+    })?;
+    close_list(&mut cookies, separator);
+    state_with(sections, &cookies, None)
+}
+
+/// The storage state of a document with this list of cookies. Values of IndexedDB are converted to `encoding`.
+pub(in crate::document) fn state_with(
+    sections: &Sections,
+    cookies: &[u8],
+    encoding: Option<Encoding>,
+) -> Result<Vec<u8>, DocumentError> {
     let text = |field| sections.text(field).unwrap_or(b"[]");
     let notes = members(sections.text(Field::Playwright).unwrap_or_default())?;
     let list = |name| field(&notes, name).unwrap_or(b"[]");
-    let cookies = export_cookies(
-        text(Field::Cookies),
-        Notes::read(list("cookies"), COOKIE_IDENTITY)?,
-    )?;
-    let databases = Databases::read(text(Field::IndexedDb))?;
+    let databases = Databases {
+        encoding,
+        ..Databases::read(text(Field::IndexedDb))?
+    };
     let origins = export_origins(
         text(Field::Origins),
         databases,
@@ -37,7 +56,7 @@ pub fn to_playwright(sections: &Sections) -> Result<Vec<u8>, DocumentError> {
     )?;
     let note = Note::read(&notes)?;
     let mut state: Members<'_> = Vec::new();
-    for (name, list) in [("cookies", &cookies), ("origins", &origins)] {
+    for (name, list) in [("cookies", cookies), ("origins", origins.as_slice())] {
         // A list that the original state did not have is only added if it is not empty now.
         let noted = note
             .order
@@ -59,27 +78,31 @@ pub fn to_playwright(sections: &Sections) -> Result<Vec<u8>, DocumentError> {
     Ok(out)
 }
 
-fn export_cookies(cookies: &[u8], mut notes: Notes<'_>) -> Result<Vec<u8>, DocumentError> {
-    let mut out = Vec::with_capacity(cookies.len());
-    let mut separator = b'[';
+/// Passes each cookie to `each`: its stored members with those of its note, and its text in a storage state. The text is
+/// empty if Playwright would refuse the cookie.
+pub(in crate::document) fn for_each_cookie(
+    sections: &Sections,
+    mut each: impl FnMut(&Members<'_>, &[u8]) -> Result<(), DocumentError>,
+) -> Result<(), DocumentError> {
+    let notes = members(sections.text(Field::Playwright).unwrap_or_default())?;
+    let mut notes = Notes::read(field(&notes, "cookies").unwrap_or(b"[]"), COOKIE_IDENTITY)?;
+    let cookies = sections.text(Field::Cookies).unwrap_or(b"[]");
+    let mut exported = Vec::new();
     let mut reader = Reader::for_checked_text(cookies, Field::Cookies.name());
     if reader.kind()? == Kind::Array {
         reader.enter_array()?;
         while reader.next_item()? {
-            let cookie = members(reader.capture()?.text)?;
+            let mut cookie = members(reader.capture()?.text)?;
             let note = notes
                 .take(&identity_of(&cookie, COOKIE_IDENTITY)?)
                 .unwrap_or_default();
-            out.push(separator);
-            if export_cookie(cookie, &note, &mut out) {
-                separator = b',';
-            } else {
-                out.pop();
-            }
+            exported.clear();
+            export_cookie(cookie.clone(), &note, &mut exported);
+            note.complete(&mut cookie);
+            each(&cookie, &exported)?;
         }
     }
-    close_list(&mut out, separator);
-    Ok(out)
+    Ok(())
 }
 
 /// The databases that are not exported yet.
@@ -88,6 +111,8 @@ struct Databases<'a> {
     by_origin: BTreeMap<Vec<u8>, VecDeque<Members<'a>>>,
     /// The origins in their order in the document.
     order: Vec<Vec<u8>>,
+    /// The encoding for their values; `None` keeps each as it came.
+    encoding: Option<Encoding>,
 }
 
 impl<'a> Databases<'a> {
@@ -129,7 +154,12 @@ impl<'a> Databases<'a> {
         let mut separator = b'[';
         for database in of_origin.drain(..count) {
             out.push(separator);
+            let start = out.len();
             if export_database(&database, &mut out)? {
+                if let Some(encoding) = self.encoding {
+                    let exported = out.split_off(start);
+                    out.extend(recode_database(&exported, encoding)?);
+                }
                 separator = b',';
             } else {
                 out.pop();

@@ -6,6 +6,7 @@
 //! | `export` | converts a document to a storage state |
 //! | `cookies`, `storage`, `databases` | conversion of a cookie, of localStorage, of an IndexedDB database |
 //! | `encoded` | converts values in Playwright's encoding to plain JSON |
+//! | `recode` | converts values between the encodings before and from Playwright 1.66 |
 //! | `notes` | the document's field `playwright`, for data without a place in the protocol |
 //!
 //! A state that is imported and exported again is equal as JSON, including the order of keys. Only an expiry of a
@@ -31,6 +32,7 @@ mod encoded;
 mod export;
 mod import;
 mod notes;
+mod recode;
 mod storage;
 
 use bytes::Bytes;
@@ -42,8 +44,12 @@ use super::parse::{BodyOrigin, FieldValue, Parsed};
 use super::sections::Sections;
 
 pub use export::to_playwright;
+pub(super) use export::{for_each_cookie, state_with};
 pub use import::from_playwright;
 use import::{EmptyField, converted};
+pub(super) use notes::{Members, field};
+pub use recode::Encoding;
+pub(super) use storage::push_members;
 
 /// Creates a document from a storage state.
 ///

@@ -22,7 +22,7 @@ use super::super::tokenizer::Reader;
 use super::storage::close_list;
 
 /// Members of an object.
-pub(super) type Members<'a> = Vec<(Text<'a>, &'a [u8])>;
+pub(in crate::document) type Members<'a> = Vec<(Text<'a>, &'a [u8])>;
 
 /// A note about a cookie, an origin or the state. The comment of this file describes the fields.
 #[derive(Clone, Default)]
@@ -173,7 +173,10 @@ pub(super) fn identity_of(
 }
 
 /// The value of a member.
-pub(super) fn field<'a>(members: &[(Text<'_>, &'a [u8])], name: &str) -> Option<&'a [u8]> {
+pub(in crate::document) fn field<'a>(
+    members: &[(Text<'_>, &'a [u8])],
+    name: &str,
+) -> Option<&'a [u8]> {
     members
         .iter()
         .find(|(key, _)| key.is(name))

@@ -75,7 +75,7 @@ pub(super) fn close_list(out: &mut Vec<u8>, separator: u8) {
 }
 
 /// Appends an object.
-pub(super) fn push_members(members: &[(Text<'_>, &[u8])], out: &mut Vec<u8>) {
+pub(in crate::document) fn push_members(members: &[(Text<'_>, &[u8])], out: &mut Vec<u8>) {
     let mut object = Vec::new();
     for (key, value) in members {
         begin_member(&mut object);

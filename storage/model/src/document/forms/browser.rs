@@ -1,0 +1,95 @@
+//! What a browser demands of a cookie. The rules are those of RFC 6265bis, as Chromium's `Storage.setCookies` has them.
+
+use super::address::{Address, is_host};
+use super::cookie::Cookie;
+use super::warnings::Warnings;
+
+/// Most bytes of a cookie's name and value together.
+const MAX_CONTENT: usize = 4096;
+/// Most bytes of a cookie's path.
+const MAX_PATH: usize = 1024;
+
+/// The cookie as a browser accepts it; `None` if that would need another name, value or site.
+pub(super) fn accepted<'a>(mut cookie: Cookie<'a>, warnings: &mut Warnings) -> Option<Cookie<'a>> {
+    let name = cookie.name().to_owned();
+    let mut warn = |text| warnings.add(text, &name);
+    if !is_host(cookie.host()) {
+        let host = cookie.host();
+        let url = Address::parse(host).or_else(|| Address::parse(&format!("http://{host}")));
+        if let Some(url) = url {
+            let dot = if cookie.domain.starts_with('.') {
+                "."
+            } else {
+                ""
+            };
+            cookie.domain = format!("{dot}{}", url.host);
+            warn("cookies whose domain is a URL or has a port are given out for its host");
+        }
+    }
+    if let Some(reason) = refusal(&cookie) {
+        warn(reason);
+        return None;
+    }
+    if !cookie.path.starts_with('/') {
+        cookie.path.insert(0, '/');
+        warn("cookies whose path has no leading slash are given out with one");
+    }
+    let lower = name.to_ascii_lowercase();
+    let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|it| lower.starts_with(it));
+    let needs_secure =
+        has_prefix(&["__secure-", "__host-", "__http-"]) || cookie.partition.is_some();
+    if needs_secure && !std::mem::replace(&mut cookie.secure, true) {
+        warn(
+            "cookies with a prefix or a partition are given out with `secure`, as browsers demand",
+        );
+    }
+    if has_prefix(&["__http-", "__host-http-"]) && !std::mem::replace(&mut cookie.http_only, true) {
+        warn("cookies with the prefix __Http- are given out with `httpOnly`, as browsers demand");
+    }
+    if has_prefix(&["__host-"]) && (cookie.domain.starts_with('.') || cookie.path != "/") {
+        cookie.set_host_only(true);
+        "/".clone_into(&mut cookie.path);
+        warn(
+            "cookies with the prefix __Host- are given out for one host and the path /, as browsers demand",
+        );
+    }
+    match cookie.same_site {
+        // Adding `secure` instead would lose the cookie on a site without HTTPS.
+        Some("None") if !cookie.secure => {
+            cookie.same_site = Some("Lax");
+            warn(
+                "cookies with `sameSite` None but without `secure` are given out as Lax, or browsers would drop them",
+            );
+        }
+        Some(_) => {}
+        None => warn("cookies with an unknown `sameSite` are given out as Lax"),
+    }
+    Some(cookie)
+}
+
+fn refusal(cookie: &Cookie<'_>) -> Option<&'static str> {
+    let (name, value) = (cookie.name(), cookie.value());
+    let is_malformed = |text: &str| {
+        text.contains(|char: char| char == ';' || char.is_ascii_control())
+            || text.trim_matches(' ') != text
+    };
+    let is_nameless = name.is_empty() && (value.is_empty() || value.contains('='));
+    let partition = cookie.partition.as_ref();
+    if !is_host(cookie.host()) {
+        Some("cookies without a valid domain are stored, but not given out to browsers")
+    } else if cookie.name.is_none() || is_nameless {
+        Some("cookies without a name are stored, but not given out to browsers")
+    } else if name.contains('=') || [name, value, &cookie.path].into_iter().any(is_malformed) {
+        Some(
+            "cookies with a semicolon, a control character or outer spaces are stored, but not given out to browsers",
+        )
+    } else if name.len().saturating_add(value.len()) > MAX_CONTENT || cookie.path.len() > MAX_PATH {
+        Some(
+            "cookies above 4096 bytes, or with a path above 1024, are stored, but not given out to browsers",
+        )
+    } else if partition.is_some_and(|it| !it.site.contains("://")) {
+        Some("cookies whose partition is no site are stored, but not given out to browsers")
+    } else {
+        None
+    }
+}

@@ -1,0 +1,312 @@
+//! Converts a document to the form of a tool, so that the tool accepts it as it is.
+//!
+//! The result of [`export`] depends only on the document and the form. So it has expired cookies, too.
+
+use std::cmp::Reverse;
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
+
+use crate::time::UnixMillis;
+
+use super::super::clean::seconds;
+use super::super::error::DocumentError;
+use super::super::field::{COOKIE, Field};
+use super::super::members::members;
+use super::super::playwright::{
+    Encoding, Members, field, for_each_cookie, push_members, state_with,
+};
+use super::super::sections::Sections;
+use super::super::text::Text;
+use super::address::{Address, is_within};
+use super::browser::accepted;
+use super::cookie::{Cookie, Fields, push_item, quoted, scalar};
+use super::import::Storage;
+use super::netscape;
+use super::warnings::Warnings;
+
+/// A form in which a login is given out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Output {
+    /// A storage state. Without an encoding, values of IndexedDB have the one in which they came.
+    Playwright(Option<Encoding>),
+    /// The arguments of `browser.setCookie`.
+    Puppeteer,
+    /// A list of arguments for `add_cookie`.
+    Selenium,
+    /// The parameters of `Storage.setCookies`.
+    Cdp,
+    /// `cookies.txt`.
+    Netscape,
+}
+
+/// A login in the form of a tool.
+pub struct Exported {
+    /// JSON or text.
+    pub body: Vec<u8>,
+    /// What was left out or changed, in ASCII.
+    pub warnings: Vec<String>,
+}
+
+/// The login of a document in the given form.
+///
+/// # Errors
+/// When the stored document cannot be read.
+pub fn export(sections: &Sections, output: Output) -> Result<Exported, DocumentError> {
+    let mut warnings = Warnings::default();
+    let is_one_site = output == Output::Selenium && has_one_site(sections)?;
+    let mut list = if output == Output::Netscape {
+        netscape::HEADER.into()
+    } else {
+        vec![b'[']
+    };
+    for_each_accepted(sections, &mut warnings, |cookie, usual, warnings| {
+        match output {
+            Output::Playwright(_) => push_playwright(&cookie, usual, &mut list)?,
+            Output::Puppeteer => devtools_fields(&cookie, "sourceOrigin").push(&[], &mut list),
+            Output::Cdp => devtools_fields(&cookie, "topLevelSite").push(&[], &mut list),
+            Output::Selenium | Output::Netscape if is_of_another_site(&cookie) => warnings.add(
+                "this format has no partitions, so cookies that are partitioned under another site are left out",
+                cookie.name(),
+            ),
+            Output::Selenium | Output::Netscape if cookie.name().is_empty() => {
+                warnings.add("this format needs a name, so cookies without one are left out for", cookie.host());
+            }
+            Output::Selenium => selenium_fields(&cookie, is_one_site, warnings).push(&[], &mut list),
+            Output::Netscape => list.extend(netscape::line(&cookie).bytes()),
+        }
+        Ok(())
+    })?;
+    let body = match output {
+        Output::Playwright(encoding) => {
+            state_with(sections, &[&list[..], b"]"].concat(), encoding)?
+        }
+        Output::Puppeteer | Output::Selenium => [&list[..], b"]"].concat(),
+        Output::Cdp => [b"{\"cookies\":", &list[..], b"]}"].concat(),
+        Output::Netscape => list,
+    };
+    if !matches!(output, Output::Playwright(_)) {
+        let storage = Storage::of(sections);
+        for (has, name) in [
+            (storage.has_origins, "localStorage"),
+            (storage.has_databases, "indexedDB"),
+        ] {
+            if has {
+                warnings.add(
+                    "this format has only cookies; format=playwright also has",
+                    name,
+                );
+            }
+        }
+    }
+    let warnings = warnings.finish();
+    Ok(Exported { body, warnings })
+}
+
+/// The value of the `Cookie` header that a browser would send at `now` when it navigates to `url`.
+///
+/// # Errors
+/// When the stored document cannot be read.
+pub fn cookie_header(
+    sections: &Sections,
+    url: &Address,
+    now: UnixMillis,
+) -> Result<Exported, DocumentError> {
+    let (mut warnings, mut pairs) = (Warnings::default(), Vec::new());
+    for_each_accepted(sections, &mut warnings, |cookie, _, _| {
+        let is_alive = cookie.end().is_none_or(|end| end > seconds(now));
+        let is_here = url.has_domain(&cookie.domain) && url.has_path(&cookie.path);
+        if is_alive
+            && is_here
+            && (url.is_trusted() || !cookie.secure)
+            && is_in_partition(&cookie, &url.host)
+        {
+            let equals = if cookie.name().is_empty() { "" } else { "=" };
+            pairs.push((
+                cookie.path.len(),
+                [cookie.name(), equals, cookie.value()].concat(),
+            ));
+        }
+        Ok(())
+    })?;
+    pairs.sort_by_key(|(path_length, _)| Reverse(*path_length));
+    let pairs: Vec<String> = pairs.into_iter().map(|(_, pair)| pair).collect();
+    Ok(Exported {
+        body: pairs.join("; ").into(),
+        warnings: warnings.finish(),
+    })
+}
+
+/// Whether a cookie of the document seems to have no domain. This counts a word, and parses nothing.
+#[must_use]
+pub fn lacks_domains(sections: &Sections) -> bool {
+    static DOMAIN: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"domain\":\""));
+    let domains = DOMAIN.find_iter(sections.text(Field::Cookies).unwrap_or_default());
+    (domains.count() as u64) < sections.summary().cookie_count
+}
+
+/// The warnings that an export would have, if the document [`lacks_domains`].
+#[must_use]
+pub fn stored_cookie_warnings(sections: &Sections) -> Vec<String> {
+    let mut warnings = Warnings::default();
+    if lacks_domains(sections)
+        && for_each_accepted(sections, &mut warnings, |_, _, _| Ok(())).is_ok()
+    {
+        return warnings.finish();
+    }
+    Vec::new()
+}
+
+/// Passes each cookie that a browser accepts to `each`, with its usual text in a storage state if it has one.
+fn for_each_accepted(
+    sections: &Sections,
+    warnings: &mut Warnings,
+    mut each: impl FnMut(Cookie<'_>, &[u8], &mut Warnings) -> Result<(), DocumentError>,
+) -> Result<(), DocumentError> {
+    if sections
+        .text(Field::Cookies)
+        .is_some_and(|cookies| !cookies.starts_with(b"["))
+    {
+        warnings.add(
+            "the client has encrypted a field, so it is left out",
+            "cookies",
+        );
+    }
+    for_each_cookie(sections, |stored, usual| {
+        // A document can have any value in a field that the protocol does not define.
+        let cookie = Cookie::read(stored).or_else(|_unreadable| {
+            let name = field(stored, "name").and_then(scalar).unwrap_or_default();
+            warnings.add(
+                "cookies with an unreadable expiry or flag are given out without it",
+                &name,
+            );
+            Cookie::read(&protocol_fields(stored))
+        });
+        match cookie.ok().and_then(|cookie| accepted(cookie, warnings)) {
+            Some(cookie) => each(cookie, usual, warnings),
+            None => Ok(()),
+        }
+    })
+}
+
+fn protocol_fields<'a>(cookie: &Members<'a>) -> Members<'a> {
+    let is_known = |key: &Text<'_>| COOKIE.iter().any(|(name, _)| key.is(name));
+    cookie
+        .iter()
+        .copied()
+        .filter(|(key, _)| is_known(key))
+        .collect()
+}
+
+/// Appends a cookie of a storage state. Of its `usual` text, only what Playwright or the browser would refuse changes.
+fn push_playwright(
+    cookie: &Cookie<'_>,
+    usual: &[u8],
+    list: &mut Vec<u8>,
+) -> Result<(), DocumentError> {
+    let mut fields = cookie.fields();
+    fields.add_playwright_partition(cookie.partition.as_ref());
+    let mut object = members(usual)?;
+    let has = |name| field(&object, name).is_some();
+    let has_only_url = has("url") && !has("domain") && !has("path");
+    if has_only_url {
+        // Playwright takes these from the URL.
+        ["domain", "path", "secure"]
+            .into_iter()
+            .for_each(|name| fields.remove(name));
+    }
+    object.retain(|(key, value)| {
+        let is_partition = key.is("partitionKey") || key.is("_crHasCrossSiteAncestor");
+        let is_unused = is_partition
+            && cookie.partition.is_none()
+            && (*value == b"null" || value.starts_with(b"{"));
+        !is_unused && (has_only_url || !key.is("url"))
+    });
+    for (name, value) in &fields.0 {
+        let is_default = matches!(
+            (*name, value.as_slice()),
+            ("expires", b"-1")
+                | ("httpOnly" | "secure", b"false")
+                | ("sameSite", b"\"Lax\"")
+                | ("_crHasCrossSiteAncestor", b"true")
+        );
+        match object.iter_mut().find(|(key, _)| key.is(name)) {
+            Some((_, sent)) if sent.first() == value.first() && scalar(sent) == scalar(value) => {}
+            Some((_, sent)) => *sent = value,
+            None if is_default => {}
+            None => object.push((Text::new(name.as_bytes(), false), value)),
+        }
+    }
+    let mut text = Vec::new();
+    push_members(&object, &mut text);
+    push_item(&text, list);
+    Ok(())
+}
+
+/// The fields of the DevTools protocol's `CookieParam`. The browser derives `sourceScheme` and `sourcePort`, and refuses
+/// stored ones that do not fit.
+fn devtools_fields(cookie: &Cookie<'_>, site_key: &str) -> Fields {
+    let mut fields = cookie.fields();
+    if cookie.end().is_none() {
+        fields.remove("expires");
+    }
+    let sent = field(&cookie.rest, "priority")
+        .and_then(scalar)
+        .unwrap_or_default();
+    let priority = ["Low", "Medium", "High"]
+        .into_iter()
+        .find(|word| sent.eq_ignore_ascii_case(word));
+    fields
+        .0
+        .extend(priority.map(|word| ("priority", quoted(word))));
+    fields.add_partition(cookie.partition.as_ref(), site_key);
+    fields
+}
+
+/// WebDriver wants whole seconds, and none for a session cookie.
+///
+/// ChromeDriver adds a dot to every domain, which browsers refuse for a cookie with the prefix `__Host-`. Without a
+/// domain, it sets the cookie for the open page. That could give it to another site, unless the login has only one.
+fn selenium_fields(cookie: &Cookie<'_>, is_one_site: bool, warnings: &mut Warnings) -> Fields {
+    let mut fields = cookie.fields();
+    fields.remove("expires");
+    let end = cookie.end().map(|end| end.floor().max(1.0));
+    fields
+        .0
+        .extend(end.map(|end| ("expiry", end.to_string().into())));
+    if cookie.name().to_ascii_lowercase().starts_with("__host-") {
+        if is_one_site {
+            fields.remove("domain");
+            fields.0.push(("host", quoted(cookie.host())));
+        } else {
+            let text = "ChromeDriver takes cookies with the prefix __Host- only without `domain`: remove it on their page";
+            warnings.add(text, cookie.name());
+        }
+    }
+    fields
+}
+
+/// Whether one page can set all cookies: each domain is the longest one or a parent of it.
+fn has_one_site(sections: &Sections) -> Result<bool, DocumentError> {
+    let (mut longest, mut is_one) = (String::new(), true);
+    for_each_accepted(sections, &mut Warnings::default(), |cookie, _, _| {
+        if longest.is_empty() || is_within(cookie.host(), &longest) {
+            cookie.host().clone_into(&mut longest);
+        } else {
+            is_one &= is_within(&longest, cookie.host());
+        }
+        Ok(())
+    })?;
+    Ok(is_one)
+}
+
+fn is_of_another_site(cookie: &Cookie<'_>) -> bool {
+    !is_in_partition(cookie, cookie.host())
+}
+
+/// Whether a top-level page of `host` sees the cookie's partition.
+fn is_in_partition(cookie: &Cookie<'_>, host: &str) -> bool {
+    let partition = cookie.partition.as_ref();
+    partition
+        .is_none_or(|it| Address::parse(&it.site).is_some_and(|site| is_within(host, &site.host)))
+}

@@ -1,0 +1,182 @@
+//! The lines of Netscape's `cookies.txt`, as curl, wget, yt-dlp and browser extensions write them.
+//!
+//! A line has seven columns: domain, whether subdomains are included, path, secure, expiry, name, value. It is also read
+//! as editors and spreadsheets leave it. A line that is no cookie and no comment is an error with its number.
+
+use std::borrow::Cow;
+
+use super::super::error::DocumentError;
+use super::cookie::{Content, Cookie, FLAG, flag};
+use super::warnings::Warnings;
+use super::{expiry, refused};
+
+/// The first line of a file. Python's `http.cookiejar` demands it.
+pub(super) const HEADER: &str = "# Netscape HTTP Cookie File\n";
+/// curl's prefix for the domain of a cookie with `HttpOnly`.
+const HTTP_ONLY: &str = "#HttpOnly_";
+const COLUMNS: usize = 7;
+
+/// Whether a text has the header of a cookie file, or a line that looks like a cookie.
+pub(super) fn is_cookie_file(text: &str) -> bool {
+    lines(text).any(|line| {
+        let mut words = line
+            .split(['\t', ' ', ',', ';', '"'])
+            .filter(|word| !word.is_empty());
+        let has_flag = words.nth(1).is_some_and(|word| flag(word).is_some());
+        let has_path = words.next().is_some_and(|word| word.starts_with('/'));
+        (has_flag && has_path) || is_header(line)
+    })
+}
+
+fn is_header(line: &str) -> bool {
+    is_comment(line) && line.to_ascii_lowercase().contains("http cookie file")
+}
+
+/// The lines of a text, with any line ends.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text
+        .split('\n')
+        .flat_map(|line| line.trim_end_matches('\r').split('\r'));
+    // Joined files have a byte order mark in the middle.
+    lines.map(|line| line.trim_start_matches([' ', '\u{feff}']))
+}
+
+fn is_comment(line: &str) -> bool {
+    let line = line.trim_start_matches('"');
+    line.starts_with('#') && after_http_only(line).is_none()
+}
+
+fn after_http_only(domain: &str) -> Option<&str> {
+    let (prefix, rest) = domain.split_at_checked(HTTP_ONLY.len())?;
+    prefix.eq_ignore_ascii_case(HTTP_ONLY).then_some(rest)
+}
+
+/// Passes each cookie of a file to `each`.
+pub(super) fn read(
+    text: &str,
+    warnings: &mut Warnings,
+    mut each: impl FnMut(Cookie<'_>, &mut Warnings) -> Result<(), DocumentError>,
+) -> Result<(), DocumentError> {
+    if !is_cookie_file(text) {
+        return Err(refused(
+            "the body is no cookies.txt: it has neither the line `# Netscape HTTP Cookie File` nor a cookie",
+        ));
+    }
+    for (number, line) in (1_usize..).zip(lines(text)) {
+        let is_empty = line
+            .chars()
+            .all(|char| char.is_whitespace() || matches!(char, '"' | '\u{1a}'));
+        if !is_empty && !is_comment(line) {
+            let cookie = read_line(line, warnings);
+            let cookie =
+                cookie.map_err(|what| refused(format!("line {number} of cookies.txt: {what}")))?;
+            each(cookie, warnings)?;
+        }
+    }
+    Ok(())
+}
+
+fn read_line<'a>(line: &'a str, warnings: &mut Warnings) -> Result<Cookie<'a>, String> {
+    let mut columns = columns(line);
+    let count = columns.len();
+    if count == COLUMNS - 1 {
+        // Editors remove the tab before an empty value.
+        columns.push("");
+    }
+    let Ok([domain, subdomains, path, secure, expires, name, value]) =
+        <[&str; COLUMNS]>::try_from(columns)
+    else {
+        return Err(format!(
+            "a cookie has 7 columns with tabs between them (domain, subdomains, path, secure, expiry, name, value), \
+             this line has {count}; a comment begins with #"
+        ));
+    };
+    let is_all_quoted = domain.starts_with('"');
+    // A cookie's value may have quotes of its own. Spreadsheets double those, and add another pair.
+    let value = match unquoted(value) {
+        Some(inner) if is_all_quoted => inner.into(),
+        Some(inner) if inner.contains('"') => {
+            warnings.add(
+                "a spreadsheet's quotes were removed from the values of cookies",
+                name,
+            );
+            inner.into()
+        }
+        Some(_) | None => Cow::Borrowed(value),
+    };
+    let [domain, subdomains, path, secure, expires, name] =
+        [domain, subdomains, path, secure, expires, name]
+            .map(|column| unquoted(column.trim()).unwrap_or_else(|| column.trim().to_owned()));
+    if count < COLUMNS {
+        warnings.add(
+            "cookies without a seventh column have an empty value",
+            &name,
+        );
+    }
+    let wrong = |column: &str, expected: &str| format!("the column {column} must be {expected}");
+    let subdomains = flag(&subdomains).ok_or_else(|| wrong("2 (subdomains)", FLAG))?;
+    let mut cookie = Cookie {
+        http_only: after_http_only(&domain).is_some(),
+        domain: after_http_only(&domain).unwrap_or(&domain).to_owned(),
+        path: if path.is_empty() {
+            "/".to_owned()
+        } else {
+            path
+        },
+        secure: flag(&secure).ok_or_else(|| wrong("4 (secure)", FLAG))?,
+        expires: expiry::of_text(&expires).ok_or_else(|| wrong("5 (expiry)", expiry::EXPECTED))?,
+        name: Some(Content::plain(name.into())),
+        value: Some(Content::plain(trimmed(value))),
+        same_site: Some("Lax"),
+        ..Cookie::default()
+    };
+    cookie.set_host_only(!subdomains);
+    Ok(cookie)
+}
+
+/// Browsers remove the spaces around a value.
+fn trimmed(value: Cow<'_, str>) -> Cow<'_, str> {
+    match value {
+        Cow::Borrowed(value) => value.trim_matches(' ').into(),
+        Cow::Owned(value) => value.trim_matches(' ').to_owned().into(),
+    }
+}
+
+/// The columns of a line, without the empty ones that a spreadsheet appends. Copying from a terminal turns tabs into
+/// spaces.
+fn columns(line: &str) -> Vec<&str> {
+    const MAX_COUNTED: usize = 64;
+    if line.contains('\t') {
+        let mut columns: Vec<&str> = line.splitn(MAX_COUNTED, '\t').collect();
+        while columns.len() > COLUMNS && columns.last().is_some_and(|last| last.trim().is_empty()) {
+            columns.pop();
+        }
+        return columns;
+    }
+    let (mut columns, mut rest) = (Vec::new(), line.trim());
+    while columns.len() < COLUMNS - 1
+        && let Some((column, after)) = rest.split_once(' ')
+    {
+        columns.push(column);
+        rest = after.trim_start();
+    }
+    columns.push(rest);
+    columns
+}
+
+/// The content of a cell that is quoted as in RFC 4180.
+fn unquoted(cell: &str) -> Option<String> {
+    let inner = cell.strip_prefix('"')?.strip_suffix('"')?;
+    (!inner.replace("\"\"", "").contains('"')).then(|| inner.replace("\"\"", "\""))
+}
+
+/// The line of a cookie that a browser accepts.
+pub(super) fn line(cookie: &Cookie<'_>) -> String {
+    let word = |flag: bool| if flag { "TRUE" } else { "FALSE" };
+    let Cookie { domain, path, .. } = cookie;
+    let prefix = if cookie.http_only { HTTP_ONLY } else { "" };
+    let (subdomains, secure) = (word(domain.starts_with('.')), word(cookie.secure));
+    let end = cookie.end().map_or(0.0, |end| end.floor().max(1.0));
+    let (name, value) = (cookie.name(), cookie.value());
+    format!("{prefix}{domain}\t{subdomains}\t{path}\t{secure}\t{end}\t{name}\t{value}\n")
+}

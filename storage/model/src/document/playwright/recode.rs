@@ -1,0 +1,322 @@
+//! Converts the values of IndexedDB between the two generations of Playwright's encoding.
+//!
+//! They differ only in containers. Up to 1.65, a container is `{"o": [{"k", "v"}], "id": 1}` and a reference names an
+//! `id`. From 1.66 on, it is `["o", k, v]` and a reference counts the containers in the order in which they begin.
+//! Arrays (`a`) and sets (`s`) have elements; objects (`o`) and maps (`m`) have pairs.
+
+use std::collections::BTreeMap;
+
+use super::super::error::DocumentError;
+use super::super::members::push_key;
+use super::super::text::Text;
+use super::super::token::Kind;
+use super::super::tokenizer::Reader;
+
+/// A generation of Playwright's encoding of values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Encoding {
+    /// Up to Playwright 1.65: containers are objects.
+    Objects,
+    /// From Playwright 1.66 on: containers are arrays.
+    Arrays,
+}
+
+impl Encoding {
+    /// The encoding of a version such as `1.66`, `1.60.0` or `1.66.0-beta-1`. `None` if the text is no version.
+    #[must_use]
+    pub fn of_version(version: &str) -> Option<Self> {
+        let version = version.trim().trim_start_matches(['v', 'V']);
+        let mut numbers = version
+            .split(['.', '-'])
+            .map(|number| number.parse::<u32>().ok());
+        let version = (numbers.next()??, numbers.next()??);
+        Some(if version >= (1, 66) {
+            Self::Arrays
+        } else {
+            Self::Objects
+        })
+    }
+}
+
+/// The keys from a database down to its records.
+const TO_RECORDS: &[&str] = &["stores", "records"];
+
+/// A database in Playwright's form, with its encoded keys and values in `encoding`.
+pub(super) fn recode_database(
+    database: &[u8],
+    encoding: Encoding,
+) -> Result<Vec<u8>, DocumentError> {
+    let mut out = Vec::with_capacity(database.len());
+    copy(
+        &mut Reader::for_checked_text(database, ""),
+        TO_RECORDS,
+        encoding,
+        &mut out,
+    )?;
+    Ok(out)
+}
+
+/// Copies the next value, and converts the records that `path` leads to.
+fn copy(
+    reader: &mut Reader<'_>,
+    path: &[&str],
+    encoding: Encoding,
+    out: &mut Vec<u8>,
+) -> Result<(), DocumentError> {
+    match reader.kind()? {
+        Kind::Array => {
+            reader.enter_array()?;
+            out.push(b'[');
+            while reader.next_item()? {
+                separate(out);
+                copy(reader, path, encoding, out)?;
+            }
+            out.push(b']');
+        }
+        Kind::Object => {
+            reader.enter_object()?;
+            out.push(b'{');
+            while let Some(key) = reader.next_key()? {
+                separate(out);
+                push_key(out, key);
+                match path.split_first() {
+                    Some((next, below)) if key.is(next) => copy(reader, below, encoding, out)?,
+                    None if key.is("keyEncoded") || key.is("valueEncoded") => {
+                        let value = reader.capture()?.text;
+                        out.extend_from_slice(recode(value, encoding).as_deref().unwrap_or(value));
+                    }
+                    Some(_) | None => out.extend_from_slice(reader.capture()?.text),
+                }
+            }
+            out.push(b'}');
+        }
+        Kind::Text | Kind::Number | Kind::Boolean | Kind::Null => {
+            out.extend_from_slice(reader.capture()?.text);
+        }
+    }
+    Ok(())
+}
+
+/// Appends a comma, unless a container has just begun.
+fn separate(out: &mut Vec<u8>) {
+    if !matches!(out.last(), Some(b'[' | b'{')) {
+        out.push(b',');
+    }
+}
+
+/// The value in `encoding`; `None` if it is not in the other one.
+fn recode(value: &[u8], encoding: Encoding) -> Option<Vec<u8>> {
+    let mut reader = Reader::for_checked_text(value, "");
+    let mut work = Work::default();
+    match (encoding, reader.kind().ok()?) {
+        (Encoding::Objects, Kind::Array) => work.write_objects(&mut reader).ok()?,
+        (Encoding::Arrays, Kind::Object) => work.write_arrays(&mut reader).ok()?,
+        _ => return None,
+    }
+    Some(work.finish())
+}
+
+/// The letter of a container, and whether it has pairs.
+pub(super) fn container(tag: Text<'_>) -> Option<(char, bool)> {
+    match tag.raw() {
+        b"a" => Some(('a', false)),
+        b"s" => Some(('s', false)),
+        b"o" => Some(('o', true)),
+        b"m" => Some(('m', true)),
+        _ => None,
+    }
+}
+
+/// The conversion of one value. The recursion is limited by the depth of documents.
+#[derive(Default)]
+struct Work<'a> {
+    out: Vec<u8>,
+    /// The number of containers that have begun.
+    count: u64,
+    /// The number of the container with each `id`.
+    numbers: BTreeMap<&'a [u8], u64>,
+    /// The offset in `out` and the `id` of each reference. An `id` follows its container's content, so references are
+    /// written last.
+    references: Vec<(usize, &'a [u8])>,
+}
+
+impl<'a> Work<'a> {
+    fn begin_container(&mut self) -> u64 {
+        self.count = self.count.saturating_add(1);
+        self.count
+    }
+
+    fn write_objects(&mut self, reader: &mut Reader<'a>) -> Result<(), DocumentError> {
+        if reader.kind()? != Kind::Array {
+            self.out.extend_from_slice(reader.capture()?.text);
+            return Ok(());
+        }
+        reader.enter_array()?;
+        let tag = if reader.next_item()? {
+            container(reader.text()?)
+        } else {
+            None
+        };
+        let (letter, has_pairs) = tag.ok_or_else(|| reader.wrong_type("a container"))?;
+        let id = self.begin_container();
+        self.out.extend(format!("{{\"{letter}\":[").bytes());
+        while reader.next_item()? {
+            separate(&mut self.out);
+            if has_pairs {
+                self.out.extend_from_slice(b"{\"k\":");
+                self.write_objects(reader)?;
+                if !reader.next_item()? {
+                    return Err(reader.wrong_type("a pair"));
+                }
+                self.out.extend_from_slice(b",\"v\":");
+                self.write_objects(reader)?;
+                self.out.push(b'}');
+            } else {
+                self.write_objects(reader)?;
+            }
+        }
+        self.out.extend(format!("],\"id\":{id}}}").bytes());
+        Ok(())
+    }
+
+    fn write_arrays(&mut self, reader: &mut Reader<'a>) -> Result<(), DocumentError> {
+        if reader.kind()? != Kind::Object {
+            self.out.extend_from_slice(reader.capture()?.text);
+            return Ok(());
+        }
+        let (raw, is_written) =
+            reader.capture_with(|reader| self.write_container_or_reference(reader))?;
+        if !is_written {
+            self.out.extend_from_slice(raw.text);
+        }
+        Ok(())
+    }
+
+    /// Reads an object. Writes nothing and returns `false` if it is the same in both encodings, as a date is.
+    fn write_container_or_reference(
+        &mut self,
+        reader: &mut Reader<'a>,
+    ) -> Result<bool, DocumentError> {
+        let (mut number, mut id, mut is_written) = (None, None, false);
+        reader.enter_object()?;
+        while let Some(key) = reader.next_key()? {
+            if let Some((letter, has_pairs)) = container(key).filter(|_| !is_written) {
+                (number, is_written) = (Some(self.begin_container()), true);
+                self.out.extend(format!("[\"{letter}\"").bytes());
+                reader.enter_array()?;
+                while reader.next_item()? {
+                    self.out.push(b',');
+                    if has_pairs {
+                        self.write_pair(reader)?;
+                    } else {
+                        self.write_arrays(reader)?;
+                    }
+                }
+                self.out.push(b']');
+            } else if key.is("ref") && !is_written {
+                is_written = true;
+                self.references.push((self.out.len(), reader.number()?));
+            } else if key.is("id") {
+                id = Some(reader.number()?);
+            } else {
+                reader.skip()?;
+            }
+        }
+        self.numbers.extend(id.zip(number));
+        Ok(is_written)
+    }
+
+    fn write_pair(&mut self, reader: &mut Reader<'a>) -> Result<(), DocumentError> {
+        let (mut has_key, mut has_value, mut early_value) = (false, false, None);
+        reader.enter_object()?;
+        while let Some(key) = reader.next_key()? {
+            if key.is("k") && !has_key {
+                has_key = true;
+                self.write_arrays(reader)?;
+                self.out.push(b',');
+            } else if key.is("v") && !has_value {
+                has_value = true;
+                if has_key {
+                    self.write_arrays(reader)?;
+                } else {
+                    early_value = Some(reader.capture()?.text);
+                }
+            } else {
+                reader.skip()?;
+            }
+        }
+        if !has_key {
+            return Err(reader.wrong_type("a pair"));
+        }
+        // Playwright up to 1.65 writes no `v` for a function.
+        match early_value.or_else(|| (!has_value).then_some(UNDEFINED)) {
+            Some(value) => self.write_arrays(&mut Reader::for_checked_text(value, "")),
+            None => Ok(()),
+        }
+    }
+
+    /// The converted value, with its references.
+    fn finish(self) -> Vec<u8> {
+        let (mut value, mut done) = (Vec::with_capacity(self.out.len()), 0);
+        for (at, id) in self.references {
+            value.extend_from_slice(self.out.get(done..at).unwrap_or_default());
+            match self.numbers.get(id) {
+                Some(number) => value.extend(format!("{{\"ref\":{number}}}").bytes()),
+                None => value.extend_from_slice(UNDEFINED),
+            }
+            done = at;
+        }
+        value.extend_from_slice(self.out.get(done..).unwrap_or_default());
+        value
+    }
+}
+
+/// JavaScript's `undefined` in both encodings.
+pub(super) const UNDEFINED: &[u8] = br#"{"v":"undefined"}"#;
+
+#[cfg(test)]
+mod tests {
+    use super::{Encoding, recode};
+
+    fn recoded(value: &str, encoding: Encoding) -> Option<String> {
+        recode(value.as_bytes(), encoding).map(|value| String::from_utf8(value).unwrap())
+    }
+
+    #[test]
+    fn containers_and_references_convert_in_both_directions() {
+        let objects = r#"{"o":[{"k":"m","v":{"m":[{"k":{"a":[],"id":3},"v":{"bi":"7"}}],"id":2}},{"k":"s","v":{"s":[{"ref":3},{"d":"x"}],"id":4}},{"k":"self","v":{"ref":1}}],"id":1}"#;
+        let arrays =
+            r#"["o","m",["m",["a"],{"bi":"7"}],"s",["s",{"ref":3},{"d":"x"}],"self",{"ref":1}]"#;
+        assert_eq!(recoded(objects, Encoding::Arrays).as_deref(), Some(arrays));
+        assert_eq!(recoded(arrays, Encoding::Objects).as_deref(), Some(objects));
+    }
+
+    #[test]
+    fn references_are_renumbered_and_the_order_of_keys_does_not_matter() {
+        let objects = r#"{"id":7,"o":[{"v":{"id":9,"a":[{"ref":7}]},"k":"x"},{"k":"y","v":{"ref":9}},{"k":"z"}]}"#;
+        let arrays = r#"["o","x",["a",{"ref":1}],"y",{"ref":2},"z",{"v":"undefined"}]"#;
+        assert_eq!(recoded(objects, Encoding::Arrays).as_deref(), Some(arrays));
+    }
+
+    #[test]
+    fn a_value_in_neither_encoding_is_not_converted() {
+        for value in ["[]", "[1]", r#"["x"]"#, r#"["o","k"]"#, "5"] {
+            assert_eq!(recoded(value, Encoding::Objects), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn the_version_chooses_the_encoding() {
+        for (version, encoding) in [
+            ("1.9", Some(Encoding::Objects)),
+            ("1.65.2", Some(Encoding::Objects)),
+            ("1.66", Some(Encoding::Arrays)),
+            ("v1.100.0-beta-1", Some(Encoding::Arrays)),
+            ("2.0", Some(Encoding::Arrays)),
+            ("66", None),
+            ("latest", None),
+        ] {
+            assert_eq!(Encoding::of_version(version), encoding, "{version}");
+        }
+    }
+}
