@@ -41,7 +41,7 @@ fn every_form_and_spelling_gives_the_same_cookies() {
         FILE.lines().map(|line| format!("\"{}\"\n", line.replace('\t', "\"\t\""))).collect(),
         r#"[{"name":"sid","value":"s3cret","domain":"shop.test","hostOnly":false,"expirationDate":1896091200000,"httpOnly":true,"secure":true,"sameSite":null,"storeId":"0"},
             {"name":"cart","value":"","domain":"www.shop.test","hostOnly":true,"path":"/cart","session":true,"sameSite":"unspecified"}]"#.to_owned(),
-        r#"[{"Name":"sid","Value":"s3cret","Domain":".shop.test","Expiry":"1,896,091,200","http_only":"TRUE","Secure":1,"SameSite":"LAX"},
+        r#"[{"Name":"sid ","Value":" s3cret","Domain":".shop.test","Expiry":"1,896,091,200","http_only":"TRUE","Secure":1,"SameSite":"LAX"},
             {"name":"cart","value":"","url":"http://www.shop.test:8080/cart/x","expires":0}]"#.to_owned(),
     ];
     for body in bodies {
@@ -148,6 +148,7 @@ fn a_body_that_cannot_be_understood_is_refused_with_the_cause() {
             None,
             "cookies[0].secure",
         ),
+        (&format!("Title\t\t\t\t\t\t\n{FILE}"), None, "line 1"),
         (&FILE.replace('\t', ";"), None, "line 2"),
         (&FILE.replace("\t0\t", "\ts3cret\t"), None, "line 3"),
     ] {

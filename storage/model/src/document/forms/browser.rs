@@ -1,7 +1,7 @@
 //! What a browser demands of a cookie. The rules are those of RFC 6265bis, as Chromium's `Storage.setCookies` has them.
 
 use super::address::{Address, is_host};
-use super::cookie::Cookie;
+use super::cookie::{Content, Cookie};
 use super::warnings::Warnings;
 
 /// Most bytes of a cookie's name and value together.
@@ -24,6 +24,13 @@ pub(super) fn accepted<'a>(mut cookie: Cookie<'a>, warnings: &mut Warnings) -> O
             };
             cookie.domain = format!("{dot}{}", url.host);
             warn("cookies whose domain is a URL or has a port are given out for its host");
+        }
+    }
+    for content in [&mut cookie.name, &mut cookie.value].into_iter().flatten() {
+        let trimmed = content.text.trim_matches([' ', '\t']).to_owned();
+        if trimmed != content.text {
+            *content = Content::plain(trimmed.into());
+            warn("cookies with spaces around their name or value are given out without them");
         }
     }
     if let Some(reason) = refusal(&cookie) {
@@ -69,10 +76,8 @@ pub(super) fn accepted<'a>(mut cookie: Cookie<'a>, warnings: &mut Warnings) -> O
 
 fn refusal(cookie: &Cookie<'_>) -> Option<&'static str> {
     let (name, value) = (cookie.name(), cookie.value());
-    let is_malformed = |text: &str| {
-        text.contains(|char: char| char == ';' || char.is_ascii_control())
-            || text.trim_matches(' ') != text
-    };
+    let is_malformed =
+        |text: &str| text.contains(|char: char| char == ';' || char.is_ascii_control());
     let is_nameless = name.is_empty() && (value.is_empty() || value.contains('='));
     let partition = cookie.partition.as_ref();
     if !is_host(cookie.host()) {
@@ -81,7 +86,7 @@ fn refusal(cookie: &Cookie<'_>) -> Option<&'static str> {
         Some("cookies without a name are stored, but not given out to browsers")
     } else if name.contains('=') || [name, value, &cookie.path].into_iter().any(is_malformed) {
         Some(
-            "cookies with a semicolon, a control character or outer spaces are stored, but not given out to browsers",
+            "cookies with a semicolon or a control character are stored, but not given out to browsers",
         )
     } else if name.len().saturating_add(value.len()) > MAX_CONTENT || cookie.path.len() > MAX_PATH {
         Some(

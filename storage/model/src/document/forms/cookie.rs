@@ -151,7 +151,7 @@ impl<'a> Sent<'a> {
             }
             Some(_) | None => (self.text(field)?, None),
         };
-        let ancestor = ancestor.or(self.flag("_crHasCrossSiteAncestor")?);
+        let ancestor = ancestor.or_else(|| self.flag("_crHasCrossSiteAncestor").ok().flatten());
         let has_cross_site_ancestor = ancestor.unwrap_or(is_cross_site);
         Ok((!site.is_empty()).then_some(Partition {
             site,

@@ -216,10 +216,9 @@ fn push_playwright(
             .for_each(|name| fields.remove(name));
     }
     object.retain(|(key, value)| {
-        let is_partition = key.is("partitionKey") || key.is("_crHasCrossSiteAncestor");
-        let is_unused = is_partition
-            && cookie.partition.is_none()
-            && (*value == b"null" || value.starts_with(b"{"));
+        let is_mistyped = (key.is("partitionKey") && !value.starts_with(b"\""))
+            || (key.is("_crHasCrossSiteAncestor") && !matches!(*value, b"true" | b"false"));
+        let is_unused = is_mistyped && cookie.partition.is_none();
         !is_unused && (has_only_url || !key.is("url"))
     });
     for (name, value) in &fields.0 {

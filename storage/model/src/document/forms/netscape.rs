@@ -113,6 +113,8 @@ fn read_line<'a>(line: &'a str, warnings: &mut Warnings) -> Result<Cookie<'a>, S
             &name,
         );
     }
+    // A title or a sum that a spreadsheet has added has empty cells here.
+    let flag = |column: &str| flag(column).filter(|_| !column.is_empty());
     let wrong = |column: &str, expected: &str| format!("the column {column} must be {expected}");
     let subdomains = flag(&subdomains).ok_or_else(|| wrong("2 (subdomains)", FLAG))?;
     let mut cookie = Cookie {
