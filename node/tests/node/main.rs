@@ -19,6 +19,7 @@ mod histories;
 mod identity;
 mod master_key;
 mod moves;
+mod names;
 mod neighbors;
 mod recovery;
 mod regions;

@@ -1,6 +1,7 @@
 //! Tests of the service with groups in memory.
 
 mod backup;
+mod by_name;
 mod erase;
 mod large;
 mod list;

@@ -9,6 +9,7 @@
 //! | `quorum.rs` | all regions are isolated |
 //! | `operator.rs` | a region is evacuated, filled again, and declared lost |
 //! | `moves.rs` | sessions with copies move |
+//! | `names.rs` | sessions by name |
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
@@ -23,6 +24,7 @@ mod leases;
 mod lists;
 mod master_keys;
 mod moves;
+mod names;
 mod operator;
 mod quorum;
 mod reads;

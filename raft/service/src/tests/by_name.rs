@@ -1,0 +1,348 @@
+//! Sessions by name in one region: saves that race, names that are used again, and what comes back.
+
+use std::collections::BTreeSet;
+
+use futures::future::join_all;
+use model::format::Format;
+use model::id::{NodeId, SessionKey};
+use model::limits::{NAME_CLAIM_TTL, TOMBSTONE_TTL};
+use model::name::SessionName;
+use model::service::{NamedRead, NamedSessions as _, NamedWrite, Refused};
+use model::shard::{Command, IdempotencyTag, NameToken, name_bindings};
+
+use super::*;
+use crate::testing::CallFault;
+
+const LIMIT: Duration = Duration::from_secs(5);
+
+fn github() -> SessionName {
+    "github".parse().unwrap()
+}
+
+fn by_name(region: &FakeRegion, op: WriteOp) -> NamedWrite {
+    NamedWrite {
+        name: github(),
+        request: write(region, new_session(region), op),
+        may_create: true,
+        if_match: Vec::new(),
+        only: None,
+    }
+}
+
+fn titled(title: &str) -> WriteOp {
+    WriteOp::Put(blob(&format!(r#"{{"name":"{title}"}}"#)))
+}
+
+async fn send(region: &FakeRegion, node: u64, op: WriteOp) -> Result<WriteReply, Failure> {
+    region.service(node).write_named(by_name(region, op)).await
+}
+
+/// Saves through a node, and returns the session.
+async fn save(region: &FakeRegion, node: u64, title: &str) -> SessionId {
+    send(region, node, titled(title)).await.unwrap().session
+}
+
+fn named_read() -> NamedRead {
+    NamedRead {
+        name: github(),
+        request: read_request(SessionId::FIRST),
+        seen: Vec::new(),
+        known: Vec::new(),
+        only: None,
+    }
+}
+
+/// The document's own name, by a read of `@github` through a node.
+async fn load(region: &FakeRegion, node: u64) -> Result<String, Failure> {
+    match region.service(node).read_named(named_read()).await?.1 {
+        ReadReply::Found { stored, .. } => Ok(stored.sections.summary().name.clone()),
+        ReadReply::Unchanged { .. } => panic!("no version was known"),
+    }
+}
+
+async fn unique_name(region: &FakeRegion, session: SessionId) -> Option<SessionName> {
+    let stored = read(region, 1, session).await.unwrap();
+    stored.sections.summary().unique_name.clone()
+}
+
+async fn undelete(region: &FakeRegion, session: SessionId) -> Version {
+    let service = region.service(1);
+    let undeleted = service.undelete(TENANT, session, Policy::default(), LIMIT);
+    undeleted.await.unwrap()
+}
+
+async fn give(region: &FakeRegion, session: SessionId, name: &str) -> Result<(), Failure> {
+    let (key, name) = (SessionKey::new(TENANT, session), name.parse().unwrap());
+    let service = region.service(2);
+    service
+        .give_name(key, &name, Policy::default(), LIMIT)
+        .await
+}
+
+fn bindings(region: &FakeRegion) -> usize {
+    let states = region.groups().map(|group| group.stored(NodeId(1)));
+    let all = |state| name_bindings(&state, TenantId(0), NameToken::default(), 1000).unwrap();
+    states.flat_map(all).count()
+}
+
+#[tokio::test]
+async fn fifty_saves_of_a_new_name_make_one_session_with_fifty_versions() {
+    let region = region(4, 3);
+    let saves = (0..50).map(|number| send(&region, number % 4 + 1, titled("x")));
+    let replies: Vec<_> = join_all(saves).await.into_iter().flatten().collect();
+    let sessions: BTreeSet<_> = replies.iter().map(|reply| reply.session).collect();
+    let versions: BTreeSet<_> = replies.iter().map(|reply| reply.version).collect();
+    assert_eq!(sessions.len(), 1);
+    assert_eq!(versions, (1..=50).map(version).collect());
+}
+
+#[tokio::test]
+async fn a_new_name_costs_one_call_more_and_a_known_one_none() {
+    let region = region(2, 1);
+    let calls_of = async |work: &mut dyn FnMut() -> NamedWrite| {
+        let before = region.calls();
+        region.service(2).write_named(work()).await.unwrap();
+        region.calls() - before
+    };
+    assert_eq!(calls_of(&mut || by_name(&region, titled("a"))).await, 2);
+    assert_eq!(calls_of(&mut || by_name(&region, titled("b"))).await, 1);
+    let before = region.calls();
+    assert_eq!(load(&region, 2).await.unwrap(), "b");
+    assert_eq!(region.calls() - before, 1);
+}
+
+#[tokio::test]
+async fn a_save_whose_answers_are_lost_is_applied_once() {
+    let region = region(2, 1);
+    region.call_fault(CallFault::AnswerLost);
+    let reply = send(&region, 2, titled("a")).await.unwrap();
+    assert_eq!(reply.version, Version::FIRST);
+    region.call_fault(CallFault::AnswerLost);
+    let reply = send(&region, 2, titled("b")).await.unwrap();
+    assert_eq!(reply.version, version(2));
+}
+
+#[tokio::test]
+async fn changes_by_id_keep_the_name_and_other_names_are_other_sessions() {
+    let region = region(2, 2);
+    let session = save(&region, 1, "a").await;
+    for op in [titled("b"), WriteOp::Patch(blob(r#"{"name":null}"#))] {
+        let request = write(&region, session, op);
+        region.service(2).write(request).await.unwrap();
+        assert_eq!(unique_name(&region, session).await, Some(github()));
+    }
+    let mut upper = by_name(&region, titled("c"));
+    upper.name = "GitHub".parse().unwrap();
+    let mut foreign = by_name(&region, titled("d"));
+    foreign.request.tenant = TenantId(9);
+    for other in [upper, foreign] {
+        let reply = region.service(1).write_named(other).await.unwrap();
+        assert_eq!(reply.version, Version::FIRST);
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_remembers_a_deleted_session_finds_the_new_one() {
+    let region = region(3, 3);
+    let old = save(&region, 1, "old").await;
+    assert_eq!(load(&region, 2).await.unwrap(), "old");
+    send(&region, 3, WriteOp::Delete).await.unwrap();
+    assert_eq!(load(&region, 3).await, Err(Refused::NotFound.into()));
+    let new = save(&region, 3, "new").await;
+    assert_ne!(new, old);
+    // Both sessions have had the first version. What a client knows of the old one says nothing of the new one.
+    let known = NamedRead {
+        known: vec![(old, Version::FIRST)],
+        ..named_read()
+    };
+    let (session, reply) = region.service(2).read_named(known).await.unwrap();
+    assert!(session == new && matches!(reply, ReadReply::Found { .. }));
+    let mut conditional = by_name(&region, titled("lost update"));
+    conditional.request.if_match = Some(Vec::new());
+    conditional.if_match = vec![(old, Version::FIRST)];
+    let refused = region.service(1).write_named(conditional).await;
+    let current = Version::FIRST;
+    assert_eq!(
+        refused.unwrap_err(),
+        Refused::VersionMismatch { current }.into()
+    );
+    assert_eq!(save(&region, 1, "next").await, new);
+}
+
+#[tokio::test]
+async fn a_repeated_deletion_spares_the_next_session_of_the_name() {
+    let region = region(2, 2);
+    let old = save(&region, 1, "old").await;
+    let delete = || {
+        let mut delete = by_name(&region, WriteOp::Delete);
+        delete.request.idempotency = Some(IdempotencyTag {
+            key: [1; 32],
+            fingerprint: [2; 32],
+        });
+        delete
+    };
+    region.service(1).write_named(delete()).await.unwrap();
+    save(&region, 2, "new").await;
+    let again = region.service(2).write_named(delete()).await.unwrap();
+    assert_eq!((again.session, again.replayed), (old, true));
+    assert_eq!(load(&region, 1).await.unwrap(), "new");
+}
+
+#[tokio::test]
+async fn an_undeleted_session_keeps_its_name_only_if_that_is_free() {
+    let region = region(3, 3);
+    let old = save(&region, 1, "old").await;
+    send(&region, 2, WriteOp::Delete).await.unwrap();
+    let resolved = region.service(3).resolve(TENANT, &github(), LIMIT).await;
+    assert_eq!(resolved, Ok(old));
+    undelete(&region, old).await;
+    assert_eq!(save(&region, 1, "old").await, old);
+
+    send(&region, 2, WriteOp::Delete).await.unwrap();
+    let new = save(&region, 2, "new").await;
+    let version = undelete(&region, old).await;
+    assert_eq!(read(&region, 1, old).await.unwrap().version, version);
+    assert_eq!(unique_name(&region, old).await, None);
+    assert_eq!(save(&region, 1, "next").await, new);
+}
+
+#[tokio::test]
+async fn a_session_that_comes_back_unnoticed_gives_way_to_the_one_that_has_its_name() {
+    let region = region(2, 2);
+    let old = save(&region, 1, "old").await;
+    send(&region, 2, WriteOp::Delete).await.unwrap();
+    let new = save(&region, 2, "new").await;
+    // As after a takeover, or after the death of the node that undeleted it.
+    region.group(old).commit(Command::Undelete {
+        tenant: TENANT,
+        session: old,
+        policy: Policy::default(),
+    });
+    assert_eq!(unique_name(&region, old).await, Some(github()));
+    assert_eq!(save(&region, 1, "next").await, new);
+    assert_eq!(unique_name(&region, old).await, None);
+}
+
+#[tokio::test]
+async fn a_claim_without_a_session_is_used_by_the_next_save_or_runs_out() {
+    let region = region(2, 2);
+    let other = create_session(&region, "{}").await;
+    let refused = send(&region, 1, WriteOp::Put(blob("{"))).await;
+    assert!(matches!(
+        refused,
+        Err(Failure::Refused(Refused::BadDocument { .. }))
+    ));
+    assert_eq!(load(&region, 2).await, Err(Refused::NotFound.into()));
+    assert_eq!(
+        give(&region, other, "github").await,
+        Err(Refused::NameTaken.into())
+    );
+    region
+        .clock
+        .advance(NAME_CLAIM_TTL + Duration::from_secs(1));
+    assert_eq!(give(&region, other, "github").await, Ok(()));
+    assert_eq!(save(&region, 1, "a").await, other);
+}
+
+#[tokio::test]
+async fn the_id_of_a_session_that_ended_long_ago_is_not_used_again() {
+    let region = region(2, 2);
+    let old = save(&region, 1, "old").await;
+    send(&region, 2, WriteOp::Delete).await.unwrap();
+    region.clock.advance(TOMBSTONE_TTL + Duration::from_secs(1));
+    region.group(old).commit(Command::Sweep);
+    assert_eq!(region.service(1).is_known(TENANT, old).await, Ok(false));
+    assert_ne!(save(&region, 1, "new").await, old);
+}
+
+#[tokio::test]
+async fn a_session_gets_one_name_that_no_other_has() {
+    let region = region(2, 2);
+    let (one, two) = (
+        create_session(&region, r#"{"name":"one"}"#).await,
+        create_session(&region, "{}").await,
+    );
+    for _repeated in 0..2 {
+        assert_eq!(give(&region, one, "github").await, Ok(()));
+    }
+    assert_eq!(load(&region, 1).await.unwrap(), "one");
+    assert_eq!(
+        give(&region, one, "other").await,
+        Err(Refused::AlreadyNamed.into())
+    );
+    assert_eq!(
+        give(&region, two, "github").await,
+        Err(Refused::NameTaken.into())
+    );
+    let missing = give(&region, new_session(&region), "other").await;
+    assert_eq!(missing, Err(Refused::NotFound.into()));
+    let (a, b) = tokio::join!(give(&region, two, "a"), give(&region, two, "b"));
+    assert!(a.is_ok() != b.is_ok(), "{a:?} {b:?}");
+}
+
+#[tokio::test]
+async fn a_restricted_key_reaches_no_other_session_by_name() {
+    let region = region(2, 2);
+    let own = create_session(&region, "{}").await;
+    save(&region, 1, "secret").await;
+    let not_found = Failure::Refused(Refused::NotFound);
+    for (only, tag) in [(Some(own), None), (None, Some("own".to_owned()))] {
+        let mut write = by_name(&region, WriteOp::Put(blob(r#"{"tags":["own"]}"#)));
+        let mut read = named_read();
+        (write.only, read.only) = (only, only);
+        (write.request.tag, read.request.tag) = (tag.clone(), tag);
+        let service = region.service(1);
+        assert_eq!(service.write_named(write).await.unwrap_err(), not_found);
+        assert_eq!(service.read_named(read).await.unwrap_err(), not_found);
+    }
+    assert_eq!(load(&region, 2).await.unwrap(), "secret");
+}
+
+#[tokio::test]
+async fn an_erasure_removes_the_binding() {
+    let region = region(2, 2);
+    let session = save(&region, 1, "old").await;
+    assert_eq!(bindings(&region), 1);
+    let receipt = region.service(2).erase(TENANT, session, LIMIT).await;
+    assert!(receipt.unwrap().is_complete());
+    assert_eq!(bindings(&region), 0);
+    assert_ne!(save(&region, 1, "new").await, session);
+}
+
+#[tokio::test]
+async fn only_old_bindings_without_a_session_are_removed() {
+    let region = region(1, 1);
+    save(&region, 1, "kept").await;
+    let mut refused = by_name(&region, WriteOp::Put(blob("{")));
+    refused.name = "unused".parse().unwrap();
+    let service = region.service(1);
+    service.write_named(refused).await.unwrap_err();
+    for (pause, left) in [(Duration::ZERO, 2), (Duration::from_hours(1), 1)] {
+        region.clock.advance(pause);
+        for group in service.inner.led_shards().unwrap() {
+            service
+                .inner
+                .remove_unused_bindings_of(&group)
+                .await
+                .unwrap();
+        }
+        assert_eq!(bindings(&region), left);
+    }
+    assert_eq!(load(&region, 1).await.unwrap(), "kept");
+}
+
+#[tokio::test]
+async fn names_wait_for_the_upgrade() {
+    let region = region(1, 1);
+    let session = create_session(&region, "{}").await;
+    region.write_format(Format::DROP_CHUNKS);
+    assert_eq!(
+        send(&region, 1, titled("a")).await.unwrap_err(),
+        Failure::Upgrading
+    );
+    let (key, service) = (SessionKey::new(TENANT, session), region.service(1));
+    let given = service
+        .give_name(key, &github(), Policy::default(), LIMIT)
+        .await;
+    assert_eq!(given, Err(Failure::Upgrading));
+}
