@@ -242,8 +242,8 @@ fn push_playwright(
     Ok(())
 }
 
-/// The fields of the DevTools protocol's `CookieParam`. The browser derives `sourceScheme` and `sourcePort`, and refuses
-/// stored ones that do not fit.
+/// The fields of the DevTools protocol's `CookieParam`. The browser derives `sourceScheme` and `sourcePort`, and
+/// refuses stored ones that do not fit.
 fn devtools_fields(cookie: &Cookie<'_>, site_key: &str) -> Fields {
     let mut fields = cookie.fields();
     if cookie.end().is_none() {

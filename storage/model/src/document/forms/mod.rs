@@ -11,7 +11,8 @@
 //! | `warnings` | what a conversion removed or changed |
 //!
 //! A document keeps a cookie's meaning as it was sent. The export changes or leaves out what a browser would refuse,
-//! because one such cookie makes Chromium refuse all. Both directions report this in warnings, which never show a value.
+//! because one such cookie makes Chromium refuse all. Both directions report this in warnings, which never show a
+//! value.
 
 mod address;
 mod browser;

@@ -1,7 +1,7 @@
 //! The lines of Netscape's `cookies.txt`, as curl, wget, yt-dlp and browser extensions write them.
 //!
-//! A line has seven columns: domain, whether subdomains are included, path, secure, expiry, name, value. It is also read
-//! as editors and spreadsheets leave it. A line that is no cookie and no comment is an error with its number.
+//! A line has seven columns: domain, whether subdomains are included, path, secure, expiry, name, value. It is also
+//! read as editors and spreadsheets leave it. A line that is no cookie and no comment is an error with its number.
 
 use std::borrow::Cow;
 

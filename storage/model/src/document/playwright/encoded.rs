@@ -2,8 +2,8 @@
 //!
 //! The plain form follows `JSON.stringify` where possible: a date is its ISO text, `NaN` is null, undefined members are
 //! left out. Otherwise it is a readable text: base64 of bytes, digits of a big integer. A set is a list, and a map is a
-//! list of pairs. Both generations of the encoding give the same plain form. It cannot be converted back, so the encoded
-//! form is stored, too.
+//! list of pairs. Both generations of the encoding give the same plain form. It cannot be converted back, so the
+//! encoded form is stored, too.
 
 use super::super::error::DocumentError;
 use super::super::text::{Text, push_json};

@@ -78,8 +78,8 @@ pub(in crate::document) fn state_with(
     Ok(out)
 }
 
-/// Passes each cookie to `each`: its stored members with those of its note, and its text in a storage state. The text is
-/// empty if Playwright would refuse the cookie.
+/// Passes each cookie to `each`: its stored members with those of its note, and its text in a storage state. The text
+/// is empty if Playwright would refuse the cookie.
 pub(in crate::document) fn for_each_cookie(
     sections: &Sections,
     mut each: impl FnMut(&Members<'_>, &[u8]) -> Result<(), DocumentError>,
