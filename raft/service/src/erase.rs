@@ -230,13 +230,13 @@ impl Inner {
     }
 
     /// See [`model::service::Sessions::undelete`]. Asks all regions: the session ended in its last home, and its birth
-    /// region may have dropped the pointer to it.
+    /// region may have dropped the pointer to it. Also returns whether the session was back already.
     pub(super) async fn undelete(
         &self,
         key: SessionKey,
         policy: Policy,
         deadline: Instant,
-    ) -> Result<Version, TryError> {
+    ) -> Result<(Version, bool), TryError> {
         let SessionKey { tenant, session } = key;
         let command = Command::Undelete {
             tenant,
@@ -247,11 +247,13 @@ impl Inner {
         for group in self.groups_for_session(&self.links()?, key)? {
             let until = deadline.min(Instant::now() + REGION_TIMEOUT);
             match self.propose_to_group(group, &command, until).await {
-                Ok(Outcome::Written { version, .. }) => {
+                Ok(Outcome::Written {
+                    version, replayed, ..
+                }) => {
                     if let Some(region) = region_of(group) {
                         self.home_cache.learn(session, region, version.epoch);
                     }
-                    return Ok(version);
+                    return Ok((version, replayed));
                 }
                 Ok(Outcome::Rejected(Rejection::SessionLimit { cap })) => {
                     return Err(Refused::SessionLimit { cap }.into());

@@ -26,7 +26,7 @@ use crate::wire::{Query, QueryReply};
 /// How long a session's region may take to answer before the other regions are asked.
 const SEARCH_DELAY: Duration = Duration::from_millis(300);
 /// How long the other regions have to answer.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Cached homes, at most.
 const MAX_HOMES: usize = 100_000;
 
@@ -113,6 +113,16 @@ impl Inner {
         self.group_of(links, session)
     }
 
+    /// Whether the region in which this node would look for a session is declared lost.
+    pub(super) fn is_home_lost(&self, session: SessionId) -> bool {
+        let home = || {
+            self.home_cache
+                .of(session)
+                .unwrap_or_else(|| session.birth_region())
+        };
+        self.has_other_regions() && self.is_lost(home())
+    }
+
     /// Notes whether the next try goes to a cached home. Call this before each try.
     pub(super) fn begin_try(&self, session: SessionId, lookup: &mut LookupState) {
         lookup.is_cached_home = self.has_other_regions() && self.home_cache.of(session).is_some();
@@ -127,6 +137,12 @@ impl Inner {
     ) -> bool {
         match error {
             TryError::Moved(home, epoch) => self.home_cache.learn(session, *home, *epoch),
+            // The birth region cannot confirm the deletion, and the leader has checked its epoch.
+            TryError::Refused(Refused::OutdatedBinding(NameState::Ended))
+                if self.is_lost(session.birth_region()) =>
+            {
+                false
+            }
             TryError::Refused(
                 Refused::NotFound | Refused::OutdatedBinding(NameState::Ended | NameState::Missing),
             ) if !lookup.has_dropped_home => {

@@ -117,9 +117,13 @@ impl Sessions for Service {
         let deadline = Inner::deadline_in(timeout);
         let key = SessionKey { tenant, session };
         let undeleted = self.inner.undelete(key, policy, deadline).await;
-        let version = undeleted.map_err(|error| error.into_failure(false))?;
+        let (version, was_back) = undeleted.map_err(|error| error.into_failure(false))?;
         // The session is back. The client learns whether it has its name by repeating the request.
-        let renamed = self.inner.reconcile_name(key, deadline).await;
+        let renamed = if was_back {
+            self.inner.reconcile_name(key, deadline).await
+        } else {
+            self.inner.reconcile_undeleted(key, deadline).await
+        };
         Ok(renamed
             .map_err(|_undecided| Failure::Unknown)?
             .unwrap_or(version))
@@ -155,12 +159,21 @@ impl Sessions for Service {
         timeout: Duration,
     ) -> Result<(), Failure> {
         let deadline = Inner::deadline_in(timeout);
-        let take_lost = choice.take_lost;
+        if !choice.take_lost {
+            let chosen = self.inner.choose(key, choice, policy, deadline).await;
+            return chosen.map_err(|error| error.into_failure(false));
+        }
+        let name = self.inner.current_name(key, deadline).await?;
         let chosen = self.inner.choose(key, choice, policy, deadline).await;
         chosen.map_err(|error| error.into_failure(false))?;
-        // The lost content may bring a name. The choice cannot be repeated, so it counts whatever becomes of that.
-        if take_lost && let Err(error) = self.inner.reconcile_name(key, deadline).await {
-            tracing::info!(%error, "the name of a session was not bound again after a conflict");
+        // The lost content may bring a name, or lack one that was given since. The choice cannot be repeated, so it
+        // counts whatever becomes of the name.
+        let mut named = self.inner.reconcile_name(key, deadline).await.map(drop);
+        if let Some(name) = name {
+            named = self.inner.give_name(key, &name, policy, deadline).await;
+        }
+        if let Err(error) = named {
+            tracing::warn!(%error, "the name of a session was not bound again after a conflict");
         }
         Ok(())
     }

@@ -43,7 +43,7 @@ pub(super) fn nothing_changed(failure: Failure) -> Failure {
 
 impl Inner {
     /// See [`model::service::NamedSessions::give_name`].
-    pub(super) async fn give_name(
+    pub(crate) async fn give_name(
         &self,
         key: SessionKey,
         name: &SessionName,
@@ -97,15 +97,55 @@ impl Inner {
         key: SessionKey,
         deadline: Instant,
     ) -> Result<Option<Version>, Failure> {
+        self.bind_or_remove(key, true, deadline).await
+    }
+
+    /// The same for a session that an undeletion has just brought back. While the bindings are lost, no node can tell
+    /// whether its name is free, so it loses it.
+    pub(crate) async fn reconcile_undeleted(
+        &self,
+        key: SessionKey,
+        deadline: Instant,
+    ) -> Result<Option<Version>, Failure> {
+        let may_bind = !self.are_bindings_lost(key.tenant);
+        self.bind_or_remove(key, may_bind, deadline).await
+    }
+
+    /// The name that a session has now.
+    pub(crate) async fn current_name(
+        &self,
+        key: SessionKey,
+        deadline: Instant,
+    ) -> Result<Option<SessionName>, Failure> {
+        Ok(match self.state_of(key, deadline).await? {
+            NameState::Named(name, _) => Some(name),
+            _ => None,
+        })
+    }
+
+    /// The state of a session, whatever names are bound to it. In a format without names, none has one.
+    async fn state_of(&self, key: SessionKey, deadline: Instant) -> Result<NameState, Failure> {
         match self.needs_format(Format::SESSION_NAMES) {
-            Err(TryError::NotReady(NotReadyReason::Upgrading)) => return Ok(None),
-            format => format.map_err(|error| error.into_failure(false))?,
+            Ok(()) => {
+                self.inspect(key.tenant, &unbound(key.session), deadline)
+                    .await
+            }
+            Err(TryError::NotReady(NotReadyReason::Upgrading)) => Ok(NameState::Unnamed(0)),
+            Err(error) => Err(error.into_failure(false)),
         }
+    }
+
+    async fn bind_or_remove(
+        &self,
+        key: SessionKey,
+        may_bind: bool,
+        deadline: Instant,
+    ) -> Result<Option<Version>, Failure> {
         let mut binding = unbound(key.session);
-        let mut state = self.inspect(key.tenant, &binding, deadline).await?;
+        let mut state = self.state_of(key, deadline).await?;
         while let NameState::Named(name, epoch) = state {
             binding.epoch = epoch;
-            if self.bind(key.tenant, &name, binding, deadline).await? {
+            if may_bind && self.bind(key.tenant, &name, binding, deadline).await? {
                 break;
             }
             let policy = self.policy_of(key.tenant);
@@ -145,8 +185,8 @@ impl Inner {
                 Some(stored) => match self.inspect(tenant, &stored, deadline).await? {
                     NameState::Named(own, _) if own == *name => return Ok(false),
                     NameState::Pending => return Ok(false),
-                    _ => NameBinding {
-                        previous: Some(stored.session),
+                    state => NameBinding {
+                        previous: self.predecessor(&stored, &state),
                         ..wanted
                     },
                 },

@@ -23,7 +23,7 @@ struct Generations {
 }
 
 impl NameCache {
-    pub(super) fn get(&self, tenant: TenantId, name: &SessionName) -> Option<NameBinding> {
+    pub(crate) fn get(&self, tenant: TenantId, name: &SessionName) -> Option<NameBinding> {
         let key = (tenant, name.clone());
         let cache = self.0.lock();
         cache.new.get(&key).or_else(|| cache.old.get(&key)).copied()

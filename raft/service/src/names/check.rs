@@ -15,7 +15,9 @@ use model::time::UnixMillis;
 use crate::Inner;
 use crate::content;
 use crate::error::{NotReadyReason, TryError};
+use crate::home_cache::find_live;
 use crate::leader::{RoundResult, WriteJob};
+use crate::read::from_tick_error;
 use crate::view::View;
 
 /// What a write needs of its session's name, and what it does with it.
@@ -103,6 +105,10 @@ impl Inner {
     ) -> Result<Option<RoundResult>, TryError> {
         let key = job.session_key();
         let is_open = now <= check.open_until;
+        if !matches!(record, Some(Record::Live(_))) {
+            // Fails if the session lives in another region, or is arriving.
+            find_live(view, key, record.cloned())?;
+        }
         let state = match record {
             Some(Record::Live(live)) => {
                 self.may_serve(job.group.id(), live.feed_position)?;
@@ -114,17 +120,16 @@ impl Inner {
                     None => NameState::Unnamed(epoch),
                 }
             }
-            // Fails if the session lives in another region, or is arriving.
-            _ => match crate::home_cache::find_live(view, key, record.cloned()).map(|_| record)? {
-                Some(Record::Tombstone(tombstone)) => {
-                    self.may_serve(job.group.id(), tombstone.change)?;
-                    require_epoch(tombstone.version, check)?;
-                    NameState::Ended
-                }
-                Some(_) => NameState::Ended,
-                None if is_open => NameState::Pending,
-                None => NameState::Missing,
-            },
+            Some(Record::Tombstone(tombstone)) => {
+                require_epoch(tombstone.version, check)?;
+                // A takeover would bring the session back if the successor region lacks the deletion.
+                self.until_acknowledged(job.group, key, job.deadline)
+                    .await?;
+                NameState::Ended
+            }
+            Some(_) => NameState::Ended,
+            None if is_open => NameState::Pending,
+            None => NameState::Missing,
         };
         if check.permits(&state, record.is_some()) {
             return Ok(None);
@@ -134,7 +139,7 @@ impl Inner {
         let may_be_late = ShardHead::load(view)?.log_time <= check.open_until.plus(MAX_NOT_AFTER);
         if may_be_late && matches!(state, NameState::Missing | NameState::Unnamed(_)) {
             let fence = job.group.propose(Command::Sweep, job.deadline).await;
-            fence.map_err(crate::read::from_tick_error)?;
+            fence.map_err(from_tick_error)?;
             if Record::load(&View::of(job.group)?, key.tenant, key.session)?.as_ref() != record {
                 return Ok(Some(RoundResult::Again));
             }

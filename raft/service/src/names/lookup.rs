@@ -3,16 +3,20 @@
 //! The request tries a binding. If the session's leader finds it out of date, the lookup renews it, replaces it, or
 //! ends with "not found".
 
-use model::id::{SessionId, SessionKey, TenantId, Version};
+use futures::future::join_all;
+use model::id::{GroupId, SessionId, SessionKey, TenantId, Version};
 use model::limits::NAME_CLAIM_TTL;
 use model::name::SessionName;
 use model::service::{Failure, NameState, Refused};
-use model::shard::NameBinding;
+use model::shard::{Location, NameBinding, Predecessor};
 use tokio::time::Instant;
 
+use super::assign::nothing_changed;
 use super::bindings::Swap;
 use crate::Inner;
+use crate::home_cache::SEARCH_TIMEOUT;
 use crate::keys::random;
+use crate::wire::{Query, QueryReply};
 
 /// The state of one request's lookup.
 pub(super) struct NameLookup<'a> {
@@ -51,12 +55,21 @@ impl<'a> NameLookup<'a> {
 
     /// The first binding to try.
     pub(super) async fn first(&mut self) -> Result<NameBinding, Failure> {
-        let cached = self.inner.names.get(self.tenant, self.name);
-        self.is_cached = cached.is_some();
-        match cached {
-            Some(binding) => Ok(binding),
-            None => self.stored(self.claim(None)).await,
+        if let Some(cached) = self.inner.names.get(self.tenant, self.name)
+            && !self.has_ended_in_lost_region(&cached).await
+        {
+            self.is_cached = true;
+            return Ok(cached);
         }
+        self.stored(self.claim(None, None)).await
+    }
+
+    /// The binding to try after one whose session the caller may not see. The cache keeps that one, for other callers.
+    pub(super) async fn after_hidden(&mut self) -> Result<NameBinding, Failure> {
+        if !std::mem::take(&mut self.is_cached) {
+            return Err(Refused::NotFound.into());
+        }
+        self.stored(None).await
     }
 
     /// The binding to try after `tried`, whose session is in this state.
@@ -81,7 +94,7 @@ impl<'a> NameLookup<'a> {
         let swap = match (renewed, state) {
             (Some(new), _) => Some(Swap { expected, new }),
             (None, NameState::Pending) => None,
-            (None, _) => self.claim(expected),
+            (None, _) => self.claim(expected, self.inner.predecessor(&tried, state)),
         };
         self.stored(Some(swap.ok_or(Refused::NotFound)?)).await
     }
@@ -99,7 +112,7 @@ impl<'a> NameLookup<'a> {
         let Some(renewed) = renewed else {
             self.inner.names.remove(self.tenant, self.name);
             self.is_cached = false;
-            return self.stored(self.claim(None)).await;
+            return self.stored(self.claim(None, None)).await;
         };
         if self.inner.are_bindings_lost(self.tenant) {
             // No name is bound anew during the loss, so the session's own name counts.
@@ -117,35 +130,82 @@ impl<'a> NameLookup<'a> {
         // The session has come back, and its name may have been bound to another one meanwhile.
         let key = SessionKey::new(self.tenant, renewed.session);
         let reconciled = self.inner.reconcile_name(key, self.deadline).await;
-        reconciled.map_err(super::assign::nothing_changed)?;
-        self.stored(self.claim(None)).await
+        reconciled.map_err(nothing_changed)?;
+        self.stored(self.claim(None, None)).await
     }
 
     /// The swap that binds the name to a new session, if the request may create one.
-    fn claim(&self, expected: Option<NameBinding>) -> Option<Swap> {
+    fn claim(&self, expected: Option<NameBinding>, previous: Option<Predecessor>) -> Option<Swap> {
         let birth = self.birth?;
         let new = NameBinding {
             session: SessionId::new(birth.birth_region(), birth.slot(), random()),
             epoch: Version::FIRST.epoch,
             open_until: self.inner.clock.now().plus(NAME_CLAIM_TTL),
-            previous: expected.map(|binding| binding.session),
+            previous,
         };
         Some(Swap { expected, new })
     }
 
-    async fn stored(&self, swap: Option<Swap>) -> Result<NameBinding, Failure> {
-        let mut swap = swap;
+    /// The stored binding after a swap. One whose session cannot be asked, but is known to have ended, is replaced.
+    async fn stored(&self, mut swap: Option<Swap>) -> Result<NameBinding, Failure> {
         loop {
             let stored = self
                 .inner
                 .binding(self.tenant, self.name, swap, self.deadline);
-            if let Some(binding) = stored.await? {
-                return Ok(binding);
-            }
-            // The expected binding was removed meanwhile.
-            let was_replacement = swap.is_some_and(|swap| swap.expected.is_some());
-            let claim = self.claim(None).filter(|_| was_replacement);
-            swap = Some(claim.ok_or(Refused::NotFound)?);
+            let next = match stored.await? {
+                Some(binding) if self.has_ended_in_lost_region(&binding).await => {
+                    let previous = self.inner.predecessor(&binding, &NameState::Ended);
+                    self.claim(Some(binding), previous)
+                }
+                Some(binding) => return Ok(binding),
+                // The expected binding was removed meanwhile.
+                None if swap.is_some_and(|swap| swap.expected.is_some()) => self.claim(None, None),
+                None => None,
+            };
+            swap = Some(next.ok_or(Refused::NotFound)?);
         }
+    }
+
+    /// Whether a binding's session would be asked in a lost region, and the other regions have only its tombstone, of
+    /// the binding's epoch or a later one. Without this, the name would stay unusable until that region returns.
+    async fn has_ended_in_lost_region(&self, binding: &NameBinding) -> bool {
+        let (inner, session) = (self.inner, binding.session);
+        if !inner.is_home_lost(session) {
+            return false;
+        }
+        let key = SessionKey::new(self.tenant, session);
+        let groups = inner
+            .links()
+            .and_then(|links| inner.groups_for_session(&links, key));
+        let mut groups = groups.unwrap_or_default();
+        groups
+            .retain(|group| !matches!(group, GroupId::Shard(region, _) if inner.is_lost(*region)));
+        let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
+        let query = |group| inner.query_group(group, Query::Location(key.tenant, session), until);
+        let mut has_ended = false;
+        for reply in join_all(groups.into_iter().map(query)).await {
+            match reply {
+                Ok(QueryReply::Location(Location::Here(..))) => return false,
+                Ok(QueryReply::Location(Location::Deleted(version))) => {
+                    has_ended |= version.is_none_or(|version| version.epoch >= binding.epoch);
+                }
+                _ => {}
+            }
+        }
+        has_ended
+    }
+}
+
+impl Inner {
+    /// The predecessor for a binding that replaces `old`, whose session is in this state. A session that never had the
+    /// name does not count.
+    pub(super) fn predecessor(&self, old: &NameBinding, state: &NameState) -> Option<Predecessor> {
+        if *state != NameState::Ended {
+            return old.previous;
+        }
+        Some(Predecessor {
+            session: old.session,
+            replaced: self.clock.now(),
+        })
     }
 }

@@ -8,10 +8,10 @@ use model::service::{
     Failure, NameState, NamedRead, NamedWrite, ReadReply, ReadRequest, Refused, WriteOp,
     WriteReply, WriteRequest,
 };
-use model::shard::NameBinding;
+use model::shard::{NameBinding, Predecessor};
 use tokio::time::Instant;
 
-use super::assign::unbound;
+use super::assign::{nothing_changed, unbound};
 use super::check::{NameAction, NameCheck};
 use super::lookup::NameLookup;
 use crate::Inner;
@@ -46,28 +46,28 @@ impl Inner {
         let mut binding = lookup.first().await?;
         let mut tried = None;
         loop {
-            if let Some(previous) = binding.previous.filter(|it| tried != Some(*it))
-                && let Some(reply) = self.replay_at(previous, &binding, &write).await?
+            if let Some(previous) = binding.previous.filter(|it| tried != Some(it.session))
+                && let Some(reply) = self.replay_at(previous, &write).await?
             {
                 return Ok(reply);
             }
-            let state = if write.only.is_some_and(|only| only != binding.session) {
-                NameState::Missing
-            } else {
-                let mut request = request.clone();
-                request.session = binding.session;
-                if let Some(versions) = &mut request.if_match {
-                    versions.extend(versions_of(&write.if_match, binding.session));
-                }
-                let check = NameCheck::new(action.clone(), &binding);
-                match self.write(request, Some(&check)).await {
-                    Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
-                    end => {
-                        if end.as_ref().is_ok_and(|reply| !reply.replayed) {
-                            lookup.succeeded(binding);
-                        }
-                        return end;
+            if write.only.is_some_and(|only| only != binding.session) {
+                binding = lookup.after_hidden().await?;
+                continue;
+            }
+            let mut request = request.clone();
+            request.session = binding.session;
+            if let Some(versions) = &mut request.if_match {
+                versions.extend(versions_of(&write.if_match, binding.session));
+            }
+            let check = NameCheck::new(action.clone(), &binding);
+            let state = match self.write(request, Some(&check)).await {
+                Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
+                end => {
+                    if end.as_ref().is_ok_and(|reply| !reply.replayed) {
+                        lookup.succeeded(binding);
                     }
+                    return end;
                 }
             };
             tried = Some(binding.session);
@@ -79,13 +79,17 @@ impl Inner {
     /// this, a repeated deletion would delete that session's successor.
     async fn replay_at(
         &self,
-        previous: SessionId,
-        binding: &NameBinding,
+        previous: Predecessor,
         write: &NamedWrite,
     ) -> Result<Option<WriteReply>, Failure> {
-        let is_recent = self.clock.now() <= binding.open_until.plus(IDEMPOTENCY_TTL);
+        let is_recent = self.clock.now() <= previous.replaced.plus(IDEMPOTENCY_TTL);
+        let previous = previous.session;
         let is_visible = write.only.is_none_or(|only| only == previous);
         if write.request.idempotency.is_none() || !is_recent || !is_visible {
+            return Ok(None);
+        }
+        // A lost region cannot answer. Only a deletion does such harm when it is repeated that it must wait.
+        if write.request.op != WriteOp::Delete && self.is_home_lost(previous) {
             return Ok(None);
         }
         let op = match write.request.op {
@@ -117,7 +121,7 @@ impl Inner {
         loop {
             let session = binding.session;
             if read.only.is_some_and(|only| only != session) {
-                binding = lookup.next(binding, &NameState::Missing).await?;
+                binding = lookup.after_hidden().await?;
                 continue;
             }
             let mut request = ReadRequest {
@@ -170,6 +174,17 @@ impl Inner {
             if state == NameState::Ended && !lookup.is_cached() {
                 return Ok(binding.session);
             }
+            // A refused save has claimed the name of a deleted session.
+            if let (NameState::Pending | NameState::Missing, Some(previous)) =
+                (&state, binding.previous)
+                && !lookup.is_cached()
+                && self
+                    .inspect(tenant, &unbound(previous.session), deadline)
+                    .await?
+                    == NameState::Ended
+            {
+                return Ok(previous.session);
+            }
             binding = lookup.next(binding, &state).await?;
         }
     }
@@ -187,7 +202,7 @@ impl Inner {
             Err(Failure::Refused(Refused::OutdatedBinding(state))) => Ok(state),
             // No region has such an id.
             Err(Failure::Refused(Refused::NotFound)) => Ok(NameState::Missing),
-            Err(failure) => Err(super::assign::nothing_changed(failure)),
+            Err(failure) => Err(nothing_changed(failure)),
             Ok(_) => Err(Failure::Unknown),
         }
     }

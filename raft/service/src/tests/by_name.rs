@@ -169,21 +169,39 @@ async fn a_node_that_remembers_a_deleted_session_finds_the_new_one() {
     assert_eq!(save(&region, 1, "next").await, new);
 }
 
+async fn delete_with_key(region: &FakeRegion) -> WriteReply {
+    let mut delete = by_name(region, WriteOp::Delete);
+    delete.request.idempotency = Some(IdempotencyTag {
+        key: [1; 32],
+        fingerprint: [2; 32],
+    });
+    region.service(1).write_named(delete).await.unwrap()
+}
+
+#[tokio::test]
+async fn a_repeated_deletion_spares_an_undeleted_session_that_has_taken_the_name() {
+    let region = region(2, 2);
+    let first = save(&region, 1, "first").await;
+    send(&region, 1, WriteOp::Delete).await.unwrap();
+    let second = save(&region, 1, "second").await;
+    delete_with_key(&region).await;
+    undelete(&region, first).await;
+    assert_eq!(delete_with_key(&region).await.session, second);
+    assert_eq!(load(&region, 2).await.unwrap(), "first");
+}
+
 #[tokio::test]
 async fn a_repeated_deletion_spares_the_next_session_of_the_name() {
     let region = region(2, 2);
     let old = save(&region, 1, "old").await;
-    let delete = || {
-        let mut delete = by_name(&region, WriteOp::Delete);
-        delete.request.idempotency = Some(IdempotencyTag {
-            key: [1; 32],
-            fingerprint: [2; 32],
-        });
-        delete
-    };
-    region.service(1).write_named(delete()).await.unwrap();
+    delete_with_key(&region).await;
+    // A refused save in between, whose claim runs out.
+    send(&region, 2, WriteOp::Put(blob("{"))).await.unwrap_err();
+    let resolved = region.service(2).resolve(TENANT, &github(), LIMIT).await;
+    assert_eq!(resolved, Ok(old));
+    region.clock.advance(2 * NAME_CLAIM_TTL);
     save(&region, 2, "new").await;
-    let again = region.service(2).write_named(delete()).await.unwrap();
+    let again = delete_with_key(&region).await;
     assert_eq!((again.session, again.replayed), (old, true));
     assert_eq!(load(&region, 1).await.unwrap(), "new");
 }
@@ -296,6 +314,13 @@ async fn a_restricted_key_reaches_no_other_session_by_name() {
         assert_eq!(service.read_named(read).await.unwrap_err(), not_found);
     }
     assert_eq!(load(&region, 2).await.unwrap(), "secret");
+    let hidden = NamedRead {
+        only: Some(own),
+        ..named_read()
+    };
+    region.service(2).read_named(hidden).await.unwrap_err();
+    let cached = region.service(2).inner.names.get(TENANT, &github());
+    assert!(cached.is_some(), "other callers still need the binding");
 }
 
 #[tokio::test]

@@ -82,7 +82,7 @@ pub use ledger::{
     unsent_ledgers,
 };
 pub use moves::{Location, MoveStep, Moved, PendingMove};
-pub use names::{NameBinding, NameErasure, NameStep, NameToken, name_bindings};
+pub use names::{NameBinding, NameErasure, NameStep, NameToken, Predecessor, name_bindings};
 pub use outcome::{Event, EventKind, Outcome, Rejection};
 pub use record::{Body, Content, Live, Record, RequestOutcome, Tombstone};
 pub use redirects::pending_redirects;

@@ -31,8 +31,17 @@ pub struct NameBinding {
     pub epoch: u32,
     /// Until this log time, a write by the name may create the session or give it the name.
     pub open_until: UnixMillis,
-    /// The session that the name was bound to before. It may remember the idempotency key of a repeated request.
-    pub previous: Option<SessionId>,
+    /// The deleted session that had the name last. It may remember the idempotency key of a repeated request.
+    pub previous: Option<Predecessor>,
+}
+
+/// A deleted session whose name has passed on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Predecessor {
+    /// The session.
+    pub session: SessionId,
+    /// When its binding was replaced.
+    pub replaced: UnixMillis,
 }
 
 /// A change of a tenant's bindings.

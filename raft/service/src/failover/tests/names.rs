@@ -21,6 +21,11 @@ impl Clients {
         self.regions.service(from).write_named(write).await
     }
 
+    async fn delete(&self, from: RegionId, session: SessionId) {
+        let request = self.request(session, WriteOp::Delete);
+        self.regions.service(from).write(request).await.unwrap();
+    }
+
     async fn until_saved(&self, from: RegionId, name: &str) -> SessionId {
         let save = async || self.save(from, name).await.ok();
         until("a save succeeds", save).await.session
@@ -82,4 +87,34 @@ async fn a_name_is_not_bound_anew_while_the_only_region_that_has_its_session_is_
     assert!(is_server_error(&users.save(EU, "github").await));
     users.regions.start(AP).await;
     assert_eq!(users.until_saved(EU, "github").await, session);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_name_of_a_deleted_session_is_free_while_its_birth_region_is_lost() {
+    let users = clients(ReplicationMode::GeoSync).await;
+    let before = users.until_saved(AP, "before").await;
+    let during = users.until_saved(AP, "during").await;
+    assert_eq!(users.until_saved(US, "before").await, before);
+    users.delete(AP, before).await;
+    users.regions.kill(AP);
+    assert_eq!(users.until_saved(US, "during").await, during);
+    assert_ne!(users.until_saved(US, "before").await, before);
+    users.delete(US, during).await;
+    assert_ne!(users.save(US, "during").await.unwrap().session, during);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_is_undeleted_while_the_ledger_region_is_lost_has_no_name() {
+    let users = clients(ReplicationMode::GeoSync).await;
+    let old = users.until_saved(AP, "github").await;
+    users.delete(AP, old).await;
+    let new = users.until_saved(US, "github").await;
+    users.regions.kill(EU);
+    until_passed(Duration::from_secs(30)).await;
+    let service = users.regions.service(AP);
+    let undeleted = service.undelete(users.tenant, old, Policy::default(), REQUEST);
+    undeleted.await.unwrap();
+    // This node remembers the old session.
+    assert!(is_server_error(&users.save(AP, "github").await));
+    assert_eq!(users.until_saved(US, "github").await, new);
 }
