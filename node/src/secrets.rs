@@ -286,7 +286,11 @@ fn make(path: &Path, text: impl FnOnce(&[u8; 32]) -> String) -> Result<(), Secre
 
 /// Replaces a file in one step and syncs it. The new file has mode 0600 and the owner of the old one.
 pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let folder = path.parent().ok_or_else(|| io::Error::other("no folder"))?;
+    // The parent of a bare file name is empty, which is no path that can be opened.
+    let folder = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let folder = folder.unwrap_or_else(|| Path::new("."));
+    // Opened first, so that a folder that cannot be synced is an error before the file has changed.
+    let opened = fs::File::open(folder)?;
     let name = path
         .file_name()
         .ok_or_else(|| io::Error::other("no file name"))?;
@@ -294,11 +298,11 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     beside.push(name);
     beside.push(".new");
     let beside = folder.join(beside);
-    let mut options = fs::OpenOptions::new();
-    let mut file = options
+    // A file or link that is there already would keep its mode and owner. If it stays, the next step fails.
+    drop(fs::remove_file(&beside));
+    let mut file = fs::OpenOptions::new()
         .write(true)
-        .create(true)
-        .truncate(true)
+        .create_new(true)
         .mode(0o600)
         .open(&beside)?;
     // An administrator may add a key as root to a file that the node reads as another user.
@@ -311,7 +315,7 @@ pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&beside, path)?;
-    fs::File::open(folder)?.sync_all()
+    opened.sync_all()
 }
 
 #[cfg(test)]
