@@ -5,11 +5,30 @@
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
 
 use crate::exit::{Exit, Problem, chain};
+use crate::progress;
 
 /// Writes a result to standard output unchanged.
 pub(crate) fn out(bytes: &[u8]) -> io::Result<()> {
-    let mut stdout = io::stdout().lock();
-    pipe_closed_is_fine(stdout.write_all(bytes).and_then(|()| stdout.flush()))
+    part(bytes).map(|_is_open| ())
+}
+
+/// Writes a part of a result that goes on. Returns `false` if the reader has closed the pipe.
+pub(crate) fn part(bytes: &[u8]) -> io::Result<bool> {
+    let written = progress::interrupt(|| {
+        let mut stdout = io::stdout().lock();
+        stdout.write_all(bytes).and_then(|()| stdout.flush())
+    });
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        other => other.map(|()| true),
+    }
+}
+
+/// Replaces control characters, so that a text from a client or a server cannot control the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.chars()
+        .map(|c| if c.is_control() { '\u{fffd}' } else { c })
+        .collect()
 }
 
 /// Writes a line to standard output.
@@ -20,7 +39,9 @@ pub(crate) fn line(text: &str) -> io::Result<()> {
 /// Writes a note for people to standard error.
 pub(crate) fn note(text: &str) {
     // If standard error is closed, the note is lost.
-    drop(writeln!(io::stderr().lock(), "pspd: {text}"));
+    drop(progress::interrupt(|| {
+        writeln!(io::stderr().lock(), "pspd: {text}")
+    }));
 }
 
 /// Asks a person at a terminal to type a name before its data is destroyed. Programs are not asked.
@@ -49,12 +70,5 @@ pub(crate) fn error(problem: &Problem) {
     note(&format!("error: {}", chain(problem)));
     if let Some(hint) = problem.advice() {
         note(&format!("hint: {hint}"));
-    }
-}
-
-fn pipe_closed_is_fine(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        other => other,
     }
 }

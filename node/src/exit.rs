@@ -71,6 +71,12 @@ impl Problem {
         self
     }
 
+    /// The same problem with another exit code.
+    #[must_use]
+    pub fn with_exit(self, exit: Exit) -> Self {
+        Self { exit, ..self }
+    }
+
     /// The exit code for this problem.
     #[must_use]
     pub const fn exit(&self) -> Exit {

@@ -24,6 +24,7 @@ mod host_admin;
 mod join;
 pub mod metrics;
 mod process;
+mod progress;
 mod rebuild;
 mod retained;
 pub mod secrets;

@@ -127,6 +127,10 @@ async fn read_shards(
     let (mut groups, mut moved) = (Vec::new(), MovedSessions::default());
     for status in source.shards() {
         let name = &status.group;
+        crate::progress::say(&format!(
+            "backing up {name}, {} shards are done",
+            groups.len()
+        ));
         let mut before = base.iter().flat_map(|base| &base.groups);
         let before = before.find(|it| it.group == *name);
         let file = KeyFile::read(place, name).await?;

@@ -44,14 +44,18 @@ use serde_json::json;
 
 use crate::cli::Output;
 use crate::cli::backup::BackupCommand;
+use crate::client::output::{self, print};
 use crate::client::{Http, Table};
-use crate::console;
-use crate::exit::{Exit, OrProblem as _, Problem};
+use crate::exit::Problem;
 use set::BackupSet;
 use store::BackupStore;
 
 /// `pspd backup ...`
-pub(crate) async fn run(servers: Option<Http>, command: BackupCommand) -> Result<(), Problem> {
+pub(crate) async fn run(
+    servers: Option<Http>,
+    command: BackupCommand,
+    output: Option<Output>,
+) -> Result<(), Problem> {
     let servers = || servers.as_ref().expect("these commands have servers");
     match command {
         BackupCommand::Create {
@@ -68,13 +72,14 @@ pub(crate) async fn run(servers: Option<Http>, command: BackupCommand) -> Result
         }
         BackupCommand::Forget { to } => {
             let keys = create::purge_erased(servers(), &BackupStore::open(&to)?).await?;
-            print(&json!({"keysDestroyed": keys}).to_string())
+            output::compact(&json!({"keysDestroyed": keys}), output)
         }
         BackupCommand::Ls { from } => {
-            for name in set::list(&BackupStore::open(&from)?).await? {
-                print(&name)?;
+            let names = set::list(&BackupStore::open(&from)?).await?;
+            if output == Some(Output::Json) {
+                return print(&json!({ "sets": names }).to_string());
             }
-            Ok(())
+            names.iter().try_for_each(|name| print(name))
         }
         BackupCommand::Verify { from, set, output } => {
             let place = BackupStore::open(&from)?;
@@ -100,14 +105,10 @@ pub(crate) async fn run(servers: Option<Http>, command: BackupCommand) -> Result
                 "leftOut": restored.left_out(),
                 "missing": restored.missing,
             });
-            print(&shape.to_string())?;
+            output::compact(&shape, output)?;
             restored.check_complete()
         }
     }
-}
-
-fn print(text: &str) -> Result<(), Problem> {
-    console::line(text.trim_end()).or_problem(Exit::Failed, || "cannot write the result".to_owned())
 }
 
 fn show(set: &BackupSet, output: Output) -> Result<(), Problem> {

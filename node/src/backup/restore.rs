@@ -205,6 +205,7 @@ async fn restore_groups(
 ) -> Result<(), Problem> {
     let newest = newest(place, &set.groups).await?;
     for group in &set.groups {
+        crate::progress::say(&format!("restoring {}", group.group));
         let list = without_older(&list_of(place, group).await?, &newest);
         restore_group(servers, place, group, &list, restored).await?;
     }

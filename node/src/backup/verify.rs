@@ -15,6 +15,7 @@ use crate::exit::{Exit, OrProblem as _, Problem};
 pub(super) async fn verify(place: &BackupStore, set: &BackupSet) -> Result<(), Problem> {
     place.get(&set.tenants).await?;
     for group in &set.groups {
+        crate::progress::say(&format!("verifying {}", group.group));
         let content = read(place, group).await?;
         if content.text() != group.content {
             let what = format!("{}: its content is not what was backed up", group.group);

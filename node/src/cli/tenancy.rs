@@ -1,4 +1,4 @@
-//! The arguments of `pspd tenant`, `pspd key`, `pspd plan`, `pspd usage` and `pspd audit`.
+//! The arguments of `pspd tenant`, `pspd key`, `pspd member`, `pspd plan`, `pspd usage` and `pspd audit`.
 
 use std::path::PathBuf;
 
@@ -6,6 +6,8 @@ use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
 use super::{Output, Target};
+use crate::console;
+use crate::exit::Problem;
 
 #[derive(Debug, Args)]
 pub(super) struct TenantArgs {
@@ -26,8 +28,8 @@ pub(crate) enum TenantCommand {
     },
     /// Print a tenant.
     Show {
-        /// Name of the tenant.
-        name: String,
+        /// Name of the tenant. Default: the tenant of the API key.
+        name: Option<String>,
     },
     /// Create a tenant.
     #[command(alias = "create")]
@@ -67,6 +69,21 @@ pub(crate) enum TenantCommand {
         #[arg(long)]
         yes: bool,
     },
+}
+
+impl TenantCommand {
+    /// Asks a person at a terminal before a tenant is destroyed.
+    pub(super) fn confirm(&self) -> Result<(), Problem> {
+        match self {
+            Self::Erase {
+                name,
+                receipt: false,
+                yes: false,
+                ..
+            } => console::confirm("all that this tenant has", name),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// The requested changes of a tenant. What is not set stays as it is.
@@ -146,7 +163,7 @@ pub(super) struct KeyArgs {
     pub(super) target: Target,
 }
 
-/// The role of an API key.
+/// The role of an API key or a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum KeyRole {
@@ -163,8 +180,8 @@ pub(crate) enum KeyCommand {
     /// List a tenant's API keys.
     #[command(alias = "list")]
     Ls {
-        /// Name of the tenant.
-        tenant: String,
+        /// Name of the tenant. Default: the tenant of the API key.
+        tenant: Option<String>,
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
@@ -172,8 +189,8 @@ pub(crate) enum KeyCommand {
     /// Create an API key and print it, once.
     #[command(alias = "create")]
     Make {
-        /// Name of the tenant.
-        tenant: String,
+        /// Name of the tenant. Default: the tenant of the API key.
+        tenant: Option<String>,
         /// Name of the key, for people.
         #[arg(long)]
         name: String,
@@ -194,11 +211,12 @@ pub(crate) enum KeyCommand {
         expires_in_seconds: Option<u64>,
     },
     /// Replace an API key by a new one, and print the new one once.
+    #[command(override_usage = "pspd key rotate [OPTIONS] [TENANT] <ID>")]
     Rotate {
-        /// Name of the tenant.
-        tenant: String,
+        /// Name of the tenant. Default: the tenant of the API key.
+        tenant: Option<String>,
         /// Id of the old key.
-        id: String,
+        id: Option<String>,
         /// How long the old key stays valid, in seconds.
         #[arg(long, default_value_t = 3600)]
         grace_seconds: u64,
@@ -214,19 +232,66 @@ pub(crate) enum KeyCommand {
         file: PathBuf,
     },
     /// Encrypt all tenants' keys with the newest master key that every node with sessions has, and wait until no older
-    /// one is in use.
+    /// one is in use. If the nodes have no new key yet, this first waits until they have read their files again.
     RotateMaster {
+        /// Number of the new key, as `new-master` printed it. The command fails unless this is the nodes' newest key.
+        #[arg(long = "key", value_name = "NUMBER")]
+        number: Option<u32>,
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
     /// Revoke an API key: every node that can be reached refuses it from now on.
     #[command(alias = "delete")]
+    #[command(override_usage = "pspd key revoke [OPTIONS] [TENANT] <ID>")]
     Revoke {
-        /// Name of the tenant.
-        tenant: String,
+        /// Name of the tenant. Default: the tenant of the API key.
+        tenant: Option<String>,
         /// Id of the key.
-        id: String,
+        id: Option<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct MemberArgs {
+    #[command(subcommand)]
+    pub(super) command: MemberCommand,
+    #[command(flatten)]
+    pub(super) target: Target,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MemberCommand {
+    /// List a tenant's members.
+    #[command(alias = "list")]
+    Ls {
+        /// Name of the tenant. Default: the tenant of the API key.
+        tenant: Option<String>,
+    },
+    /// Add a member, or change the role of one.
+    #[command(
+        alias = "set",
+        override_usage = "pspd member add [OPTIONS] --role <ROLE> [TENANT] <NAME>"
+    )]
+    Add {
+        /// Name of the tenant. Default: the tenant of the API key.
+        tenant: Option<String>,
+        /// Name of the member.
+        name: Option<String>,
+        /// The most that the member's keys may do.
+        #[arg(long, value_enum)]
+        role: KeyRole,
+    },
+    /// Remove a member. This ends the member's keys.
+    #[command(
+        alias = "delete",
+        override_usage = "pspd member rm [OPTIONS] [TENANT] <NAME>"
+    )]
+    Rm {
+        /// Name of the tenant. Default: the tenant of the API key.
+        tenant: Option<String>,
+        /// Name of the member.
+        name: Option<String>,
     },
 }
 
@@ -269,8 +334,8 @@ pub(super) struct UsageArgs {
 pub(crate) enum UsageCommand {
     /// Print what a tenant used.
     Show {
-        /// Name of the tenant.
-        tenant: String,
+        /// Name of the tenant. Default: the tenant of the API key.
+        tenant: Option<String>,
         /// First day, as in 2026-11-01.
         #[arg(long)]
         from: Option<String>,
@@ -283,10 +348,10 @@ pub(crate) enum UsageCommand {
     },
     /// Print a tenant's invoice for a month.
     Invoice {
-        /// Name of the tenant.
-        tenant: String,
-        /// The month, as in 2026-11.
-        month: String,
+        /// Name of the tenant. Default: the tenant of the API key.
+        tenant: Option<String>,
+        /// The month, as in 2026-11. Default: this month.
+        month: Option<String>,
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
@@ -301,6 +366,12 @@ pub(crate) enum UsageCommand {
         /// Reason for the correction, for the ledger.
         #[arg(long)]
         text: String,
+    },
+    /// Print the ledger of the API key's tenant: the records behind its invoices.
+    Export {
+        /// The form of the export. Only `jsonl` can be verified.
+        #[arg(long, default_value = "jsonl", value_parser = ["jsonl", "csv", "cloudevents"])]
+        format: String,
     },
     /// Verify an exported ledger (JSON Lines): no record was changed, removed or added, and the end is not cut off.
     Verify {
@@ -322,7 +393,8 @@ pub(super) struct AuditArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Print a tenant's audit log. Without a tenant, print the operator's own log.
+    /// Print a tenant's audit log. Without a tenant, print the operator's own log, or without the operator's key
+    /// the log of the API key's tenant.
     #[command(alias = "list")]
     Ls {
         /// Name of the tenant. `default` also shows the operator's log.
@@ -334,8 +406,9 @@ pub(crate) enum AuditCommand {
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
-    /// Verify an exported audit log (`GET /api/v2/audit`): no record was changed, removed, swapped or added, and the
-    /// end is not cut off.
+    /// Print the signed audit log of the API key's tenant, as JSON Lines.
+    Export,
+    /// Verify an exported audit log: no record was changed, removed, swapped or added, and the end is not cut off.
     Verify {
         /// The exported file.
         file: PathBuf,

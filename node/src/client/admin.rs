@@ -6,14 +6,16 @@ use std::time::Duration;
 use http::Method;
 use model::format::Format;
 use model::status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaStatus};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::http::{Call, Http};
+use super::output::{self, print};
 use super::report;
 use super::table::Table;
 use crate::cli::Output;
-use crate::console;
+use crate::dev::DevFile;
 use crate::exit::{Exit, OrProblem as _, Problem};
+use crate::{console, progress};
 
 /// Path of a node's report.
 pub(super) const CLUSTER: &str = "/admin/v1/cluster";
@@ -35,31 +37,52 @@ const UPGRADE: &str = "/admin/v1/upgrade";
 const NODES: &str = "/admin/v1/nodes";
 
 /// Prints the combined report of all nodes that can be reached.
-pub(super) async fn status(servers: &Http, output: Output) -> Result<(), Problem> {
+pub(super) async fn status(
+    servers: &Http,
+    dev: Option<&DevFile>,
+    output: Output,
+) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
-    let text = match output {
-        Output::Json => serde_json::to_string_pretty(&whole)
-            .or_problem(Exit::Failed, || "cannot print the status".to_owned())?,
-        Output::Table => tables(&whole),
+    let positions = dev_positions(&whole, dev);
+    if output == Output::Table {
+        return print(&tables(&whole, &positions));
+    }
+    let mut status = json!(whole);
+    for (at, position) in positions.iter().enumerate() {
+        if let Some(position) = position {
+            status["nodes"][at]["devNode"] = json!(position);
+        }
+    }
+    output::pretty(&status, None)
+}
+
+/// For each node, the number that `pspd dev node` takes for it. A wiped node is listed under its old and its new id
+/// for a while: the number belongs to the new one.
+fn dev_positions(whole: &ClusterStatus, dev: Option<&DevFile>) -> Vec<Option<u16>> {
+    let position = |node: &NodeStatus| {
+        let replaces = |other: &NodeStatus| other.admin == node.admin && other.id > node.id;
+        let known = dev?.nodes.iter().find(|known| known.admin == node.admin)?;
+        (!whole.nodes.iter().any(replaces)).then_some(known.id)
     };
-    console::line(text.trim_end()).or_problem(Exit::Failed, || "cannot write the status".to_owned())
+    whole.nodes.iter().map(position).collect()
 }
 
 /// Starts a scrub on all nodes that can be reached. Prints a line of JSON for each.
-pub(super) async fn scrub(servers: &Http) -> Result<(), Problem> {
+pub(super) async fn scrub(servers: &Http, output: Option<Output>) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
     for node in whole.nodes.iter().filter(|node| !node.admin.is_empty()) {
         let report = report_of(servers, &node.admin, Method::POST, SCRUB).await?;
-        print(node.id, report)?;
+        print_report(node.id, report, output)?;
     }
     Ok(())
 }
 
 /// Compacts one node after the other, and waits for each, because a compaction needs space on the disk. Prints a line
 /// of JSON for each.
-pub(super) async fn compact(servers: &Http) -> Result<(), Problem> {
+pub(super) async fn compact(servers: &Http, output: Option<Output>) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
     for node in whole.nodes.iter().filter(|node| !node.admin.is_empty()) {
+        progress::say(&format!("compacting node {}", node.id));
         let begun = report_of(servers, &node.admin, Method::POST, COMPACT).await?;
         let mut idle = 0;
         let report = loop {
@@ -81,7 +104,7 @@ pub(super) async fn compact(servers: &Http) -> Result<(), Problem> {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         };
-        print(node.id, report)?;
+        print_report(node.id, report, output)?;
     }
     Ok(())
 }
@@ -98,10 +121,9 @@ async fn report_of(
     serde_json::from_slice(&answer).or_problem(Exit::Failed, || "the answer is not JSON".to_owned())
 }
 
-fn print(node: u64, mut report: Value) -> Result<(), Problem> {
+fn print_report(node: u64, mut report: Value, output: Option<Output>) -> Result<(), Problem> {
     report["node"] = node.into();
-    console::line(&report.to_string())
-        .or_problem(Exit::Failed, || "cannot write the result".to_owned())
+    output::compact(&report, output)
 }
 
 pub(super) async fn cluster_status(servers: &Http) -> Result<ClusterStatus, Problem> {
@@ -176,7 +198,7 @@ pub(super) async fn collect_reports(
     Ok((reports, silent))
 }
 
-fn tables(whole: &ClusterStatus) -> String {
+fn tables(whole: &ClusterStatus, positions: &[Option<u16>]) -> String {
     let ClusterStatus {
         cluster,
         region,
@@ -185,11 +207,14 @@ fn tables(whole: &ClusterStatus) -> String {
         ..
     } = whole;
     let head = format!("cluster {cluster}, region {region}, {shards} shards, format {format}");
-    format!(
-        "{head}\n\n{}\n{}",
-        node_table(whole).text(),
-        group_table(whole).text()
-    )
+    let mut nodes = node_table(whole);
+    if positions.iter().any(Option::is_some) {
+        let cells = positions
+            .iter()
+            .map(|position| output::cell(&json!(position)));
+        nodes.insert_column(1, "DEV NODE", cells.collect());
+    }
+    format!("{head}\n\n{}\n{}", nodes.text(), group_table(whole).text())
 }
 
 fn node_table(whole: &ClusterStatus) -> Table {
@@ -280,9 +305,13 @@ fn replicas(group: &GroupStatus) -> String {
 }
 
 /// Prints a token with which one new node can join.
-pub(super) async fn join_token(servers: &Http, body: &Value) -> Result<(), Problem> {
+pub(super) async fn join_token(
+    servers: &Http,
+    body: &Value,
+    output: Option<Output>,
+) -> Result<(), Problem> {
     let token = make_join_token(servers, body).await?;
-    console::line(&token).or_problem(Exit::Failed, || "cannot write the token".to_owned())
+    output::text(&token, &json!({ "token": token }), output)
 }
 
 /// Creates a token with which one new node can join.
@@ -298,7 +327,7 @@ pub(crate) async fn make_join_token(servers: &Http, body: &Value) -> Result<Stri
 }
 
 /// Raises the cluster's format to the newest one that all nodes can read.
-pub(super) async fn upgrade(servers: &Http) -> Result<(), Problem> {
+pub(super) async fn upgrade(servers: &Http, output: Option<Output>) -> Result<(), Problem> {
     let answer = servers
         .call_with_retries(&Call::new(Method::POST, UPGRADE))
         .await;
@@ -311,8 +340,7 @@ pub(super) async fn upgrade(servers: &Http) -> Result<(), Problem> {
     })?;
     let answer: Value = serde_json::from_slice(&answer)
         .or_problem(Exit::Failed, || "the answer is not JSON".to_owned())?;
-    let text = upgraded(&answer)?;
-    console::line(&text).or_problem(Exit::Failed, || "cannot write the result".to_owned())
+    output::text(&upgraded(&answer)?, &answer, output)
 }
 
 /// The text for the answer. A node with an older version raises the format only to the newest one that it knows itself.
@@ -349,7 +377,7 @@ pub(super) async fn keep(servers: &Http, id: u64) -> Result<(), Problem> {
 async fn change_node(servers: &Http, method: Method, id: u64, what: &str) -> Result<(), Problem> {
     let path = format!("{NODES}/{id}{what}");
     servers.call(&Call::new(method, &path)).await?;
-    console::line(&id.to_string()).or_problem(Exit::Failed, || "cannot write the result".to_owned())
+    Ok(())
 }
 
 #[test]

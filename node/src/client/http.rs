@@ -3,6 +3,8 @@
 //! If a node cannot be reached, the next one is tried. A request that may have been carried out is repeated only if it
 //! has an `Idempotency-Key`, or if repeating it changes nothing.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::{Method, StatusCode};
@@ -11,7 +13,9 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::console::printable;
 use crate::exit::{Exit, OrProblem as _, Problem};
+use crate::progress;
 
 /// Longest time for one request to one node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
@@ -29,6 +33,24 @@ pub(crate) struct Http {
     client: Client,
     servers: Vec<String>,
     key: Option<SecretString>,
+    writes: Writes,
+}
+
+/// Counts the writes of a command that were applied, or may have been. A timeout has another exit code after one.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Writes(Arc<AtomicU64>);
+
+impl Writes {
+    pub(super) fn any(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > 0
+    }
+}
+
+/// A successful answer.
+#[derive(Debug)]
+pub(super) struct Answer {
+    pub(super) etag: Option<String>,
+    pub(super) body: Vec<u8>,
 }
 
 /// A request that can be sent to any server.
@@ -78,7 +100,13 @@ impl Http {
             client,
             servers,
             key,
+            writes: Writes::default(),
         })
+    }
+
+    /// The same client, which counts its writes there.
+    pub(super) fn counting(self, writes: Writes) -> Self {
+        Self { writes, ..self }
     }
 
     /// The same client for other servers.
@@ -93,13 +121,35 @@ impl Http {
 
     /// Sends a request to the first server that can be reached. Returns the body if it succeeds.
     pub(crate) async fn call(&self, call: &Call<'_>) -> Result<Vec<u8>, Problem> {
+        Ok(self.exchange(call).await?.body)
+    }
+
+    /// The same, with the `ETag` of the answer.
+    pub(super) async fn exchange(&self, call: &Call<'_>) -> Result<Answer, Problem> {
+        self.exchange_from(0, call).await
+    }
+
+    /// The same for a write that may be repeated. If the outcome is unknown, it is sent once more, first to another
+    /// server.
+    pub(super) async fn exchange_twice(&self, call: &Call<'_>) -> Result<Answer, Problem> {
+        let unknown = match self.exchange(call).await {
+            Err(problem) if problem.exit() == Exit::Unknown => problem,
+            ended => return ended,
+        };
+        match self.exchange_from(1, call).await {
+            // The first attempt may still have been applied.
+            Err(problem) if problem.exit() == Exit::Unavailable => Err(unknown),
+            ended => ended,
+        }
+    }
+
+    /// Tries each server once, beginning with the one at `first`.
+    async fn exchange_from(&self, first: usize, call: &Call<'_>) -> Result<Answer, Problem> {
         let mut last = Problem::new(Exit::Unavailable, "no server was named");
         let mut is_answer = false;
-        for server in &self.servers {
-            let (outcome, answered) = match self.request(server, call).send().await {
-                Ok(response) => (read(response).await, true),
-                Err(error) => (Err(no_answer(server, error)), false),
-            };
+        let servers = self.servers.iter().cycle().skip(first);
+        for server in servers.take(self.servers.len()) {
+            let (outcome, answered) = self.attempt(server, call).await;
             match outcome {
                 // An error from a server is more useful than the silence of another one.
                 Err(problem) if problem.exit() == Exit::Unavailable => {
@@ -111,24 +161,69 @@ impl Http {
                 ended => return ended,
             }
         }
+        if is_answer {
+            return Err(last);
+        }
         Err(last.hint("is the cluster running? `pspd cluster status` shows which nodes are"))
     }
 
-    /// The same for a request that may be repeated. It is sent again while no server answers or the outcome is unknown,
-    /// for [`RETRY_TIMEOUT`] at most.
+    /// Sends a request to one server. Returns the outcome, and whether the server answered.
+    async fn attempt(&self, server: &str, call: &Call<'_>) -> (Result<Answer, Problem>, bool) {
+        let writes = u64::from(!call.method.is_safe());
+        self.writes.0.fetch_add(writes, Ordering::Relaxed);
+        let (outcome, answered) = match self.request(server, call).send().await {
+            Ok(response) => (read(response).await, true),
+            Err(error) => (Err(no_answer(server, error)), false),
+        };
+        let outcome = outcome.map_err(|problem| match problem.exit() {
+            // A read changes nothing, so another server may be asked.
+            Exit::Unknown if writes == 0 => problem.with_exit(Exit::Unavailable),
+            Exit::Unknown | Exit::Failed => problem,
+            _ => {
+                self.writes.0.fetch_sub(writes, Ordering::Relaxed);
+                problem
+            }
+        });
+        (outcome, answered)
+    }
+
+    /// [`Http::call`] for a request that may be repeated. It is sent again while no server answers or the outcome is
+    /// unknown, for [`RETRY_TIMEOUT`] at most.
     pub(crate) async fn call_with_retries(&self, call: &Call<'_>) -> Result<Vec<u8>, Problem> {
         let end = Instant::now() + RETRY_TIMEOUT;
+        let mut exit = Exit::Unavailable;
         loop {
             match self.call(call).await {
-                Err(problem)
-                    if matches!(problem.exit(), Exit::Unavailable | Exit::Unknown)
-                        && Instant::now() < end =>
-                {
+                Err(problem) if matches!(problem.exit(), Exit::Unavailable | Exit::Unknown) => {
+                    if problem.exit() == Exit::Unknown {
+                        exit = Exit::Unknown;
+                    }
+                    if Instant::now() >= end {
+                        return Err(problem.with_exit(exit));
+                    }
+                    progress::say(&format!("trying again after {problem}"));
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 ended => return ended,
             }
         }
+    }
+
+    /// Streams the answer of the first server that serves the request.
+    pub(super) async fn stream_any(&self, call: &Call<'_>) -> Result<Response, Problem> {
+        let mut last = Problem::new(Exit::Unavailable, "no server was named");
+        for server in &self.servers {
+            match tokio::time::timeout(REQUEST_TIMEOUT, self.stream(server, call)).await {
+                Ok(Err(problem)) if matches!(problem.exit(), Exit::Unavailable | Exit::Unknown) => {
+                    last = problem.with_exit(Exit::Unavailable);
+                }
+                Ok(ended) => return ended,
+                Err(_late) => {
+                    last = Problem::new(Exit::Unavailable, format!("no answer from {server}"));
+                }
+            }
+        }
+        Err(last)
     }
 
     /// Sends a request to one server, and streams the answer.
@@ -157,9 +252,8 @@ impl Http {
         server: &str,
         call: &Call<'_>,
     ) -> Result<Vec<u8>, Problem> {
-        let request = self.request(server, call);
-        let response = request.send().await;
-        read(response.map_err(|error| no_answer(server, error))?).await
+        let (outcome, _answered) = self.attempt(server, call).await;
+        Ok(outcome?.body)
     }
 
     /// Sends a request to one server. Returns the body for any status.
@@ -207,13 +301,18 @@ fn exit_of(error: &reqwest::Error) -> Exit {
 }
 
 /// Reads the body of a successful answer. Any other answer becomes a problem.
-async fn read(response: Response) -> Result<Vec<u8>, Problem> {
+async fn read(response: Response) -> Result<Answer, Problem> {
     let status = response.status();
+    let etag = response.headers().get(http::header::ETAG);
+    let etag = etag.and_then(|it| it.to_str().ok()).map(str::to_owned);
     let bytes = response.bytes().await.map_err(|error| {
         Problem::new(Exit::Unknown, "the answer broke off").because(error.without_url())
     })?;
     if status.is_success() {
-        return Ok(bytes.to_vec());
+        return Ok(Answer {
+            etag,
+            body: bytes.into(),
+        });
     }
     let exit = match status {
         StatusCode::NOT_FOUND | StatusCode::GONE => Exit::NotFound,
@@ -223,8 +322,13 @@ async fn read(response: Response) -> Result<Vec<u8>, Problem> {
         _ => Exit::Failed,
     };
     let body: Value = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
-    let said = |field: &str| body.get(field).and_then(Value::as_str).map(str::to_owned);
-    let text = said("error").unwrap_or_else(|| "no reason was given".to_owned());
+    let said = |field: &str| body.get(field).and_then(Value::as_str).map(printable);
+    let mut text = said("error").unwrap_or_else(|| "no reason was given".to_owned());
+    for more in ["path", "version", "details"] {
+        if let Some(value) = said(more).filter(|value| !text.contains(value.as_str())) {
+            text.push_str(&format!(" ({more}: {value})"));
+        }
+    }
     let problem = Problem::new(exit, format!("{}: {text}", status.as_u16()));
     Err(match (said("code"), said("requestId")) {
         (code, Some(request)) => problem.hint(format!(
@@ -233,4 +337,43 @@ async fn read(response: Response) -> Result<Vec<u8>, Problem> {
         )),
         (_, None) => problem,
     })
+}
+
+/// Parses the body of an answer.
+pub(super) fn json_of(body: &[u8]) -> Result<Value, Problem> {
+    serde_json::from_slice(body).or_problem(Exit::Failed, || "the answer is not JSON".to_owned())
+}
+
+/// Reads JSON from the first server that can be reached.
+pub(super) async fn get(servers: &Http, path: &str) -> Result<Value, Problem> {
+    json_of(&servers.call(&Call::new(Method::GET, path)).await?)
+}
+
+/// Sends JSON to the first server that can be reached, and returns its answer.
+pub(super) async fn send(
+    servers: &Http,
+    method: Method,
+    path: &str,
+    body: &Value,
+) -> Result<Value, Problem> {
+    let call = Call::new(method, path).json(body.to_string().into_bytes());
+    json_of(&servers.call(&call).await?)
+}
+
+/// Encodes a part of a path or a value of a query.
+pub(super) fn percent_encode(text: &str) -> String {
+    let mut encoded = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    encoded
+}
+
+#[test]
+fn a_filter_is_percent_encoded() {
+    assert_eq!(percent_encode("a b&c=\u{e9}"), "a%20b%26c%3D%C3%A9");
 }

@@ -11,29 +11,31 @@ use tokio::time::Instant;
 
 use super::admin::{EDGE, reports};
 use super::http::{Call, Http};
+use super::output::{self, print};
 use super::table::Table;
 use crate::cli::Output;
-use crate::console;
 use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::secrets::add_master_key;
+use crate::serve::RELOAD_INTERVAL;
+use crate::{console, progress};
 
 const MASTER_KEY: &str = "/admin/v1/master-key";
 /// How long the command waits at first for nodes that do not answer or lack the new key.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long nodes may take to see a changed file: their interval, and time to read it.
+const RELOAD_TIMEOUT: Duration = RELOAD_INTERVAL.saturating_add(Duration::from_secs(2));
 /// How often the progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-fn print(text: &str) -> Result<(), Problem> {
-    console::line(text.trim_end()).or_problem(Exit::Failed, || "cannot write the result".to_owned())
-}
-
 /// Adds a master key to a file.
-pub(super) fn add(file: &Path) -> Result<(), Problem> {
+pub(super) fn add(file: &Path, output: Option<Output>) -> Result<(), Problem> {
     let number = add_master_key(file).or_problem(Exit::Config, || "no key was added".to_owned())?;
-    print(&format!(
+    let text = format!(
         "{} has master key {number} now. Keep a copy in another place than the disks; put this same file on every node; then `pspd key rotate-master`",
         file.display()
-    ))
+    );
+    let added = json!({"file": file.display().to_string(), "key": number});
+    output::text(&text, &added, output)
 }
 
 /// The status of each node that stores sessions, by its id, and the number of shards.
@@ -75,40 +77,104 @@ fn under(nodes: &BTreeMap<u64, MasterKeyStatus>) -> BTreeMap<u32, u64> {
     sum
 }
 
-/// Makes the newest key the one in use, and returns its number. All nodes must have it, so nodes that do not answer for
-/// a moment are waited for.
-async fn begin(servers: &Http) -> Result<u32, Problem> {
-    let end = Instant::now() + START_TIMEOUT;
+/// A rotation that has begun.
+struct Rotation {
+    /// The master key that is in use from now on.
+    key: u32,
+    /// Whether another one was in use before.
+    is_new: bool,
+    /// The other keys that nodes have.
+    older: BTreeSet<u32>,
+}
+
+/// Makes the newest key the one in use. All nodes must have it, so nodes that do not answer for a moment are waited
+/// for.
+async fn begin(servers: &Http, wanted: Option<u32>) -> Result<Rotation, Problem> {
+    let start = Instant::now();
+    let mut noted = String::new();
     loop {
-        let tried = try_to_begin(servers).await;
-        match tried {
-            Err(problem) if Instant::now() < end => {
-                console::note(&format!("{problem}; trying again"));
-                tokio::time::sleep(POLL_INTERVAL).await;
+        let has_waited = start.elapsed() >= RELOAD_TIMEOUT;
+        match try_to_begin(servers, wanted, has_waited).await {
+            Ok(Some(rotation)) => return Ok(rotation),
+            Ok(None) => progress::say("waiting until the nodes have read their key files again"),
+            Err(problem) if start.elapsed() >= START_TIMEOUT => return Err(problem),
+            Err(problem) => {
+                let text = format!("{problem}; trying again");
+                if text != noted {
+                    console::note(&text);
+                    noted = text;
+                }
             }
-            tried => return tried,
         }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn try_to_begin(servers: &Http) -> Result<u32, Problem> {
+/// `None` while the nodes have no new key, but may not have read their files again yet.
+async fn try_to_begin(
+    servers: &Http,
+    wanted: Option<u32>,
+    has_waited: bool,
+) -> Result<Option<Rotation>, Problem> {
     let (nodes, _) = gather(servers).await?;
     let (key, lack) = newest(&nodes);
+    let refused = |text: String| {
+        Problem::new(Exit::Refused, text).hint(
+            "copy the file to each node that stores sessions; nodes read it every ten seconds",
+        )
+    };
     if !lack.is_empty() {
-        let text = format!("these nodes lack the newest master key: {lack:?}");
-        return Err(Problem::new(Exit::Refused, text)
-            .hint("copy the file to each of them; nodes read it every ten seconds"));
+        return Err(refused(format!(
+            "these nodes lack the newest master key: {lack:?}"
+        )));
     }
     let key = key.ok_or_else(|| Problem::new(Exit::Failed, "no node has a master key"))?;
+    if let Some(wanted) = wanted.filter(|wanted| *wanted != key) {
+        return Err(refused(format!(
+            "the nodes' newest master key is {key}, not {wanted}"
+        )));
+    }
+    let is_new = nodes.values().all(|it| it.current != key);
+    if !is_new && !has_waited && wanted.is_none() {
+        return Ok(None);
+    }
     let body = json!({ "key": key }).to_string().into_bytes();
     let call = Call::new(Method::POST, MASTER_KEY).json(body);
     servers.call(&call).await?;
-    Ok(key)
+    let known = nodes.values().flat_map(|it| it.known.iter().copied());
+    let older = known.filter(|known| *known != key).collect();
+    Ok(Some(Rotation { key, is_new, older }))
 }
 
-/// Puts all tenants' keys under the newest master key, and waits until this is done.
-pub(super) async fn rotate(servers: &Http, output: Output) -> Result<(), Problem> {
-    let key = begin(servers).await?;
+/// Says by their numbers which key must stay and which may go.
+fn advice(rotation: &Rotation) -> String {
+    let key = rotation.key;
+    let mut text = format!("Master key {key} is in use: keep it in the files.");
+    if !rotation.older.is_empty() {
+        let older: Vec<String> = rotation.older.iter().map(u32::to_string).collect();
+        text.push_str(&format!(
+            " In five minutes, you can remove these keys from them: {}. Until then, keys in transit and data on the disks may still need them. Keep a copy for as long as you keep older backups.",
+            older.join(", ")
+        ));
+    }
+    text
+}
+
+/// Puts all tenants' keys under the newest master key, and waits until this is done. `wanted` is the number that this
+/// key must have.
+pub(super) async fn rotate(
+    servers: &Http,
+    wanted: Option<u32>,
+    output: Output,
+) -> Result<(), Problem> {
+    let rotation = begin(servers, wanted).await?;
+    let key = rotation.key;
+    if !rotation.is_new && wanted.is_none() {
+        console::note(&format!(
+            "warning: no node has a newer master key than {key}, which stays in use. If you added one, copy the file to the nodes and run this again"
+        ));
+    }
+    progress::say(&format!("putting the tenants' keys under master key {key}"));
     let count = loop {
         // Nodes that do not answer or are starting are waited for, and so are shards without a leader.
         if let Ok((nodes, shards)) = gather(servers).await {
@@ -124,14 +190,14 @@ pub(super) async fn rotate(servers: &Http, output: Output) -> Result<(), Problem
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     if output == Output::Json {
-        return print(&json!({"key": key, "tenantKeys": count}).to_string());
+        return print(
+            &json!({"key": key, "tenantKeys": count, "olderKeys": rotation.older}).to_string(),
+        );
     }
     let mut table = Table::new(["MASTER KEY", "TENANT KEYS"]);
     table.row([key.to_string(), count.to_string()]);
     print(&table.text())?;
-    print(
-        "\nYou can remove the older keys from the files in five minutes. Until then, keys in transit and data on the disks may still need them",
-    )
+    print(&format!("\n{}", advice(&rotation)))
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! The client commands: `pspd session`, `cluster`, `region` and `node`, and the operator's `pspd tenant`, `key`,
-//! `plan`, `usage`, `audit` and `backup`.
+//! The client commands: `pspd session`, `cluster`, `region`, `node`, `tenant`, `key`, `member`, `plan`, `usage`,
+//! `audit`, `backup` and `profile`.
 //!
-//! `pspd session` uses the public HTTP API. The others use the admin listener, or only local files. Any node of the
-//! cluster will do: if one cannot be reached, the next one is tried. Results go to standard output, as a table or as
-//! JSON.
+//! Sessions, and what a tenant does with its own key, use the public HTTP API. The others use the admin listener, or
+//! only local files. Any node of the cluster will do: if one cannot be reached, the next one is tried. Results go to
+//! standard output, as a table or as JSON.
 
 use model::id::NodeId;
 use model::status::{ClusterStatus, RegionAction};
@@ -11,99 +11,47 @@ use serde_json::json;
 
 use crate::authority;
 use crate::cli::backup::BackupCommand;
-use crate::cli::recover::RecoverArgs;
-use crate::cli::session::SessionCommand;
-use crate::cli::tenancy::{AuditCommand, KeyCommand, PlanCommand, TenantCommand, UsageCommand};
-use crate::cli::{ClusterCommand, NodeCommand, RegionCommand, Target};
+use crate::cli::{ClusterCommand, NodeCommand, Output, RegionCommand};
 use crate::exit::Problem;
 
+mod account;
 mod admin;
+mod context;
 mod file;
 mod http;
 mod master_key;
+pub(crate) mod output;
+mod profile;
 mod recover;
 mod region;
 mod report;
 mod session;
 mod table;
-mod target;
 mod tenancy;
+mod usage;
 
 pub(crate) use admin::make_join_token;
+pub(crate) use context::Context;
 pub(crate) use http::{Call, Http};
+pub(crate) use profile::run as profile;
+pub(crate) use recover::run as recover;
+pub(crate) use session::run as session;
 pub(crate) use table::Table;
-
-/// `pspd session ...`
-pub(crate) async fn session(target: Target, command: SessionCommand) -> Result<(), Problem> {
-    session::run(&target::sessions(&target)?, command).await
-}
-
-/// `pspd recover`
-pub(crate) fn recover(args: RecoverArgs) -> Result<(), Problem> {
-    recover::run(args)
-}
-
-/// `pspd tenant ...`
-pub(crate) async fn tenant(target: Target, command: TenantCommand) -> Result<(), Problem> {
-    tenancy::tenant(&target::operator(&target)?, command).await
-}
-
-/// `pspd key ...`
-pub(crate) async fn key(target: Target, command: KeyCommand) -> Result<(), Problem> {
-    match command {
-        KeyCommand::NewMaster { file } => master_key::add(&file),
-        KeyCommand::RotateMaster { output } => {
-            let servers = admin::storage_nodes(target::admin(&target)?).await;
-            master_key::rotate(&servers, output).await
-        }
-        KeyCommand::RotateSealing { tenant } => {
-            let servers = admin::storage_nodes(target::operator(&target)?).await;
-            tenancy::rotate_sealing(&servers, &tenant).await
-        }
-        command => tenancy::key(&target::operator(&target)?, command).await,
-    }
-}
-
-/// `pspd plan ...`
-pub(crate) async fn plan(target: Target, command: PlanCommand) -> Result<(), Problem> {
-    tenancy::plan(&target::operator(&target)?, command).await
-}
-
-/// `pspd usage ...`
-pub(crate) async fn usage(target: Target, command: UsageCommand) -> Result<(), Problem> {
-    match command {
-        UsageCommand::Verify { file, public_key } => tenancy::verify(&file, public_key.as_deref()),
-        command => tenancy::usage(&target::operator(&target)?, command).await,
-    }
-}
-
-/// `pspd audit ...`
-pub(crate) async fn audit(target: Target, command: AuditCommand) -> Result<(), Problem> {
-    match command {
-        AuditCommand::Verify { file, public_key } => tenancy::verify(&file, public_key.as_deref()),
-        AuditCommand::Ls {
-            tenant,
-            after,
-            output,
-        } => {
-            let servers = target::operator(&target)?;
-            tenancy::audit(&servers, tenant.as_deref(), after, output).await
-        }
-    }
-}
+pub(crate) use tenancy::{key, member, plan, tenant};
+pub(crate) use usage::{audit, usage};
 
 /// `pspd backup ...`
-pub(crate) async fn backup(target: &Target, command: BackupCommand) -> Result<(), Problem> {
+pub(crate) async fn backup(context: &Context, command: BackupCommand) -> Result<(), Problem> {
     let asks = !matches!(
         command,
         BackupCommand::Ls { .. } | BackupCommand::Verify { .. }
     );
     let servers = if asks {
-        Some(admin::storage_nodes(target::operator(target)?).await)
+        Some(admin::storage_nodes(context.operator()?).await)
     } else {
         None
     };
-    crate::backup::run(servers, command).await
+    crate::backup::run(servers, command, context.output()).await
 }
 
 /// The combined report of all nodes that can be reached.
@@ -112,17 +60,19 @@ pub(crate) async fn cluster_status(servers: &Http) -> Result<ClusterStatus, Prob
 }
 
 /// `pspd cluster ...`
-pub(crate) async fn cluster(target: Target, command: ClusterCommand) -> Result<(), Problem> {
-    let servers = target::admin(&target)?;
+pub(crate) async fn cluster(context: &Context, command: ClusterCommand) -> Result<(), Problem> {
+    let servers = context.admin()?;
     match command {
-        ClusterCommand::Status { output } => admin::status(&servers, output).await,
-        ClusterCommand::Upgrade => admin::upgrade(&admin::storage_nodes(servers).await).await,
+        ClusterCommand::Status { output } => admin::status(&servers, context.dev(), output).await,
+        ClusterCommand::Upgrade => {
+            admin::upgrade(&admin::storage_nodes(servers).await, context.output()).await
+        }
     }
 }
 
 /// `pspd region ...`
-pub(crate) async fn region(target: Target, command: RegionCommand) -> Result<(), Problem> {
-    let servers = target::admin(&target)?;
+pub(crate) async fn region(context: &Context, command: RegionCommand) -> Result<(), Problem> {
+    let servers = context.admin()?;
     let (region, act) = match command {
         RegionCommand::Status { output } => return region::status(&servers, output).await,
         RegionCommand::Failover { region, force } => {
@@ -135,13 +85,21 @@ pub(crate) async fn region(target: Target, command: RegionCommand) -> Result<(),
         RegionCommand::Return { region } => (region, RegionAction::Return),
         RegionCommand::Serve { region } => (region, RegionAction::Serve),
     };
-    region::change(&admin::storage_nodes(servers).await, region, act).await
+    let output = context.output().unwrap_or(Output::Table);
+    region::change(&admin::storage_nodes(servers).await, region, act, output).await
 }
 
 /// `pspd node ...`
-pub(crate) async fn node(target: Target, command: NodeCommand) -> Result<(), Problem> {
+pub(crate) async fn node(context: &Context, command: NodeCommand) -> Result<(), Problem> {
+    let output = context.output();
     match command {
-        NodeCommand::InitCa { cluster, out } => authority::create(&cluster, &out),
+        NodeCommand::InitCa { cluster, out } => {
+            authority::create(&cluster, &out)?;
+            output::if_asked(
+                &json!({"cluster": cluster, "out": out.display().to_string()}),
+                output,
+            )
+        }
         NodeCommand::Issue {
             cluster,
             ca,
@@ -155,7 +113,8 @@ pub(crate) async fn node(target: Target, command: NodeCommand) -> Result<(), Pro
                 days,
                 may_admit,
             };
-            authority::issue(&cluster, &ca, certificate, &out)
+            authority::issue(&cluster, &ca, certificate, &out)?;
+            output::if_asked(&json!({"id": id, "out": out.display().to_string()}), output)
         }
         NodeCommand::JoinToken {
             minutes,
@@ -170,17 +129,19 @@ pub(crate) async fn node(target: Target, command: NodeCommand) -> Result<(), Pro
             if let Some(region) = region {
                 body["region"] = region.into();
             }
-            admin::join_token(&target::admin(&target)?, &body).await
+            admin::join_token(&context.admin()?, &body, output).await
         }
-        NodeCommand::Scrub => admin::scrub(&target::admin(&target)?).await,
-        NodeCommand::Compact => admin::compact(&target::admin(&target)?).await,
+        NodeCommand::Scrub => admin::scrub(&context.admin()?, output).await,
+        NodeCommand::Compact => admin::compact(&context.admin()?, output).await,
         NodeCommand::Remove { id, force } => {
-            let servers = admin::storage_nodes(target::admin(&target)?).await;
-            admin::remove(&servers, id, force).await
+            let servers = admin::storage_nodes(context.admin()?).await;
+            admin::remove(&servers, id, force).await?;
+            output::text(&id.to_string(), &json!({ "id": id }), output)
         }
         NodeCommand::Keep { id } => {
-            let servers = admin::storage_nodes(target::admin(&target)?).await;
-            admin::keep(&servers, id).await
+            let servers = admin::storage_nodes(context.admin()?).await;
+            admin::keep(&servers, id).await?;
+            output::text(&id.to_string(), &json!({ "id": id }), output)
         }
     }
 }

@@ -237,6 +237,7 @@ pub(super) async fn change(
     servers: &Http,
     region: String,
     act: RegionAction,
+    output: Output,
 ) -> Result<(), Problem> {
     let body = serde_json::json!(RegionRequest {
         region: region.clone(),
@@ -255,7 +256,7 @@ pub(super) async fn change(
         }
         sleep(POLL_INTERVAL).await;
     }
-    status(servers, Output::Table).await
+    status(servers, output).await
 }
 
 /// Whether a region has the state that the command asked for.

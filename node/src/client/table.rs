@@ -1,5 +1,7 @@
 //! Tables for people. Each column is as wide as its widest cell. Numbers are aligned to the right.
 
+use crate::console::printable;
+
 /// A table, row by row.
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -19,7 +21,20 @@ impl Table {
     /// Adds a row. It must have a cell for each column.
     pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         assert_eq!(N, self.heads.len(), "a row has a cell for each column");
-        self.rows.push(cells.map(|cell| clean(&cell)).to_vec());
+        self.rows.push(cells.map(|cell| printable(&cell)).to_vec());
+    }
+
+    /// Inserts a column with a cell for each row.
+    pub(crate) fn insert_column(&mut self, at: usize, head: &'static str, cells: Vec<String>) {
+        assert_eq!(
+            cells.len(),
+            self.rows.len(),
+            "a column has a cell for each row"
+        );
+        self.heads.insert(at, head);
+        for (row, cell) in self.rows.iter_mut().zip(cells) {
+            row.insert(at, printable(&cell));
+        }
     }
 
     /// The text of the table.
@@ -58,13 +73,6 @@ fn is_number(cell: &str) -> bool {
             && cell
                 .bytes()
                 .all(|byte| byte.is_ascii_digit() || byte == b'.'))
-}
-
-/// Replaces control characters. A cell may contain text from a client, which must not control the terminal.
-fn clean(cell: &str) -> String {
-    cell.chars()
-        .map(|c| if c.is_control() { '\u{fffd}' } else { c })
-        .collect()
 }
 
 #[cfg(test)]

@@ -1,72 +1,24 @@
-//! `pspd tenant`, `key`, `plan`, `usage` and `audit`: the operator's commands for tenants. They use the admin listener
-//! of any node.
-//!
-//! The output is the server's JSON, or a table of it.
+//! `pspd tenant`, `key`, `member` and `plan`. The output is the server's JSON, or a table of it.
 
-use std::path::Path;
 use std::time::Duration;
 
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::file::{read_json, read_text};
-use super::http::{Call, Http};
+use super::account::{Account, TENANTS, path_of, tenant_and};
+use super::file::read_json;
+use super::http::{Call, Http, get, json_of, percent_encode, send};
+use super::output::{columns, pretty, table};
 use super::session::{erase, receipt_or_erase};
-use super::table::Table;
+use super::{Context, admin, master_key};
 use crate::cli::Output;
-use crate::cli::tenancy::{KeyCommand, PlanCommand, TenantChanges, TenantCommand, UsageCommand};
-use crate::console;
+use crate::cli::tenancy::{KeyCommand, MemberCommand, PlanCommand, TenantChanges, TenantCommand};
 use crate::exit::{Exit, OrProblem as _, Problem};
+use crate::progress;
 
-const TENANTS: &str = "/admin/v1/tenants";
 const PLANS: &str = "/admin/v1/plans";
-const AUDIT: &str = "/admin/v1/audit";
 /// How often to check whether older keys remain.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-async fn ask(servers: &Http, call: &Call<'_>) -> Result<Value, Problem> {
-    let answer = servers.call(call).await?;
-    serde_json::from_slice(&answer).or_problem(Exit::Failed, || "the answer is not JSON".to_owned())
-}
-
-async fn get(servers: &Http, path: &str) -> Result<Value, Problem> {
-    ask(servers, &Call::new(Method::GET, path)).await
-}
-
-async fn send(servers: &Http, method: Method, path: &str, body: &Value) -> Result<Value, Problem> {
-    let call = Call::new(method, path).json(body.to_string().into_bytes());
-    ask(servers, &call).await
-}
-
-fn print(text: &str) -> Result<(), Problem> {
-    console::line(text.trim_end()).or_problem(Exit::Failed, || "cannot write the result".to_owned())
-}
-
-fn show(value: &Value) -> Result<(), Problem> {
-    let text = serde_json::to_string_pretty(value);
-    print(&text.or_problem(Exit::Failed, || "cannot print the answer".to_owned())?)
-}
-
-/// A cell of a table.
-fn cell(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
-        other => other.to_string(),
-    }
-}
-
-fn table<const N: usize>(
-    heads: [&'static str; N],
-    rows: &Value,
-    cells: impl Fn(&Value) -> [Value; N],
-) -> Result<(), Problem> {
-    let mut table = Table::new(heads);
-    for row in rows.as_array().into_iter().flatten() {
-        table.row(cells(row).map(|value| cell(&value)));
-    }
-    print(&table.text())
-}
 
 /// Builds the body of a request that changes a tenant. `copies` are the tenant's present settings for copies.
 fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Problem> {
@@ -116,20 +68,18 @@ fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Pr
 }
 
 /// `pspd tenant ...`
-pub(super) async fn tenant(servers: &Http, command: TenantCommand) -> Result<(), Problem> {
-    match command {
+pub(crate) async fn tenant(context: &Context, command: TenantCommand) -> Result<(), Problem> {
+    let answer = match command {
         TenantCommand::Ls { output } => {
-            let tenants = get(servers, TENANTS).await?;
+            let tenants = get(&context.operator()?, TENANTS).await?;
             if output == Output::Json {
-                return show(&tenants);
+                return pretty(&tenants, None);
             }
             let heads = ["NAME", "PLAN", "TEAMS", "DEVELOPERS", "SUSPENDED", "TITLE"];
-            table(heads, &tenants["tenants"], |it| {
-                ["name", "plan", "teams", "developers", "suspended", "title"]
-                    .map(|name| it[name].clone())
-            })
+            let names = ["name", "plan", "teams", "developers", "suspended", "title"];
+            return columns(heads, &tenants["tenants"], names);
         }
-        TenantCommand::Show { name } => show(&get(servers, &format!("{TENANTS}/{name}")).await?),
+        TenantCommand::Show { name } => Account::open(context, name).await?.tenant().await?,
         TenantCommand::Make {
             name,
             plan,
@@ -140,55 +90,49 @@ pub(super) async fn tenant(servers: &Http, command: TenantCommand) -> Result<(),
             if let Some(title) = title {
                 settings["title"] = title.into();
             }
-            show(&send(servers, Method::POST, TENANTS, &settings).await?)
+            send(&context.operator()?, Method::POST, TENANTS, &settings).await?
         }
-        TenantCommand::Set {
-            name,
-            changes: settings,
-        } => {
-            let path = format!("{TENANTS}/{name}");
-            let copies = get(servers, &path).await?["copies"].take();
-            let settings = settings_body(*settings, copies)?;
-            show(&send(servers, Method::PATCH, &path, &settings).await?)
+        TenantCommand::Set { name, changes } => {
+            let (servers, path) = (context.operator()?, path_of(&name));
+            let copies = get(&servers, &path).await?["copies"].take();
+            let settings = settings_body(*changes, copies)?;
+            send(&servers, Method::PATCH, &path, &settings).await?
         }
         TenantCommand::Erase {
             name,
             receipt,
             wait,
-            yes,
+            yes: _,
         } => {
-            if !receipt && !yes {
-                console::confirm("all that this tenant has", &name)?;
-            }
-            erase(
-                servers,
-                &format!("{TENANTS}/{name}/erase"),
+            let (servers, path) = (context.operator()?, path_of(&name) + "/erase");
+            return erase(
+                &servers,
+                &path,
                 receipt_or_erase(receipt),
                 wait,
+                context.output(),
             )
-            .await
+            .await;
         }
-    }
+    };
+    pretty(&answer, context.output())
 }
 
 /// `pspd key ...`
-pub(super) async fn key(servers: &Http, command: KeyCommand) -> Result<(), Problem> {
-    let keys = |tenant: &str| format!("{TENANTS}/{tenant}/keys");
-    match command {
+pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Problem> {
+    let answer = match command {
         KeyCommand::Ls { tenant, output } => {
-            let listed = get(servers, &keys(&tenant)).await?;
+            let listed = Account::open(context, tenant).await?.get("keys").await?;
             if output == Output::Json {
-                return show(&listed);
+                return pretty(&listed, None);
             }
             let heads = [
                 "ID", "NAME", "ROLE", "TAG", "MEMBER", "CREATED", "EXPIRES", "REVOKED",
             ];
-            table(heads, &listed["keys"], |it| {
-                [
-                    "id", "name", "role", "tag", "member", "created", "expires", "revoked",
-                ]
-                .map(|name| it[name].clone())
-            })
+            let names = [
+                "id", "name", "role", "tag", "member", "created", "expires", "revoked",
+            ];
+            return columns(heads, &listed["keys"], names);
         }
         KeyCommand::Make {
             tenant,
@@ -203,53 +147,91 @@ pub(super) async fn key(servers: &Http, command: KeyCommand) -> Result<(), Probl
                 "name": name, "role": role, "tag": tag, "member": member,
                 "callsPerSecond": calls_per_second, "expiresInSeconds": expires_in_seconds,
             });
-            show(&send(servers, Method::POST, &keys(&tenant), &settings).await?)
+            let account = Account::open(context, tenant).await?;
+            account.send(Method::POST, "keys", &settings).await?
         }
         KeyCommand::Rotate {
             tenant,
             id,
             grace_seconds,
         } => {
-            let path = format!("{}/{id}/rotate", keys(&tenant));
+            let (tenant, id) = tenant_and(tenant, id, "the key's ID")?;
+            let path = format!("keys/{}/rotate", percent_encode(&id));
             let settings = json!({ "graceSeconds": grace_seconds });
-            show(&send(servers, Method::POST, &path, &settings).await?)
-        }
-        KeyCommand::NewMaster { .. }
-        | KeyCommand::RotateMaster { .. }
-        | KeyCommand::RotateSealing { .. } => {
-            unreachable!("`super::key` handles these commands")
+            let account = Account::open(context, tenant).await?;
+            account.send(Method::POST, &path, &settings).await?
         }
         KeyCommand::Revoke { tenant, id } => {
-            let path = format!("{}/{id}", keys(&tenant));
-            show(&ask(servers, &Call::new(Method::DELETE, &path)).await?)
+            let (tenant, id) = tenant_and(tenant, id, "the key's ID")?;
+            let path = format!("keys/{}", percent_encode(&id));
+            Account::open(context, tenant).await?.delete(&path).await?
         }
-    }
+        KeyCommand::NewMaster { file } => return master_key::add(&file, context.output()),
+        KeyCommand::RotateMaster { number, output } => {
+            let servers = admin::storage_nodes(context.admin()?).await;
+            return master_key::rotate(&servers, number, output).await;
+        }
+        KeyCommand::RotateSealing { tenant } => {
+            let servers = admin::storage_nodes(context.operator()?).await;
+            rotate_sealing(&servers, &tenant).await?
+        }
+    };
+    pretty(&answer, context.output())
 }
 
 /// Replaces the key that encrypts the keys of a tenant's sessions, and waits until no older one remains.
-pub(super) async fn rotate_sealing(servers: &Http, tenant: &str) -> Result<(), Problem> {
-    let path = format!("{TENANTS}/{tenant}/sealing-key");
+async fn rotate_sealing(servers: &Http, tenant: &str) -> Result<Value, Problem> {
+    let path = path_of(tenant) + "/sealing-key";
     let mut method = Method::POST;
     loop {
         // Shards without a leader and nodes that do not answer are waited for.
-        let answer = servers.call_with_retries(&Call::new(method, &path)).await?;
-        let status: Value = serde_json::from_slice(&answer)
-            .or_problem(Exit::Failed, || "the answer is not JSON".to_owned())?;
+        let status = json_of(&servers.call_with_retries(&Call::new(method, &path)).await?)?;
         if status["pending"] == json!(0) {
-            return show(&status);
+            return Ok(status);
         }
+        progress::say(&format!(
+            "{} shards still have an older key",
+            status["pending"]
+        ));
         tokio::time::sleep(POLL_INTERVAL).await;
         method = Method::GET;
     }
 }
 
+/// `pspd member ...`. Each command prints the members as they are afterwards.
+pub(crate) async fn member(context: &Context, command: MemberCommand) -> Result<(), Problem> {
+    let tenant = match command {
+        MemberCommand::Ls { tenant } => Account::open(context, tenant).await?.tenant().await?,
+        MemberCommand::Add { tenant, name, role } => {
+            let (tenant, name) = tenant_and(tenant, name, "the member's NAME")?;
+            let member = json!({"name": name, "role": role});
+            let account = Account::open(context, tenant).await?;
+            account.send(Method::PUT, "members", &member).await?
+        }
+        MemberCommand::Rm { tenant, name } => {
+            let (tenant, name) = tenant_and(tenant, name, "the member's NAME")?;
+            let path = format!("members?name={}", percent_encode(&name));
+            Account::open(context, tenant).await?.delete(&path).await?
+        }
+    };
+    if context.output() == Some(Output::Json) {
+        return pretty(&json!({"members": tenant["members"]}), None);
+    }
+    columns(
+        ["NAME", "ROLE", "ADDED"],
+        &tenant["members"],
+        ["name", "role", "added"],
+    )
+}
+
 /// `pspd plan ...`
-pub(super) async fn plan(servers: &Http, command: PlanCommand) -> Result<(), Problem> {
+pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), Problem> {
+    let servers = &context.operator()?;
     match command {
         PlanCommand::Ls { output } => {
             let plans = get(servers, PLANS).await?;
             if output == Output::Json {
-                return show(&plans);
+                return pretty(&plans, None);
             }
             let named = plans["plans"].as_object();
             let rows: Vec<Value> = named
@@ -279,129 +261,11 @@ pub(super) async fn plan(servers: &Http, command: PlanCommand) -> Result<(), Pro
         }
         PlanCommand::Put { name, file } => {
             let plan = read_json(&file)?;
-            let path = format!("{PLANS}/{name}");
-            show(&send(servers, Method::PUT, &path, &plan).await?)
+            let path = format!("{PLANS}/{}", percent_encode(&name));
+            pretty(
+                &send(servers, Method::PUT, &path, &plan).await?,
+                context.output(),
+            )
         }
     }
-}
-
-/// `pspd usage ...`
-pub(super) async fn usage(servers: &Http, command: UsageCommand) -> Result<(), Problem> {
-    match command {
-        UsageCommand::Show {
-            tenant,
-            from,
-            to,
-            output,
-        } => {
-            let days = [("from", from), ("to", to)];
-            let days = days
-                .into_iter()
-                .filter_map(|(name, day)| Some(format!("{name}={}", day?)));
-            let query = days.collect::<Vec<_>>().join("&");
-            let usage = get(servers, &format!("{TENANTS}/{tenant}/usage?{query}")).await?;
-            if output == Output::Json {
-                return show(&usage);
-            }
-            let heads = ["MONTH", "ACTIVE SESSIONS", "CLOSED"];
-            table(heads, &usage["months"], |it| {
-                ["month", "activeSessions", "closed"].map(|name| it[name].clone())
-            })?;
-            print("")?;
-            let heads = [
-                "DAY", "REGION", "CREATED", "DELETED", "WRITES", "LIVE", "BYTES",
-            ];
-            table(heads, &usage["days"], |it| {
-                let meters = &it["meters"];
-                [
-                    it["day"].clone(),
-                    it["region"].clone(),
-                    meters["sessionsCreated"].clone(),
-                    meters["sessionsDeleted"].clone(),
-                    meters["writes"].clone(),
-                    meters["liveSessions"].clone(),
-                    meters["storedBytes"].clone(),
-                ]
-            })
-        }
-        UsageCommand::Invoice {
-            tenant,
-            month,
-            output,
-        } => {
-            let invoice = get(servers, &format!("{TENANTS}/{tenant}/invoices/{month}")).await?;
-            if output == Output::Json {
-                return show(&invoice);
-            }
-            let heads = ["ITEM", "QUANTITY", "UNIT MICRO-DOLLARS", "MICRO-DOLLARS"];
-            table(heads, &invoice["lines"], |it| {
-                ["item", "quantity", "unitMicroDollars", "microDollars"]
-                    .map(|name| it[name].clone())
-            })?;
-            let (total, status) = (&invoice["totalMicroDollars"], cell(&invoice["status"]));
-            print(&format!("\ntotal {total} micro-dollars, {status}"))
-        }
-        UsageCommand::Correct {
-            tenant,
-            micro_dollars,
-            text,
-        } => {
-            let path = format!("{TENANTS}/{tenant}/corrections");
-            let settings = json!({"microDollars": micro_dollars, "text": text});
-            show(&send(servers, Method::POST, &path, &settings).await?)
-        }
-        UsageCommand::Verify { file, public_key } => verify(&file, public_key.as_deref()),
-    }
-}
-
-/// `pspd audit ls`
-pub(super) async fn audit(
-    servers: &Http,
-    tenant: Option<&str>,
-    after: u64,
-    output: Output,
-) -> Result<(), Problem> {
-    let path = match tenant {
-        Some(tenant) => format!("{TENANTS}/{tenant}/audit"),
-        None => AUDIT.to_owned(),
-    };
-    let mut log = get(servers, &format!("{path}?after={after}")).await?;
-    let mut last = log["records"]
-        .as_array()
-        .and_then(|page| page.last())
-        .cloned();
-    // The server returns the records in pages.
-    while let Some(number) = last.and_then(|record| record["number"].as_u64()) {
-        let mut next = get(servers, &format!("{path}?after={number}")).await?;
-        let page = next["records"].take();
-        let page = page.as_array().map_or(&[][..], Vec::as_slice);
-        if let Some(records) = log["records"].as_array_mut() {
-            records.extend_from_slice(page);
-        }
-        last = page.last().cloned();
-    }
-    if output == Output::Json {
-        return show(&log);
-    }
-    let heads = ["NUMBER", "TIME", "BY", "WHAT", "ON"];
-    table(heads, &log["records"], |it| {
-        ["number", "time", "by", "what", "on"].map(|name| it[name].clone())
-    })
-}
-
-/// Verifies an exported ledger or audit log.
-pub(super) fn verify(file: &Path, public_key: Option<&str>) -> Result<(), Problem> {
-    let text = read_text(file)?;
-    let verified = gateway::verify_export(&text, public_key);
-    let verified =
-        verified.or_problem(Exit::Refused, || format!("{} is not whole", file.display()))?;
-    let (last, tenant) = (verified.records, verified.tenant);
-    let records = match verified.first {
-        1 => format!("{last} records"),
-        first => format!("records {first} to {last}"),
-    };
-    print(&format!(
-        "whole: {records} of {tenant}, hash {}, signed by {}",
-        verified.hash, verified.public_key
-    ))
 }

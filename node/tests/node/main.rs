@@ -7,6 +7,7 @@ mod api_of_releases;
 mod backup;
 mod bill;
 mod certificates;
+mod command_line;
 mod copies;
 mod damaged;
 mod data_of_releases;

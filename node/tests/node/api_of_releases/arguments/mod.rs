@@ -106,6 +106,7 @@ fn parse_help(help: &str) -> (Command, Vec<String>) {
     for (section, head, text) in entries {
         match section {
             "Commands" => subcommands.push(head.to_owned()),
+            "Examples" => {}
             "Arguments" => command.arguments.push(parse_argument(head, &text)),
             _ => {
                 let mut option = parse_argument(head, &text);

@@ -1,0 +1,205 @@
+//! `pspd session save` and `put`: sends a file as it is. The server detects its encoding and its form.
+//!
+//! A write that may create a session has no `Idempotency-Key` unless the user gives one, because the key would choose
+//! the session's region. Such a write is repeated only if it is by name and has no condition.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use http::Method;
+use serde_json::{Map, Value, json};
+
+use super::address::{Address, SESSIONS};
+use super::{if_at, word_of};
+use crate::cli::Output;
+use crate::cli::session::WriteOptions;
+use crate::client::http::{Answer, Call, Http, json_of};
+use crate::client::output::{self, cell};
+use crate::exit::{Exit, OrProblem as _, Problem};
+use crate::{console, progress};
+
+/// Largest file that is read, in bytes. It is the largest document that the store accepts.
+const MAX_FILE: u64 = model::limits::MAX_DOCUMENT_BYTES as u64;
+
+/// Where a file is stored.
+pub(super) struct Destination {
+    /// `None` for a new session without a name.
+    pub(super) session: Option<Address>,
+    /// Whether the name must be free.
+    pub(super) if_absent: bool,
+    pub(super) idempotency_key: Option<String>,
+}
+
+/// Stores a file, applies `--name` and `--tag`, and prints the session's id.
+pub(super) async fn store(
+    cluster: &Http,
+    file: &Path,
+    to: Destination,
+    options: WriteOptions,
+    output: Option<Output>,
+) -> Result<(), Problem> {
+    let body = read(file.to_owned()).await?;
+    progress::say(&format!("storing {} bytes", body.len()));
+    let mut stored = send(cluster, body, &to, &options).await?;
+    let answer = json_of(&stored.body)?;
+    let warnings = answer["warnings"].as_array().cloned().unwrap_or_default();
+    for warning in &warnings {
+        console::note(&format!("warning: {}", console::printable(&cell(warning))));
+    }
+    let id = answer["id"].as_str();
+    let id = id.ok_or_else(|| Problem::new(Exit::Failed, "the answer names no session"))?;
+    let labels = labels(&answer["session"], &options);
+    if !labels.is_empty() {
+        let path = Address::parse(id)?.path();
+        let call = Call::new(Method::PATCH, &path)
+            .json(Value::Object(labels).to_string().into_bytes())
+            .header("idempotency-key", new_key())
+            .header("prefer", "return=minimal");
+        stored = cluster.exchange_twice(&call).await.map_err(|problem| {
+            let text =
+                format!("the file is stored in session {id}, but setting --name and --tag failed");
+            Problem::new(Exit::Failed, text).because(problem)
+        })?;
+    }
+    let name = to.session.as_ref().filter(|session| session.is_name());
+    let result = json!({
+        "id": id, "pspName": name.map(Address::bare), "status": answer["status"],
+        "version": stored.etag.as_deref().and_then(version_in), "warnings": warnings,
+    });
+    match output {
+        Some(_) => output::compact(&result, output),
+        None => output::print(id),
+    }
+}
+
+async fn send(
+    cluster: &Http,
+    body: Vec<u8>,
+    to: &Destination,
+    options: &WriteOptions,
+) -> Result<Answer, Problem> {
+    let (method, mut path) = match &to.session {
+        Some(session) => (Method::PUT, session.path()),
+        None => (Method::POST, SESSIONS.to_owned()),
+    };
+    if let Some(format) = &options.format {
+        path = format!("{path}?format={}", word_of(format));
+    }
+    let call = Call {
+        body,
+        ..Call::new(method, &path)
+    };
+    let mut call = if_at(call, options.if_match.as_deref());
+    if to.if_absent {
+        call = call.header("if-none-match", "*");
+    }
+    let is_by_name = to.session.as_ref().is_some_and(Address::is_name);
+    let may_create = to.session.is_none() || is_by_name && options.if_match.is_none();
+    let key = to
+        .idempotency_key
+        .clone()
+        .or_else(|| (!may_create).then(new_key));
+    if let Some(key) = key {
+        return cluster
+            .exchange_twice(&call.header("idempotency-key", key))
+            .await;
+    }
+    if is_by_name && !to.if_absent {
+        return cluster.exchange_twice(&call).await;
+    }
+    cluster.exchange(&call).await.map_err(|problem| match problem.exit() {
+        Exit::Unknown => problem.hint(
+            "the session may have been created: `pspd session ls` shows it. A plain `pspd session save` is safe to repeat",
+        ),
+        _ => problem,
+    })
+}
+
+fn new_key() -> String {
+    hex::encode(rand::random::<[u8; 16]>())
+}
+
+/// The version in an `ETag`, without the suffixes for form, compression and id.
+fn version_in(etag: &str) -> Option<&str> {
+    etag.split(['"', '-', '@']).nth(1)
+}
+
+/// The merge patch that gives a stored session `--name` and `--tag`. It is empty if the session has them.
+fn labels(session: &Value, options: &WriteOptions) -> Map<String, Value> {
+    let mut patch = Map::new();
+    if let Some(name) = options
+        .name
+        .as_deref()
+        .filter(|name| session["name"] != *name)
+    {
+        patch.insert("name".to_owned(), name.into());
+    }
+    let mut tags = session["tags"].as_array().cloned().unwrap_or_default();
+    let before = tags.len();
+    for tag in &options.tags {
+        if !tags.iter().any(|known| known == tag) {
+            tags.push(tag.as_str().into());
+        }
+    }
+    if tags.len() > before {
+        patch.insert("tags".to_owned(), tags.into());
+    }
+    patch
+}
+
+/// Reads the file on another thread, so that `--timeout` also ends the wait for standard input.
+async fn read(file: PathBuf) -> Result<Vec<u8>, Problem> {
+    // A person may be typing the document.
+    progress::hide();
+    let body = tokio::task::spawn_blocking(move || read_now(&file)).await;
+    body.or_problem(Exit::Failed, || "cannot read the file".to_owned())?
+}
+
+fn read_now(file: &Path) -> Result<Vec<u8>, Problem> {
+    let mut body = Vec::new();
+    let (name, length) = if file == Path::new("-") {
+        let length = std::io::stdin()
+            .lock()
+            .take(MAX_FILE + 1)
+            .read_to_end(&mut body);
+        ("standard input".to_owned(), length)
+    } else {
+        let opened = std::fs::File::open(file);
+        let length = opened.and_then(|file| file.take(MAX_FILE + 1).read_to_end(&mut body));
+        (file.display().to_string(), length)
+    };
+    let length = length.or_problem(Exit::Usage, || format!("cannot read {name}"))?;
+    if u64::try_from(length).unwrap_or(u64::MAX) > MAX_FILE {
+        let text = format!("{name} is larger than a session may be");
+        return Err(Problem::new(Exit::Refused, text).hint("at most 50 MiB"));
+    }
+    if is_empty(&body) {
+        return Err(Problem::new(
+            Exit::Refused,
+            format!("{name} is empty: nothing was stored"),
+        ));
+    }
+    Ok(body)
+}
+
+/// Whether a file contains only whitespace, and perhaps a byte order mark.
+fn is_empty(body: &[u8]) -> bool {
+    match body {
+        [0xFF, 0xFE, text @ ..] | [0xFE, 0xFF, text @ ..] => text
+            .iter()
+            .all(|byte| *byte == 0 || byte.is_ascii_whitespace()),
+        [0xEF, 0xBB, 0xBF, text @ ..] | text => text.trim_ascii().is_empty(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_with_only_whitespace_is_empty() {
+        let empty = [&b""[..], b"\xEF\xBB\xBF\r\n", b" \n", b"\xFF\xFE\r\0\n\0"];
+        assert!(empty.iter().all(|it| is_empty(it)));
+        assert!(!is_empty(b"{}") && !is_empty(b"\xFE\xFF\0{\0}"));
+    }
+}

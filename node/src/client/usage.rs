@@ -1,0 +1,230 @@
+//! `pspd usage` and `pspd audit`: what a tenant used and owes, what was done with it, and the signed exports of both.
+
+use std::path::Path;
+use std::time::Duration;
+
+use http::Method;
+use model::calendar::Month;
+use model::time::Clock as _;
+use serde_json::{Value, json};
+
+use super::Context;
+use super::account::{Account, path_of};
+use super::file::read_text;
+use super::http::{Call, Http, get, json_of, percent_encode, send};
+use super::output::{self, cell, columns, pretty, print, table};
+use crate::cli::Output;
+use crate::cli::tenancy::{AuditCommand, UsageCommand};
+use crate::clock::SystemClock;
+use crate::console;
+use crate::exit::{Exit, OrProblem as _, Problem};
+
+/// The operator's own log.
+const AUDIT: &str = "/admin/v1/audit";
+/// Longest pause within an export.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(65);
+
+/// `pspd usage ...`
+pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<(), Problem> {
+    match command {
+        UsageCommand::Show {
+            tenant,
+            from,
+            to,
+            output,
+        } => {
+            let days = [("from", from), ("to", to)].into_iter();
+            let days =
+                days.filter_map(|(name, day)| Some(format!("{name}={}", percent_encode(&day?))));
+            let path = format!("usage?{}", days.collect::<Vec<_>>().join("&"));
+            print_usage(
+                &Account::open(context, tenant).await?.get(&path).await?,
+                output,
+            )
+        }
+        UsageCommand::Invoice {
+            tenant,
+            month,
+            output,
+        } => {
+            let (tenant, month) = match (tenant, month) {
+                (Some(only), None) if is_month(&only) => (None, Some(only)),
+                both => both,
+            };
+            let month = month.unwrap_or_else(|| Month::of(SystemClock.now()).to_string());
+            let path = format!("invoices/{}", percent_encode(&month));
+            print_invoice(
+                &Account::open(context, tenant).await?.get(&path).await?,
+                output,
+            )
+        }
+        UsageCommand::Correct {
+            tenant,
+            micro_dollars,
+            text,
+        } => {
+            let path = path_of(&tenant) + "/corrections";
+            let settings = json!({"microDollars": micro_dollars, "text": text});
+            let booked = send(&context.operator()?, Method::POST, &path, &settings).await?;
+            pretty(&booked, context.output())
+        }
+        UsageCommand::Export { format } => {
+            export(context, &format!("/api/v2/usage/export?format={format}")).await
+        }
+        UsageCommand::Verify { file, public_key } => {
+            verify(&file, public_key.as_deref(), context.output())
+        }
+    }
+}
+
+/// Whether the only argument of `invoice` is meant as a month, and not as a tenant.
+fn is_month(text: &str) -> bool {
+    text.chars()
+        .all(|c| c.is_ascii_digit() || "-./".contains(c))
+}
+
+fn print_usage(usage: &Value, output: Output) -> Result<(), Problem> {
+    if output == Output::Json {
+        return pretty(usage, None);
+    }
+    let heads = ["MONTH", "ACTIVE SESSIONS", "CLOSED"];
+    table(heads, &usage["months"], |it| {
+        ["month", "activeSessions", "closed"].map(|name| it[name].clone())
+    })?;
+    print("")?;
+    let heads = [
+        "DAY", "REGION", "CREATED", "DELETED", "WRITES", "LIVE", "BYTES",
+    ];
+    table(heads, &usage["days"], |it| {
+        let meters = &it["meters"];
+        [
+            it["day"].clone(),
+            it["region"].clone(),
+            meters["sessionsCreated"].clone(),
+            meters["sessionsDeleted"].clone(),
+            meters["writes"].clone(),
+            meters["liveSessions"].clone(),
+            meters["storedBytes"].clone(),
+        ]
+    })
+}
+
+fn print_invoice(invoice: &Value, output: Output) -> Result<(), Problem> {
+    if output == Output::Json {
+        return pretty(invoice, None);
+    }
+    let heads = ["ITEM", "QUANTITY", "UNIT MICRO-DOLLARS", "MICRO-DOLLARS"];
+    table(heads, &invoice["lines"], |it| {
+        ["item", "quantity", "unitMicroDollars", "microDollars"].map(|name| it[name].clone())
+    })?;
+    let (total, status) = (&invoice["totalMicroDollars"], cell(&invoice["status"]));
+    print(&format!("\ntotal {total} micro-dollars, {status}"))
+}
+
+/// `pspd audit ...`
+pub(crate) async fn audit(context: &Context, command: AuditCommand) -> Result<(), Problem> {
+    match command {
+        AuditCommand::Ls {
+            tenant,
+            after,
+            output,
+        } => {
+            let log = if context.has_operator_key() {
+                let path = tenant.map_or_else(|| AUDIT.to_owned(), |it| path_of(&it) + "/audit");
+                pages(&context.operator()?, &path, after).await?
+            } else {
+                own_log(Account::open(context, tenant).await?.servers(), after).await?
+            };
+            if output == Output::Json {
+                return pretty(&log, None);
+            }
+            let heads = ["NUMBER", "TIME", "BY", "WHAT", "ON"];
+            columns(
+                heads,
+                &log["records"],
+                ["number", "time", "by", "what", "on"],
+            )
+        }
+        AuditCommand::Export => export(context, "/api/v2/audit").await,
+        AuditCommand::Verify { file, public_key } => {
+            verify(&file, public_key.as_deref(), context.output())
+        }
+    }
+}
+
+/// Reads an audit log from the admin listener.
+async fn pages(servers: &Http, path: &str, after: u64) -> Result<Value, Problem> {
+    let mut log = get(servers, &format!("{path}?after={after}")).await?;
+    let mut last = log["records"]
+        .as_array()
+        .and_then(|page| page.last())
+        .cloned();
+    // The server returns the records in pages.
+    while let Some(number) = last.and_then(|record| record["number"].as_u64()) {
+        let mut next = get(servers, &format!("{path}?after={number}")).await?;
+        let page = next["records"].take();
+        let page = page.as_array().map_or(&[][..], Vec::as_slice);
+        if let Some(records) = log["records"].as_array_mut() {
+            records.extend_from_slice(page);
+        }
+        last = page.last().cloned();
+    }
+    Ok(log)
+}
+
+/// Reads the audit log of the API key's tenant, in the shape that the admin listener gives.
+async fn own_log(servers: &Http, after: u64) -> Result<Value, Problem> {
+    let path = format!("/api/v2/audit?after={after}");
+    let export = servers.call(&Call::new(Method::GET, &path)).await?;
+    let lines = export.trim_ascii_end().split(|byte| *byte == b'\n');
+    let mut records = lines.map(json_of).collect::<Result<Vec<_>, _>>()?;
+    let last = records.pop().filter(|last| last["head"].is_object());
+    let last = last.ok_or_else(|| Problem::new(Exit::Unavailable, "the log broke off"))?;
+    Ok(json!({"records": records, "of": last["head"]["records"]}))
+}
+
+/// Copies an export of the API key's tenant to standard output.
+async fn export(context: &Context, path: &str) -> Result<(), Problem> {
+    if context.output().is_some() {
+        let text = "an export is signed, so -o cannot change its form";
+        return Err(Problem::new(Exit::Usage, text).hint("leave out -o"));
+    }
+    let call = Call::new(Method::GET, path);
+    let mut response = context.sessions()?.stream_any(&call).await?;
+    let broke_off = || "the export broke off: what was printed is not whole".to_owned();
+    loop {
+        let next = tokio::time::timeout(SILENCE_TIMEOUT, response.chunk()).await;
+        let next = next.or_problem(Exit::Unavailable, broke_off)?;
+        let next = next.map_err(reqwest::Error::without_url);
+        let Some(chunk) = next.or_problem(Exit::Unavailable, broke_off)? else {
+            return Ok(());
+        };
+        if !console::part(&chunk)
+            .or_problem(Exit::Failed, || "cannot write the export".to_owned())?
+        {
+            return Ok(());
+        }
+    }
+}
+
+/// Verifies an exported ledger or audit log.
+fn verify(file: &Path, public_key: Option<&str>, output: Option<Output>) -> Result<(), Problem> {
+    let text = read_text(file)?;
+    let verified = gateway::verify_export(&text, public_key);
+    let verified =
+        verified.or_problem(Exit::Refused, || format!("{} is not whole", file.display()))?;
+    let (last, tenant) = (verified.records, verified.tenant);
+    let records = match verified.first {
+        1 => format!("{last} records"),
+        first => format!("records {first} to {last}"),
+    };
+    let text = format!(
+        "whole: {records} of {tenant}, hash {}, signed by {}",
+        verified.hash, verified.public_key
+    );
+    let result = json!({
+        "tenant": tenant, "first": verified.first, "records": last,
+        "hash": verified.hash, "publicKey": verified.public_key,
+    });
+    output::text(&text, &result, output)
+}

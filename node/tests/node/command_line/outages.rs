@@ -1,0 +1,62 @@
+//! Servers that stay silent or hang up: exit codes, `--timeout`, and the progress line.
+
+use std::io::Read as _;
+use std::net::TcpListener;
+
+use super::user::User;
+
+/// A listener that answers nothing, and a user of it.
+fn silent_server() -> (TcpListener, User) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let user = User::new()
+        .with("PSP_ENDPOINT", url)
+        .with("PSP_API_KEY", "psp_key");
+    user.write("state.json", "{}");
+    (listener, user)
+}
+
+#[test]
+fn a_timeout_ends_a_read_with_4_and_a_write_with_5() {
+    let (_listener, user) = silent_server();
+    assert!(user.ends("session ls --timeout 200ms", 4).contains("200ms"));
+    user.ends("session watch @shop --timeout 0.2", 4);
+    assert!(
+        user.ends("session save shop state.json --timeout 1", 5)
+            .contains("may have been")
+    );
+}
+
+#[test]
+fn a_broken_connection_ends_a_read_with_4_and_a_write_with_5() {
+    let (listener, user) = silent_server();
+    for (line, requests, code) in [
+        ("session get @shop", 1, 4),
+        // Repeating this one could create a second session.
+        ("session put state.json", 1, 5),
+        ("session save shop state.json", 2, 5),
+    ] {
+        std::thread::scope(|scope| {
+            scope.spawn(|| user.ends(line, code));
+            for _ in 0..requests {
+                let mut head = [0; 4096];
+                let length = listener.accept().unwrap().0.read(&mut head).unwrap();
+                let head = String::from_utf8_lossy(&head[..length]);
+                assert!(!head.contains("idempotency-key"), "{line}");
+            }
+        });
+    }
+}
+
+#[test]
+fn progress_is_shown_after_a_second_and_only_at_a_terminal() {
+    let (_listener, user) = silent_server();
+    let slow = user.at_terminal("session ls --timeout 3");
+    assert!(slow.contains(" s, working on `session ls`"), "{slow:?}");
+    assert!(slow.contains("\r\u{1b}[Kpspd: error"), "{slow:?}");
+    let quick = user.at_terminal("session ls --timeout 10ms");
+    assert!(!quick.contains("working"), "{quick:?}");
+    let piped = user.ends("session ls --timeout 1500ms", 4);
+    assert_eq!(piped.lines().count(), 1, "{piped:?}");
+    assert!(!piped.contains('\u{1b}'), "{piped:?}");
+}

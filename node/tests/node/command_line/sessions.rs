@@ -1,0 +1,168 @@
+//! `pspd session` and `pspd cluster status` against a cluster.
+
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Stdio;
+
+use model::id::SessionId;
+use serde_json::{Value, json};
+
+use super::user::User;
+use crate::support::{Cluster, until};
+
+const COOKIES_TXT: &str =
+    "# Netscape HTTP Cookie File\r\nshop.example\tFALSE\t/\tTRUE\t4102444800\tsid\tsecret\r\n";
+
+fn names(user: &User, options: &str) -> Vec<Value> {
+    let listed = user.json(&format!("session ls -o json{options}"));
+    let sessions = listed["sessions"].as_array().unwrap();
+    sessions.iter().map(|it| it["pspName"].clone()).collect()
+}
+
+#[tokio::test]
+async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
+    let cluster = Cluster::start().await;
+    let user = User::of(&cluster);
+    let utf16 = format!("\u{feff}{COOKIES_TXT}");
+    user.write(
+        "cookies.txt",
+        utf16
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect::<Vec<_>>(),
+    );
+    let id = user.text("session save shop cookies.txt --name Shop --tag a --tag b");
+    let again = user.json("session save @shop cookies.txt --tag a --format NETSCAPE -o json");
+    assert_eq!(
+        (&again["id"], &again["status"]),
+        (&json!(id), &json!("updated"))
+    );
+    let stored = user.json("session get @shop");
+    assert_eq!(
+        (&stored["name"], &stored["tags"]),
+        (&json!("Shop"), &json!(["a", "b"]))
+    );
+    for format in [
+        "psp",
+        "playwright",
+        "puppeteer",
+        "selenium",
+        "cdp",
+        "netscape",
+    ] {
+        user.text(&format!("session load shop out --format {format}"));
+        user.text(&format!("session save from-{format} out"));
+        let line = format!(
+            "session load from-{format} --format cookie-header --url https://shop.example/"
+        );
+        assert_eq!(user.text(&line), "sid=secret", "{format}");
+    }
+    let mode = user.path("out").metadata().unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+    let table = user.text("session get @shop -o table");
+    assert!(
+        table.contains("2100-01-01") && !table.contains("secret"),
+        "{table}"
+    );
+
+    user.ends("session save shop cookies.txt --if-absent", 7);
+    user.ends("session save shop cookies.txt --if-match 1.1", 7);
+    let version = again["version"].as_str().unwrap();
+    user.text(&format!(
+        "session save shop cookies.txt --if-match {version}"
+    ));
+    // A failed load leaves the file as it was.
+    user.write("out", "before");
+    user.ends("session load Shop out", 6);
+    assert_eq!(std::fs::read(user.path("out")).unwrap(), b"before");
+    user.write("odd.json", r#"{"name": "odd", "cokies": []}"#);
+    assert!(user.ends("session put odd.json", 0).contains("warning"));
+
+    assert_eq!(user.text("session rm @shop"), id);
+    user.text(&format!("session undelete {id}"));
+    assert_eq!(
+        user.json("session erase @shop --wait")["status"],
+        "complete"
+    );
+}
+
+#[tokio::test]
+async fn a_list_has_the_newest_session_first_and_shows_names() {
+    let cluster = Cluster::start().await;
+    let user = User::of(&cluster);
+    user.write("state.json", r#"{"cookies": []}"#);
+    let id = user.text("session put state.json");
+    user.text(&format!("session name {id} first"));
+    user.ends(&format!("session name {id} other"), 7);
+    for name in ["b", "c", "d", "b"] {
+        user.text(&format!("session save {name} state.json"));
+    }
+    assert_eq!(names(&user, ""), ["b", "d", "c", "first"]);
+    assert_eq!(names(&user, " --limit 2 --newest"), ["b", "d"]);
+    assert_eq!(names(&user, " --name @c"), ["c"]);
+    assert!(user.json("session ls --limit 2 -o json")["nextCursor"].is_string());
+    let table = user.text("session ls --limit 1");
+    assert!(
+        table.lines().count() == 2 && table.contains(" @b "),
+        "{table}"
+    );
+}
+
+#[tokio::test]
+async fn a_watch_prints_each_change_and_outlives_its_node() {
+    let cluster = Cluster::start().await;
+    let user = User::of(&cluster);
+    user.write("state.json", r#"{"cookies": []}"#);
+    user.text("session save shop state.json");
+    user.text("session watch @shop --timeout 2");
+    user.ends("session watch @shop --count 1 --timeout 0.5", 4);
+    user.ends("session watch @other", 6);
+    let mut watch = user.command("session watch @shop --from 1.1 -o json --timeout 90");
+    let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
+    let mut next = || serde_json::from_str::<Value>(&lines.next().unwrap().unwrap()).unwrap();
+    user.text("session save shop state.json");
+    assert_eq!(next()["version"], "1.2");
+    cluster.dev_node("kill", 0);
+    user.text("session save shop state.json");
+    assert_eq!(next()["version"], "1.3");
+    user.text("session rm @shop");
+    assert_eq!(next()["type"], "session.deleted");
+    assert!(watch.wait().unwrap().success());
+
+    // The status has the number that starts the node again.
+    let status = user.json("cluster status -o json");
+    let first = &status["nodes"][0];
+    assert_eq!((&first["id"], &first["devNode"]), (&json!(1), &json!(0)));
+    assert!(user.text("cluster status").contains("NODE  DEV NODE"));
+}
+
+#[tokio::test]
+async fn sessions_are_born_in_the_region_of_the_node_that_is_asked() {
+    let cluster = Cluster::start_regions("eu-us=20,us-ap=20,eu-ap=20").await;
+    let endpoint = cluster.record()["nodes"][1]["http"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let user = User::of(&cluster).with("PSP_ENDPOINT", endpoint);
+    user.write("state.json", r#"{"cookies": []}"#);
+    until("the node serves", async || {
+        user.run("session ls").status.success().then_some(())
+    })
+    .await;
+    for number in 0..6 {
+        for line in [
+            "put".to_owned(),
+            format!("save s{number}"),
+            format!("save t{number} --if-absent"),
+        ] {
+            let id: SessionId = user
+                .text(&format!("session {line} state.json"))
+                .parse()
+                .unwrap();
+            assert_eq!(id.birth_region().get(), 1, "{line}");
+        }
+    }
+    let line = "session put state.json --idempotency-key once";
+    assert_eq!(user.text(line), user.text(line));
+}
