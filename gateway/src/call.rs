@@ -61,9 +61,11 @@ impl FromRequest<Arc<App>> for Call {
         let (mut parts, body) = request.into_parts();
         let caller = caller(&mut parts)?;
         let call = Self::new(app, caller, parts, body);
-        // The frequent routes do not come this way: they pass the name on, and save a round trip.
-        let is_of_session = call.parts.uri.path().split('/').nth(3) == Some("sessions");
-        if is_of_session && let Ok(name @ Address::Name(_)) = &call.address {
+        // The frequent routes do not come this way: they pass the name on, and save a round trip. So does `clean`,
+        // whose repetition must find the session of its first try.
+        let path = call.parts.uri.path();
+        let needs_id = path.split('/').nth(3) == Some("sessions") && !path.ends_with("/clean");
+        if needs_id && let Ok(name @ Address::Name(_)) = &call.address {
             call.set_resolved(name.resolve(app, &call.caller).await?);
         }
         Ok(call)

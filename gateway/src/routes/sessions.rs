@@ -362,33 +362,40 @@ async fn write_named(
 ) -> Result<WriteReply, ApiError> {
     let is_put = call.parts.method == Method::PUT;
     let condition = call.condition(&header::IF_MATCH)?;
-    // Why the write must not create a session. It is the answer if there is none.
-    let refusal = match &condition {
-        _ if !is_put => Some(Code::SessionNotFound.into()),
-        Some(_) => Some(ApiError::new(
-            Code::VersionMismatch,
-            "No session has this name: leave out If-Match to create it",
-        )),
-        None => check_spending(call).await.err(),
-    };
+    let may_create = is_put && condition.is_none();
+    let has_cap = call.caller.access.spending_cap.is_some();
     let write = NamedWrite {
         name,
         request,
-        may_create: refusal.is_none(),
+        may_create: may_create && !has_cap,
         if_match: match &condition {
             Some(Condition::Tags(tags)) if !only_creates => etag::versions_by_session(tags),
             Some(_) | None => Vec::new(),
         },
         only: call.caller.access.session,
     };
-    match by_name(&call.app)?.write_named(write).await {
+    let store = by_name(&call.app)?;
+    let creation = (may_create && has_cap).then(|| write.clone());
+    let mut written = store.write_named(write).await;
+    // The spending cap is only for new sessions, and its check may wait for other regions.
+    if let (Some(creation), Err(Failure::Refused(Refused::NotFound))) = (creation, &written) {
+        check_spending(call).await?;
+        written = store
+            .write_named(NamedWrite {
+                may_create,
+                ..creation
+            })
+            .await;
+    }
+    match written {
         Ok(reply) => {
             call.set_resolved(reply.session);
             Ok(reply)
         }
-        Err(Failure::Refused(Refused::NotFound)) => {
-            Err(refusal.unwrap_or_else(|| Code::SessionNotFound.into()))
-        }
+        Err(Failure::Refused(Refused::NotFound)) if is_put && !may_create => Err(ApiError::new(
+            Code::VersionMismatch,
+            "No session has this name: leave out If-Match to create it",
+        )),
         Err(Failure::Refused(Refused::VersionMismatch { .. })) if only_creates => {
             Err(ApiError::new(
                 Code::VersionMismatch,

@@ -13,7 +13,7 @@ use model::tenant::service::KeyLookup;
 use serde_json::{Value, json};
 
 use super::{check_exists, path_part};
-use crate::address::Address;
+use crate::address::{Address, name_part};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::export::{Export, ExportFormat, ExportedLog};
@@ -84,7 +84,7 @@ pub(super) async fn make_key(mut call: Call) -> Result<Response, ApiError> {
     if let Some(session) = request
         .session
         .as_mut()
-        .filter(|text| text.starts_with('@'))
+        .filter(|text| name_part(text).is_some())
     {
         let name = Address::parse(session)?;
         *session = name.resolve(&call.app, &call.caller).await?.to_string();

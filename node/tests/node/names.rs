@@ -161,12 +161,51 @@ async fn a_session_without_a_name_can_be_given_one(cluster: &Cluster, old: &Answ
     assert_eq!(ask(cluster, "GET /@b").await.id(), old.id());
 }
 
+async fn keys_and_caps_hold_for_names(clients: &Clients) {
+    let owner = clients.key("payg");
+    let put = async |key: &str, name: &str| {
+        let path = format!("sessions/@{name}");
+        clients
+            .ask(0, key, Method::PUT, &path, json!({}))
+            .await
+            .0
+            .as_u16()
+    };
+    assert_eq!(
+        (put(owner, "own").await, put(owner, "other").await),
+        (201, 201)
+    );
+    let request = json!({"name": "agent", "session": "%40own"});
+    let (_, made) = clients.ask(0, owner, Method::POST, "keys", request).await;
+    let key = made["key"].as_str().expect("a key");
+    assert_eq!(
+        [
+            put(key, "own").await,
+            put(key, "other").await,
+            put(key, "new").await
+        ],
+        [200, 404, 404]
+    );
+    let cap = json!({"spendingCapMicroDollars": 1});
+    let (status, said) = clients.ask(0, owner, Method::PATCH, "tenant", cap).await;
+    assert_eq!(status, StatusCode::OK, "{said}");
+    let mut number = 0;
+    until("the cap refuses new names", async || {
+        number += 1;
+        (put(owner, &format!("new-{number}")).await == 402).then_some(())
+    })
+    .await;
+    assert_eq!(put(owner, "own").await, 200);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_route_takes_a_name_and_a_restore_keeps_names() {
     let cluster = Cluster::start().await;
     a_name_stands_wherever_an_id_may(&cluster).await;
     let deleted = conditions_hold_for_one_session_only(&cluster).await;
     a_session_without_a_name_can_be_given_one(&cluster, &deleted).await;
+
+    keys_and_caps_hold_for_names(&Clients::of(&cluster)).await;
 
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().to_str().unwrap();

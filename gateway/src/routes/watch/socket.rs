@@ -256,21 +256,15 @@ impl Watcher {
             Ok(()) => address.resolve(&self.app, &self.caller).await,
             Err(refused) => Err(refused),
         };
-        let session = match (resolved, &address) {
-            (Ok(session), _) => session,
-            (Err(error), Address::Id(session)) => return self.refuse(&error, Some(*session)).await,
-            (Err(error), Address::Name(name)) => {
-                return self
-                    .refuse(&error.field("pspName", name.as_str()), None)
-                    .await;
-            }
+        let session = match resolved {
+            Ok(session) => session,
+            Err(error) => return self.refuse_subscription(error, &address).await,
         };
         let most = self.app.limits.subscriptions;
         if !self.sessions.contains(&session) && self.sessions.len() >= most {
             let text = format!("A connection may watch at most {most} sessions");
-            return self
-                .refuse(&ApiError::new(Code::TooManyRequests, text), Some(session))
-                .await;
+            let error = ApiError::new(Code::TooManyRequests, text);
+            return self.refuse_subscription(error, &address).await;
         }
         match changes(&self.app, &self.caller, session, from).await {
             Ok(watch) => {
@@ -292,7 +286,22 @@ impl Watcher {
                 }
                 self.send(Message::text(text.to_string())).await
             }
-            Err(error) => self.refuse(&error, Some(session)).await,
+            Err(error) => self.refuse_subscription(error, &address).await,
+        }
+    }
+
+    /// Names the session as the client did: the key may not be allowed to know the id behind a name.
+    async fn refuse_subscription(
+        &mut self,
+        error: ApiError,
+        address: &Address,
+    ) -> Result<(), Closed> {
+        match address {
+            Address::Id(session) => self.refuse(&error, Some(*session)).await,
+            Address::Name(name) => {
+                self.refuse(&error.field("pspName", name.as_str()), None)
+                    .await
+            }
         }
     }
 
