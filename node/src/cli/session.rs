@@ -139,8 +139,8 @@ pub(crate) enum SessionCommand {
         /// Write this session instead of creating a new one: its id or `@NAME`.
         #[arg(long)]
         id: Option<String>,
-        /// Makes the command safe to repeat for 24 hours: the same key creates one session. The key then chooses the
-        /// session's region, instead of the node that is asked.
+        /// Makes the command safe to repeat for 24 hours: the same key creates one session. Without `--id`, the key then
+        /// chooses the session's region, instead of the node that is asked.
         #[arg(long, value_name = "KEY")]
         idempotency_key: Option<String>,
         #[command(flatten)]

@@ -117,7 +117,7 @@ async fn for_each(
     for session in sessions.collect::<Result<Vec<_>, _>>()? {
         let path = session.path() + route;
         let answer = json_of(&cluster.call(&Call::new(method.clone(), &path)).await?)?;
-        // A deleted session has no name, so `undelete` needs the id.
+        // The name may pass to another session, and the id cannot.
         let id = if session.is_name() {
             cell(&answer["id"])
         } else {
@@ -197,7 +197,14 @@ pub(super) async fn erase(
     waits: bool,
     output: Option<Output>,
 ) -> Result<(), Problem> {
-    let mut receipt = json_of(&cluster.call_with_retries(&Call::new(method, path)).await?)?;
+    let call = Call::new(method, path);
+    // A repetition by name would erase the session that has the name by then.
+    let answer = if path.contains("/@") {
+        cluster.call(&call).await
+    } else {
+        cluster.call_with_retries(&call).await
+    };
+    let mut receipt = json_of(&answer?)?;
     // The erasure frees a session's name: from now on, only its id finds the receipt.
     let path = match receipt["id"].as_str() {
         Some(id) if path.starts_with(SESSIONS) => Address::parse(id)?.path() + "/erase",

@@ -1,7 +1,7 @@
 //! `pspd session save` and `put`: sends a file as it is. The server detects its encoding and its form.
 //!
-//! A write that may create a session has no `Idempotency-Key` unless the user gives one, because the key would choose
-//! the session's region. Such a write is repeated only if it is by name and has no condition.
+//! A write has an `Idempotency-Key`, and is repeated once if its outcome is unknown. A new session without a name has
+//! none unless the user gives one, because that key would choose its region.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -93,23 +93,15 @@ async fn send(
     if to.if_absent {
         call = call.header("if-none-match", "*");
     }
-    let is_by_name = to.session.as_ref().is_some_and(Address::is_name);
-    let may_create = to.session.is_none() || is_by_name && options.if_match.is_none();
-    let key = to
-        .idempotency_key
-        .clone()
-        .or_else(|| (!may_create).then(new_key));
-    if let Some(key) = key {
+    let key = to.idempotency_key.clone();
+    if let Some(key) = key.or_else(|| to.session.is_some().then(new_key)) {
         return cluster
             .exchange_twice(&call.header("idempotency-key", key))
             .await;
     }
-    if is_by_name && !to.if_absent {
-        return cluster.exchange_twice(&call).await;
-    }
     cluster.exchange(&call).await.map_err(|problem| match problem.exit() {
         Exit::Unknown => problem.hint(
-            "the session may have been created: `pspd session ls` shows it. A plain `pspd session save` is safe to repeat",
+            "the session may have been created: `pspd session ls` shows it. `pspd session save` is safe to repeat",
         ),
         _ => problem,
     })

@@ -35,6 +35,8 @@ fn a_broken_connection_ends_a_read_with_4_and_a_write_with_5() {
         // Repeating this one could create a second session.
         ("session put state.json", 1, 5),
         ("session save shop state.json", 2, 5),
+        // And this one could erase a later session of the name.
+        ("session erase @shop", 1, 5),
     ] {
         std::thread::scope(|scope| {
             scope.spawn(|| user.ends(line, code));
@@ -42,7 +44,7 @@ fn a_broken_connection_ends_a_read_with_4_and_a_write_with_5() {
                 let mut head = [0; 4096];
                 let length = listener.accept().unwrap().0.read(&mut head).unwrap();
                 let head = String::from_utf8_lossy(&head[..length]);
-                assert!(!head.contains("idempotency-key"), "{line}");
+                assert_eq!(head.contains("idempotency-key"), requests == 2, "{line}");
             }
         });
     }
