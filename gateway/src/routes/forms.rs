@@ -143,6 +143,7 @@ pub(super) async fn import(body: &Bytes, form: Option<Form>) -> Result<Imported,
         body,
         warnings: Vec::new(),
         storage: None,
+        is_empty: false,
     };
     if body.len() <= SNIFF_INLINE_BYTES && is_plain(&body) {
         return Ok(plain(body));
@@ -158,7 +159,7 @@ pub(super) async fn import(body: &Bytes, form: Option<Form>) -> Result<Imported,
     Ok(sized(size, convert).await??)
 }
 
-/// Adds the warnings about a stored document: fields that may be misspelled, and cookies without a domain.
+/// Adds the warnings about a stored document: fields that may be misspelled, and doubtful cookies.
 pub(super) async fn add_document_warnings(
     stored: &StoredSession,
     warnings: &mut Vec<String>,
@@ -171,7 +172,7 @@ pub(super) async fn add_document_warnings(
             unknown.join(", ")
         ));
     }
-    if sections.len() > SNIFF_INLINE_BYTES || forms::lacks_domains(sections) {
+    if sections.len() > SNIFF_INLINE_BYTES || forms::has_doubtful_cookies(sections) {
         let sections = sections.clone();
         let mut found = sized(sections.len(), move || {
             forms::stored_cookie_warnings(&sections)

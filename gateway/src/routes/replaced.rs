@@ -27,7 +27,8 @@ pub(super) struct Earlier {
 /// When the earlier login is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lookup {
-    /// Before the write. This is for forms that have only cookies: their users may not know of the other storage.
+    /// Before the write. This is for forms that have only cookies, whose users may not know of the other storage, and
+    /// for a login without cookies.
     Before,
     /// From the nearest replica while the write runs, which never waits for it.
     Meanwhile,
@@ -102,20 +103,26 @@ pub(super) fn warning(
     }
     let earlier =
         earlier.filter(|it| it.session == written.session && it.version < written.version);
-    let Some(Earlier { storage, .. }) = earlier else {
-        let text = "the body replaced the whole login: localStorage and IndexedDB were removed, if it had any";
-        return (lookup == Lookup::Before).then(|| text.to_owned());
+    let parts = |storage: Storage| {
+        [
+            storage.has_cookies,
+            storage.has_origins,
+            storage.has_databases,
+        ]
     };
-    let removed = match (
-        storage.has_origins && !now.has_origins,
-        storage.has_databases && !now.has_databases,
-    ) {
-        (true, true) => "`origins` (localStorage), `indexedDB`",
-        (true, false) => "`origins` (localStorage)",
-        (false, true) => "`indexedDB`",
-        (false, false) => return None,
+    let (had, text) = match earlier {
+        Some(earlier) => (parts(earlier.storage), "what it does not have"),
+        None if lookup == Lookup::Before => {
+            ([true; 3], "what it does not have, if the session had it")
+        }
+        None => return None,
     };
-    Some(format!(
-        "the body replaced the whole login, and removed what it does not have: {removed}"
-    ))
+    let removed: Vec<&str> = ["`cookies`", "`origins` (localStorage)", "`indexedDB`"]
+        .into_iter()
+        .zip(had.into_iter().zip(parts(now)))
+        .filter_map(|(name, (had, has))| (had && !has).then_some(name))
+        .collect();
+    let names = removed.join(", ");
+    (!removed.is_empty())
+        .then(|| format!("the body replaced the whole login, and removed {text}: {names}"))
 }

@@ -55,7 +55,12 @@ pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Resp
     let (op, warnings) = match creation {
         Creation::V1 => (WriteOp::CreateV1(Blob(body.bytes.clone())), Vec::new()),
         Creation::V2 => {
-            let imported = forms::import(&body.bytes, named).await?;
+            let mut imported = forms::import(&body.bytes, named).await?;
+            if imported.is_empty {
+                imported
+                    .warnings
+                    .push(Imported::empty_warning(true).to_owned());
+            }
             (WriteOp::Create(Blob(imported.body)), imported.warnings)
         }
     };
@@ -90,13 +95,14 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
         body: document,
         mut warnings,
         storage,
+        is_empty,
     } = forms::import(&body.bytes, named).await?;
     let (session, op) = (Some(address), WriteOp::Put(Blob(document)));
     let change = Write { session, op, body };
-    let done = match storage.filter(|storage| !storage.has_origins || !storage.has_databases) {
+    let done = match storage.filter(|it| !(it.has_cookies && it.has_origins && it.has_databases)) {
         Some(storage) => {
             let is_state = named == Some(Form::Playwright) || storage.has_origins;
-            let lookup = if is_state {
+            let lookup = if is_state && storage.has_cookies {
                 Lookup::Meanwhile
             } else {
                 Lookup::Before
@@ -115,8 +121,12 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
         }
         None => write(&call, change).await?,
     };
+    let has_created = done.reply.version == Version::FIRST;
+    if is_empty {
+        warnings.push(Imported::empty_warning(has_created).to_owned());
+    }
     let done = AppliedWrite { warnings, ..done };
-    if done.reply.version == Version::FIRST {
+    if has_created {
         return done.created(&call, Format::Psp).await;
     }
     done.answer(StatusCode::OK, "updated", Format::Psp)

@@ -12,7 +12,7 @@ const FILE: &str = "# Netscape HTTP Cookie File\n#HttpOnly_.shop.test\tTRUE\t/\t
      www.shop.test\tFALSE\t/cart\tFALSE\t0\tcart\t\n";
 const CDP: &str = r#"{"cookies":[{"name":"sid","value":"s3cret","domain":".shop.test","path":"/","expires":1896091200,"httpOnly":true,"secure":true,"sameSite":"Lax"},{"name":"cart","value":"","domain":"www.shop.test","path":"/cart","httpOnly":false,"secure":false,"sameSite":"Lax"}]}"#;
 
-fn stored(body: impl AsRef<[u8]>, form: Option<Form>) -> (Sections, String) {
+pub(crate) fn stored(body: impl AsRef<[u8]>, form: Option<Form>) -> (Sections, String) {
     let imported = import(&Bytes::copy_from_slice(body.as_ref()), form).unwrap();
     (
         create(&imported.body).unwrap().sections,
@@ -20,11 +20,11 @@ fn stored(body: impl AsRef<[u8]>, form: Option<Form>) -> (Sections, String) {
     )
 }
 
-fn given(sections: &Sections, output: Output) -> String {
+pub(crate) fn given(sections: &Sections, output: Output) -> String {
     String::from_utf8(export(sections, output).unwrap().body).unwrap()
 }
 
-fn error(body: &str, form: Option<Form>) -> String {
+pub(crate) fn error(body: &str, form: Option<Form>) -> String {
     let refused = import(&Bytes::from(body.to_owned()), form).err();
     refused.expect("the body is refused").to_string()
 }
@@ -82,7 +82,6 @@ fn every_output_is_an_input() {
 #[test]
 fn a_psp_body_is_recognized_without_an_import() {
     for body in [
-        "",
         "\u{feff} {\"id\":\"x\",\"cookies\":[{\"name\":\"opfs?\",\"session\":true}]}",
         r#"{"origins":[],"indexedDB":[],"name":"a \"}\" b"}"#,
         r#"{"indexedDB": [ {"origin":"x"} ],"playwright":{"origins":[{"extra":{"opfs":[]}}]}}"#,
@@ -91,8 +90,8 @@ fn a_psp_body_is_recognized_without_an_import() {
     }
     for body in [
         r#"{"id":"x","status":"created","session":{"name":"a"}}"#,
-        r#"{"origins":[{"origin":"x","indexedDB" : []}]}"#,
-        r#"{"origins":[{"origin":"x","opfs":[]}]}"#,
+        r#"{"cookies":[],"origins":[{"origin":"x","indexedDB" : []}]}"#,
+        r#"{"cookies":[],"origins":[{"origin":"x","opfs":[]}]}"#,
     ] {
         assert!(!is_plain_psp(body.as_bytes()), "{body}");
         assert!(
@@ -116,15 +115,6 @@ fn a_psp_body_that_looks_like_another_form_is_stored_as_it_is() {
 }
 
 #[test]
-fn a_name_beside_a_storage_state_belongs_to_the_session() {
-    let (sections, _) = stored(
-        r#"{"name":"shop","origins":[{"origin":"x","opfs":[]}]}"#,
-        None,
-    );
-    assert_eq!(sections.summary().name, "shop");
-}
-
-#[test]
 fn a_body_that_cannot_be_understood_is_refused_with_the_cause() {
     for (body, form, cause) in [
         ("s3cret", None, "neither JSON nor"),
@@ -134,7 +124,7 @@ fn a_body_that_cannot_be_understood_is_refused_with_the_cause() {
         ("{}", Some(Form::Cdp), "without `cookies`"),
         ("[]", Some(Form::Netscape), "no cookies.txt"),
         (
-            r#"{"session":{"x":"s3cret"}}"#,
+            r#"{"id":"x","status":"created","session":{"x":"s3cret"}}"#,
             None,
             "no field of a session",
         ),

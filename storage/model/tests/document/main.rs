@@ -9,6 +9,8 @@ mod corpus;
 #[cfg(test)]
 mod forms;
 #[cfg(test)]
+mod forms_in_doubt;
+#[cfg(test)]
 mod large;
 #[cfg(test)]
 mod node;

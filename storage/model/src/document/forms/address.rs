@@ -34,14 +34,14 @@ impl Address {
         (is_valid && port.bytes().all(|byte| byte.is_ascii_digit())).then(|| Self {
             is_secure,
             host: host.to_ascii_lowercase(),
-            path: format!("/{path}"),
+            path: without_dot_segments(path),
         })
     }
 
     /// Whether a cookie with this domain is for the host. A leading dot includes subdomains.
     pub(super) fn has_domain(&self, domain: &str) -> bool {
         match domain.strip_prefix('.') {
-            Some(parent) => is_within(&self.host, parent),
+            Some(parent) => is_of_site(&self.host, parent),
             None => self.host.eq_ignore_ascii_case(domain),
         }
     }
@@ -57,6 +57,30 @@ impl Address {
         let is_local = matches!(self.host.as_str(), "127.0.0.1" | "[::1]");
         self.is_secure || is_local || is_within(&self.host, "localhost")
     }
+}
+
+/// The absolute path with `.` and `..` resolved. `path` lacks the first slash. Browsers also read `%2e` as a dot here.
+fn without_dot_segments(path: &str) -> String {
+    let (mut resolved, mut is_folder) = (String::new(), false);
+    for segment in path.split('/') {
+        let dots = segment.to_ascii_lowercase().replace("%2e", ".");
+        is_folder = dots == "." || dots == "..";
+        if dots == ".." {
+            resolved.truncate(resolved.rfind('/').unwrap_or(0));
+        } else if !is_folder {
+            resolved.extend(["/", segment]);
+        }
+    }
+    if is_folder {
+        resolved.push('/');
+    }
+    resolved
+}
+
+/// Whether `host` shares the cookies of `parent`. A name without a dot, such as `com`, shares them with no other host.
+pub(super) fn is_of_site(host: &str, parent: &str) -> bool {
+    host.eq_ignore_ascii_case(parent)
+        || (parent.trim_matches('.').contains('.') && is_within(host, parent))
 }
 
 /// Whether the text has only characters of a host name or an IP address.

@@ -11,6 +11,7 @@ use super::super::text::{Text, push_json};
 use super::super::tokenizer::Reader;
 use super::address::Address;
 use super::expiry::{self, NO_END};
+use super::warnings::Warnings;
 
 /// What a flag may be, for errors.
 pub(super) const FLAG: &str = "true or false";
@@ -120,11 +121,11 @@ impl<'a> Sent<'a> {
             .transpose()
     }
 
-    fn expires(&self) -> Result<String, BadField> {
+    fn expires(&self, of_number: fn(&[u8]) -> String) -> Result<String, BadField> {
         let mut names = ["expires", "expiry", "expirationDate"].into_iter();
         match names.find_map(|field| Some((field, self.get(field)?))) {
             None => Ok(NO_END.to_owned()),
-            Some((_, number @ [b'-' | b'0'..=b'9', ..])) => Ok(expiry::of_number(number)),
+            Some((_, number @ [b'-' | b'0'..=b'9', ..])) => Ok(of_number(number)),
             Some((field, json)) => {
                 let expected = expiry::EXPECTED;
                 let end = scalar(json).and_then(|text| expiry::of_text(&text));
@@ -161,8 +162,20 @@ impl<'a> Sent<'a> {
 }
 
 impl<'a> Cookie<'a> {
-    /// Reads the members of a cookie.
+    /// Reads the members of a cookie in a tool's form.
     pub(super) fn read(members: &[(Text<'a>, &'a [u8])]) -> Result<Self, BadField> {
+        Self::read_with(members, expiry::of_number)
+    }
+
+    /// Reads the members of a cookie in a document. Its expiry means what it means to the store.
+    pub(super) fn read_stored(members: &[(Text<'a>, &'a [u8])]) -> Result<Self, BadField> {
+        Self::read_with(members, expiry::of_stored_number)
+    }
+
+    fn read_with(
+        members: &[(Text<'a>, &'a [u8])],
+        of_number: fn(&[u8]) -> String,
+    ) -> Result<Self, BadField> {
         let (mut sent, mut rest) = (Sent(Vec::new()), Vec::new());
         for (key, value) in members.iter().filter(|(_, value)| *value != b"null") {
             let exact = FIELDS.into_iter().find(|name| key.is(name));
@@ -184,7 +197,7 @@ impl<'a> Cookie<'a> {
                 "host"
             })?,
             path: sent.text("path")?,
-            expires: sent.expires()?,
+            expires: sent.expires(of_number)?,
             http_only: sent.flag("httpOnly")?.unwrap_or(false),
             secure: sent.flag("secure")?.unwrap_or(false),
             same_site: same_site(&sent.text("sameSite")?),
@@ -236,6 +249,13 @@ impl<'a> Cookie<'a> {
     /// The expiry in seconds; `None` for a cookie that is valid until the browser closes.
     pub(super) fn end(&self) -> Option<f64> {
         self.expires.parse().ok().filter(|seconds| *seconds > 0.0)
+    }
+
+    /// Warns of an expiry that is probably a mistake.
+    pub(super) fn review_end(&self, warnings: &mut Warnings) {
+        if let Some(text) = self.end().and_then(expiry::doubt) {
+            warnings.add(text, self.name());
+        }
     }
 
     /// The fields that all tools have, with the protocol's names.

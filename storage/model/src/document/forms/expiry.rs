@@ -2,6 +2,8 @@
 //!
 //! A text that could mean two points in time, such as `01/02/2030`, is refused.
 
+use std::ops::Range;
+
 use super::super::clean::{expiry_text, seconds};
 use super::super::date::parse_date;
 use super::super::text::Text;
@@ -13,8 +15,34 @@ pub(super) const EXPECTED: &str = "seconds or milliseconds since 1970, 0 for a s
 /// The expiry of a cookie that is valid until the browser closes.
 pub(super) const NO_END: &str = "-1";
 
-/// A JSON number in seconds or milliseconds, as seconds or [`NO_END`].
+/// The years 1990 to 2200, in seconds. Another expiry is probably a duration, a spreadsheet's count of days, or a date
+/// without separators.
+const LIKELY_SECONDS: Range<f64> = 631_152_000.0..7_289_654_400.0;
+/// The years 2010 to 2200, in microseconds. A row of nines, which means "never", is outside.
+const MICROSECONDS: Range<f64> = 1_262_304_000e6..7_289_654_400e6;
+
+/// The warning for an expiry in seconds that is probably a mistake.
+pub(super) fn doubt(end: f64) -> Option<&'static str> {
+    (!LIKELY_SECONDS.contains(&end)).then_some(if end < LIKELY_SECONDS.start {
+        "cookies expired before 1990, so browsers drop them (an expiry counts seconds since 1970)"
+    } else {
+        "cookies expire after the year 2200, which may be a mistake (an expiry counts seconds since 1970)"
+    })
+}
+
+/// The seconds of a JSON number that counts microseconds.
+pub(super) fn of_microseconds(number: &[u8]) -> Option<f64> {
+    let number: f64 = std::str::from_utf8(number).ok()?.parse().ok()?;
+    MICROSECONDS.contains(&number).then(|| number / 1e6)
+}
+
+/// A JSON number in seconds, milliseconds or microseconds, as seconds or [`NO_END`].
 pub(super) fn of_number(number: &[u8]) -> String {
+    of_microseconds(number).map_or_else(|| of_stored_number(number), |seconds| seconds.to_string())
+}
+
+/// A JSON number in a document, where it counts seconds or milliseconds, as seconds or [`NO_END`].
+pub(super) fn of_stored_number(number: &[u8]) -> String {
     let seconds = expiry_text(&[(Text::new(b"expires", false), number)]);
     seconds.map_or_else(
         || NO_END.to_owned(),

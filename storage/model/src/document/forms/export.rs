@@ -3,6 +3,7 @@
 //! The result of [`export`] depends only on the document and the form. So it has expired cookies, too.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
@@ -18,12 +19,12 @@ use super::super::playwright::{
 };
 use super::super::sections::Sections;
 use super::super::text::Text;
-use super::address::{Address, is_within};
+use super::address::{Address, is_of_site, is_within};
 use super::browser::accepted;
 use super::cookie::{Cookie, Fields, push_item, quoted, scalar};
 use super::import::Storage;
-use super::netscape;
 use super::warnings::Warnings;
+use super::{expiry, netscape};
 
 /// A form in which a login is given out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -112,45 +113,77 @@ pub fn cookie_header(
     url: &Address,
     now: UnixMillis,
 ) -> Result<Exported, DocumentError> {
-    let (mut warnings, mut pairs) = (Warnings::default(), Vec::new());
-    for_each_accepted(sections, &mut warnings, |cookie, _, _| {
-        let is_alive = cookie.end().is_none_or(|end| end > seconds(now));
-        let is_here = url.has_domain(&cookie.domain) && url.has_path(&cookie.path);
-        if is_alive
-            && is_here
-            && (url.is_trusted() || !cookie.secure)
-            && is_in_partition(&cookie, &url.host)
+    let (mut warnings, mut jar) = (Warnings::default(), BTreeMap::new());
+    for_each_accepted(sections, &mut warnings, |cookie, _, warnings| {
+        let name = cookie.name();
+        if !cookie.domain.is_ascii() {
+            warnings.add(
+                "cookies whose domain is not ASCII match no URL; save them with its xn-- form",
+                name,
+            );
+        }
+        if !url.has_domain(&cookie.domain)
+            || !url.has_path(&cookie.path)
+            || !is_in_partition(&cookie, &url.host)
         {
-            let equals = if cookie.name().is_empty() { "" } else { "=" };
-            pairs.push((
-                cookie.path.len(),
-                [cookie.name(), equals, cookie.value()].concat(),
-            ));
+            return Ok(());
+        }
+        let is_alive = cookie.end().is_none_or(|end| end > seconds(now));
+        let equals = if name.is_empty() { "" } else { "=" };
+        let pair = (is_alive && (url.is_trusted() || !cookie.secure))
+            .then(|| [name, equals, cookie.value()].concat());
+        let partition = cookie.partition.as_ref();
+        let identity = (
+            name.to_owned(),
+            cookie.domain.to_ascii_lowercase(),
+            cookie.path.clone(),
+            partition.map(|it| (it.site.to_ascii_lowercase(), it.has_cross_site_ancestor)),
+        );
+        // As in a browser, a later cookie takes the place of an earlier one, even if it is not sent itself.
+        let count = jar.len();
+        let order = (Reverse(cookie.path.len()), count);
+        jar.entry(identity).or_insert((order, None)).1 = pair;
+        if jar.len() == count {
+            warnings.add(
+                "of cookies with the same name, domain, path and partition, only the last counts",
+                name,
+            );
         }
         Ok(())
     })?;
-    pairs.sort_by_key(|(path_length, _)| Reverse(*path_length));
-    let pairs: Vec<String> = pairs.into_iter().map(|(_, pair)| pair).collect();
+    let mut pairs: Vec<_> = jar.into_values().collect();
+    pairs.sort_by_key(|(order, _)| *order);
+    let pairs: Vec<String> = pairs.into_iter().filter_map(|(_, pair)| pair).collect();
     Ok(Exported {
         body: pairs.join("; ").into(),
         warnings: warnings.finish(),
     })
 }
 
-/// Whether a cookie of the document seems to have no domain. This counts a word, and parses nothing.
+/// Whether a cookie of the document seems to have no domain, or the login an unlikely expiry. This counts a word and
+/// reads the summary; it parses nothing.
 #[must_use]
-pub fn lacks_domains(sections: &Sections) -> bool {
+pub fn has_doubtful_cookies(sections: &Sections) -> bool {
     static DOMAIN: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"domain\":\""));
     let domains = DOMAIN.find_iter(sections.text(Field::Cookies).unwrap_or_default());
-    (domains.count() as u64) < sections.summary().cookie_count
+    let summary = sections.summary();
+    (domains.count() as u64) < summary.cookie_count
+        || summary
+            .login_expires
+            .map(seconds)
+            .and_then(expiry::doubt)
+            .is_some()
 }
 
-/// The warnings that an export would have, if the document [`lacks_domains`].
+/// The warnings that an export would have and those about expiries, if the document [`has_doubtful_cookies`].
 #[must_use]
 pub fn stored_cookie_warnings(sections: &Sections) -> Vec<String> {
     let mut warnings = Warnings::default();
-    if lacks_domains(sections)
-        && for_each_accepted(sections, &mut warnings, |_, _, _| Ok(())).is_ok()
+    let review = |cookie: Cookie<'_>, _: &[u8], warnings: &mut Warnings| {
+        cookie.review_end(warnings);
+        Ok(())
+    };
+    if has_doubtful_cookies(sections) && for_each_accepted(sections, &mut warnings, review).is_ok()
     {
         return warnings.finish();
     }
@@ -174,13 +207,13 @@ fn for_each_accepted(
     }
     for_each_cookie(sections, |stored, usual| {
         // A document can have any value in a field that the protocol does not define.
-        let cookie = Cookie::read(stored).or_else(|_unreadable| {
+        let cookie = Cookie::read_stored(stored).or_else(|_unreadable| {
             let name = field(stored, "name").and_then(scalar).unwrap_or_default();
             warnings.add(
                 "cookies with an unreadable expiry or flag are given out without it",
                 &name,
             );
-            Cookie::read(&protocol_fields(stored))
+            Cookie::read_stored(&protocol_fields(stored))
         });
         match cookie.ok().and_then(|cookie| accepted(cookie, warnings)) {
             Some(cookie) => each(cookie, usual, warnings),
@@ -307,5 +340,5 @@ fn is_of_another_site(cookie: &Cookie<'_>) -> bool {
 fn is_in_partition(cookie: &Cookie<'_>, host: &str) -> bool {
     let partition = cookie.partition.as_ref();
     partition
-        .is_none_or(|it| Address::parse(&it.site).is_some_and(|site| is_within(host, &site.host)))
+        .is_none_or(|it| Address::parse(&it.site).is_some_and(|site| is_of_site(host, &site.host)))
 }

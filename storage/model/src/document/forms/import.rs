@@ -1,7 +1,7 @@
 //! Finds the form of a body, and converts it to the body of a document.
 //!
-//! The order of detection: `cookies.txt`, a list of cookies, the answer of a write, a storage state with `indexedDB` or
-//! `opfs` in an origin, a PSP document. A PSP document is only converted to UTF-8; the store checks it.
+//! The order of detection: `cookies.txt`, a list of cookies, the answer of a write, a storage state, a PSP document.
+//! A PSP document is only converted to UTF-8; the store checks it.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::limits::MAX_DOCUMENT_BYTES;
 use super::super::compact::part;
 use super::super::error::DocumentError;
 use super::super::field::{COOKIE, Field, ValueType, check_field};
-use super::super::members::{members, members_text};
+use super::super::members::members;
 use super::super::playwright::{Members, field, from_playwright, push_members};
 use super::super::sections::Sections;
 use super::super::text::Text;
@@ -18,10 +18,11 @@ use super::super::token::Kind;
 use super::super::tokenizer::Reader;
 use super::browser::accepted;
 use super::cookie::{Cookie, is_named, push_item};
+use super::kind::{ObjectKind, is_of_document, kind_of};
 use super::sniff::ANSWER_FIELDS;
 use super::unicode::to_utf8;
 use super::warnings::Warnings;
-use super::{netscape, refused};
+use super::{expiry, netscape, refused};
 
 /// A form that a client can name for its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,11 +49,28 @@ pub struct Imported {
     pub warnings: Vec<String>,
     /// For a body that replaces the whole login, the storage that it has. `None` for a PSP document.
     pub storage: Option<Storage>,
+    /// Whether the body is empty or `[]`, and so a PSP document without fields.
+    pub is_empty: bool,
 }
 
-/// Which kinds of storage a login has beside its cookies.
+impl Imported {
+    /// The warning for a body that [is empty](Self::is_empty), by whether its write has created the session.
+    #[must_use]
+    pub const fn empty_warning(has_created: bool) -> &'static str {
+        if has_created {
+            "the body is empty or `[]`, so the session was created with nothing in it"
+        } else {
+            "the body is empty or `[]`, so nothing was changed; to remove all cookies and storage, send `[]` with \
+             `?format=playwright`"
+        }
+    }
+}
+
+/// Which kinds of storage a login has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Storage {
+    /// Cookies.
+    pub has_cookies: bool,
     /// Origins, with their localStorage.
     pub has_origins: bool,
     /// IndexedDB.
@@ -69,6 +87,7 @@ impl Storage {
     fn with<'a>(text: impl Fn(Field) -> Option<&'a [u8]>) -> Self {
         let has = |field| text(field).is_some_and(|list| list != b"[]");
         Self {
+            has_cookies: has(Field::Cookies),
             has_origins: has(Field::Origins),
             has_databases: has(Field::IndexedDb),
         }
@@ -79,8 +98,6 @@ const FORMS: &str = "send a session as a JSON object, a storage state of Playwri
      cookies.txt";
 /// Members that repeat others, or that number a cookie within one browser.
 const BOOKKEEPING: [&str; 4] = ["size", "session", "storeId", "id"];
-/// An earlier expiry, in 1973, is probably a duration or a spreadsheet's count of days.
-const EARLIEST_LIKELY_END: f64 = 1e8;
 
 /// Converts a body in the given form, or in the detected one.
 ///
@@ -117,6 +134,8 @@ pub fn import(body: &Bytes, form: Option<Form>) -> Result<Imported, DocumentErro
     };
     let storage = login.as_deref().map(members).transpose()?;
     let storage = storage.map(|login| Storage::with(|part| field(&login, part.name())));
+    let tokens = || text.iter().filter(|byte| !byte.is_ascii_whitespace());
+    let is_empty = login.is_none() && (tokens().next().is_none() || tokens().eq(b"[]"));
     let body = login.map_or(text, Bytes::from);
     within_limit(&body)?;
     let warnings = warnings.finish();
@@ -124,6 +143,7 @@ pub fn import(body: &Bytes, form: Option<Form>) -> Result<Imported, DocumentErro
         body,
         warnings,
         storage,
+        is_empty,
     })
 }
 
@@ -167,7 +187,7 @@ fn within_limit(text: &[u8]) -> Result<(), DocumentError> {
 }
 
 /// Passes the position and the text of each element of a list to `each`.
-fn for_each<'a>(
+pub(super) fn for_each<'a>(
     list: &'a [u8],
     name: &'static str,
     mut each: impl FnMut(usize, &'a [u8]) -> Result<(), DocumentError>,
@@ -185,64 +205,39 @@ fn for_each<'a>(
 /// The login in the answer of a write or in a storage state. `None` for a PSP document.
 fn from_object(object: &[u8], warnings: &mut Warnings) -> Result<Option<Vec<u8>>, DocumentError> {
     let object = members(object)?;
-    let is_of_document = |key: Text<'_>| Field::of_key(key).is_some() || key.is("timestamps");
-    if let Some(session @ [b'{', ..]) = field(&object, "session")
-        && !object.iter().any(|(key, _)| is_of_document(*key))
-    {
-        for (key, _) in &object {
-            if !key.is("session") && !ANSWER_FIELDS.iter().any(|name| key.is(name)) {
-                warnings.add("fields beside `session` are not kept", &key.lossy());
-            }
+    match kind_of(&object)? {
+        ObjectKind::Answer(session) => from_answer(&object, session, warnings).map(Some),
+        ObjectKind::State => from_state(object, warnings).map(Some),
+        ObjectKind::Mixed => {
+            warnings.add(
+                "the body mixes a session with a storage state; without `format=playwright` it is stored as a \
+                 session, and Playwright does not get the `indexedDB` and `opfs` inside",
+                "origins",
+            );
+            Ok(None)
         }
-        let mut session = members(session)?;
-        if !session.iter().any(|(key, _)| is_of_document(*key)) {
-            return Err(refused(format!(
-                "the body's field `session` has no field of a session; {FORMS}"
-            )));
+        ObjectKind::Document => Ok(None),
+    }
+}
+
+fn from_answer(
+    answer: &Members<'_>,
+    session: &[u8],
+    warnings: &mut Warnings,
+) -> Result<Vec<u8>, DocumentError> {
+    for (key, _) in answer {
+        if !key.is("session") && !ANSWER_FIELDS.iter().any(|name| key.is(name)) {
+            warnings.add("fields beside `session` are not kept", &key.lossy());
         }
-        session.retain(|(key, value)| !is_of_document(*key) || *value != b"null");
-        return Ok(Some(whole_login(session)));
     }
-    let Some(origins @ [b'[', ..]) = field(&object, "origins") else {
-        return Ok(None);
-    };
-    let (mut is_state, mut has_psp_storage) = (false, false);
-    for_each(origins, "origins", |_, origin| {
-        let origin = members(origin)?;
-        is_state |= field(&origin, "indexedDB")
-            .or_else(|| field(&origin, "opfs"))
-            .is_some();
-        let storage = field(&origin, "localStorage").unwrap_or_default();
-        has_psp_storage |= storage.starts_with(b"{") || storage.starts_with(b"[{\"key\":");
-        Ok(())
-    })?;
-    if !is_state {
-        return Ok(None);
+    let mut session = members(session)?;
+    if !session.iter().any(|(key, _)| is_of_document(*key)) {
+        return Err(refused(format!(
+            "the body's field `session` has no field of a session; {FORMS}"
+        )));
     }
-    if has_psp_storage
-        || field(&object, "indexedDB")
-            .or_else(|| field(&object, "playwright"))
-            .is_some()
-    {
-        warnings.add(
-            "the body mixes a session with a storage state; it is stored as a session, and Playwright does not get \
-             the `indexedDB` and `opfs` inside",
-            "origins",
-        );
-        return Ok(None);
-    }
-    // A name or tags beside the state belong to the session.
-    let is_beside = |key: Text<'_>| is_of_document(key) && !key.is("cookies") && !key.is("origins");
-    let (beside, state): (Members<'_>, Members<'_>) =
-        object.into_iter().partition(|(key, _)| is_beside(*key));
-    let mut login = from_state(state, warnings)?;
-    let mut more = Vec::new();
-    push_members(&beside, &mut more);
-    if let Some(more) = members_text(&more) {
-        login.pop();
-        login.extend([b",", more, b"}"].concat());
-    }
-    Ok(Some(login))
+    session.retain(|(key, value)| !is_of_document(*key) || *value != b"null");
+    Ok(whole_login(session))
 }
 
 /// A document with an empty value for each part of a login that it lacks.
@@ -302,10 +297,11 @@ fn from_state(state: Members<'_>, warnings: &mut Warnings) -> Result<Vec<u8>, Do
 
 fn has_usual_spelling(text: &[u8], cookie: &Members<'_>) -> bool {
     let is_unusual = |(key, value): &(Text<'_>, &[u8])| {
-        let is_end_in_text =
-            (key.is("expiry") || key.is("expirationDate")) && value.starts_with(b"\"");
+        let is_end = key.is("expires") || key.is("expiry") || key.is("expirationDate");
+        let is_odd_end =
+            is_end && (value.starts_with(b"\"") || expiry::of_microseconds(value).is_some());
         let mut names = COOKIE.iter().map(|(name, _)| *name);
-        is_end_in_text
+        is_odd_end
             || (!names.clone().any(|name| key.is(name)) && names.any(|name| is_named(*key, name)))
     };
     let has_types = ValueType::Fields(COOKIE)
@@ -417,10 +413,7 @@ fn review(cookie: &Cookie<'_>, warnings: &mut Warnings) {
             cookie.name(),
         );
     }
-    if cookie.end().is_some_and(|end| end < EARLIEST_LIKELY_END) {
-        let text = "cookies expired before 1974, so browsers drop them (an expiry counts seconds since 1970)";
-        warnings.add(text, cookie.name());
-    }
+    cookie.review_end(warnings);
 }
 
 /// The document for a list of cookies that lacks its closing bracket.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `sniff` | recognizes the body of a PSP client without parsing it |
 //! | `import` | finds the form of a body, and converts it to the body of a document |
+//! | `kind` | tells the answer of a write and a storage state from a PSP document |
 //! | `unicode`, `netscape` | UTF-16; the lines of `cookies.txt` |
 //! | `cookie`, `expiry` | a cookie and its expiry, in the spellings of all tools |
 //! | `browser`, `address` | what a browser demands of a cookie; the parts of a URL |
@@ -20,13 +21,16 @@ mod cookie;
 mod expiry;
 mod export;
 mod import;
+mod kind;
 mod netscape;
 mod sniff;
 mod unicode;
 mod warnings;
 
 pub use address::Address;
-pub use export::{Exported, Output, cookie_header, export, lacks_domains, stored_cookie_warnings};
+pub use export::{
+    Exported, Output, cookie_header, export, has_doubtful_cookies, stored_cookie_warnings,
+};
 pub use import::{Form, Imported, Storage, import};
 pub use sniff::is_plain_psp;
 

@@ -24,7 +24,7 @@ pub(super) fn is_cookie_file(text: &str) -> bool {
             .filter(|word| !word.is_empty());
         let has_flag = words.nth(1).is_some_and(|word| flag(word).is_some());
         let has_path = words.next().is_some_and(|word| word.starts_with('/'));
-        (has_flag && has_path) || is_header(line)
+        (has_flag && has_path) || is_header(line) || (is_comment(line) && count_cookies(line) > 0)
     })
 }
 
@@ -62,22 +62,63 @@ pub(super) fn read(
             "the body is no cookies.txt: it has neither the line `# Netscape HTTP Cookie File` nor a cookie",
         ));
     }
-    for (number, line) in (1_usize..).zip(lines(text)) {
-        let is_empty = line
+    let is_filled = |line: &str| {
+        !line
             .chars()
-            .all(|char| char.is_whitespace() || matches!(char, '"' | '\u{1a}'));
-        if !is_empty && !is_comment(line) {
-            let cookie = read_line(line, warnings);
-            let cookie =
-                cookie.map_err(|what| refused(format!("line {number} of cookies.txt: {what}")))?;
-            each(cookie, warnings)?;
+            .all(|char| char.is_whitespace() || matches!(char, '"' | '\u{1a}'))
+    };
+    let is_one_line = lines(text).filter(|line| is_filled(line)).nth(1).is_none();
+    let mut has_cookies = false;
+    for (number, line) in (1_usize..).zip(lines(text)) {
+        let wrong = |what: &str| refused(format!("line {number} of cookies.txt: {what}"));
+        if is_joined(line, is_one_line) {
+            return Err(wrong(
+                "several lines are joined into one; send the file with its line ends, in curl with \
+                 `--data-binary @FILE` and not `-d @FILE`",
+            ));
         }
+        if is_filled(line) && !is_comment(line) {
+            let columns = columns(line);
+            // The missing column may be the name. Then the sixth has the value.
+            warnings.place = (columns.len() < COLUMNS).then(|| format!("line {number}"));
+            let cookie = read_line(columns, warnings).map_err(|what| wrong(&what))?;
+            each(cookie, warnings)?;
+            warnings.place = None;
+            has_cookies = true;
+        }
+    }
+    if !has_cookies {
+        warnings.add(
+            "the file has no cookie, so the login has none",
+            "cookies.txt",
+        );
     }
     Ok(())
 }
 
-fn read_line<'a>(line: &'a str, warnings: &mut Warnings) -> Result<Cookie<'a>, String> {
-    let mut columns = columns(line);
+/// Whether a line is several lines that have lost their ends. A comment on a line of its own may be a cookie that was
+/// switched off, and a value between tabs may be any text.
+fn is_joined(line: &str, is_only_line: bool) -> bool {
+    if is_comment(line) {
+        (is_only_line || is_header(line)) && count_cookies(line) > 0
+    } else {
+        line.split('\t').count() != COLUMNS && count_cookies(line) > 1
+    }
+}
+
+/// How often a line has a flag, a path and a flag in a row.
+fn count_cookies(line: &str) -> usize {
+    let words = line
+        .split(['\t', ' ', ',', ';', '"'])
+        .filter(|word| !word.is_empty());
+    let rows = words.clone().zip(words.clone().skip(1)).zip(words.skip(2));
+    rows.filter(|((before, path), after)| {
+        path.starts_with('/') && flag(before).is_some() && flag(after).is_some()
+    })
+    .count()
+}
+
+fn read_line<'a>(mut columns: Vec<&'a str>, warnings: &mut Warnings) -> Result<Cookie<'a>, String> {
     let count = columns.len();
     if count == COLUMNS - 1 {
         // Editors remove the tab before an empty value.
@@ -109,7 +150,7 @@ fn read_line<'a>(line: &'a str, warnings: &mut Warnings) -> Result<Cookie<'a>, S
             .map(|column| unquoted(column.trim()).unwrap_or_else(|| column.trim().to_owned()));
     if count < COLUMNS {
         warnings.add(
-            "cookies without a seventh column have an empty value",
+            "lines without a seventh column are read as a name with an empty value",
             &name,
         );
     }

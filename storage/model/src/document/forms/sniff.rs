@@ -1,7 +1,8 @@
 //! Recognizes the body of a PSP client without parsing it. The session's leader parses it, once.
 //!
-//! An object is a PSP document unless it is the answer of a write, or one of its origins has `indexedDB` or `opfs`. The
-//! first needs a look at the first keys, the second a search for two words. A doubtful body is left to the import.
+//! An object can only be in another form if it is the answer of a write, or an origin has `indexedDB` or `opfs`. The
+//! first needs a look at the first keys, the second a search for two words. A doubtful or empty body is left to the
+//! import.
 
 use std::sync::LazyLock;
 
@@ -22,7 +23,6 @@ static FILES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"opfs\
 pub fn is_plain_psp(body: &[u8]) -> bool {
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     match body.trim_ascii_start() {
-        [] => true,
         // UTF-16.
         [_, 0, ..] => false,
         object @ [b'{', ..] => {

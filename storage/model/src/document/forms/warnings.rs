@@ -10,7 +10,11 @@ const MAX_CHARS: usize = 40;
 
 /// The warnings of one conversion, in the order of their first occurrence.
 #[derive(Default)]
-pub(super) struct Warnings(Vec<Warning>);
+pub(super) struct Warnings {
+    all: Vec<Warning>,
+    /// While this is set, warnings show it in place of a name. It is for a cookie whose name may be a value.
+    pub(super) place: Option<String>,
+}
 
 struct Warning {
     text: &'static str,
@@ -21,11 +25,12 @@ struct Warning {
 impl Warnings {
     /// Records that `text` applies to the cookie, field or database with this name.
     pub(super) fn add(&mut self, text: &'static str, name: &str) {
-        if !self.0.iter().any(|warning| warning.text == text) {
+        let name = self.place.as_deref().unwrap_or(name);
+        if !self.all.iter().any(|warning| warning.text == text) {
             let (names, count) = (Vec::new(), 0);
-            self.0.push(Warning { text, names, count });
+            self.all.push(Warning { text, names, count });
         }
-        for warning in self.0.iter_mut().filter(|warning| warning.text == text) {
+        for warning in self.all.iter_mut().filter(|warning| warning.text == text) {
             if warning.names.len() < MAX_NAMES {
                 let name = shown(name);
                 if !warning.names.contains(&name) {
@@ -43,7 +48,7 @@ impl Warnings {
             0 => format!("{text}: {}", names.join(", ")),
             more => format!("{text}: {} and {more} more", names.join(", ")),
         };
-        self.0.into_iter().map(sentence).collect()
+        self.all.into_iter().map(sentence).collect()
     }
 }
 

@@ -1,16 +1,17 @@
 //! Converts values in Playwright's encoding, which has types that JSON lacks, to plain JSON for other clients.
 //!
 //! The plain form follows `JSON.stringify` where possible: a date is its ISO text, `NaN` is null, undefined members are
-//! left out. Otherwise it is a readable text: base64 of bytes, digits of a big integer. A set is a list, and a map is a
-//! list of pairs. Both generations of the encoding give the same plain form. It cannot be converted back, so the
-//! encoded form is stored, too.
+//! left out. Otherwise it is a readable text: base64 of bytes, digits of a big integer. It cannot be converted back, so
+//! the encoded form is stored, too.
+//!
+//! The result is part of the stored format. A gateway exports the encoded value only if it gets the same plain form from
+//! it, so an earlier release would lose a value that only this one decodes. Maps, sets and the containers of Playwright
+//! 1.66 therefore have no plain form.
 
 use super::super::error::DocumentError;
 use super::super::text::{Text, push_json};
 use super::super::token::Kind;
 use super::super::tokenizer::Reader;
-use super::recode::{UNDEFINED, container};
-use super::storage::close_list;
 
 /// The plain form of an encoded value; `None` if the value is not in the encoding.
 pub(super) fn decode(encoded: &[u8]) -> Option<Vec<u8>> {
@@ -25,7 +26,7 @@ pub(super) fn decode(encoded: &[u8]) -> Option<Vec<u8>> {
 fn decode_next(reader: &mut Reader<'_>, plain: &mut Vec<u8>) -> Result<bool, DocumentError> {
     match reader.kind()? {
         Kind::Object => {}
-        Kind::Array => return decode_tagged(reader, plain),
+        Kind::Array => return Ok(false),
         Kind::Text | Kind::Number | Kind::Boolean | Kind::Null => {
             plain.extend_from_slice(reader.capture()?.text);
             return Ok(true);
@@ -59,10 +60,8 @@ enum Marker {
     Pattern,
     /// `ta`, `ab`: bytes.
     Bytes,
-    /// `a`, `s`: an array, a set.
+    /// `a`: an array.
     Array,
-    /// `m`: a map.
-    Map,
     /// `o`: an object.
     Object,
     /// `ref`, `h`: a reference to an earlier value, or a value that is not data.
@@ -77,8 +76,7 @@ impl Marker {
             b"e" => Self::Error,
             b"r" => Self::Pattern,
             b"ta" | b"ab" => Self::Bytes,
-            b"a" | b"s" => Self::Array,
-            b"m" => Self::Map,
+            b"a" => Self::Array,
             b"o" => Self::Object,
             b"ref" | b"h" => Self::Reference,
             _ => return None,
@@ -120,7 +118,6 @@ fn decode_marked(
             push_json(plain, &base64);
         }
         Marker::Array => return decode_array(reader, plain),
-        Marker::Map => return decode_map(reader, plain),
         Marker::Object => return decode_object(reader, plain),
     }
     Ok(true)
@@ -185,70 +182,7 @@ fn decode_object(reader: &mut Reader<'_>, plain: &mut Vec<u8>) -> Result<bool, D
     Ok(true)
 }
 
-/// A map is a list of `{k, v}`, whose keys are encoded, too.
-fn decode_map(reader: &mut Reader<'_>, plain: &mut Vec<u8>) -> Result<bool, DocumentError> {
-    let mut separator = b'[';
-    reader.enter_array()?;
-    while reader.next_item()? {
-        plain.push(std::mem::replace(&mut separator, b','));
-        reader.enter_object()?;
-        for (name, before) in [("k", b'['), ("v", b',')] {
-            plain.push(before);
-            if !reader.next_key()?.is_some_and(|key| key.is(name)) || !decode_next(reader, plain)? {
-                return Ok(false);
-            }
-        }
-        if reader.next_key()?.is_some() {
-            return Ok(false);
-        }
-        plain.push(b']');
-    }
-    close_list(plain, separator);
-    Ok(true)
-}
-
-/// From Playwright 1.66 on, a container is a list of its letter and its content.
-fn decode_tagged(reader: &mut Reader<'_>, plain: &mut Vec<u8>) -> Result<bool, DocumentError> {
-    reader.enter_array()?;
-    let tag = if reader.next_item()? {
-        container(reader.text()?)
-    } else {
-        None
-    };
-    let Some((letter, has_pairs)) = tag else {
-        return Ok(false);
-    };
-    let is_object = letter == 'o';
-    plain.push(if is_object { b'{' } else { b'[' });
-    let content_start = plain.len();
-    while reader.next_item()? {
-        let start = plain.len();
-        if start > content_start {
-            plain.push(b',');
-        }
-        if is_object {
-            reader.text()?.write_canonical(plain);
-            plain.push(b':');
-        } else if has_pairs {
-            plain.push(b'[');
-            if !decode_next(reader, plain)? {
-                return Ok(false);
-            }
-            plain.push(b',');
-        }
-        if has_pairs && !reader.next_item()? {
-            return Ok(false);
-        }
-        match reader.capture_with(|reader| decode_next(reader, plain))? {
-            (_, false) => return Ok(false),
-            (raw, true) if is_object && raw.text == UNDEFINED => plain.truncate(start),
-            _ if has_pairs && !is_object => plain.push(b']'),
-            _ => {}
-        }
-    }
-    plain.push(if is_object { b'}' } else { b']' });
-    Ok(true)
-}
+const UNDEFINED: &[u8] = br#"{"v":"undefined"}"#;
 
 /// The strings under these keys of the next object; empty where a key is missing.
 fn texts<const N: usize>(
@@ -304,15 +238,6 @@ mod tests {
                 r#"[1,"x",null]"#,
             ),
             (r#"{"a":[],"id":2}"#, "[]"),
-            (
-                r#"{"m":[{"k":1,"v":{"s":[2],"id":2}}],"id":1}"#,
-                "[[1,[2]]]",
-            ),
-            (r#"["m",1,["s",2]]"#, "[[1,[2]]]"),
-            (
-                r#"["o","gone",{"v":"undefined"},"a",["a",1,{"bi":"2"}],"o",["o"]]"#,
-                r#"{"a":[1,"2"],"o":{}}"#,
-            ),
             (r#"{"o":[],"id":2}"#, "{}"),
             (
                 r#"{"o":[{"k":"id","v":1},{"k":"gone","v":{"v":"undefined"}},{"v":{"ref":1},"k":"self"}],"id":1}"#,

@@ -117,7 +117,7 @@ fn recode(value: &[u8], encoding: Encoding) -> Option<Vec<u8>> {
 }
 
 /// The letter of a container, and whether it has pairs.
-pub(super) fn container(tag: Text<'_>) -> Option<(char, bool)> {
+fn container(tag: Text<'_>) -> Option<(char, bool)> {
     match tag.raw() {
         b"a" => Some(('a', false)),
         b"s" => Some(('s', false)),
@@ -131,19 +131,40 @@ pub(super) fn container(tag: Text<'_>) -> Option<(char, bool)> {
 #[derive(Default)]
 struct Work<'a> {
     out: Vec<u8>,
-    /// The number of containers that have begun.
+    /// The number of containers that `write_objects` has begun.
     count: u64,
-    /// The number of the container with each `id`.
-    numbers: BTreeMap<&'a [u8], u64>,
-    /// The offset in `out` and the `id` of each reference. An `id` follows its container's content, so references are
-    /// written last.
-    references: Vec<(usize, &'a [u8])>,
+    /// What `write_arrays` leaves to `finish`, with its offset in `out`. An `id` may follow its container's content, and
+    /// a key its value.
+    marks: Vec<(usize, Mark<'a>)>,
+}
+
+#[derive(Clone, Copy)]
+enum Mark<'a> {
+    /// A container begins, which may have an `id`.
+    Container(Option<&'a [u8]>),
+    /// A reference to this `id`.
+    Reference(&'a [u8]),
+    /// The value continues after the mark with this index.
+    Jump(usize),
 }
 
 impl<'a> Work<'a> {
     fn begin_container(&mut self) -> u64 {
         self.count = self.count.saturating_add(1);
         self.count
+    }
+
+    /// Adds a mark at the end of `out`, and returns its index.
+    fn mark(&mut self, mark: Mark<'a>) -> usize {
+        let index = self.marks.len();
+        self.marks.push((self.out.len(), mark));
+        index
+    }
+
+    fn replace_mark(&mut self, index: usize, new: Mark<'a>) {
+        if let Some((_, mark)) = self.marks.get_mut(index) {
+            *mark = new;
+        }
     }
 
     fn write_objects(&mut self, reader: &mut Reader<'a>) -> Result<(), DocumentError> {
@@ -197,11 +218,11 @@ impl<'a> Work<'a> {
         &mut self,
         reader: &mut Reader<'a>,
     ) -> Result<bool, DocumentError> {
-        let (mut number, mut id, mut is_written) = (None, None, false);
+        let (mut begin, mut id, mut is_written) = (None, None, false);
         reader.enter_object()?;
         while let Some(key) = reader.next_key()? {
             if let Some((letter, has_pairs)) = container(key).filter(|_| !is_written) {
-                (number, is_written) = (Some(self.begin_container()), true);
+                (begin, is_written) = (Some(self.mark(Mark::Container(None))), true);
                 self.out.extend(format!("[\"{letter}\"").bytes());
                 reader.enter_array()?;
                 while reader.next_item()? {
@@ -215,14 +236,16 @@ impl<'a> Work<'a> {
                 self.out.push(b']');
             } else if key.is("ref") && !is_written {
                 is_written = true;
-                self.references.push((self.out.len(), reader.number()?));
+                self.mark(Mark::Reference(reader.number()?));
             } else if key.is("id") {
                 id = Some(reader.number()?);
             } else {
                 reader.skip()?;
             }
         }
-        self.numbers.extend(id.zip(number));
+        if let Some(begin) = begin {
+            self.replace_mark(begin, Mark::Container(id));
+        }
         Ok(is_written)
     }
 
@@ -234,12 +257,20 @@ impl<'a> Work<'a> {
                 has_key = true;
                 self.write_arrays(reader)?;
                 self.out.push(b',');
+                if let Some((before, after)) = early_value {
+                    // The key is given out first, then the value, then what follows the key. No byte moves.
+                    let end = self.mark(Mark::Jump(before));
+                    self.replace_mark(before, Mark::Jump(after));
+                    self.replace_mark(after, Mark::Jump(end));
+                }
             } else if key.is("v") && !has_value {
                 has_value = true;
                 if has_key {
                     self.write_arrays(reader)?;
                 } else {
-                    early_value = Some(reader.capture()?.text);
+                    let before = self.mark(Mark::Jump(usize::MAX));
+                    self.write_arrays(reader)?;
+                    early_value = Some((before, self.mark(Mark::Jump(usize::MAX))));
                 }
             } else {
                 reader.skip()?;
@@ -249,30 +280,50 @@ impl<'a> Work<'a> {
             return Err(reader.wrong_type("a pair"));
         }
         // Playwright up to 1.65 writes no `v` for a function.
-        match early_value.or_else(|| (!has_value).then_some(UNDEFINED)) {
-            Some(value) => self.write_arrays(&mut Reader::for_checked_text(value, "")),
-            None => Ok(()),
+        if !has_value {
+            self.out.extend_from_slice(UNDEFINED);
         }
+        Ok(())
+    }
+
+    /// Passes each mark to `each` in the order of the result, with the text before it. Returns the text after the last.
+    fn walk(&self, mut each: impl FnMut(&[u8], Mark<'a>)) -> &[u8] {
+        let (mut next, mut done) = (0, 0);
+        while let Some(&(at, mark)) = self.marks.get(next) {
+            each(self.out.get(done..at).unwrap_or_default(), mark);
+            let last = if let Mark::Jump(to) = mark { to } else { next };
+            done = self.marks.get(last).map_or(at, |(at, _)| *at);
+            next = last.saturating_add(1);
+        }
+        self.out.get(done..).unwrap_or_default()
     }
 
     /// The converted value, with its references.
     fn finish(self) -> Vec<u8> {
-        let (mut value, mut done) = (Vec::with_capacity(self.out.len()), 0);
-        for (at, id) in self.references {
-            value.extend_from_slice(self.out.get(done..at).unwrap_or_default());
-            match self.numbers.get(id) {
-                Some(number) => value.extend(format!("{{\"ref\":{number}}}").bytes()),
-                None => value.extend_from_slice(UNDEFINED),
+        let (mut numbers, mut count) = (BTreeMap::new(), 0_u64);
+        self.walk(|_, mark| {
+            if let Mark::Container(id) = mark {
+                count = count.saturating_add(1);
+                numbers.extend(id.map(|id| (id, count)));
             }
-            done = at;
-        }
-        value.extend_from_slice(self.out.get(done..).unwrap_or_default());
+        });
+        let mut value = Vec::with_capacity(self.out.len());
+        let rest = self.walk(|text, mark| {
+            value.extend_from_slice(text);
+            if let Mark::Reference(id) = mark {
+                match numbers.get(id) {
+                    Some(number) => value.extend(format!("{{\"ref\":{number}}}").bytes()),
+                    None => value.extend_from_slice(UNDEFINED),
+                }
+            }
+        });
+        value.extend_from_slice(rest);
         value
     }
 }
 
 /// JavaScript's `undefined` in both encodings.
-pub(super) const UNDEFINED: &[u8] = br#"{"v":"undefined"}"#;
+const UNDEFINED: &[u8] = br#"{"v":"undefined"}"#;
 
 #[cfg(test)]
 mod tests {
