@@ -33,7 +33,11 @@ pub(super) fn doubt(end: f64) -> Option<&'static str> {
 /// The seconds of a JSON number that counts microseconds.
 pub(super) fn of_microseconds(number: &[u8]) -> Option<f64> {
     let number: f64 = std::str::from_utf8(number).ok()?.parse().ok()?;
-    MICROSECONDS.contains(&number).then(|| number / 1e6)
+    MICROSECONDS
+        .contains(&number)
+        .then(|| format!("{number}e-6"))?
+        .parse()
+        .ok()
 }
 
 /// A JSON number in seconds, milliseconds or microseconds, as seconds or [`NO_END`].

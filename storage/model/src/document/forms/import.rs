@@ -68,6 +68,7 @@ impl Imported {
 
 /// Which kinds of storage a login has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the kinds are independent")]
 pub struct Storage {
     /// Cookies.
     pub has_cookies: bool,

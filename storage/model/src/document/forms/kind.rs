@@ -29,7 +29,8 @@ pub(super) fn is_of_document(key: Text<'_>) -> bool {
 /// The kind of the object with these members.
 pub(super) fn kind_of<'a>(object: &Members<'a>) -> Result<ObjectKind<'a>, DocumentError> {
     if let Some(session @ [b'{', ..]) = value(object, "session")
-        && value(object, "id").and(value(object, "status")).is_some()
+        && value(object, "id").is_some()
+        && value(object, "status").is_some()
         && !object.iter().any(|(key, _)| is_of_document(*key))
     {
         return Ok(ObjectKind::Answer(session));

@@ -4,9 +4,9 @@
 //! left out. Otherwise it is a readable text: base64 of bytes, digits of a big integer. It cannot be converted back, so
 //! the encoded form is stored, too.
 //!
-//! The result is part of the stored format. A gateway exports the encoded value only if it gets the same plain form from
-//! it, so an earlier release would lose a value that only this one decodes. Maps, sets and the containers of Playwright
-//! 1.66 therefore have no plain form.
+//! The result is part of the stored format. A gateway exports the encoded value only if it gets the same plain form
+//! from it, so an earlier release would lose a value that only this one decodes. Maps, sets and the containers of
+//! Playwright 1.66 therefore have no plain form.
 
 use super::super::error::DocumentError;
 use super::super::text::{Text, push_json};

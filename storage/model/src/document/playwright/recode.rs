@@ -133,8 +133,8 @@ struct Work<'a> {
     out: Vec<u8>,
     /// The number of containers that `write_objects` has begun.
     count: u64,
-    /// What `write_arrays` leaves to `finish`, with its offset in `out`. An `id` may follow its container's content, and
-    /// a key its value.
+    /// What `write_arrays` leaves to `finish`, with its offset in `out`. An `id` may follow its container's content,
+    /// and a key its value.
     marks: Vec<(usize, Mark<'a>)>,
 }
 
