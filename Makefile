@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test release fmt lint docs chaos soak upgrade mutants figures million bench bench-growth bench-peers
+.PHONY: help run test compatibility release fmt lint docs chaos soak upgrade mutants figures million bench bench-growth bench-peers
 
 # A compiler cache where there is one, for what is compiled from C and C++.
 ifneq ($(shell command -v ccache),)
@@ -28,9 +28,14 @@ run: ## Run a three-node region on this machine (NODES, PORT and DATA change it)
 	@.ci/setup build
 	cargo run --bin pspd -- dev --nodes $(NODES) --port $(PORT) --data $(DATA)
 
-test: ## Run all tests: Rust, documentation, browser
+test: ## Run all tests: Rust, documentation, browser, client packages
 	@.ci/setup build test
 	@.ci/test
+
+compatibility: ## Save a login with each browser tool, restore it with each other one, and print what each pair keeps (PSPD=path skips the build)
+	@.ci/setup build test
+	$(if $(PSPD),,cargo build --workspace --all-features --bin pspd)
+	@.ci/clients compatibility $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)
 
 release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (about 20 minutes)
 	@.ci/setup build

@@ -27,7 +27,8 @@ pub(super) mod repository {
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
             let hidden = name.starts_with('.') && name != ".ci" && name != ".config";
             if path.is_dir() {
-                if !hidden && name != "target" && name != "node_modules" {
+                let made = ["target", "node_modules", "dist", "venv", "__pycache__"];
+                if !hidden && !made.contains(&name.as_str()) {
                     found.extend(files(&path, ends));
                 }
             } else if name.ends_with(ends) {
@@ -285,6 +286,8 @@ fn nothing_names_a_machine() {
         ".toml",
         ".md",
         ".mjs",
+        ".ts",
+        ".py",
         ".yml",
         ".service",
         "Makefile",

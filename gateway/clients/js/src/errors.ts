@@ -1,0 +1,104 @@
+// The errors of this package, and what each one tells the user to do. None holds a key or the content of a session.
+
+/** What an error says to programs. */
+export interface Details {
+  code: string;
+  status?: number;
+  requestId?: string;
+  retryAfter?: number;
+  outcomeUnknown?: boolean;
+}
+
+/** A request or a step in a browser failed. */
+export class PSPError extends Error {
+  override name = 'PSPError';
+  /** The server's code, or one of the client's, such as `unreachable`. */
+  readonly code: string;
+  /** The HTTP status, if a server answered. */
+  readonly status?: number;
+  /** Finds the request in the node's log. */
+  readonly requestId?: string;
+  /** The seconds after which the server wants the next attempt. */
+  readonly retryAfter?: number;
+  /** Whether a write may have been applied in spite of this error. */
+  outcomeUnknown: boolean;
+
+  constructor(message: string, details: Details) {
+    super(message);
+    this.code = details.code;
+    this.status = details.status;
+    this.requestId = details.requestId;
+    this.retryAfter = details.retryAfter;
+    this.outcomeUnknown = details.outcomeUnknown ?? false;
+  }
+}
+
+/** There is no login under this name: it was never saved, was deleted, or has expired. */
+export class SessionNotFoundError extends PSPError {
+  override name = 'SessionNotFoundError';
+}
+
+/** The condition of a save did not hold, so this attempt changed nothing. */
+export class VersionMismatchError extends PSPError {
+  override name = 'VersionMismatchError';
+}
+
+const ADVICE: Record<string, string> = {
+  session_not_found: 'Log in and save it first. Names are case-sensitive, and a restricted key sees only its sessions.',
+  session_expired: 'Delete it, log in and save it again.',
+  version_mismatch: 'Read the session again and save with its etag, or save without a condition.',
+  unauthorized: 'Set PSP_API_KEY to a valid key of this cluster.',
+  forbidden: 'Use a key whose role and scope permit this.',
+  out_of_scope: 'Use a key that is not restricted to a tag.',
+  session_limit: 'Delete a session, or change the plan.',
+  storage_limit: 'Delete sessions, or make this one smaller.',
+  spending_cap: 'Raise the spending cap, or wait for the next month.',
+  daily_limit: 'Wait until midnight (UTC), or change the plan.',
+  body_too_large: 'Save a context that holds only the sites that you need.',
+  route_not_found: 'PSP_ENDPOINT must be the address of a node, without /api/v2.',
+  upgrading: 'Try again when the operator has finished the upgrade.',
+  storage_full: 'Tell the operator, and try again later.',
+  checksum_mismatch: 'Tell the operator.',
+};
+const NOT_PSP = 'Check that PSP_ENDPOINT names the client port of a node, with the right one of http and https.';
+const NO_NAMES = 'The cluster must run 0.6.0 or later, and the key must be allowed to see this session.';
+
+/** An error in the caller's arguments or settings. */
+export function invalid(message: string): PSPError {
+  return new PSPError(message, { code: 'invalid_argument' });
+}
+
+/** An answer that PSP Edge does not give: it comes from a proxy, or from another server. */
+export function unexpected(node: string, status: number, retryAfter?: number): PSPError {
+  const message = `${node} answered with status ${status}, but not as PSP Edge does. ${NOT_PSP}`;
+  return new PSPError(message, { code: 'unexpected_answer', status, retryAfter });
+}
+
+/** The members of a JSON object; none if the text is something else. */
+export function members(text: string): Record<string, unknown> {
+  try {
+    return { ...(JSON.parse(text) as object) };
+  } catch {
+    return {};
+  }
+}
+
+/** The error for an answer that is no success. */
+export function refusal(request: { method: string; name: string }, response: Response, text: string): PSPError {
+  const { status } = response;
+  const wait = response.headers.get('retry-after') ?? '';
+  const retryAfter = /^\d{1,9}$/.test(wait) ? Number(wait) : undefined;
+  const { code, error, path, details } = members(text);
+  if (typeof code !== 'string' || typeof error !== 'string') {
+    return unexpected(new URL(response.url).origin, status, retryAfter);
+  }
+  let kind = PSPError;
+  let advice = ADVICE[code] ?? (status === 429 || status >= 500 ? 'Try again later.' : 'Correct the request.');
+  if (code === 'version_mismatch') kind = VersionMismatchError;
+  else if (code === 'session_not_found' && request.method === 'PUT') advice = NO_NAMES;
+  else if (code === 'session_not_found' || code === 'session_expired') kind = SessionNotFoundError;
+  const facts = [`${status} ${code}`, path, details].filter((fact) => typeof fact === 'string').join(', ');
+  const requestId = response.headers.get('x-request-id') ?? undefined;
+  const message = `Session "${request.name}": ${error.replace(/\.$/, '')} (${facts}). ${advice}`;
+  return new kind(message, { code, status, requestId, retryAfter });
+}

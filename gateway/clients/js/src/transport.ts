@@ -1,0 +1,160 @@
+// Sends a request to the nodes in turn until one gives a final answer. Attempts, waits and answers are bounded.
+//
+// Each request that comes here must be safe to repeat. Redirects are not followed: the key goes to named nodes only.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { PSPError, invalid, refusal, unexpected } from './errors.js';
+import type { Options } from './types.js';
+
+/** The server may take 65 s for a write. */
+const TIMEOUT_MS = 70_000;
+/** A node gives up on a small request after 10 s. One that is silent for longer hangs, so another one is asked. */
+const FIRST_TIMEOUT_MS = 15_000;
+const SMALL_BODY = 64 * 1024;
+const FIRST_BACKOFF_MS = 250;
+const MAX_BACKOFF_MS = 4_000;
+/** A longer `Retry-After`, in seconds, is left to the caller. */
+const MAX_RETRY_AFTER = 30;
+/** A session has at most 50 MiB, and some forms are longer than the stored one. */
+const MAX_ANSWER_BYTES = 256 * 1024 * 1024;
+/** The longest time that Node's timers take. */
+const MAX_TIMER_MS = 2 ** 31 - 1;
+const RETRIED = new Set([408, 429, 500, 502, 503, 504, 507]);
+const MAYBE_APPLIED = new Set([500, 502, 504]);
+/** Failures before a connection existed: the node has seen nothing of the request. */
+const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|bad port)$|CERT|ERR_SSL_WRONG_VERSION/;
+
+/** A request for the session with a name. */
+export interface Request {
+  method: 'GET' | 'PUT' | 'DELETE';
+  name: string;
+  query?: Record<string, string>;
+  headers?: Record<string, string>;
+  body?: string | Uint8Array;
+}
+
+/** A successful answer. */
+export interface Answer {
+  node: string;
+  status: number;
+  headers: Headers;
+  text: string;
+}
+
+function parseNodes(endpoint: string | string[]): string[] {
+  const entries = [endpoint].flat().flatMap((list) => list.split(',')).map((entry) => entry.trim()).filter(Boolean);
+  if (entries.length === 0) {
+    throw invalid('No endpoint: set PSP_ENDPOINT to the address of a node, such as http://127.0.0.1:7300.');
+  }
+  const nodes = entries.map((entry, index) => {
+    const url = URL.canParse(entry) ? new URL(entry) : undefined;
+    if (!url || !/^https?:$/.test(url.protocol) || url.username || url.password || url.search || url.hash) {
+      // The entry is not shown, because it may hold a key.
+      throw invalid(`Address ${index + 1} of PSP_ENDPOINT is invalid: write it as http://HOST:PORT or https://HOST.`);
+    }
+    return url.origin + url.pathname.replace(/\/$/, '');
+  });
+  return [...new Set(nodes)];
+}
+
+async function readBounded(response: Response, node: string): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let size = 0;
+  for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
+    size += chunk.length;
+    if (size > MAX_ANSWER_BYTES) throw unexpected(node, response.status);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString();
+}
+
+function unreachable(node: string, failure: unknown, timeoutMs: number): PSPError {
+  const { name, cause } = failure as { name?: string; cause?: { code?: string; message?: string } };
+  const why = name === 'TimeoutError' ? `silent for ${timeoutMs} ms` : (cause?.code ?? cause?.message ?? 'failed');
+  const message = `No answer from ${node} (${why}). Check PSP_ENDPOINT, and that the cluster runs.`;
+  return new PSPError(message, { code: 'unreachable', outcomeUnknown: !NOT_SENT.test(why) });
+}
+
+function isRetried({ code, status = 0, retryAfter = 0 }: PSPError): boolean {
+  if (code === 'daily_limit' || retryAfter > MAX_RETRY_AFTER) return false;
+  return code === 'unreachable' || code === 'body_incomplete' || RETRIED.has(status);
+}
+
+/** The nodes of a cluster, and the key for them. */
+export class Transport {
+  readonly timeoutMs: number;
+  readonly #nodes: string[];
+  readonly #key: string;
+  readonly #attempts: number;
+  /** The node that answered last: the next request begins there. */
+  #preferred = 0;
+
+  constructor(options: Options) {
+    this.#nodes = parseNodes(options.endpoint ?? process.env.PSP_ENDPOINT ?? '');
+    this.#key = (options.apiKey ?? process.env.PSP_API_KEY ?? '').trim();
+    if (!/^[!-~]+$/.test(this.#key)) {
+      throw invalid('The API key is missing, or has characters that no key has: set PSP_API_KEY.');
+    }
+    this.timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
+    this.#attempts = options.attempts ?? this.#nodes.length + 4;
+    for (const [name, value] of Object.entries({ timeoutMs: this.timeoutMs, attempts: this.#attempts })) {
+      if (!Number.isInteger(value) || value < 1 || value > MAX_TIMER_MS) {
+        throw invalid(`${name} is ${value}: use a whole number from 1 to ${MAX_TIMER_MS}.`);
+      }
+    }
+  }
+
+  /** Returns the first success, or throws the first final error, or the last one when the attempts are used up. */
+  async send(request: Request): Promise<Answer> {
+    const count = this.#nodes.length;
+    const first = this.#preferred;
+    const canHurry = count > 1 && this.#attempts > 1 && (request.body?.length ?? 0) <= SMALL_BODY;
+    let maybeApplied = false;
+    let lastAnswered: PSPError | undefined;
+    for (let attempt = 1; ; attempt++) {
+      const index = (first + attempt - 1) % count;
+      const timeoutMs = canHurry && attempt === 1 ? Math.min(FIRST_TIMEOUT_MS, this.timeoutMs) : this.timeoutMs;
+      const result = await this.#attempt(this.#nodes[index] as string, request, timeoutMs);
+      if (!(result instanceof PSPError)) {
+        this.#preferred = index;
+        return result;
+      }
+      maybeApplied ||= result.outcomeUnknown || MAYBE_APPLIED.has(result.status ?? 0);
+      if (result.status !== undefined) lastAnswered = result;
+      const isFinal = !isRetried(result);
+      if (isFinal && result.code !== 'unexpected_answer') this.#preferred = index;
+      if (isFinal || attempt === this.#attempts) {
+        // What a node said tells more than the silence of another one.
+        const error = lastAnswered ?? result;
+        error.outcomeUnknown = maybeApplied && request.method !== 'GET';
+        if (attempt > 1) error.message += ` Tried ${attempt} times on ${Math.min(attempt, count)} of ${count} nodes.`;
+        if (error.outcomeUnknown) error.message += ' The write may have been applied: read the session to find out.';
+        error.stack = error.stack?.replace(/^.*/, () => `${error.name}: ${error.message}`);
+        throw error;
+      }
+      // A node that has not been asked yet is asked at once, unless the answer names a time.
+      const backoff = attempt < count ? 0 : Math.min(FIRST_BACKOFF_MS * 2 ** (attempt - count), MAX_BACKOFF_MS);
+      await sleep(result.retryAfter === undefined ? backoff * (0.5 + Math.random() / 2) : result.retryAfter * 1000);
+    }
+  }
+
+  async #attempt(base: string, request: Request, timeoutMs: number): Promise<Answer | PSPError> {
+    const node = new URL(base).origin;
+    const url = new URL(`${base}/api/v2/sessions/@${request.name}`);
+    url.search = new URLSearchParams(request.query).toString();
+    try {
+      const response = await fetch(url, {
+        method: request.method,
+        headers: { ...request.headers, Authorization: `Bearer ${this.#key}` },
+        body: request.body,
+        redirect: 'manual',
+        signal: AbortSignal.timeout(timeoutMs),
+      });
+      const text = await readBounded(response, node);
+      if (!response.ok) return refusal(request, response, text);
+      return { node, status: response.status, headers: response.headers, text };
+    } catch (failure) {
+      return failure instanceof PSPError ? failure : unreachable(node, failure, timeoutMs);
+    }
+  }
+}

@@ -1,0 +1,96 @@
+// The types of arguments and results. They name no type of a browser tool, so none has to be installed.
+
+/** A cookie as Playwright has it. */
+export interface Cookie {
+  name: string;
+  value: string;
+  domain: string;
+  path: string;
+  /** Seconds since 1970, or -1 for a session cookie. */
+  expires: number;
+  httpOnly: boolean;
+  secure: boolean;
+  sameSite: 'Strict' | 'Lax' | 'None';
+}
+
+/** A login as Playwright has it: `browser.newContext({ storageState })` takes it. */
+export interface StorageState {
+  cookies: Cookie[];
+  origins: { origin: string; localStorage: { name: string; value: string }[]; indexedDB?: unknown[] }[];
+}
+
+/**
+ * A running browser: a Playwright context or page, a Playwright browser with one context, a Puppeteer browser or page,
+ * a Selenium driver, an object with `cdpUrl` (Stagehand's browser), or a CDP address (`http://...` or `ws://...`).
+ */
+export type Browser = object | string;
+
+/** What `load` returns for each format. */
+export interface Formats {
+  playwright: StorageState;
+  puppeteer: Cookie[];
+  selenium: (Omit<Cookie, 'expires'> & { expiry?: number })[];
+  cdp: { cookies: Cookie[] };
+  psp: Record<string, unknown>;
+  netscape: string;
+  'cookie-header': string;
+}
+
+/** The name of a form in which the server gives out a login. */
+export type Format = keyof Formats;
+
+/** The settings of a client. */
+export interface Options {
+  /** The address of a node, or several as a list or separated by commas. Default: `PSP_ENDPOINT`. */
+  endpoint?: string | string[];
+  /** Default: `PSP_API_KEY`. */
+  apiKey?: string;
+  /** The longest time for one attempt, and for one step in a browser. Default: 70,000. */
+  timeoutMs?: number;
+  /** How often a request is sent at most. Default: the number of nodes plus 4. */
+  attempts?: number;
+  /** Takes each warning. Default: `process.emitWarning`, which prints it. */
+  onWarning?: (warning: string) => void;
+}
+
+/** The settings of `save`. */
+export interface SaveOptions {
+  /** Saves only if the session still has this `etag`. */
+  ifMatch?: string;
+  /** Saves only if no session has the name. */
+  createOnly?: boolean;
+  /** Says that the source is data in this form, and no browser. */
+  format?: Exclude<Format, 'cookie-header'>;
+  /** More origins whose storage is saved, if the browser is not Playwright's and no tab shows or has shown them. */
+  origins?: string[];
+}
+
+/** The settings of `load` and `get`. */
+export interface LoadOptions<F extends Format = Format> {
+  /** Default: `playwright`. */
+  format?: F;
+  /** For `cookie-header`: the address of the request that will carry the header. */
+  url?: string;
+  /** The version of the Playwright that will read the state. Default: the oldest one that is installed. */
+  playwrightVersion?: string;
+}
+
+/** The result of `save`. */
+export interface Saved {
+  id: string;
+  /** Whether this save made the session. */
+  created: boolean;
+  /** The new version, for `ifMatch`. */
+  etag: string;
+  /** What was removed, changed or could not be kept. */
+  warnings: string[];
+}
+
+/** The result of `get` and `restore`. */
+export interface Loaded<State = StorageState> {
+  state: State;
+  /** The version that was read, for `ifMatch`. */
+  etag: string;
+  /** What the format cannot hold. */
+  warnings: string[];
+}

@@ -1,0 +1,81 @@
+"""The client for asyncio. `_client.py` has the same methods."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from ._attach import run_async
+from ._base import Base, check_deleted, check_name, condition_of, delete_request, format_of, load_request, save_request
+from ._browser import apply, capture
+from ._transport import send_async
+from ._types import Format, Loaded, Saved, SaveFormat
+
+
+class AsyncPSP(Base):
+    """Saves, loads, restores and deletes logins by name.
+
+    A browser is a context or page of Playwright's async API, a Playwright browser with one context, a Selenium driver,
+    an object with `cdp_url` (browser-use), or a CDP address (`http://...` or `ws://...`).
+    """
+
+    async def save(
+        self,
+        name: str,
+        source: object,
+        *,
+        if_match: str | None = None,
+        create_only: bool = False,
+        format: SaveFormat | None = None,
+        origins: Sequence[str] = (),
+    ) -> Saved:
+        """Saves a login under a name, and replaces the one that the name had.
+
+        Args:
+            name: 1 to 128 of A-Z, a-z, 0-9, ".", "_" and "-".
+            source: A running browser, a storage state, a list of cookies, or other data with its `format`.
+            if_match: Saves only if the session still has this `etag`.
+            create_only: Saves only if no session has the name.
+            format: Says that the source is data in this form, and no browser.
+            origins: More origins whose storage is saved, if the browser is not Playwright's and no tab shows or has
+                shown them.
+        """
+        check_name(name)
+        condition = condition_of(if_match, create_only)
+        format = format or format_of(source)
+        if format is None:
+            more = self._origins_to_read(name, origins)
+            source = await run_async(source, lambda target: capture(target, more), self._cluster.timeout)
+            self._remember(name, source)
+        request = save_request(name, source, format=format or "playwright", condition=condition)
+        return self._saved(request, await send_async(self._cluster, request), is_captured=format is None)
+
+    async def load(
+        self, name: str, *, format: Format = "playwright", url: str | None = None, playwright_version: str | None = None
+    ) -> Any:
+        """Returns a login, by default as Playwright's `storage_state`. Raises `SessionNotFoundError` if there is none.
+
+        Args:
+            name: The name of the login.
+            format: The form of the result.
+            url: For `cookie-header`: the address of the request that will carry the header.
+            playwright_version: The version of the Playwright that will read the state. Default: the installed one.
+        """
+        loaded = await self.get(name, format=format, url=url, playwright_version=playwright_version)
+        return loaded.state
+
+    async def get(
+        self, name: str, *, format: Format = "playwright", url: str | None = None, playwright_version: str | None = None
+    ) -> Loaded:
+        """As `load`, with the `etag` for a conditional save."""
+        request = load_request(name, format=format, url=url, version=playwright_version)
+        return self._loaded(request, await send_async(self._cluster, request))
+
+    async def restore(self, name: str, browser: object) -> Loaded:
+        """Puts a login into a running browser. Open pages see it after a reload. Other sites stay logged in."""
+        loaded = await self.get(name)
+        await run_async(browser, lambda target: apply(target, loaded.state), self._cluster.timeout)
+        self._remember(name, loaded.state)
+        return loaded
+
+    async def delete(self, name: str) -> None:
+        """Deletes a login. Raises `SessionNotFoundError` if there is none."""
+        check_deleted(await send_async(self._cluster, delete_request(name)))

@@ -1,0 +1,141 @@
+"""Turns what the user calls a browser into a Playwright context. Other tools' browsers are attached over CDP."""
+
+import asyncio
+import inspect
+import re
+from collections.abc import Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from importlib import metadata
+from typing import Any, TypeVar
+
+from ._browser import Target
+from ._errors import PSPError
+
+T = TypeVar("T")
+Step = Callable[[Target], Coroutine[Any, Any, T]]
+"""Work on a context."""
+
+
+def playwright_version() -> str | None:
+    """The release of the installed Playwright, such as 1.66.1."""
+    try:
+        found = re.match(r"\d+\.\d+(\.\d+)?", metadata.version("playwright"))
+    except metadata.PackageNotFoundError:
+        return None
+    return found[0] if found else None
+
+
+def is_older(version: str, than: str) -> bool:
+    """Whether the first of two versions is older."""
+    return [int(part) for part in version.split(".")] < [int(part) for part in than.split(".")]
+
+
+def _own_context(browser: Any) -> Any:
+    if hasattr(browser, "storage_state") and hasattr(browser, "new_page"):
+        return browser
+    if hasattr(browser, "main_frame") and hasattr(browser, "context"):
+        return browser.context
+    if not hasattr(browser, "new_browser_cdp_session"):
+        return None
+    if len(browser.contexts) != 1:
+        count = len(browser.contexts)
+        raise PSPError(f"This Playwright browser has {count} contexts: pass the context, not the browser.")
+    return browser.contexts[0]
+
+
+def _address_of(browser: Any) -> str:
+    if isinstance(browser, str):
+        address: Any = browser
+    elif hasattr(browser, "cdp_url"):
+        address = browser.cdp_url
+    elif hasattr(browser, "capabilities"):
+        known = browser.capabilities
+        debugger = (known.get("goog:chromeOptions") or known.get("ms:edgeOptions") or {}).get("debuggerAddress")
+        address = known.get("se:cdp") or (debugger and f"http://{debugger}")
+    else:
+        raise PSPError(
+            "This is no browser: pass a Playwright context, a Selenium driver or a CDP address. "
+            "Did you forget `await`? To save data, name its `format`."
+        )
+    if not isinstance(address, str) or not re.match(r"(http|ws)s?://", address, re.IGNORECASE):
+        raise PSPError(
+            "There is no CDP address (http://HOST:PORT or ws://...) here. Start the browser first, as Chromium with a "
+            "debugging port. For other browsers, and to save the content of a file, use cookies with `format`."
+        )
+    return address
+
+
+def _failed(failure: Exception) -> PSPError:
+    why = " ".join(str(failure).split("\nCall log")[0].splitlines()[:2]) or "not done in time"
+    advice = "Check that the browser is open, and close pages that show a dialog or keep a database busy."
+    return PSPError(f"A step in the browser failed: {why}. {advice}", code="browser_failed")
+
+
+async def _bounded(work: Coroutine[Any, Any, T], timeout: float) -> T:
+    try:
+        return await asyncio.wait_for(work, timeout)
+    except PSPError:
+        raise
+    except Exception as failure:
+        raise _failed(failure) from None
+
+
+async def _attached(address: str, step: Step[T], timeout: float) -> T:
+    if is_older(playwright_version() or "0", "1.60"):
+        raise PSPError(
+            "This browser is read and written through Playwright 1.60 or later: run `pip install -U playwright`. "
+            "It downloads no browser. Cookies alone need no Playwright: see the option `format`.",
+            code="playwright_missing",
+        )
+    from playwright.async_api import Error, async_playwright
+
+    async with async_playwright() as playwright:
+        try:
+            browser = await playwright.chromium.connect_over_cdp(address, no_defaults=True, timeout=timeout * 1000)
+        except Error as failure:
+            # Playwright's message is left out: it repeats the address, which may hold a token.
+            why = re.search(r"\bE[A-Z]{6,}\b|Timeout", str(failure))
+            host = re.split(r"[/?#]", address)[2].rpartition("@")[2]
+            raise PSPError(
+                f"Cannot attach to the browser at {host} ({why[0] if why else 'refused'}). "
+                "Check that it runs, that this is its debugging port, and that no page shows a dialog.",
+                code="browser_failed",
+            ) from None
+        try:
+            # Without a listener, Playwright would dismiss the dialogs of the other tool's pages.
+            browser.contexts[0].on("dialog", lambda _dialog: None)
+            return await _bounded(step(Target(browser.contexts[0], browser)), timeout)
+        finally:
+            await browser.close()
+
+
+def run(browser: object, step: Step[T], timeout: float) -> T:
+    """Runs a step on the context of a browser, and detaches again. The browser keeps running."""
+    context = _own_context(browser)
+    if context is None:
+        address = _address_of(browser)
+        # In a thread, because this one may have an event loop already, such as that of a notebook.
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(asyncio.run, _attached(address, step, timeout)).result()
+    if inspect.iscoroutinefunction(context.storage_state):
+        raise PSPError("This context is of Playwright's async API: use AsyncPSP.")
+    try:
+        step(Target(context)).send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    except PSPError:
+        raise
+    except Exception as failure:
+        raise _failed(failure) from None
+    raise AssertionError("a step does not suspend on a synchronous context")
+
+
+async def run_async(browser: object, step: Step[T], timeout: float) -> T:
+    """As `run`, in the running event loop."""
+    context = _own_context(browser)
+    if context is None:
+        return await _attached(_address_of(browser), step, timeout)
+    if not inspect.iscoroutinefunction(context.storage_state):
+        raise PSPError("This context is of Playwright's sync API: use PSP.")
+    return await _bounded(step(Target(context)), timeout)

@@ -1,0 +1,162 @@
+"""What both clients share: their settings, the requests that they make, and how they read the answers."""
+
+import json
+import re
+import sys
+import threading
+import uuid
+import warnings
+from collections.abc import Callable, Sequence
+
+from ._attach import is_older, playwright_version
+from ._browser import origins_of
+from ._errors import Answer, PSPError, PSPWarning
+from ._retries import TIMEOUT, Cluster, Request
+from ._types import Format, Loaded, Saved, SaveFormat, State
+
+_FALLBACK_VERSION = "1.65"
+"""Asked for if Playwright is not installed: later versions read its encoding of IndexedDB, too."""
+_MAPS_SINCE = "1.64"
+"""The first Playwright that captures a Map or a Set."""
+_MAX_REMEMBERED_NAMES = 1_000
+
+
+def check_name(name: object) -> None:
+    """Refuses what cannot be the name of a session."""
+    if not isinstance(name, str):
+        raise PSPError("The first argument must be the name of the session, as a string.")
+    if not re.fullmatch(r"[A-Za-z0-9._-]{1,128}", name):
+        raise PSPError(f'The name {name[:130]!r} is invalid: use 1 to 128 of A-Z, a-z, 0-9, ".", "_" and "-".')
+
+
+def condition_of(if_match: str | None, create_only: bool) -> dict[str, str]:
+    """The headers of a conditional save."""
+    if if_match is None and not create_only:
+        return {}
+    # Without a key, a repeated save would fail on the condition that its first attempt has changed.
+    key = {"Idempotency-Key": str(uuid.uuid4())}
+    if if_match is None:
+        return {**key, "If-None-Match": "*"}
+    if create_only:
+        raise PSPError("if_match and create_only exclude each other: pass one of them.")
+    if not re.fullmatch(r"[!-~]([ -~]*[!-~])?", if_match):
+        raise PSPError("if_match must be the etag that get, restore or save returned.")
+    return {**key, "If-Match": if_match}
+
+
+def format_of(source: object) -> SaveFormat | None:
+    """The format of data that needs no `format`; None for a browser."""
+    if isinstance(source, list):
+        return "selenium"
+    return "playwright" if isinstance(source, dict) and "cookies" in source and "origins" in source else None
+
+
+def save_request(name: str, data: object, *, format: SaveFormat, condition: dict[str, str]) -> Request:
+    """The request that stores data under a name."""
+    try:
+        text = data if isinstance(data, str | bytes) else json.dumps(data, allow_nan=False, separators=(",", ":"))
+        body = text.encode() if isinstance(text, str) else text
+    except (TypeError, ValueError):
+        raise PSPError(
+            "This login cannot be written as JSON: pass text, bytes, or lists and dicts without NaN and Infinity."
+        ) from None
+    kind = "text/plain" if format == "netscape" else "application/json"
+    return Request("PUT", name, {"format": format}, {**condition, "Content-Type": kind, "Prefer": "return=minimal"}, body)
+
+
+def load_request(name: str, *, format: Format, url: str | None, version: str | None) -> Request:
+    """The request that reads a login in a format."""
+    check_name(name)
+    query: dict[str, str] = {"format": format}
+    if format == "playwright":
+        query["version"] = version or playwright_version() or _FALLBACK_VERSION
+    if url is not None:
+        query["url"] = url
+    return Request("GET", name, query)
+
+
+def delete_request(name: str) -> Request:
+    """The request that deletes a login. With its key, a repetition does not find the session missing."""
+    check_name(name)
+    return Request("DELETE", name, headers={"Idempotency-Key": str(uuid.uuid4())})
+
+
+def check_deleted(answer: Answer) -> None:
+    """Refuses a success that did not come from PSP Edge."""
+    if answer.members().get("status") != "deleted":
+        raise answer.unexpected()
+
+
+def _warn_at_caller(warning: str) -> None:
+    """Warns with the line of the user's code, by which Python also decides whether a warning is a repetition."""
+    level, frame = 1, sys._getframe()
+    while frame.f_back and frame.f_globals.get("__package__") == __package__:
+        level, frame = level + 1, frame.f_back
+    warnings.warn(warning, PSPWarning, stacklevel=level)
+
+
+class Base:
+    """A client without its way to send requests."""
+
+    def __init__(
+        self,
+        endpoint: str | Sequence[str] | None = None,
+        api_key: str | None = None,
+        *,
+        timeout: float = TIMEOUT,
+        attempts: int | None = None,
+        on_warning: Callable[[str], object] = _warn_at_caller,
+    ) -> None:
+        """Makes a client of one cluster. It holds no connection that has to be closed.
+
+        Args:
+            endpoint: The address of a node, or several as a list or separated by commas. Default: `PSP_ENDPOINT`.
+            api_key: Default: `PSP_API_KEY`.
+            timeout: The seconds for one attempt, and for one step in a browser.
+            attempts: How often a request is sent at most. Default: the number of nodes plus 4.
+            on_warning: Takes each warning. Default: `warnings.warn` with `PSPWarning`.
+        """
+        self._cluster = Cluster(endpoint=endpoint, api_key=api_key, timeout=timeout, attempts=attempts)
+        self._on_warning = on_warning
+        self._origins: dict[str, list[str]] = {}
+        """The origins that each name had last. A save reads them again, also if no tab has shown them since."""
+        self._lock = threading.Lock()
+
+    def _origins_to_read(self, name: str, asked: Sequence[str]) -> list[str]:
+        if not all(origins_of([origin]) for origin in asked):
+            raise PSPError("`origins` must be a list of addresses that begin with http:// or https://.")
+        return [*asked, *self._origins.get(name, [])]
+
+    def _remember(self, name: str, state: State) -> None:
+        with self._lock:
+            self._origins.pop(name, None)
+            self._origins[name] = [it["origin"] for it in state["origins"]]
+            if len(self._origins) > _MAX_REMEMBERED_NAMES:
+                del self._origins[next(iter(self._origins))]
+
+    def _warn(self, name: str, found: list[str]) -> list[str]:
+        for warning in found:
+            self._on_warning(f'Session "{name}": {warning}')
+        return found
+
+    def _saved(self, request: Request, answer: Answer, *, is_captured: bool) -> Saved:
+        members = answer.members()
+        if not isinstance(members.get("id"), str) or "etag" not in answer.headers:
+            raise answer.unexpected()
+        found = [str(warning) for warning in members.get("warnings") or []]
+        if is_captured and b'{"o":[],' in (request.body or b""):
+            version = playwright_version() or _MAPS_SINCE
+            if is_older(version, _MAPS_SINCE):
+                lost = f"Playwright {version} cannot read those. Use {_MAPS_SINCE} or later."
+                found.insert(0, f"IndexedDB has an empty object that may have been a Map or a Set: {lost}")
+        return Saved(members["id"], answer.status == 201, answer.headers["etag"], self._warn(request.name, found))
+
+    def _loaded(self, request: Request, answer: Answer) -> Loaded:
+        if "etag" not in answer.headers:
+            raise answer.unexpected()
+        is_text = request.query["format"] in ("netscape", "cookie-header")
+        try:
+            state = answer.body.decode() if is_text else json.loads(answer.body)
+        except ValueError:
+            raise answer.unexpected() from None
+        return Loaded(state, answer.headers["etag"], self._warn(request.name, answer.headers.get_list("psp-warning")))

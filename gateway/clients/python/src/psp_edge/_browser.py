@@ -1,0 +1,138 @@
+"""Reads a login out of a Playwright context and writes one into it. The user's pages are not reloaded or navigated.
+
+The functions serve Playwright's synchronous API, too: with it, they never suspend.
+"""
+
+import inspect
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+from urllib.parse import urlsplit
+
+from ._errors import PSPError
+from ._types import State
+
+
+@dataclass(frozen=True)
+class Target:
+    """A Playwright context to work with."""
+
+    context: Any
+    attached: Any = None
+    """The connection to another tool's browser; None for the user's own Playwright."""
+
+
+async def _done(result: Any) -> Any:
+    return await result if inspect.isawaitable(result) else result
+
+
+def origins_of(urls: Iterable[str]) -> list[str]:
+    """The origins of web addresses, each once; none for `about:blank` and its like."""
+    found = (re.match(r"(https?://)(?:[^/?#]*@)?([^/?#]+)", url, re.IGNORECASE) for url in urls)
+    return list(dict.fromkeys((match[1] + match[2]).lower() for match in found if match))
+
+
+def _open_origins(context: Any) -> list[str]:
+    return origins_of(frame.url for page in context.pages for frame in page.frames)
+
+
+async def _refuse_other_contexts(browser: Any) -> None:
+    """An attached Playwright takes the pages of all contexts for the default one's, and would mix their logins."""
+    session = await browser.new_browser_cdp_session()
+    others = (await session.send("Target.getBrowserContexts"))["browserContextIds"]
+    targets = (await session.send("Target.getTargets"))["targetInfos"]
+    if origins_of(it["url"] for it in targets if it["type"] == "page" and it.get("browserContextId") in others):
+        raise PSPError(
+            "This browser has pages outside its default context, and only that context can be read over CDP. "
+            "Close those pages, or save the cookies of their context with `format`."
+        )
+
+
+async def _announce_origins(context: Any, more: list[str]) -> None:
+    """Playwright saves only origins that it has seen loading. So a tab of ours loads an empty page for each one."""
+    urls = more + _open_origins(context)
+    for page in context.pages:
+        try:
+            history = await (await context.new_cdp_session(page)).send("Page.getNavigationHistory")
+            urls += [entry["url"] for entry in history["entries"]]
+        except Exception:
+            if not page.is_closed():
+                raise
+    origins = origins_of(urls)
+    if not origins:
+        return
+    page = await context.new_page()
+    try:
+        session = await context.new_cdp_session(page)
+        await session.send("Network.enable")
+        await session.send("Network.setBypassServiceWorker", {"bypass": True})
+        empty = "<link rel=icon href=data:,>"
+        await page.route("**/*", lambda route: route.fulfill(content_type="text/html", body=empty))
+        for origin in origins:
+            await page.goto(origin)
+    finally:
+        await page.close()
+
+
+async def capture(target: Target, origins: list[str]) -> State:
+    """Reads cookies, localStorage and IndexedDB. `origins` are read in addition to those that the tabs know."""
+    if target.attached:
+        await _refuse_other_contexts(target.attached)
+        await _announce_origins(target.context, origins)
+    return dict(await _done(target.context.storage_state(indexed_db=True)))
+
+
+def _domain(cookie: dict[str, Any]) -> str:
+    return str(cookie["domain"]).removeprefix(".").lower()
+
+
+def _merge(saved: State, present: State) -> State:
+    """The saved login, and what the context has of other sites: Playwright clears all that it is not given."""
+    origins = {it["origin"] for it in saved["origins"]}
+    domains = {urlsplit(origin).hostname for origin in origins} | set(map(_domain, saved["cookies"]))
+    return {
+        **saved,
+        "cookies": [it for it in present["cookies"] if _domain(it) not in domains] + saved["cookies"],
+        "origins": [it for it in present["origins"] if it["origin"] not in origins] + saved["origins"],
+    }
+
+
+async def _release_databases(context: Any, origins: list[str]) -> None:
+    """A database cannot be replaced while a page has it open. Chromium can close such connections by force."""
+    if not origins:
+        return
+    page = await _done(context.new_page())
+    try:
+        try:
+            session = await _done(context.new_cdp_session(page))
+        except Exception:
+            message = f"Close the pages of {', '.join(origins)} first: this browser cannot replace their databases."
+            raise PSPError(message) from None
+        for origin in origins:
+            await _done(session.send("Storage.clearDataForOrigin", {"origin": origin, "storageTypes": "indexeddb"}))
+    finally:
+        await _done(page.close())
+
+
+async def apply(target: Target, saved: State) -> None:
+    """Replaces the cookies of the login's domains and the storage of its origins. Other sites keep theirs."""
+    context = target.context
+    if not hasattr(context, "set_storage_state"):
+        raise PSPError("This Playwright cannot restore into a context: update it, or pass `load` to `new_context`.")
+    # A login of cookies alone leaves all storage as it is.
+    if not saved["origins"] and "credentials" not in saved:
+        for domain in set(map(_domain, saved["cookies"])):
+            await _done(context.clear_cookies(domain=domain))
+            await _done(context.clear_cookies(domain=f".{domain}"))
+        await _done(context.add_cookies(saved["cookies"]))
+        return
+    present = await _done(context.storage_state(indexed_db=True))
+    if target.attached:
+        # An attached Playwright knows nothing of what the other tool's pages and workers have stored.
+        busy = saved["origins"]
+    else:
+        shown = set(_open_origins(context))
+        busy = [it for it in present["origins"] if it.get("indexedDB") and it["origin"] in shown]
+    await _release_databases(context, [it["origin"] for it in busy])
+    await _done(context.set_storage_state(_merge(saved, present)))

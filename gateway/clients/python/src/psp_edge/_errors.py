@@ -1,0 +1,120 @@
+"""The errors of this package, and what each one tells the user to do. None holds a key or the content of a session."""
+
+import json
+import re
+from dataclasses import dataclass, field
+from typing import Any
+
+import httpx
+
+
+class PSPWarning(UserWarning):
+    """Something of a login was removed, changed or could not be kept."""
+
+
+class PSPError(Exception):
+    """A request or a step in a browser failed."""
+
+    def __init__(
+        self,
+        message: str,
+        *,
+        code: str = "invalid_argument",
+        status: int | None = None,
+        request_id: str | None = None,
+        retry_after: int | None = None,
+        outcome_unknown: bool = False,
+    ) -> None:
+        super().__init__(message)
+        self.code = code
+        """The server's code, or one of the client's, such as `unreachable`."""
+        self.status = status
+        """The HTTP status, if a server answered."""
+        self.request_id = request_id
+        """Finds the request in the node's log."""
+        self.retry_after = retry_after
+        """The seconds after which the server wants the next attempt."""
+        self.outcome_unknown = outcome_unknown
+        """Whether a write may have been applied in spite of this error."""
+
+
+class SessionNotFoundError(PSPError):
+    """There is no login under this name: it was never saved, was deleted, or has expired."""
+
+
+class VersionMismatchError(PSPError):
+    """The condition of a save did not hold, so this attempt changed nothing."""
+
+
+_ADVICE = {
+    "session_not_found": "Log in and save it first. Names are case-sensitive, and a restricted key sees only its "
+    "sessions.",
+    "session_expired": "Delete it, log in and save it again.",
+    "version_mismatch": "Read the session again and save with its etag, or save without a condition.",
+    "unauthorized": "Set PSP_API_KEY to a valid key of this cluster.",
+    "forbidden": "Use a key whose role and scope permit this.",
+    "out_of_scope": "Use a key that is not restricted to a tag.",
+    "session_limit": "Delete a session, or change the plan.",
+    "storage_limit": "Delete sessions, or make this one smaller.",
+    "spending_cap": "Raise the spending cap, or wait for the next month.",
+    "daily_limit": "Wait until midnight (UTC), or change the plan.",
+    "body_too_large": "Save a context that holds only the sites that you need.",
+    "route_not_found": "PSP_ENDPOINT must be the address of a node, without /api/v2.",
+    "upgrading": "Try again when the operator has finished the upgrade.",
+    "storage_full": "Tell the operator, and try again later.",
+    "checksum_mismatch": "Tell the operator.",
+}
+_NOT_PSP = "Check that PSP_ENDPOINT names the client port of a node, with the right one of http and https."
+_NO_NAMES = "The cluster must run 0.6.0 or later, and the key must be allowed to see this session."
+
+
+@dataclass(frozen=True)
+class Answer:
+    """What a node has answered."""
+
+    node: str
+    status: int
+    headers: httpx.Headers
+    body: bytes = field(repr=False)
+
+    def members(self) -> dict[str, Any]:
+        """The members of the JSON object in the body; none if the body is something else."""
+        try:
+            parsed = json.loads(self.body)
+        except ValueError:
+            return {}
+        return parsed if isinstance(parsed, dict) else {}
+
+    def retry_after(self) -> int | None:
+        """The seconds in `Retry-After`."""
+        wait = self.headers.get("retry-after", "")
+        return int(wait) if re.fullmatch(r"[0-9]{1,9}", wait) else None
+
+    def unexpected(self) -> PSPError:
+        """The error for an answer that PSP Edge does not give: it comes from a proxy, or from another server."""
+        message = f"{self.node} answered with status {self.status}, but not as PSP Edge does. {_NOT_PSP}"
+        return PSPError(message, code="unexpected_answer", status=self.status, retry_after=self.retry_after())
+
+    def refusal(self, method: str, name: str) -> PSPError:
+        """The error for an answer that is no success."""
+        members = self.members()
+        code, error = members.get("code"), members.get("error")
+        if not isinstance(code, str) or not isinstance(error, str):
+            return self.unexpected()
+        kind = PSPError
+        advice = _ADVICE.get(code, "Try again later." if self.status == 429 or self.status >= 500 else "Correct the request.")
+        if code == "version_mismatch":
+            kind = VersionMismatchError
+        elif code == "session_not_found" and method == "PUT":
+            advice = _NO_NAMES
+        elif code in ("session_not_found", "session_expired"):
+            kind = SessionNotFoundError
+        known = (f"{self.status} {code}", members.get("path"), members.get("details"))
+        facts = ", ".join(fact for fact in known if isinstance(fact, str))
+        return kind(
+            f'Session "{name}": {error.removesuffix(".")} ({facts}). {advice}',
+            code=code,
+            status=self.status,
+            request_id=self.headers.get("x-request-id"),
+            retry_after=self.retry_after(),
+        )

@@ -1,0 +1,142 @@
+"""Decides which node gets the next attempt of a request, when, and when to give up. It sends nothing itself."""
+
+import os
+import random
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import httpx
+
+from ._errors import Answer, PSPError
+
+TIMEOUT = 70.0
+"""In seconds. The server may take 65 s for a write."""
+_FIRST_TIMEOUT = 15.0
+"""A node gives up on a small request after 10 s. One that is silent for longer hangs, so another one is asked."""
+_SMALL_BODY = 64 * 1024
+_FIRST_BACKOFF = 0.25
+_MAX_DOUBLINGS = 4
+_MAX_RETRY_AFTER = 30
+"""A longer `Retry-After` is left to the caller."""
+_RETRIED = {408, 429, 500, 502, 503, 504, 507}
+_MAYBE_APPLIED = {500, 502, 504}
+
+
+@dataclass(frozen=True)
+class Request:
+    """A request for the session with a name. It must be safe to repeat."""
+
+    method: str
+    name: str
+    query: dict[str, str] = field(default_factory=dict)
+    headers: dict[str, str] = field(default_factory=dict)
+    body: bytes | None = field(default=None, repr=False)
+
+
+def _parse_nodes(endpoint: str | Sequence[str]) -> list[httpx.URL]:
+    joined = endpoint if isinstance(endpoint, str) else ",".join(endpoint)
+    nodes = []
+    for number, entry in enumerate(filter(None, map(str.strip, joined.split(","))), 1):
+        try:
+            url = httpx.URL(entry.removesuffix("/"))
+        except httpx.InvalidURL:
+            url = httpx.URL()
+        has_more = url.userinfo or url.query or url.fragment or (url.port or 0) > 65535
+        if url.scheme not in ("http", "https") or not url.host or has_more:
+            # The entry is not shown, because it may hold a key.
+            raise PSPError(f"Address {number} of PSP_ENDPOINT is invalid: write it as http://HOST:PORT or https://HOST.")
+        nodes.append(url)
+    if not nodes:
+        raise PSPError("No endpoint: set PSP_ENDPOINT to the address of a node, such as http://127.0.0.1:7300.")
+    return list(dict.fromkeys(nodes))
+
+
+class Cluster:
+    """The nodes of a cluster, and the key for them."""
+
+    def __init__(
+        self, *, endpoint: str | Sequence[str] | None, api_key: str | None, timeout: float, attempts: int | None
+    ) -> None:
+        self.nodes = _parse_nodes(os.environ.get("PSP_ENDPOINT", "") if endpoint is None else endpoint)
+        self.key = (os.environ.get("PSP_API_KEY", "") if api_key is None else api_key).strip()
+        if not re.fullmatch(r"[!-~]+", self.key):
+            raise PSPError("The API key is missing, or has characters that no key has: set PSP_API_KEY.")
+        self.timeout = timeout
+        if not 0 < timeout <= 86_400:
+            raise PSPError(f"timeout is {timeout}: use more than 0 and at most 86400 seconds.")
+        self.attempts = len(self.nodes) + 4 if attempts is None else attempts
+        if self.attempts < 1:
+            raise PSPError(f"attempts is {attempts}: use 1 or more.")
+        self.preferred = 0
+        """The node that answered last: the next request begins there."""
+
+
+def _is_retried(error: PSPError) -> bool:
+    if error.code == "daily_limit" or (error.retry_after or 0) > _MAX_RETRY_AFTER:
+        return False
+    return error.code in ("unreachable", "body_incomplete") or error.status in _RETRIED
+
+
+class Attempts:
+    """The attempts of one request. Send to `url`, pass the result to `judge`, and repeat while it returns a wait."""
+
+    def __init__(self, cluster: Cluster, request: Request) -> None:
+        self._cluster = cluster
+        self._request = request
+        self._index = cluster.preferred
+        self._number = 1
+        self._maybe_applied = False
+        self._last_answered: PSPError | None = None
+
+    @property
+    def node(self) -> str:
+        """The node of this attempt, for messages: without a path, which may hold a key."""
+        url = self._cluster.nodes[self._index]
+        return f"{url.scheme}://{url.netloc.decode()}"
+
+    @property
+    def url(self) -> str:
+        """Where this attempt goes."""
+        return f"{self._cluster.nodes[self._index]}/api/v2/sessions/@{self._request.name}"
+
+    @property
+    def timeout(self) -> float:
+        """The seconds that this attempt may take."""
+        cluster = self._cluster
+        can_hurry = len(cluster.nodes) > 1 and cluster.attempts > 1 and len(self._request.body or b"") <= _SMALL_BODY
+        return min(_FIRST_TIMEOUT, cluster.timeout) if can_hurry and self._number == 1 else cluster.timeout
+
+    def judge(self, result: Answer | PSPError) -> Answer | float:
+        """Returns a success, or the seconds until the next attempt. Raises an error that is final."""
+        if isinstance(result, Answer) and 200 <= result.status < 300:
+            self._cluster.preferred = self._index
+            return result
+        error = result.refusal(self._request.method, self._request.name) if isinstance(result, Answer) else result
+        self._maybe_applied |= error.outcome_unknown or error.status in _MAYBE_APPLIED
+        if error.status is not None:
+            self._last_answered = error
+        is_final = not _is_retried(error)
+        if is_final and error.code != "unexpected_answer":
+            self._cluster.preferred = self._index
+        if is_final or self._number >= self._cluster.attempts:
+            # What a node said tells more than the silence of another one.
+            raise self._summed_up(self._last_answered or error)
+        count = len(self._cluster.nodes)
+        repeats = self._number - count
+        self._number += 1
+        self._index = (self._index + 1) % count
+        if error.retry_after is not None:
+            return float(error.retry_after)
+        # A node that has not been asked yet is asked at once.
+        return 0.0 if repeats < 0 else _FIRST_BACKOFF * 2.0 ** min(repeats, _MAX_DOUBLINGS) * random.uniform(0.5, 1)
+
+    def _summed_up(self, error: PSPError) -> PSPError:
+        message, count = str(error), len(self._cluster.nodes)
+        error.outcome_unknown = self._maybe_applied and self._request.method != "GET"
+        if self._number > 1:
+            message += f" Tried {self._number} times on {min(self._number, count)} of {count} nodes."
+        if error.outcome_unknown:
+            message += " The write may have been applied: read the session to find out."
+        error.args = (message,)
+        return error

@@ -1,0 +1,65 @@
+// Every code block of docs/tools and of the packages' READMEs does what its page says, with a real browser and node.
+
+import { readdirSync } from 'node:fs';
+import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname, join, relative } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { PSP, SessionNotFoundError } from '../js/dist/index.js';
+import { startCluster } from './support/cluster.mjs';
+import { CLIENTS } from './support/programs.mjs';
+import { startSite } from './support/site.mjs';
+import { runSnippet, snippetsOf } from './support/snippets.mjs';
+
+const ROOT = join(CLIENTS, '../..');
+const TOOLS = ['playwright', 'playwright-core', 'puppeteer-core', 'selenium-webdriver', '@browserbasehq/stagehand'];
+const pages = [
+  ...readdirSync(join(ROOT, 'docs/tools')).map((name) => join(ROOT, 'docs/tools', name)),
+  join(CLIENTS, 'js/README.md'),
+  join(CLIENTS, 'python/README.md'),
+];
+let cluster, site, cwd;
+
+before(async () => {
+  cluster = await startCluster(1);
+  site = await startSite();
+  cwd = await mkdtemp(join(tmpdir(), 'clients-snippets-'));
+  for (const name of ['package.json', 'dist']) {
+    await cp(join(CLIENTS, 'js', name), join(cwd, 'node_modules/psp-edge', name), { recursive: true });
+  }
+  for (const tool of TOOLS) {
+    const link = join(cwd, 'node_modules', tool);
+    await mkdir(dirname(link), { recursive: true });
+    await symlink(join(CLIENTS, 'tests/node_modules', tool), link);
+  }
+  // The site's cookies as a cookie extension exports them.
+  const common = { domain: '127.0.0.1', hostOnly: true, path: '/', secure: false, storeId: '0' };
+  const expirationDate = Date.now() / 1000 + 86_400;
+  await writeFile(join(cwd, 'cookies.json'), JSON.stringify([
+    { ...common, name: 'login', value: site.secret, httpOnly: true, sameSite: 'lax', session: false, expirationDate },
+    { ...common, name: 'theme', value: 'dark', httpOnly: false, sameSite: 'unspecified', session: true },
+  ]));
+});
+
+after(async () => {
+  site?.stop();
+  await cluster?.stop();
+  if (cwd) await rm(cwd, { recursive: true, force: true });
+});
+
+for (const page of pages) {
+  describe(relative(ROOT, page), () => {
+    for (const [index, snippet] of snippetsOf(page).filter(({ shows }) => shows !== 'installs').entries()) {
+      test(`the ${snippet.language} in line ${snippet.line} ${snippet.shows}`, async () => {
+        const { env } = cluster;
+        // A block must not pass on what an earlier page or save has left.
+        if (index === 0 || snippet.shows === 'saves') {
+          await new PSP({ endpoint: env.PSP_ENDPOINT, apiKey: env.PSP_API_KEY }).delete('shop').catch((error) => {
+            if (!(error instanceof SessionNotFoundError)) throw error;
+          });
+        }
+        await runSnippet(snippet, { site, cwd, env });
+      });
+    }
+  });
+}

@@ -1,0 +1,54 @@
+// A fresh cluster of `pspd dev`. PSPD names the program, and FIRST_PORT may choose its ports.
+
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { until } from '../../../../chaos-tests/browser/cluster.mjs';
+
+async function isFree(port) {
+  const server = createServer().listen(port, '127.0.0.1');
+  try {
+    await once(server, 'listening');
+  } catch {
+    return false;
+  }
+  await once(server.close(), 'close');
+  return true;
+}
+
+/** A port from which those of three nodes are free. It is below the range that the kernel gives to clients. */
+function freePort() {
+  return until('ports are free', async () => {
+    const port = 20_000 + Math.floor(Math.random() * 10_000);
+    const wanted = [0, 1, 2, 100, 101, 102, 200, 201, 202].map((offset) => isFree(port + offset));
+    return (await Promise.all(wanted)).every(Boolean) && port;
+  });
+}
+
+/** Starts so many nodes. `env` has what a client needs; `stop` ends the nodes and removes their data. */
+export async function startCluster(count) {
+  assert.ok(process.env.PSPD, 'PSPD must name the program of the nodes');
+  const folder = await mkdtemp(join(tmpdir(), 'clients-cluster-'));
+  const port = process.env.FIRST_PORT ?? (await freePort());
+  const options = ['dev', '--nodes', count, '--data', folder, '--port', port].map(String);
+  const dev = spawn(process.env.PSPD, options, { stdio: ['ignore', 'ignore', 'inherit'] });
+  const ended = once(dev, 'exit');
+  const stop = async () => {
+    dev.kill('SIGTERM');
+    await ended;
+    await rm(folder, { recursive: true, force: true });
+  };
+  try {
+    const read = async () => JSON.parse(await readFile(join(folder, 'dev.json'), 'utf8'));
+    const { nodes, keys } = await until('the cluster is ready', read);
+    const env = { PSP_ENDPOINT: nodes.map((node) => node.http).join(','), PSP_API_KEY: keys.enterprise };
+    return { nodes, env, stop };
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+}

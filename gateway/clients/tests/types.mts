@@ -1,0 +1,17 @@
+// Compiles only if the tools take what the package returns without a cast. It is never run.
+
+import type { Browser } from 'playwright';
+import { PSP } from 'psp-edge';
+import type { Browser as Puppeteer } from 'puppeteer-core';
+
+declare const playwright: Browser;
+declare const puppeteer: Puppeteer;
+
+const psp = new PSP();
+const context = await playwright.newContext({ storageState: await psp.load('shop') });
+const { etag } = await psp.restore('shop', puppeteer);
+await psp.save('shop', context, { ifMatch: etag });
+await puppeteer.setCookie(...(await psp.load('shop', { format: 'puppeteer' })));
+new Headers({ Cookie: await psp.load('shop', { format: 'cookie-header', url: 'https://shop.example' }) });
+// @ts-expect-error This form is only given out.
+await psp.save('shop', 'a=b', { format: 'cookie-header' });
