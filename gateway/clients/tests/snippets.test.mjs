@@ -1,4 +1,5 @@
-// Every code block of docs/tools and of the packages' READMEs does what its page says, with a real browser and node.
+// Every code block of docs/tools does what its page says, with a real browser and a real node.
+// install.test.mjs runs those of the packages' READMEs.
 
 import { readdirSync } from 'node:fs';
 import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
@@ -13,11 +14,7 @@ import { runSnippet, snippetsOf } from './support/snippets.mjs';
 
 const ROOT = join(CLIENTS, '../..');
 const TOOLS = ['playwright', 'playwright-core', 'puppeteer-core', 'selenium-webdriver', '@browserbasehq/stagehand'];
-const pages = [
-  ...readdirSync(join(ROOT, 'docs/tools')).map((name) => join(ROOT, 'docs/tools', name)),
-  join(CLIENTS, 'js/README.md'),
-  join(CLIENTS, 'python/README.md'),
-];
+const pages = readdirSync(join(ROOT, 'docs/tools')).map((name) => join(ROOT, 'docs/tools', name));
 let cluster, site, cwd;
 
 before(async () => {
@@ -49,7 +46,7 @@ after(async () => {
 
 for (const page of pages) {
   describe(relative(ROOT, page), () => {
-    for (const [index, snippet] of snippetsOf(page).filter(({ shows }) => shows !== 'installs').entries()) {
+    for (const [index, snippet] of snippetsOf(page).entries()) {
       test(`the ${snippet.language} in line ${snippet.line} ${snippet.shows}`, async () => {
         const { env } = cluster;
         // A block must not pass on what an earlier page or save has left.

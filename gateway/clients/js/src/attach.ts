@@ -24,10 +24,12 @@ interface Known {
   defaultBrowserContext?: () => unknown;
   wsEndpoint?: () => string;
   getCapabilities?: () => Promise<{ get(name: string): unknown }>;
-  cdpUrl?: unknown;
+  cdpUrl?: string;
 }
 
 function ownContext(browser: Known): BrowserContext | undefined {
+  // Stagehand's browser has a `context` that may throw when it is read.
+  if ('cdpUrl' in browser) return undefined;
   if (typeof browser.storageState === 'function') return browser as BrowserContext;
   if (typeof browser.context === 'function') return (browser.context as () => BrowserContext)();
   if (typeof browser.contexts !== 'function') return undefined;
@@ -37,7 +39,7 @@ function ownContext(browser: Known): BrowserContext | undefined {
 }
 
 async function addressOf(browser: Known): Promise<string | undefined> {
-  if (typeof browser.cdpUrl === 'string') return browser.cdpUrl;
+  if ('cdpUrl' in browser) return browser.cdpUrl;
   if (typeof browser.wsEndpoint === 'function') return browser.wsEndpoint();
   if (typeof browser.browser === 'function') {
     const owner = (browser.browser as () => Known).call(browser);

@@ -90,7 +90,8 @@ export class PSP {
       method: 'PUT',
       name,
       query: { format: format ?? 'playwright' },
-      headers: { ...condition, 'Content-Type': type, Prefer: 'return=minimal' },
+      // The short answer to a PSP document would lack its warnings.
+      headers: { ...condition, 'Content-Type': type, ...(format !== 'psp' && { Prefer: 'return=minimal' }) },
       body,
     });
     const { id, warnings } = members(answer.text);
@@ -117,14 +118,18 @@ export class PSP {
     }
     if (options.url !== undefined) query.url = options.url;
     const answer = await this.#transport.send({ method: 'GET', name, query });
-    const etag = etagOf(answer);
+    // A Cookie header depends on the time, so it has no entity tag.
+    const isHeader = format === 'cookie-header' && answer.headers.get('content-type')?.startsWith('text/plain');
+    const etag = isHeader ? '' : etagOf(answer);
     let state: unknown = answer.text;
     try {
       if (format !== 'netscape' && format !== 'cookie-header') state = JSON.parse(answer.text);
     } catch {
       throw unexpected(answer.node, answer.status);
     }
-    return { state: state as Formats[F], etag, warnings: this.#warn(name, warningsOf(answer)) };
+    // fetch joins all headers of this name.
+    const warning = answer.headers.get('psp-warning');
+    return { state: state as Formats[F], etag, warnings: this.#warn(name, warning ? [warning] : []) };
   }
 
   /** Puts a login into a running browser. Open pages see it after a reload. Other sites stay logged in. */
@@ -177,9 +182,4 @@ export class PSP {
     for (const warning of warnings) this.#onWarning(`Session "${name}": ${warning}`);
     return warnings;
   }
-}
-
-function warningsOf(answer: Answer): string[] {
-  const header = answer.headers.get('psp-warning');
-  return header ? [header] : [];
 }

@@ -89,7 +89,7 @@ export interface Saved {
 /** The result of `get` and `restore`. */
 export interface Loaded<State = StorageState> {
   state: State;
-  /** The version that was read, for `ifMatch`. */
+  /** The version that was read, for `ifMatch`. Empty for `cookie-header`. */
   etag: string;
   /** What the format cannot hold. */
   warnings: string[];

@@ -61,7 +61,9 @@ def save_request(name: str, data: object, *, format: SaveFormat, condition: dict
             "This login cannot be written as JSON: pass text, bytes, or lists and dicts without NaN and Infinity."
         ) from None
     kind = "text/plain" if format == "netscape" else "application/json"
-    return Request("PUT", name, {"format": format}, {**condition, "Content-Type": kind, "Prefer": "return=minimal"}, body)
+    # The short answer to a PSP document would lack its warnings.
+    prefer = {} if format == "psp" else {"Prefer": "return=minimal"}
+    return Request("PUT", name, {"format": format}, {**condition, **prefer, "Content-Type": kind}, body)
 
 
 def load_request(name: str, *, format: Format, url: str | None, version: str | None) -> Request:
@@ -152,11 +154,15 @@ class Base:
         return Saved(members["id"], answer.status == 201, answer.headers["etag"], self._warn(request.name, found))
 
     def _loaded(self, request: Request, answer: Answer) -> Loaded:
-        if "etag" not in answer.headers:
+        format = request.query["format"]
+        # A Cookie header depends on the time, so it has no entity tag.
+        is_header = format == "cookie-header" and answer.headers.get("content-type", "").startswith("text/plain")
+        if "etag" not in answer.headers and not is_header:
             raise answer.unexpected()
-        is_text = request.query["format"] in ("netscape", "cookie-header")
+        is_text = format in ("netscape", "cookie-header")
         try:
             state = answer.body.decode() if is_text else json.loads(answer.body)
         except ValueError:
             raise answer.unexpected() from None
-        return Loaded(state, answer.headers["etag"], self._warn(request.name, answer.headers.get_list("psp-warning")))
+        found = answer.headers.get_list("psp-warning")
+        return Loaded(state, answer.headers.get("etag", ""), self._warn(request.name, found))

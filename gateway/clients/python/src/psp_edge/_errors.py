@@ -102,7 +102,9 @@ class Answer:
         if not isinstance(code, str) or not isinstance(error, str):
             return self.unexpected()
         kind = PSPError
-        advice = _ADVICE.get(code, "Try again later." if self.status == 429 or self.status >= 500 else "Correct the request.")
+        advice = _ADVICE.get(
+            code, "Try again later." if self.status == 429 or self.status >= 500 else "Correct the request."
+        )
         if code == "version_mismatch":
             kind = VersionMismatchError
         elif code == "session_not_found" and method == "PUT":

@@ -45,7 +45,9 @@ def _parse_nodes(endpoint: str | Sequence[str]) -> list[httpx.URL]:
         has_more = url.userinfo or url.query or url.fragment or (url.port or 0) > 65535
         if url.scheme not in ("http", "https") or not url.host or has_more:
             # The entry is not shown, because it may hold a key.
-            raise PSPError(f"Address {number} of PSP_ENDPOINT is invalid: write it as http://HOST:PORT or https://HOST.")
+            raise PSPError(
+                f"Address {number} of PSP_ENDPOINT is invalid: write it as http://HOST:PORT or https://HOST."
+            )
         nodes.append(url)
     if not nodes:
         raise PSPError("No endpoint: set PSP_ENDPOINT to the address of a node, such as http://127.0.0.1:7300.")

@@ -33,6 +33,6 @@ class Loaded:
     state: Any = field(repr=False)
     """The login in the format that was asked for: text, a list of cookies, or a dict."""
     etag: str
-    """The version that was read, for `if_match`."""
+    """The version that was read, for `if_match`. Empty for `cookie-header`."""
     warnings: list[str]
     """What the format cannot hold."""

@@ -1,0 +1,191 @@
+"""Both clients against scripted servers: what they send, when they try again, and what their errors say."""
+
+import json
+import pickle
+import traceback
+from collections.abc import Callable
+from importlib import metadata
+from typing import Any
+
+import pytest
+from conftest import KEY, MakeClient, MakeNode, Reply
+
+from psp_edge import PSP, PSPError, PSPWarning, Saved, SessionNotFoundError, VersionMismatchError
+
+STATE: dict[str, Any] = {"cookies": [], "origins": []}
+ETAG = '"1.3@id"'
+CREATED = Reply(201, {"id": "id"}, {"ETag": ETAG})
+FOUND = Reply(200, STATE, {"ETag": ETAG})
+
+
+def refused(status: int, code: str, wait: str = "0") -> Reply:
+    return Reply(status, {"code": code, "error": "No"}, {"Retry-After": wait})
+
+
+def failure(call: Callable[..., object], *args: object, **options: object) -> PSPError:
+    with pytest.raises(PSPError) as raised:
+        call(*args, **options)
+    return raised.value
+
+
+def test_a_save_names_its_format_and_sends_no_idempotency_key(client: MakeClient, node: MakeNode) -> None:
+    only = node(CREATED)
+    assert client(only).save("Shop", STATE) == Saved("id", True, ETAG, [])
+    [seen] = only.requests
+    assert (seen.target, json.loads(seen.body)) == ("PUT /api/v2/sessions/@Shop?format=playwright", STATE)
+    assert (seen.headers["authorization"], seen.headers["idempotency-key"]) == (f"Bearer {KEY}", None)
+
+
+def test_a_load_names_the_version_of_playwright(client: MakeClient, node: MakeNode) -> None:
+    only = node(FOUND)
+    assert client(only).load("shop") == STATE
+    client(only).load("shop", playwright_version="1.60")
+    assert only.requests[0].target.endswith(f"?format=playwright&version={metadata.version('playwright')}")
+    assert only.requests[1].target.endswith("&version=1.60")
+
+
+def test_text_goes_in_and_comes_out_as_it_is(client: MakeClient, node: MakeNode) -> None:
+    only = node(CREATED, Reply(200, "a=b", {"Content-Type": "text/plain"}))
+    client(only).save("shop", b"# file\r\n", format="netscape")
+    assert client(only).load("shop", format="cookie-header", url="https://a.example/?b&c") == "a=b"
+    assert only.requests[0].body == b"# file\r\n"
+    assert only.requests[1].target.endswith("%3Fb%26c")
+
+
+def test_a_conditional_save_is_repeated_with_the_same_key(client: MakeClient, node: MakeNode) -> None:
+    only = node(refused(504, "outcome_unknown"), CREATED)
+    client(only).save("shop", STATE, if_match=ETAG)
+    client(only).save("shop", STATE, create_only=True)
+    first, second, third = (seen.headers for seen in only.requests)
+    assert (second["if-match"], third["if-none-match"]) == (ETAG, "*")
+    assert first["idempotency-key"] == second["idempotency-key"]
+    assert len({second["idempotency-key"], third["idempotency-key"], None}) == 3
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        "reset",
+        "cut",
+        refused(400, "body_incomplete"),
+        refused(408, "request_timeout"),
+        refused(429, "burst_limit"),
+        refused(500, "internal"),
+        Reply(502, "<html>"),
+        refused(503, "draining"),
+        refused(504, "outcome_unknown"),
+        refused(507, "storage_full"),
+    ],
+)
+def test_the_next_node_is_asked_and_keeps_the_requests(client: MakeClient, node: MakeNode, reply: Reply | str) -> None:
+    nodes = [node(reply), node(CREATED)]
+    psp = client(*nodes)
+    psp.save("shop", STATE)
+    psp.save("shop", STATE)
+    assert [len(it.requests) for it in nodes] == [1, 2]
+
+
+def test_nodes_that_are_down_or_hang_are_passed_over(client: MakeClient, node: MakeNode) -> None:
+    hung, good = node("hang"), node(FOUND)
+    assert client(node().stop(), hung, good, timeout=1).load("shop") == STATE
+
+
+@pytest.mark.parametrize(
+    ("reply", "kind", "advice"),
+    [
+        (refused(400, "invalid_document"), PSPError, "Correct the request"),
+        (refused(401, "unauthorized"), PSPError, "PSP_API_KEY"),
+        (refused(404, "session_not_found"), SessionNotFoundError, "save it first"),
+        (refused(404, "route_not_found"), PSPError, "without /api/v2"),
+        (Reply(404, "Not Found"), PSPError, "PSP_ENDPOINT"),
+        (Reply(200, "<html>", {"ETag": ETAG}), PSPError, "PSP_ENDPOINT"),
+        (Reply(307, "", {"Location": "/elsewhere"}), PSPError, "http and https"),
+        (refused(410, "session_expired"), SessionNotFoundError, "log in"),
+        (refused(412, "version_mismatch"), VersionMismatchError, "Read the session again"),
+        (refused(429, "daily_limit"), PSPError, "midnight"),
+        (refused(429, "key_limit", "31"), PSPError, "later"),
+    ],
+)
+def test_a_final_error_says_what_to_do(
+    client: MakeClient, node: MakeNode, reply: Reply, kind: type, advice: str
+) -> None:
+    only = node(reply)
+    # Errors cross processes in pools of workers.
+    error = pickle.loads(pickle.dumps(failure(client(only).load, "shop")))
+    assert (type(error), error.status, len(only.requests)) == (kind, reply.status, 1)
+    assert advice in str(error)
+
+
+def test_a_cluster_without_names_is_not_taken_for_a_missing_session(client: MakeClient, node: MakeNode) -> None:
+    error = failure(client(node(refused(404, "session_not_found"))).save, "shop", STATE)
+    assert type(error) is PSPError
+    assert "0.6.0" in str(error)
+
+
+def test_attempts_end_and_say_whether_the_write_may_have_been_applied(client: MakeClient, node: MakeNode) -> None:
+    busy = node(refused(503, "unavailable"))
+    certain = failure(client(busy).save, "shop", STATE)
+    assert (certain.code, certain.outcome_unknown, len(busy.requests)) == ("unavailable", False, 5)
+    unknown = failure(client(node("reset"), busy, attempts=2).save, "shop", STATE)
+    assert (unknown.code, unknown.outcome_unknown) == ("unavailable", True)
+    down = failure(client(node().stop(), attempts=2).save, "shop", STATE)
+    assert (down.code, down.outcome_unknown) == ("unreachable", False)
+
+
+def test_the_client_waits_as_long_as_retry_after_says(client: MakeClient, node: MakeNode) -> None:
+    only = node(refused(503, "unavailable", "1"), FOUND)
+    client(only).load("shop")
+    assert only.requests[1].at - only.requests[0].at > 0.9
+
+
+def test_warnings_are_returned_and_shown_unless_the_user_takes_them(client: MakeClient, node: MakeNode) -> None:
+    only = node(Reply(201, {"id": "id", "warnings": ["One cookie was removed"]}, {"ETag": ETAG}))
+    with pytest.warns(PSPWarning, match="One cookie was removed"):
+        assert client(only).save("shop", STATE).warnings == ["One cookie was removed"]
+    taken: list[str] = []
+    client(only, on_warning=taken.append).save("shop", STATE)
+    assert taken == ['Session "shop": One cookie was removed']
+    read = client(node(Reply(200, [], {"ETag": ETAG, "PSP-Warning": "Only cookies"})), on_warning=taken.append)
+    assert (read.get("shop", format="selenium").warnings, len(taken)) == (["Only cookies"], 2)
+
+
+def test_wrong_arguments_are_refused_before_anything_is_sent(client: MakeClient, node: MakeNode) -> None:
+    only = node(CREATED)
+    psp = client(only)
+    sources: list[object] = [None, {}, "state.json", [{"expiry": float("nan")}]]
+    errors = [
+        *(failure(psp.load, name) for name in ["", "@shop", "a/b", "a?b", "shop\n", "x" * 129, STATE]),
+        *(failure(psp.save, "shop", source) for source in sources),
+        failure(psp.save, "shop", STATE, if_match=""),
+        failure(psp.save, "shop", STATE, if_match=ETAG, create_only=True),
+        failure(psp.save, "shop", only.url, origins="https://shop.example"),
+    ]
+    assert ({error.code for error in errors}, only.requests) == ({"invalid_argument"}, [])
+
+
+def test_wrong_settings_are_refused_and_no_error_shows_a_key(client: MakeClient, node: MakeNode) -> None:
+    dead = node().stop()
+    wrong: list[dict[str, object]] = [
+        {"endpoint": ""},
+        {"endpoint": "localhost:7300"},
+        {"endpoint": dead.url.replace("//", f"//{KEY}@")},
+        {"api_key": ""},
+        {"api_key": f"{KEY}\nx"},
+        {"attempts": 0},
+        {"timeout": float("nan")},
+    ]
+    errors = [failure(client, dead, **options) for options in wrong]
+    psp = client(endpoint=f"{dead.url}/k/{KEY}", attempts=1)
+    errors += [failure(psp.load, "shop"), failure(psp.save, "shop", f"{dead.url}/?token={KEY}")]
+    assert [error.code for error in errors] == ["invalid_argument"] * len(wrong) + ["unreachable", "browser_failed"]
+    assert not any(KEY in "".join(traceback.format_exception(error)) for error in errors)
+
+
+def test_without_playwright_the_error_says_what_to_install(node: MakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    def missing(name: str) -> str:
+        raise metadata.PackageNotFoundError(name)
+
+    monkeypatch.setattr(metadata, "version", missing)
+    only = node(FOUND)
+    assert "pip install" in str(failure(PSP(only.url, KEY).restore, "shop", only.url))
+    assert only.requests[0].target.endswith("&version=1.65")

@@ -1,0 +1,87 @@
+// Each way to install a package that its README shows works in an empty folder, and the README's example then runs.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { cp, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { startCluster } from './support/cluster.mjs';
+import { CLIENTS, run } from './support/programs.mjs';
+import { startSite } from './support/site.mjs';
+import { runSnippet, snippetsOf } from './support/snippets.mjs';
+
+const AUTHOR = {
+  GIT_AUTHOR_NAME: 'Test',
+  GIT_AUTHOR_EMAIL: 'test@shop.example',
+  GIT_COMMITTER_NAME: 'Test',
+  GIT_COMMITTER_EMAIL: 'test@shop.example',
+};
+/** What makes a project of an empty folder, and what shows that the package is whole. */
+const PACKAGES = {
+  js: {
+    begin: 'echo {} > package.json',
+    check: `node -e 'new (require("psp-edge").PSP)()' && test -f node_modules/psp-edge/dist/index.d.ts`,
+  },
+  python: {
+    begin: 'python3 -m venv .venv',
+    check: 'test -f .venv/lib/python*/site-packages/psp_edge/py.typed',
+  },
+};
+const ways = Object.keys(PACKAGES).flatMap((name) => {
+  const [example, ...others] = snippetsOf(join(CLIENTS, name, 'README.md'));
+  return others.map(({ code, line }) => ({ name, code, line, example }));
+});
+let cluster, site, folder;
+
+/** Runs a README's commands in an empty folder, with the Playwright of the lock files: a newer one is not tested. */
+async function install({ name, code, line }) {
+  const cwd = join(folder, `${name}-${line}`);
+  await mkdir(cwd);
+  const env = {
+    ...cluster.env,
+    ...AUTHOR,
+    REPOSITORY: join(folder, 'repository'),
+    PATH: `${join(cwd, '.venv/bin')}:${process.env.PATH}`,
+    PYTHONPATH: undefined,
+    PIP_CONSTRAINT: join(CLIENTS, 'tests/requirements.txt'),
+  };
+  const { dependencies } = JSON.parse(readFileSync(join(CLIENTS, 'tests/package.json'), 'utf8'));
+  const pinned = code.replace(/ playwright-core$/m, ` playwright-core@${dependencies.playwright}`);
+  await writeFile(join(cwd, 'install.sh'), [PACKAGES[name].begin, pinned, PACKAGES[name].check].join('\n'));
+  await run(['bash', '-euo', 'pipefail', 'install.sh'], { cwd, env });
+  return { cwd, env };
+}
+
+before(async () => {
+  cluster = await startCluster(1);
+  folder = await mkdtemp(join(tmpdir(), 'clients-install-'));
+  site = await startSite();
+  // A repository with the packages as they are now, committed or not.
+  const filter = (path) => !['node_modules', 'dist', '__pycache__'].includes(basename(path));
+  for (const name of Object.keys(PACKAGES)) {
+    await cp(join(CLIENTS, name), join(folder, 'repository/gateway/clients', name), { recursive: true, filter });
+  }
+  const commit = 'git init -q && git add . && git commit -qm Packages';
+  await run(['sh', '-c', commit], { cwd: join(folder, 'repository'), env: AUTHOR });
+  // Side by side, because that takes half the time. The browsers then run one after another.
+  for (const way of ways) way.installed = install(way);
+  await Promise.allSettled(ways.map(({ installed }) => installed));
+});
+
+after(async () => {
+  site?.stop();
+  await cluster?.stop();
+  if (folder) await rm(folder, { recursive: true, force: true });
+});
+
+for (const way of ways) {
+  test(`${way.name} installs as line ${way.line} of its README says, and runs the example`, async () => {
+    await runSnippet(way.example, { site, ...(await way.installed) });
+  });
+}
+
+test('both packages have one version', () => {
+  const { version } = JSON.parse(readFileSync(join(CLIENTS, 'js/package.json'), 'utf8'));
+  assert.ok(readFileSync(join(CLIENTS, 'python/pyproject.toml'), 'utf8').includes(`\nversion = "${version}"\n`));
+});

@@ -1,0 +1,188 @@
+// The npm package against scripted servers: what it sends, when it tries again, and what its errors say.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { text } from 'node:stream/consumers';
+import { test } from 'node:test';
+import { inspect } from 'node:util';
+import { PSP, PSPError, SessionNotFoundError, VersionMismatchError } from '../js/dist/index.js';
+
+const KEY = 'psp_secret';
+const STATE = { cookies: [], origins: [] };
+const ETAG = { ETag: '"1.3@id"' };
+const CREATED = { status: 201, headers: ETAG, body: { id: 'id' } };
+const FOUND = { status: 200, headers: ETAG, body: STATE };
+const refused = (status, code, wait = '0') =>
+  ({ status, headers: { 'Retry-After': wait }, body: { code, error: 'No' } });
+
+/** A server that gives these answers in turn, and then repeats the last. It can also `reset`, `hang` or be `cut`. */
+async function node(t, ...answers) {
+  const requests = [];
+  const server = createServer(async (request, response) => {
+    const { method, url, headers } = request;
+    const count = requests.push({ method, url, headers, body: await text(request), at: performance.now() });
+    const answer = answers[Math.min(count, answers.length) - 1];
+    if (answer === 'reset') request.socket.destroy();
+    else if (answer === 'cut') response.writeHead(200, ETAG).write('{"cook', () => request.socket.destroy());
+    else if (answer !== 'hang') {
+      response.writeHead(answer.status, answer.headers).end(answer.text ?? JSON.stringify(answer.body));
+    }
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  return { url: `http://127.0.0.1:${server.address().port}`, requests, server };
+}
+
+/** A node that has stopped. Make it last, so that no other one gets its port. */
+async function deadNode(t) {
+  const dead = await node(t);
+  await once(dead.server.close(), 'close');
+  return dead;
+}
+
+const client = (nodes, options) =>
+  new PSP({ endpoint: nodes.map(({ url }) => url).join(' , '), apiKey: KEY, ...options });
+const failure = (promise) => promise.then(() => assert.fail('it succeeded'), (error) => error);
+
+test('a save names its format and sends no idempotency key', async (t) => {
+  const only = await node(t, CREATED);
+  const saved = await client([only]).save('Shop', STATE);
+  assert.deepEqual(saved, { id: 'id', created: true, etag: ETAG.ETag, warnings: [] });
+  const [{ method, url, headers, body }] = only.requests;
+  assert.deepEqual([method, url, JSON.parse(body)], ['PUT', '/api/v2/sessions/@Shop?format=playwright', STATE]);
+  assert.equal(headers.authorization, `Bearer ${KEY}`);
+  assert.equal(headers['idempotency-key'], undefined);
+});
+
+test('a load names the version of Playwright', async (t) => {
+  const only = await node(t, FOUND);
+  assert.deepEqual(await client([only]).load('shop'), STATE);
+  await client([only]).load('shop', { playwrightVersion: '1.60' });
+  assert.match(only.requests[0].url, /\?format=playwright&version=1\.66\.\d+$/);
+  assert.match(only.requests[1].url, /&version=1\.60$/);
+});
+
+test('text goes in and comes out as it is', async (t) => {
+  const only = await node(t, CREATED, { status: 200, headers: { 'Content-Type': 'text/plain' }, text: 'a=b' });
+  await client([only]).save('shop', Buffer.from('# file\r\n'), { format: 'netscape' });
+  assert.equal(await client([only]).load('shop', { format: 'cookie-header', url: 'https://a.example/?b&c' }), 'a=b');
+  assert.equal(only.requests[0].body, '# file\r\n');
+  assert.equal(new URL(only.requests[1].url, only.url).searchParams.get('url'), 'https://a.example/?b&c');
+});
+
+test('a conditional save is repeated with the same key, and the next one has another', async (t) => {
+  const only = await node(t, refused(504, 'outcome_unknown'), CREATED);
+  await client([only]).save('shop', STATE, { ifMatch: ETAG.ETag });
+  await client([only]).save('shop', STATE, { createOnly: true });
+  const [first, second, third] = only.requests.map(({ headers }) => headers);
+  assert.deepEqual([second['if-match'], third['if-none-match']], [ETAG.ETag, '*']);
+  assert.equal(first['idempotency-key'], second['idempotency-key']);
+  assert.equal(new Set([second['idempotency-key'], third['idempotency-key'], undefined]).size, 3);
+});
+
+for (const answer of [
+  'reset', 'cut', refused(400, 'body_incomplete'), refused(408, 'request_timeout'), refused(429, 'burst_limit'),
+  refused(500, 'internal'), { status: 502, text: '<html>' }, refused(503, 'draining'), refused(504, 'outcome_unknown'),
+  refused(507, 'storage_full'),
+]) {
+  test(`after ${answer.status ?? answer} the next node is asked, and keeps the requests`, async (t) => {
+    const nodes = [await node(t, answer), await node(t, CREATED)];
+    const psp = client(nodes);
+    await psp.save('shop', STATE);
+    await psp.save('shop', STATE);
+    assert.deepEqual(nodes.map(({ requests }) => requests.length), [1, 2]);
+  });
+}
+
+test('nodes that are down or hang are passed over', async (t) => {
+  const [hung, good] = [await node(t, 'hang'), await node(t, FOUND)];
+  assert.deepEqual(await client([await deadNode(t), hung, good], { timeoutMs: 1000 }).load('shop'), STATE);
+});
+
+for (const [answer, kind, advice] of [
+  [refused(400, 'invalid_document'), PSPError, /Correct the request/],
+  [refused(401, 'unauthorized'), PSPError, /PSP_API_KEY/],
+  [refused(404, 'session_not_found'), SessionNotFoundError, /save it first/],
+  [refused(404, 'route_not_found'), PSPError, /without \/api\/v2/],
+  [{ status: 404, text: 'Not Found' }, PSPError, /PSP_ENDPOINT/],
+  [{ status: 200, headers: ETAG, text: '<html>' }, PSPError, /PSP_ENDPOINT/],
+  [{ status: 307, headers: { Location: '/elsewhere' }, text: '' }, PSPError, /http and https/],
+  [refused(410, 'session_expired'), SessionNotFoundError, /log in/],
+  [refused(412, 'version_mismatch'), VersionMismatchError, /Read the session again/],
+  [refused(429, 'daily_limit'), PSPError, /midnight/],
+  [refused(429, 'key_limit', '31'), PSPError, /later/],
+]) {
+  test(`${answer.status} ${answer.body?.code ?? 'of another server'} is final, and says what to do`, async (t) => {
+    const only = await node(t, answer);
+    const error = await failure(client([only]).load('shop'));
+    assert.deepEqual([error.constructor, error.status, only.requests.length], [kind, answer.status, 1]);
+    assert.match(error.message, advice);
+  });
+}
+
+test('a cluster without names is not taken for a missing session', async (t) => {
+  const error = await failure(client([await node(t, refused(404, 'session_not_found'))]).save('shop', STATE));
+  assert.equal(error.constructor, PSPError);
+  assert.match(error.message, /0\.6\.0/);
+});
+
+test('attempts end, and the error says whether the write may have been applied', async (t) => {
+  const busy = await node(t, refused(503, 'unavailable'));
+  const certain = await failure(client([busy]).save('shop', STATE));
+  assert.deepEqual([certain.code, certain.outcomeUnknown, busy.requests.length], ['unavailable', false, 5]);
+  const unknown = await failure(client([await node(t, 'reset'), busy], { attempts: 2 }).save('shop', STATE));
+  assert.deepEqual([unknown.code, unknown.outcomeUnknown], ['unavailable', true]);
+  assert.match(unknown.stack, /may have been applied/);
+  const down = await failure(client([await deadNode(t)], { attempts: 2 }).save('shop', STATE));
+  assert.deepEqual([down.code, down.outcomeUnknown], ['unreachable', false]);
+});
+
+test('the client waits as long as Retry-After says', async (t) => {
+  const only = await node(t, refused(503, 'unavailable', '1'), FOUND);
+  await client([only]).load('shop');
+  assert.ok(only.requests[1].at - only.requests[0].at > 900);
+});
+
+test('warnings are returned, and printed unless the user takes them', async (t) => {
+  const only = await node(t, { ...CREATED, body: { id: 'id', warnings: ['One cookie was removed'] } });
+  const printed = once(process, 'warning');
+  assert.deepEqual((await client([only]).save('shop', STATE)).warnings, ['One cookie was removed']);
+  assert.equal((await printed)[0].name, 'PSPWarning');
+  const taken = [];
+  await client([only], { onWarning: (warning) => taken.push(warning) }).save('shop', STATE);
+  assert.deepEqual(taken, ['Session "shop": One cookie was removed']);
+  const reading = await node(t, { status: 200, headers: { ...ETAG, 'PSP-Warning': 'Only cookies' }, body: [] });
+  const psp = client([reading], { onWarning: (warning) => taken.push(warning) });
+  assert.deepEqual([(await psp.get('shop', { format: 'selenium' })).warnings, taken.length], [['Only cookies'], 2]);
+});
+
+test('wrong arguments are refused before anything is sent', async (t) => {
+  const only = await node(t, CREATED);
+  const psp = client([only]);
+  for (const call of [
+    ...['', '@shop', 'a/b', 'a?b', 'shop\n', 'x'.repeat(129), STATE].map((name) => () => psp.load(name)),
+    ...[undefined, null, {}, 'state.json', Promise.resolve(STATE)].map((source) => () => psp.save('shop', source)),
+    () => psp.save('shop', Promise.resolve([]), { format: 'puppeteer' }),
+    () => psp.save('shop', STATE, { ifMatch: '' }),
+    () => psp.save('shop', STATE, { ifMatch: '"1.1"', createOnly: true }),
+  ]) {
+    await assert.rejects(call, { code: 'invalid_argument' });
+  }
+  assert.equal(only.requests.length, 0);
+});
+
+test('wrong settings are refused, and no error shows a key', async (t) => {
+  const { url } = await deadNode(t);
+  for (const options of [
+    { endpoint: '' }, { endpoint: 'localhost:7300' }, { endpoint: url.replace('//', `//${KEY}@`) }, { apiKey: '' },
+    { apiKey: `${KEY}\nx` }, { attempts: 0 }, { timeoutMs: NaN },
+  ]) {
+    const isRight = (error) => error.code === 'invalid_argument' && !inspect(error).includes(KEY);
+    assert.throws(() => client([{ url }], options), isRight);
+  }
+  const psp = client([{ url: `${url}/k/${KEY}` }], { attempts: 1 });
+  const errors = [await failure(psp.load('shop')), await failure(psp.save('shop', `${url}/?token=${KEY}`))];
+  assert.deepEqual(errors.map(({ code }) => code), ['unreachable', 'browser_failed']);
+  assert.ok(!inspect([psp, ...errors], { showHidden: true }).includes(KEY));
+});
