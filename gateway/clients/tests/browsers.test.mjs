@@ -87,6 +87,14 @@ for (const [name, tool] of Object.entries({ Playwright: chromium, Puppeteer: pup
   });
 }
 
+test('a value that Playwright cannot read is warned of', async (t) => {
+  const page = await (await launch(t, chromium)).newPage();
+  await page.goto(`${shop.url}/login`);
+  await page.evaluate(`database.transaction('users', 'readwrite').objectStore('users').put({ id: 2, a: new Blob() })`);
+  assert.match((await psp.save('blob', page)).warnings.join(), /Blob/);
+  assert.match((await psp.get('blob', { playwrightVersion: '1.60' })).warnings.join(), /Map or a Set/);
+});
+
 test('the Python package does the same', async () => {
   const env = { ...cluster.env, SHOP: shop.url, OTHER: other.url };
   await run(['pytest', '--quiet', '-p', 'no:cacheprovider', 'in_use.py'], { cwd: join(CLIENTS, 'tests'), env });

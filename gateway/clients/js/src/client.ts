@@ -4,7 +4,8 @@ import { randomUUID } from 'node:crypto';
 import { withTarget } from './attach.js';
 import { apply, capture, originOf } from './browser.js';
 import { invalid, members, unexpected } from './errors.js';
-import { installed, isOlder } from './playwright.js';
+import { lostOnCapture, lostOnRestore } from './losses.js';
+import { installed } from './playwright.js';
 import { type Answer, Transport } from './transport.js';
 import type {
   Browser, Format, Formats, LoadOptions, Loaded, Options, SaveOptions, Saved, StorageState,
@@ -12,8 +13,6 @@ import type {
 
 /** Asked for if no Playwright is found: later versions read its encoding of IndexedDB, too. */
 const FALLBACK_VERSION = '1.65';
-/** The first Playwright that captures a Map or a Set. */
-const MAPS_SINCE = '1.64';
 const MAX_REMEMBERED_NAMES = 1_000;
 
 function checkName(name: unknown): void {
@@ -129,7 +128,8 @@ export class PSP {
     }
     // fetch joins all headers of this name.
     const warning = answer.headers.get('psp-warning');
-    return { state: state as Formats[F], etag, warnings: this.#warn(name, warning ? [warning] : []) };
+    const warnings = [...(warning ? [warning] : []), ...lostOnRestore(answer.text, query.version)];
+    return { state: state as Formats[F], etag, warnings: this.#warn(name, warnings) };
   }
 
   /** Puts a login into a running browser. Open pages see it after a reload. Other sites stay logged in. */
@@ -162,12 +162,7 @@ export class PSP {
       const state = await capture(target, origins, timeoutMs);
       this.#remember(name, state);
       const body = JSON.stringify(state);
-      const { version = MAPS_SINCE } = target;
-      const mayHaveLost = isOlder(version, MAPS_SINCE) && body.includes('{"o":[],');
-      const warning =
-        'IndexedDB has an empty object that may have been a Map or a Set: ' +
-        `Playwright ${version} cannot read those. Use ${MAPS_SINCE} or later.`;
-      return { body, lost: mayHaveLost ? [warning] : [] };
+      return { body, lost: lostOnCapture(body, target.version) };
     });
   }
 

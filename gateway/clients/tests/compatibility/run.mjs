@@ -20,7 +20,7 @@ const TOOLS = [
   { title: 'Python 1.65', tool: 'playwright', pip: ['playwright==1.65.3'] },
   { title: 'Python 1.66', tool: 'playwright', pip: ['playwright==1.66.1'] },
   { title: 'Puppeteer', tool: 'puppeteer', npm: ['puppeteer-core@24.43.1', 'playwright-core@1.66.1'] },
-  { title: 'Selenium', tool: 'selenium', pip: ['selenium==4.55.0', 'playwright==1.66.1'] },
+  { title: 'Selenium', tool: 'selenium', pip: ['selenium==4.51.0', 'playwright==1.66.1'] },
 ].map((tool) => ({ lacks: [], name: tool.title.replace(' ', '-'), ...tool }));
 
 /** Makes the project of a tool. Returns the command that drives it. */

@@ -27,7 +27,7 @@ def playwright_version() -> str | None:
 
 def is_older(version: str, than: str) -> bool:
     """Whether the first of two versions is older."""
-    return [int(part) for part in version.split(".")] < [int(part) for part in than.split(".")]
+    return list(map(int, re.findall(r"\d+", version))) < list(map(int, re.findall(r"\d+", than)))
 
 
 def _own_context(browser: Any) -> Any:

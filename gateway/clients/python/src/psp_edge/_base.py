@@ -8,16 +8,15 @@ import uuid
 import warnings
 from collections.abc import Callable, Sequence
 
-from ._attach import is_older, playwright_version
+from ._attach import playwright_version
 from ._browser import origins_of
 from ._errors import Answer, PSPError, PSPWarning
+from ._losses import lost_on_capture, lost_on_restore
 from ._retries import TIMEOUT, Cluster, Request
 from ._types import Format, Loaded, Saved, SaveFormat, State
 
 _FALLBACK_VERSION = "1.65"
 """Asked for if Playwright is not installed: later versions read its encoding of IndexedDB, too."""
-_MAPS_SINCE = "1.64"
-"""The first Playwright that captures a Map or a Set."""
 _MAX_REMEMBERED_NAMES = 1_000
 
 
@@ -146,11 +145,8 @@ class Base:
         if not isinstance(members.get("id"), str) or "etag" not in answer.headers:
             raise answer.unexpected()
         found = [str(warning) for warning in members.get("warnings") or []]
-        if is_captured and b'{"o":[],' in (request.body or b""):
-            version = playwright_version() or _MAPS_SINCE
-            if is_older(version, _MAPS_SINCE):
-                lost = f"Playwright {version} cannot read those. Use {_MAPS_SINCE} or later."
-                found.insert(0, f"IndexedDB has an empty object that may have been a Map or a Set: {lost}")
+        if is_captured:
+            found += lost_on_capture(request.body or b"", playwright_version())
         return Saved(members["id"], answer.status == 201, answer.headers["etag"], self._warn(request.name, found))
 
     def _loaded(self, request: Request, answer: Answer) -> Loaded:
@@ -164,5 +160,5 @@ class Base:
             state = answer.body.decode() if is_text else json.loads(answer.body)
         except ValueError:
             raise answer.unexpected() from None
-        found = answer.headers.get_list("psp-warning")
+        found = answer.headers.get_list("psp-warning") + lost_on_restore(answer.body, request.query.get("version"))
         return Loaded(state, answer.headers.get("etag", ""), self._warn(request.name, found))
