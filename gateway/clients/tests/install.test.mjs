@@ -45,6 +45,8 @@ async function install({ name, code, line }) {
     PATH: `${join(cwd, '.venv/bin')}:${process.env.PATH}`,
     PYTHONPATH: undefined,
     PIP_CONSTRAINT: join(CLIENTS, 'tests/requirements.txt'),
+    // Each package is imported once here, so compiling all of it first only takes time.
+    PIP_COMPILE: 'false',
   };
   const { dependencies } = JSON.parse(readFileSync(join(CLIENTS, 'tests/package.json'), 'utf8'));
   const pinned = code.replace(/ playwright-core$/m, ` playwright-core@${dependencies.playwright}`);
