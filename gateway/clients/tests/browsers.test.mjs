@@ -87,6 +87,15 @@ for (const [name, tool] of Object.entries({ Playwright: chromium, Puppeteer: pup
   });
 }
 
+test('a save reads a tab that was open before Playwright connected', async (t) => {
+  const browser = await launch(t, puppeteer);
+  await (await browser.newPage()).goto(`${shop.url}/login`);
+  const connected = await chromium.connectOverCDP(browser.wsEndpoint());
+  await psp.save('late', connected.contexts()[0]);
+  await connected.close();
+  assert.deepEqual(await originsOf('late'), [shop.url]);
+});
+
 test('a value that Playwright cannot read is warned of', async (t) => {
   const page = await (await launch(t, chromium)).newPage();
   await page.goto(`${shop.url}/login`);

@@ -68,3 +68,12 @@ def test_a_save_over_cdp_finds_a_history_and_leaves_the_pages(context: BrowserCo
     context.browser.new_page().goto(SHOP)
     with pytest.raises(PSPError, match="outside its default context"):
         psp.save("python", address_in(tmp_path))
+
+
+def test_a_save_reads_a_tab_that_was_open_before_playwright_connected(context: BrowserContext, tmp_path: Path) -> None:
+    """That Playwright has not seen the origin loading."""
+    context.pages[0].goto(f"{SHOP}/login")
+    assert context.browser
+    connected = context.browser.browser_type.connect_over_cdp(address_in(tmp_path))
+    PSP().save("python-late", connected.contexts[0])
+    assert [it["origin"] for it in PSP().load("python-late")["origins"]] == [SHOP]

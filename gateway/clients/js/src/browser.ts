@@ -55,9 +55,9 @@ async function refuseOtherContexts(browser: PlaywrightBrowser): Promise<void> {
   }
 }
 
-/** Playwright saves only origins that it has seen loading. So a tab of ours loads an empty page for each one. */
-async function announceOrigins(context: BrowserContext, more: string[]): Promise<void> {
-  const origins = new Set([...more, ...openOrigins(context)]);
+/** The origins of the open tabs, and of their histories. */
+async function visitedOrigins(context: BrowserContext): Promise<Set<string>> {
+  const origins = new Set(openOrigins(context));
   for (const page of context.pages()) {
     try {
       const { entries } = await (await context.newCDPSession(page)).send('Page.getNavigationHistory');
@@ -66,11 +66,31 @@ async function announceOrigins(context: BrowserContext, more: string[]): Promise
       if (!page.isClosed()) throw failure;
     }
   }
+  return origins;
+}
+
+const HAS_STORAGE = 'indexedDB.databases().then((databases) => databases.length + localStorage.length > 0)';
+
+/** The origins of open tabs that have storage, and that a state lacks. */
+async function missedOrigins(context: BrowserContext, state: StorageState): Promise<string[]> {
+  const missed = [];
+  for (const page of context.pages()) {
+    const [origin] = originOf(page.url());
+    if (origin === undefined || state.origins.some((it) => it.origin === origin)) continue;
+    // A page that closes, navigates or may not have storage has none to save.
+    if (await page.evaluate<boolean>(HAS_STORAGE).catch(() => false)) missed.push(origin);
+  }
+  return missed;
+}
+
+/** Playwright saves only origins that it has seen loading. So a tab of ours loads an empty page for each one. */
+async function announceOrigins(context: BrowserContext, origins: Set<string>): Promise<void> {
   if (origins.size === 0) return;
   await withPage(context, async (page) => {
-    const session = await context.newCDPSession(page);
-    await session.send('Network.enable');
-    await session.send('Network.setBypassServiceWorker', { bypass: true });
+    // Only Chromium has CDP.
+    const session = await context.newCDPSession(page).catch(() => undefined);
+    await session?.send('Network.enable');
+    await session?.send('Network.setBypassServiceWorker', { bypass: true });
     const empty = { contentType: 'text/html', body: '<link rel=icon href=data:,>' };
     await page.route('**/*', (route) => route.fulfill(empty));
     for (const origin of origins) await page.goto(origin);
@@ -79,12 +99,19 @@ async function announceOrigins(context: BrowserContext, more: string[]): Promise
 
 /** Reads cookies, localStorage and IndexedDB. `origins` are read in addition to those that the tabs know. */
 export function capture(target: Target, origins: string[], timeoutMs: number): Promise<StorageState> {
+  const { context, attached } = target;
   const read = async () => {
-    if (target.attached) {
-      await refuseOtherContexts(target.attached);
-      await announceOrigins(target.context, origins);
+    if (attached) {
+      await refuseOtherContexts(attached);
+      await announceOrigins(context, new Set([...origins, ...(await visitedOrigins(context))]));
+      return context.storageState({ indexedDB: true });
     }
-    return target.context.storageState({ indexedDB: true });
+    // The user's Playwright may have connected after a tab was opened, or has forgotten it in a restore.
+    const state = await context.storageState({ indexedDB: true });
+    const missed = new Set(await missedOrigins(context, state));
+    if (missed.size === 0) return state;
+    await announceOrigins(context, missed);
+    return context.storageState({ indexedDB: true });
   };
   return step('read the login', timeoutMs, read());
 }

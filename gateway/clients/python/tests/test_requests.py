@@ -36,6 +36,13 @@ def test_a_save_names_its_format_and_sends_no_idempotency_key(client: MakeClient
     assert (seen.headers["authorization"], seen.headers["idempotency-key"]) == (f"Bearer {KEY}", None)
 
 
+def test_no_proxy_sees_a_key(client: MakeClient, node: MakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("no_proxy", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("http_proxy", "http://127.0.0.1:0")
+    assert client(node(FOUND)).load("shop") == STATE
+
+
 def test_a_load_names_the_version_of_playwright(client: MakeClient, node: MakeNode) -> None:
     only = node(FOUND)
     assert client(only).load("shop") == STATE

@@ -6,6 +6,7 @@ The functions serve Playwright's synchronous API, too: with it, they never suspe
 import inspect
 import re
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
@@ -49,9 +50,9 @@ async def _refuse_other_contexts(browser: Any) -> None:
         )
 
 
-async def _announce_origins(context: Any, more: list[str]) -> None:
-    """Playwright saves only origins that it has seen loading. So a tab of ours loads an empty page for each one."""
-    urls = more + _open_origins(context)
+async def _visited_urls(context: Any) -> list[str]:
+    """The addresses of the open tabs, and of their histories."""
+    urls = _open_origins(context)
     for page in context.pages:
         try:
             history = await (await context.new_cdp_session(page)).send("Page.getNavigationHistory")
@@ -59,28 +60,59 @@ async def _announce_origins(context: Any, more: list[str]) -> None:
         except Exception:
             if not page.is_closed():
                 raise
-    origins = origins_of(urls)
+    return urls
+
+
+_HAS_STORAGE = "indexedDB.databases().then((databases) => databases.length + localStorage.length > 0)"
+
+
+async def _missed_urls(context: Any, state: State) -> list[str]:
+    """The addresses of open tabs that have storage, and whose origin a state lacks."""
+    saved = {it["origin"] for it in state["origins"]}
+    missed = []
+    for page in context.pages:
+        # A page that closes, navigates or may not have storage has none to save.
+        with suppress(Exception):
+            if set(origins_of([page.url])) - saved and await _done(page.evaluate(_HAS_STORAGE)):
+                missed.append(page.url)
+    return missed
+
+
+async def _announce_origins(context: Any, origins: list[str]) -> None:
+    """Playwright saves only origins that it has seen loading. So a tab of ours loads an empty page for each one."""
     if not origins:
         return
-    page = await context.new_page()
+    page = await _done(context.new_page())
     try:
-        session = await context.new_cdp_session(page)
-        await session.send("Network.enable")
-        await session.send("Network.setBypassServiceWorker", {"bypass": True})
+        session = None
+        # Only Chromium has CDP.
+        with suppress(Exception):
+            session = await _done(context.new_cdp_session(page))
+        if session:
+            await _done(session.send("Network.enable"))
+            await _done(session.send("Network.setBypassServiceWorker", {"bypass": True}))
         empty = "<link rel=icon href=data:,>"
-        await page.route("**/*", lambda route: route.fulfill(content_type="text/html", body=empty))
+        await _done(page.route("**/*", lambda route: route.fulfill(content_type="text/html", body=empty)))
         for origin in origins:
-            await page.goto(origin)
+            await _done(page.goto(origin))
     finally:
-        await page.close()
+        await _done(page.close())
 
 
 async def capture(target: Target, origins: list[str]) -> State:
     """Reads cookies, localStorage and IndexedDB. `origins` are read in addition to those that the tabs know."""
+    context = target.context
     if target.attached:
         await _refuse_other_contexts(target.attached)
-        await _announce_origins(target.context, origins)
-    return dict(await _done(target.context.storage_state(indexed_db=True)))
+        urls = origins + await _visited_urls(context)
+    else:
+        # The user's Playwright may have connected after a tab was opened, or has forgotten it in a restore.
+        state = dict(await _done(context.storage_state(indexed_db=True)))
+        urls = await _missed_urls(context, state)
+        if not urls:
+            return state
+    await _announce_origins(context, origins_of(urls))
+    return dict(await _done(context.storage_state(indexed_db=True)))
 
 
 def _domain(cookie: dict[str, Any]) -> str:

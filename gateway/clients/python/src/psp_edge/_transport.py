@@ -83,10 +83,14 @@ class _Exchange:
             return self.unreachable(failure)
 
 
+# A proxy that the environment names would see the key of a request without TLS.
+_NO_PLAIN_PROXY = {"http://": None}
+
+
 def send(cluster: Cluster, request: Request) -> Answer:
     """Returns the first success, or raises the first final error, or the last one when the attempts are used up."""
     attempts = Attempts(cluster, request)
-    with httpx.Client(verify=_tls()) as http:
+    with httpx.Client(verify=_tls(), mounts=_NO_PLAIN_PROXY) as http:
         while True:
             verdict = attempts.judge(_Exchange(cluster, request, attempts).run(http))
             if isinstance(verdict, Answer):
@@ -97,7 +101,7 @@ def send(cluster: Cluster, request: Request) -> Answer:
 async def send_async(cluster: Cluster, request: Request) -> Answer:
     """As `send`, without blocking the event loop."""
     attempts = Attempts(cluster, request)
-    async with httpx.AsyncClient(verify=_tls()) as http:
+    async with httpx.AsyncClient(verify=_tls(), mounts=_NO_PLAIN_PROXY) as http:
         while True:
             verdict = attempts.judge(await _Exchange(cluster, request, attempts).run_async(http))
             if isinstance(verdict, Answer):
