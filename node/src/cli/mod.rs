@@ -111,6 +111,21 @@ fn command() -> clap::Command {
     }
 }
 
+/// A copy of a command for completions, which would offer hidden options too: those that take a key.
+fn without_hidden(command: &clap::Command) -> clap::Command {
+    // clap takes only names that live as long as the process.
+    let name: &'static str = command.get_name().to_owned().leak();
+    let shown = command.get_arguments().filter(|it| !it.is_hide_set());
+    let mut copy = clap::Command::new(name)
+        .version(env!("CARGO_PKG_VERSION"))
+        .args(shown.cloned())
+        .subcommands(command.get_subcommands().map(without_hidden));
+    if let Some(about) = command.get_about() {
+        copy = copy.about(about.clone());
+    }
+    copy
+}
+
 /// Parses the arguments and runs the command.
 ///
 /// # Errors
@@ -157,7 +172,7 @@ pub(crate) fn run() -> Result<(), Problem> {
         Command::Profile(args) => client::profile(args),
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut command(), "pspd", &mut script);
+            clap_complete::generate(shell, &mut without_hidden(&command()), "pspd", &mut script);
             console::out(&script).or_problem(Exit::Failed, || "cannot write the script".to_owned())
         }
     }

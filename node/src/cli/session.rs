@@ -228,6 +228,20 @@ pub(crate) enum SessionCommand {
 }
 
 impl SessionCommand {
+    /// The arguments that are an id or `@NAME`.
+    pub(crate) fn ids(&self) -> &[String] {
+        match self {
+            Self::Get { id, .. }
+            | Self::Watch { id, .. }
+            | Self::Name { id, .. }
+            | Self::Choose { id, .. }
+            | Self::Erase { id, .. } => std::slice::from_ref(id),
+            Self::Put { id, .. } | Self::Conflicts { id } => id.as_slice(),
+            Self::Rm { ids } | Self::Undelete { ids } => ids,
+            Self::Save { .. } | Self::Load { .. } | Self::Ls(_) => &[],
+        }
+    }
+
     /// Asks a person at a terminal before a session is destroyed.
     pub(super) fn confirm(&self) -> Result<(), Problem> {
         match self {

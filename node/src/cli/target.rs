@@ -67,7 +67,7 @@ pub(crate) struct Target {
 
 impl Target {
     /// Applies what depends on where a value came from. An empty variable counts as not set. The option `--profile`
-    /// sets all variables aside, because they may belong to another cluster.
+    /// sets all variables aside, because they may belong to another cluster. So does `--data` with `PSP_PROFILE`.
     pub(super) fn with_sources(mut self, matches: &ArgMatches) -> Self {
         let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
         let ignores_variables = is_typed("profile");
@@ -79,6 +79,9 @@ impl Target {
             ("operator_key", &mut self.operator_key),
         ] {
             value.take_if(|text| !is_typed(id) && (ignores_variables || text.is_empty()));
+        }
+        if is_typed("data") && !is_typed("profile") {
+            self.profile = None;
         }
         let is_variable = matches.value_source("data") == Some(ValueSource::EnvVariable);
         self.names_data = is_typed("data") || is_variable && !ignores_variables;

@@ -133,9 +133,16 @@ impl Context {
         self.admin_with(Some(key))
     }
 
-    pub(super) const fn has_operator_key(&self) -> bool {
+    /// The key of `pspd dev` does not count if `--endpoint` alone names another cluster.
+    pub(super) fn has_operator_key(&self) -> bool {
         let target = &self.target;
-        target.operator_key_file.is_some() || target.operator_key.is_some() || self.dev.is_some()
+        let is_meant = |dev: &DevFile| match (&target.endpoint, &target.admin) {
+            (Some(endpoints), None) => endpoints.split(',').any(|url| is_node_of(dev, url)),
+            _ => true,
+        };
+        target.operator_key_file.is_some()
+            || target.operator_key.is_some()
+            || self.dev.as_ref().is_some_and(is_meant)
     }
 
     pub(super) const fn has_api_key(&self) -> bool {
@@ -177,6 +184,17 @@ impl Context {
             }
         }
     }
+}
+
+/// Whether a URL is that of a node of `pspd dev`.
+fn is_node_of(dev: &DevFile, url: &str) -> bool {
+    let origin = |url: &str| {
+        let url = url.trim().replacen("//localhost", "//127.0.0.1", 1);
+        Url::parse(&url).ok().map(|url| url.origin())
+    };
+    dev.nodes
+        .iter()
+        .any(|node| origin(&node.http) == origin(url))
 }
 
 /// Splits and checks a list of URLs. An error does not show the URL, which may contain a key.

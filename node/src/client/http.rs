@@ -50,6 +50,8 @@ impl Writes {
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) etag: Option<String>,
+    /// The `PSP-Warning` headers: what the server has changed or left out.
+    pub(super) warnings: Vec<String>,
     pub(super) body: Vec<u8>,
 }
 
@@ -288,12 +290,16 @@ impl Http {
 }
 
 fn no_answer(server: &str, error: reqwest::Error) -> Problem {
+    if error.is_builder() {
+        let text = "an argument has characters that a request cannot carry";
+        return Problem::new(Exit::Usage, text).because(error.without_url());
+    }
     Problem::new(exit_of(&error), format!("no answer from {server}")).because(error.without_url())
 }
 
 /// The exit code for a request without an answer. It says whether the request may have been carried out.
 fn exit_of(error: &reqwest::Error) -> Exit {
-    if error.is_connect() || error.is_builder() {
+    if error.is_connect() {
         Exit::Unavailable
     } else {
         Exit::Unknown
@@ -305,12 +311,18 @@ async fn read(response: Response) -> Result<Answer, Problem> {
     let status = response.status();
     let etag = response.headers().get(http::header::ETAG);
     let etag = etag.and_then(|it| it.to_str().ok()).map(str::to_owned);
+    let warnings = response.headers().get_all("psp-warning").iter();
+    let warnings = warnings
+        .filter_map(|it| it.to_str().ok())
+        .map(printable)
+        .collect();
     let bytes = response.bytes().await.map_err(|error| {
         Problem::new(Exit::Unknown, "the answer broke off").because(error.without_url())
     })?;
     if status.is_success() {
         return Ok(Answer {
             etag,
+            warnings,
             body: bytes.into(),
         });
     }

@@ -76,6 +76,12 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), Problem> {
     match args.command {
         None => run_cluster(args.cluster).await,
         Some(DevCommand::Node(command)) => {
+            let count = DevFile::read(&command.data).map(|dev| dev.nodes.len());
+            if count.is_some_and(|count| usize::from(command.id) >= count) {
+                let text = format!("there is no node {}", command.id);
+                let hint = "the column DEV NODE of `pspd cluster status` has the numbers, from 0";
+                return Err(Problem::new(Exit::NotFound, text).hint(hint));
+            }
             let request = control::NodeCommand {
                 verb: command.verb,
                 node: command.id,

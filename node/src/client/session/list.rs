@@ -32,6 +32,9 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
         console::note(&format!(
             "there are more sessions, and some may be newer than the {read} that were read; --limit shows more of them"
         ));
+        if keeps_cursor && limit < MAX_LIST {
+            console::note("with --newest, the newest of up to 1,000 sessions are listed");
+        }
     } else if read > limit {
         console::note(&format!(
             "these are the newest {limit} of {read} sessions; --limit shows more of them"

@@ -9,6 +9,7 @@ mod write;
 use std::time::Duration;
 
 use http::Method;
+use model::id::SessionId;
 use serde_json::{Value, json};
 
 use super::Context;
@@ -16,7 +17,7 @@ use super::http::{Call, Http, json_of, percent_encode};
 use super::output::{self, cell, columns, print};
 use crate::cli::Output;
 use crate::cli::session::{Keep, SessionCommand};
-use crate::exit::Problem;
+use crate::exit::{Exit, Problem};
 use crate::progress;
 use address::{Address, SESSIONS};
 use write::Destination;
@@ -26,6 +27,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// `pspd session ...`
 pub(crate) async fn run(context: &Context, command: SessionCommand) -> Result<(), Problem> {
+    // `save` and `load` take a name without its `@`, so people leave it out elsewhere, too.
+    let is_bare_name = |id: &&String| !id.starts_with('@') && id.parse::<SessionId>().is_err();
+    let bare_name = command.ids().iter().find(is_bare_name).cloned();
+    let ended = dispatch(context, command).await;
+    ended.map_err(|problem| match bare_name {
+        Some(name) if problem.exit() == Exit::NotFound => {
+            problem.hint(format!("a name begins with @, as in @{name}"))
+        }
+        _ => problem,
+    })
+}
+
+async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Problem> {
     let (cluster, output) = (&context.sessions()?, context.output());
     match command {
         SessionCommand::Save {
@@ -217,11 +231,14 @@ pub(super) async fn erase(
         ));
         tokio::time::sleep(POLL_INTERVAL).await;
         // Nodes that do not answer are waited for, too.
-        receipt = json_of(
-            &cluster
-                .call_with_retries(&Call::new(Method::GET, &path))
-                .await?,
-        )?;
+        let polled = cluster
+            .call_with_retries(&Call::new(Method::GET, &path))
+            .await;
+        receipt = json_of(&polled.map_err(|problem| {
+            problem.hint(format!(
+                "the erasure goes on, do not repeat it by name: GET {path} has its receipt"
+            ))
+        })?)?;
     }
     output::compact(&receipt, output)
 }
@@ -229,7 +246,10 @@ pub(super) async fn erase(
 /// Adds `If-Match`, so that the write is refused if the session has another version.
 fn if_at<'a>(call: Call<'a>, version: Option<&str>) -> Call<'a> {
     match version {
-        Some(version) => call.header("if-match", format!("\"{}\"", version.trim_matches('"'))),
+        Some(version) => call.header(
+            "if-match",
+            format!("\"{}\"", version.trim().trim_matches('"')),
+        ),
         None => call,
     }
 }

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use http::Method;
 use model::document::format_date;
-use model::id::SessionId;
 use model::time::UnixMillis;
 use serde_json::Value;
 
@@ -58,13 +57,11 @@ pub(super) async fn fetch(
         }
         path = format!("{path}&{parameter}={}", percent_encode(&value));
     }
-    let body = cluster.call(&Call::new(Method::GET, &path)).await;
-    let mut body = body.map_err(|problem| match problem.exit() {
-        Exit::NotFound if !session.is_name() && session.bare().parse::<SessionId>().is_err() => {
-            problem.hint(format!("a name begins with @: @{session}"))
-        }
-        _ => problem,
-    })?;
+    let answer = cluster.exchange(&Call::new(Method::GET, &path)).await?;
+    for warning in &answer.warnings {
+        console::note(&format!("warning: {warning}"));
+    }
+    let mut body = answer.body;
     if is_table {
         return Ok(cookie_table(&json_of(&body)?).text().into_bytes());
     }

@@ -67,8 +67,10 @@ struct Watch {
 
 impl Watch {
     async fn run(&mut self, cluster: &Http) -> Result<(), Problem> {
+        let asked = self.session.to_string();
+        self.resolve(cluster).await;
         let mut stream = self.connect(cluster).await?;
-        console::note(&format!("watching {}", self.session));
+        console::note(&format!("watching {asked}"));
         if !self.is_json
             && !write(&row(
                 ["VERSION", "EVENT", "COOKIES", "ORIGINS", "UPDATED"].map(str::to_owned)
@@ -84,6 +86,20 @@ impl Watch {
             }
             self.is_connected = false;
             stream = self.reconnect(cluster).await?;
+        }
+    }
+
+    /// Replaces a name by its session's id, because the name may pass to another session before the next stream. If
+    /// that fails, as for an expired session, the first event has the id.
+    async fn resolve(&mut self, cluster: &Http) {
+        if !self.session.is_name() {
+            return;
+        }
+        let path = self.session.path() + "/stats";
+        let stats = cluster.call(&Call::new(Method::GET, &path)).await;
+        let stats = stats.and_then(|body| json_of(&body)).unwrap_or_default();
+        if let Some(Ok(id)) = stats["id"].as_str().map(Address::parse) {
+            self.session = id;
         }
     }
 

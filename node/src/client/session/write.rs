@@ -21,6 +21,9 @@ use crate::{console, progress};
 /// Largest file that is read, in bytes. It is the largest document that the store accepts.
 const MAX_FILE: u64 = model::limits::MAX_DOCUMENT_BYTES as u64;
 
+/// How often `--name` and `--tag` are tried while other clients change the session.
+const MAX_LABEL_ATTEMPTS: usize = 32;
+
 /// Where a file is stored.
 pub(super) struct Destination {
     /// `None` for a new session without a name.
@@ -40,7 +43,7 @@ pub(super) async fn store(
 ) -> Result<(), Problem> {
     let body = read(file.to_owned()).await?;
     progress::say(&format!("storing {} bytes", body.len()));
-    let mut stored = send(cluster, body, &to, &options).await?;
+    let stored = send(cluster, body, &to, &options).await?;
     let answer = json_of(&stored.body)?;
     let warnings = answer["warnings"].as_array().cloned().unwrap_or_default();
     for warning in &warnings {
@@ -48,28 +51,63 @@ pub(super) async fn store(
     }
     let id = answer["id"].as_str();
     let id = id.ok_or_else(|| Problem::new(Exit::Failed, "the answer names no session"))?;
-    let labels = labels(&answer["session"], &options);
-    if !labels.is_empty() {
-        let path = Address::parse(id)?.path();
-        let call = Call::new(Method::PATCH, &path)
-            .json(Value::Object(labels).to_string().into_bytes())
-            .header("idempotency-key", new_key())
-            .header("prefer", "return=minimal");
-        stored = cluster.exchange_twice(&call).await.map_err(|problem| {
-            let text =
-                format!("the file is stored in session {id}, but setting --name and --tag failed");
-            Problem::new(Exit::Failed, text).because(problem)
-        })?;
-    }
+    let labelled = set_labels(
+        cluster,
+        id,
+        answer["session"].clone(),
+        stored.etag,
+        &options,
+    )
+    .await;
+    let etag = labelled.map_err(|problem| {
+        let text =
+            format!("the file is stored in session {id}, but setting --name and --tag failed");
+        Problem::new(Exit::Failed, text).because(problem)
+    })?;
     let name = to.session.as_ref().filter(|session| session.is_name());
     let result = json!({
         "id": id, "pspName": name.map(Address::bare), "status": answer["status"],
-        "version": stored.etag.as_deref().and_then(version_in), "warnings": warnings,
+        "version": etag.as_deref().and_then(version_in), "warnings": warnings,
     });
     match output {
         Some(_) => output::compact(&result, output),
         None => output::print(id),
     }
+}
+
+/// Gives `--name` and `--tag` to a session that was seen with this `ETag`. Returns its `ETag` afterwards. A patch
+/// replaces all tags, so it is made again if another client has written meanwhile.
+async fn set_labels(
+    cluster: &Http,
+    id: &str,
+    mut session: Value,
+    mut etag: Option<String>,
+    options: &WriteOptions,
+) -> Result<Option<String>, Problem> {
+    let path = Address::parse(id)?.path();
+    for _ in 0..MAX_LABEL_ATTEMPTS {
+        let labels = labels(&session, options);
+        if labels.is_empty() {
+            return Ok(etag);
+        }
+        let call = Call::new(Method::PATCH, &path)
+            .json(Value::Object(labels).to_string().into_bytes())
+            .header("idempotency-key", new_key())
+            .header("prefer", "return=minimal");
+        let refusal = match cluster.exchange_twice(&if_at(call, etag.as_deref())).await {
+            Err(problem) if problem.exit() == Exit::Refused => problem,
+            ended => return ended.map(|answer| answer.etag),
+        };
+        let now = cluster.exchange(&Call::new(Method::GET, &path)).await?;
+        if now.etag.as_deref().and_then(version_in) == etag.as_deref().and_then(version_in) {
+            return Err(refusal);
+        }
+        (session, etag) = (json_of(&now.body)?, now.etag);
+    }
+    Err(Problem::new(
+        Exit::Refused,
+        "other clients keep changing the session",
+    ))
 }
 
 async fn send(

@@ -22,6 +22,7 @@ fn help_is_wrapped_to_a_terminal_and_not_for_a_program() {
 fn each_shell_gets_completions() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = User::new().text(&format!("completions {shell}"));
+        assert!(!script.contains("internal-api-key"), "{shell}");
         assert!(
             script.contains("watch") && script.contains("if-absent"),
             "{shell}"
@@ -95,5 +96,14 @@ fn the_key_of_the_default_profile_goes_to_no_other_cluster() {
     user.text("profile set prod --endpoint http://127.0.0.1:0 --key-file key");
     user.text("profile use prod");
     let said = user.ends("session ls --endpoint http://127.0.0.1:0", 2);
+    assert!(said.contains("no API key"), "{said}");
+}
+
+#[test]
+fn a_named_folder_is_not_overruled_by_a_profile_in_a_variable() {
+    let user = User::new().with("PSP_PROFILE", "prod");
+    user.write("key", KEY);
+    user.text("profile set prod --endpoint http://127.0.0.1:0 --key-file key");
+    let said = user.ends("session ls --data elsewhere", 2);
     assert!(said.contains("no API key"), "{said}");
 }

@@ -78,6 +78,32 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
     user.write("odd.json", r#"{"name": "odd", "cokies": []}"#);
     assert!(user.ends("session put odd.json", 0).contains("warning"));
 
+    user.write(
+        "homeless.json",
+        r#"{"cookies": [{"name": "a", "value": "1"}]}"#,
+    );
+    user.text("session save homeless homeless.json");
+    assert!(
+        user.ends("session load homeless out --format cdp", 0)
+            .contains("warning")
+    );
+    let save = |tag| {
+        user.command(&format!("session save team cookies.txt --tag t{tag}"))
+            .spawn()
+            .unwrap()
+    };
+    for mut child in [0, 1, 2, 3, 4, 5].map(save) {
+        assert!(child.wait().unwrap().success());
+    }
+    assert_eq!(
+        user.json("session get @team")["tags"]
+            .as_array()
+            .unwrap()
+            .len(),
+        6
+    );
+
+    assert!(user.ends("session rm shop", 6).contains("@shop"));
     assert_eq!(user.text("session rm @shop"), id);
     user.text(&format!("session undelete {id}"));
     assert_eq!(
@@ -130,6 +156,7 @@ async fn a_watch_prints_each_change_and_outlives_its_node() {
     assert_eq!(next()["type"], "session.deleted");
     assert!(watch.wait().unwrap().success());
 
+    user.ends("dev node start 3", 6);
     // The status has the number that starts the node again.
     let status = user.json("cluster status -o json");
     let first = &status["nodes"][0];

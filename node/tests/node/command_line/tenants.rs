@@ -29,6 +29,12 @@ async fn a_tenant_manages_keys_members_and_bills_with_its_own_key() {
     );
     user.ends("tenant ls", 2);
 
+    // The command is for another cluster than the `pspd dev` that happens to run.
+    User::of(&cluster).ends(
+        "member add free x@example.com --role reader --endpoint http://127.0.0.1:0",
+        4,
+    );
+
     let added = user.json("member add ada+x@example.com --role reader -o json");
     assert_eq!(added["members"][0]["name"], "ada+x@example.com");
     assert!(
