@@ -1,4 +1,4 @@
-//! Reads text files of the user, as editors save them: UTF-8 with or without a byte order mark, or UTF-16 with one.
+//! Reads text files of the user, as editors save them: UTF-8 or UTF-16, with or without a byte order mark.
 
 use std::path::Path;
 
@@ -22,11 +22,20 @@ pub(super) fn read_json(file: &Path) -> Result<Value, Problem> {
 }
 
 fn decoded(bytes: Vec<u8>) -> Result<String, String> {
-    match bytes.as_slice() {
+    let text = match bytes.as_slice() {
+        [0xFF, 0xFE, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => Err("it is UTF-32".to_owned()),
         [0xFF, 0xFE, text @ ..] => of_utf16(text, u16::from_le_bytes),
         [0xFE, 0xFF, text @ ..] => of_utf16(text, u16::from_be_bytes),
+        // Each of these files begins with ASCII.
+        text @ [_, 0, ..] => of_utf16(text, u16::from_le_bytes),
+        text @ [0, ..] => of_utf16(text, u16::from_be_bytes),
         _ => of_utf8(bytes),
-    }
+    }?;
+    // A file without a line feed may end its lines with carriage returns.
+    Ok(if text.contains('
+') { text } else { text.replace('
+', "
+") })
 }
 
 fn of_utf8(bytes: Vec<u8>) -> Result<String, String> {
@@ -77,7 +86,7 @@ mod tests {
     }
 
     /// The text in each form in which editors save it.
-    fn forms(text: &str) -> [Vec<u8>; 4] {
+    fn forms(text: &str) -> [Vec<u8>; 7] {
         let marked = format!("\u{feff}{text}");
         let units = || marked.encode_utf16();
         [
@@ -85,6 +94,9 @@ mod tests {
             marked.as_bytes().to_vec(),
             units().flat_map(u16::to_le_bytes).collect(),
             units().flat_map(u16::to_be_bytes).collect(),
+            units().skip(1).flat_map(u16::to_le_bytes).collect(),
+            units().skip(1).flat_map(u16::to_be_bytes).collect(),
+            text.replace("\r\n", "\n").replace('\n', "\r").into_bytes(),
         ]
     }
 
@@ -112,7 +124,7 @@ mod tests {
             b"{\n  \"title\": \"M\xFCller\"\n}".to_vec(),
             "line 2 column 14",
         );
-        for (bytes, place) in wrong.into_iter().chain([latin]) {
+        for (bytes, place) in wrong.into_iter().chain([latin, (b"\xFF\xFE\0\0{\0\0\0".to_vec(), "UTF-32")]) {
             let (_folder, file) = saved(&bytes);
             let problem = read_json(&file).unwrap_err();
             assert_eq!(problem.exit(), Exit::Usage);
