@@ -32,10 +32,11 @@ fn decoded(bytes: Vec<u8>) -> Result<String, String> {
         _ => of_utf8(bytes),
     }?;
     // A file without a line feed may end its lines with carriage returns.
-    Ok(if text.contains('
-') { text } else { text.replace('
-', "
-") })
+    Ok(if text.contains('\n') {
+        text
+    } else {
+        text.replace('\r', "\n")
+    })
 }
 
 fn of_utf8(bytes: Vec<u8>) -> Result<String, String> {
@@ -124,7 +125,10 @@ mod tests {
             b"{\n  \"title\": \"M\xFCller\"\n}".to_vec(),
             "line 2 column 14",
         );
-        for (bytes, place) in wrong.into_iter().chain([latin, (b"\xFF\xFE\0\0{\0\0\0".to_vec(), "UTF-32")]) {
+        for (bytes, place) in wrong
+            .into_iter()
+            .chain([latin, (b"\xFF\xFE\0\0{\0\0\0".to_vec(), "UTF-32")])
+        {
             let (_folder, file) = saved(&bytes);
             let problem = read_json(&file).unwrap_err();
             assert_eq!(problem.exit(), Exit::Usage);
