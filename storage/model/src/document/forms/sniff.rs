@@ -18,7 +18,7 @@ pub(super) const ANSWER_FIELDS: [&str; 4] = ["id", "status", "warnings", "pspNam
 static DATABASES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"indexedDB\""));
 static FILES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"opfs\""));
 
-/// Whether the body can go to the store as it is. `false` means that only [`import`](super::import) can tell.
+/// Whether the body can go to the store as it is. `false` means that only [`import`](super::import()) can tell.
 #[must_use]
 pub fn is_plain_psp(body: &[u8]) -> bool {
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
