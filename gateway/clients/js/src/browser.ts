@@ -142,6 +142,26 @@ async function releaseDatabases(context: BrowserContext, origins: string[]): Pro
   });
 }
 
+/** The object stores of a state that have records, each as its origin, database and name. */
+function filledStores(state: StorageState): string[] {
+  type Database = { name: string; stores: { name: string; records: unknown[] }[] };
+  return state.origins.flatMap(({ origin, indexedDB }) =>
+    ((indexedDB ?? []) as Database[]).flatMap(({ name, stores }) =>
+      stores.filter(({ records }) => records.length > 0).map((store) => JSON.stringify([origin, name, store.name]))));
+}
+
+/** Playwright leaves its page before it knows that a database is committed. So the state is read back. */
+async function setWhole(context: BrowserContext, state: StorageState): Promise<void> {
+  const wanted = filledStores(state);
+  for (let attempt = 0; attempt < 3; attempt++) {
+    await context.setStorageState(state);
+    if (wanted.length === 0) return;
+    const filled = new Set(filledStores(await context.storageState({ indexedDB: true })));
+    if (wanted.every((store) => filled.has(store))) return;
+  }
+  throw new Error('a database lost its records three times');
+}
+
 /** Replaces the cookies of the login's domains and the storage of its origins. Other sites keep theirs. */
 export function apply({ context, attached }: Target, saved: StorageState, timeoutMs: number): Promise<void> {
   if (typeof context.setStorageState !== 'function') {
@@ -162,7 +182,7 @@ export function apply({ context, attached }: Target, saved: StorageState, timeou
     // An attached Playwright knows nothing of what the other tool's pages and workers have stored.
     const busy = attached ? saved.origins : present.origins.filter((it) => it.indexedDB?.length && open.has(it.origin));
     await releaseDatabases(context, busy.map(({ origin }) => origin));
-    await context.setStorageState(merge(saved, present));
+    await setWhole(context, merge(saved, present));
   };
   return step('restore the login', timeoutMs, write());
 }

@@ -147,6 +147,27 @@ async def _release_databases(context: Any, origins: list[str]) -> None:
         await _done(page.close())
 
 
+def _filled_stores(state: State) -> set[tuple[str, str, str]]:
+    """The object stores of a state that have records, each as its origin, database and name."""
+    return {
+        (origin["origin"], database["name"], store["name"])
+        for origin in state["origins"]
+        for database in origin.get("indexedDB") or []
+        for store in database["stores"]
+        if store["records"]
+    }
+
+
+async def _set_whole(context: Any, state: State) -> None:
+    """Playwright leaves its page before it knows that a database is committed. So the state is read back."""
+    wanted = _filled_stores(state)
+    for _ in range(3):
+        await _done(context.set_storage_state(state))
+        if not wanted or wanted <= _filled_stores(await _done(context.storage_state(indexed_db=True))):
+            return
+    raise PSPError("A database lost its records three times: close the site's pages.", code="browser_failed")
+
+
 async def apply(target: Target, saved: State) -> None:
     """Replaces the cookies of the login's domains and the storage of its origins. Other sites keep theirs."""
     context = target.context
@@ -167,4 +188,4 @@ async def apply(target: Target, saved: State) -> None:
         shown = set(_open_origins(context))
         busy = [it for it in present["origins"] if it.get("indexedDB") and it["origin"] in shown]
     await _release_databases(context, [it["origin"] for it in busy])
-    await _done(context.set_storage_state(_merge(saved, present)))
+    await _set_whole(context, _merge(saved, present))
