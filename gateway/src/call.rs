@@ -1,7 +1,7 @@
 //! An admitted request, with access to its headers, query and body.
 //!
 //! A handler that takes a [`Call`] runs only for a request that was admitted (`admit`), and before any byte of the body
-//! is read. All headers and query parameters are checked here.
+//! is read. Headers and the query are parsed here, and a session's name in the path is resolved.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The routes that write a session: create, change, delete, clean. A `PUT` by name also creates.
 //!
-//! A write is passed to the store once, under one request id. 200 and 201 mean that a quorum has it on disk. After 504
-//! the outcome is unknown. `Location` never contains a key.
+//! A write has one request id, so it is applied once. 200 and 201 mean that a quorum has it on disk. After 504 the
+//! outcome is unknown. `Location` never contains a key.
 
 use axum::response::Response;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};

@@ -7,6 +7,7 @@
 //! - A write of another leader is detected by the expected version. The write is then made again from the newer
 //!   version.
 //! - A repeated request is answered from what the session remembers.
+//! - A write by name is checked against the session's name, and may create the session (`names/check.rs`).
 //! - A refusal because of the session's state or the tenant's storage limit is given only if no other write of the
 //!   session is in progress, and after a barrier has shown that the view was not outdated.
 

@@ -1,4 +1,5 @@
-//! Implements [`Sessions`]: passes each call of the gateway to the part of the service that carries it out.
+//! Implements [`Sessions`]: passes each call of the gateway to the part of the service that carries it out. After
+//! an undeletion or the choice in a conflict, it also has the session's name bound again (`names/assign.rs`).
 
 use std::time::Duration;
 
@@ -118,7 +119,7 @@ impl Sessions for Service {
         let key = SessionKey { tenant, session };
         let undeleted = self.inner.undelete(key, policy, deadline).await;
         let (version, was_back) = undeleted.map_err(|error| error.into_failure(false))?;
-        // The session is back. The client learns whether it has its name by repeating the request.
+        // The session is back, so a failure from here on is an unknown outcome. A repeated request decides on the name.
         let renamed = if was_back {
             self.inner.reconcile_name(key, deadline).await
         } else {

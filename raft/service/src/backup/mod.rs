@@ -2,6 +2,7 @@
 //!
 //! Content is restored as it was sealed. Keys arrive wrapped by the master key (`wrap.rs`). A session is proposed like
 //! any other write. If the cluster knows anything of the session, nothing happens, and an erased session stays erased.
+//! The names of restored sessions are then bound again.
 
 mod export;
 

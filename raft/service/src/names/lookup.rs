@@ -101,7 +101,7 @@ impl<'a> NameLookup<'a> {
 
     /// Notes that the binding's session has the name.
     pub(super) fn succeeded(&self, binding: NameBinding) {
-        // An epoch that the stored binding does not confirm must not outlast the loss of the bindings' region.
+        // While the bindings are lost, a request may use an epoch that no stored binding confirms. That is not cached.
         let cached = self.inner.names.get(self.tenant, self.name);
         if !self.is_cached || cached == Some(binding) {
             self.inner.names.insert(self.tenant, self.name, binding);
