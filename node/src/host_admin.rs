@@ -117,7 +117,7 @@ impl AdminApi for HostAdmin {
         }
         reasons.extend(self.host.unfit_reasons().into_iter().map(str::to_owned));
         let status = self.host.status();
-        if status.nodes.is_empty() || self.knows_no_key() {
+        if status.nodes.is_empty() || self.host.is_being_created() || self.knows_no_key() {
             // The cluster is being created, or this node has not learned of it yet.
             reasons.push("starting".to_owned());
         }

@@ -417,6 +417,12 @@ impl Host {
         upgrade::upgrade(&self.inner).await
     }
 
+    /// Whether the cluster was just created, and does not write the newest format yet.
+    #[must_use]
+    pub fn is_being_created(&self) -> bool {
+        upgrade::is_imminent(&self.inner)
+    }
+
     /// Whether this node reaches no other node of its region, although those could have a quorum without it.
     #[must_use]
     pub fn is_isolated(&self) -> bool {

@@ -76,6 +76,18 @@ pub(crate) async fn run(inner: Arc<Inner>) {
     }
 }
 
+/// Whether the cluster is new and is about to write the newest format. Until then, it refuses what needs that format.
+/// False if a node is silent or runs an older program, because the format is not raised then.
+pub(crate) fn is_imminent(inner: &Inner) -> bool {
+    let newest = inner.tuning.newest_format;
+    if !inner.is_new || inner.format.applied() >= newest {
+        return false;
+    }
+    let is_old = |peer: &PeerView| peer.program.as_ref().is_some_and(|it| !it.reads(newest));
+    let peers = inner.peers.lock();
+    !peers.values().any(|peer| peer.is_silent() || is_old(peer))
+}
+
 fn leads(inner: &Inner) -> bool {
     inner
         .meta()

@@ -59,7 +59,12 @@ async fn another_leads_within_700_ms_after_a_kill_and_nothing_is_lost() {
         })
         .await;
     let took = killed.elapsed();
-    assert!(took < Duration::from_millis(700), "took {took:?}");
+    let term = |node| cluster.group(node, group).term();
+    let terms: Vec<u64> = others(leader).into_iter().map(term).collect();
+    assert!(
+        took < Duration::from_millis(700),
+        "took {took:?}, terms {terms:?}"
+    );
     cluster.kill(leader, CrashKeeps::Nothing).await;
     cluster.write(group, 100, b"after").await;
     cluster.start(leader).await.unwrap();

@@ -45,8 +45,16 @@ async fn replace_program(cluster: &mut Cluster, node: NodeId, newest: Format) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_writes_the_newest_format_from_its_beginning() {
-    let mut cluster = Cluster::started(71, 3, 2).await;
-    until_all_write(&cluster, NEW).await;
+    let mut cluster = Cluster::new(71, 3, 2);
+    cluster.start_all().await;
+    let is_created = |cluster: &Cluster| {
+        let mut hosts = cluster.running().into_iter().map(|node| cluster.host(node));
+        hosts.all(|host| host.map().borrow().is_bootstrapped() && !host.is_being_created())
+    };
+    cluster.until("the cluster is created", is_created).await;
+    for node in cluster.running() {
+        assert_eq!(format_of(cluster.host(node)), NEW, "node {node} is ready");
+    }
     cluster.write(shard(0), 1, b"newest").await;
     cluster.stop_all().await;
 }
