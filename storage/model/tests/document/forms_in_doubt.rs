@@ -168,9 +168,9 @@ fn warnings_name_a_line_with_six_columns_by_its_number() {
 fn an_expiry_is_understood_or_has_a_warning() {
     for (end, seconds, warning) in [
         ("1830297600000000", "1830297600", ""),
-        ("20280101000000", "20280101000", "after the year 2200"),
+        ("20289901000000", "20289901000", "after the year 2200"),
         ("999999999999999", "253402300799", "after the year 2200"),
-        ("47484", "47484", "before 1990"),
+        ("3600", "3600", "before 1990"),
         ("600000000", "600000000", "before 1990"),
     ] {
         let list = format!(
@@ -198,6 +198,26 @@ fn an_expiry_is_understood_or_has_a_warning() {
             1,
             "{end}"
         );
+    }
+}
+
+#[test]
+fn a_date_that_looks_like_a_number_is_refused() {
+    for (end, cause) in [
+        ("47484", "count of days"),
+        ("47484.5", "count of days"),
+        ("20280101", "without separators"),
+        ("20281231235959", "without separators"),
+    ] {
+        let list = format!(r#"[{{"name":"a","value":"b","domain":"e.test","expires":{end}}}]"#);
+        for body in [LINE.replace("\t0\t", &format!("\t{end}\t")), list.clone()] {
+            let error = import(&body.into(), None).err().expect(end).to_string();
+            assert!(error.contains(cause), "{end}: {error}");
+        }
+        // Released programs take such a storage state.
+        let state = format!(r#"{{"cookies":{list}}}"#);
+        let (_, warnings) = stored(state, Some(Form::Playwright));
+        assert!(warnings.contains("seconds since 1970"), "{warnings}");
     }
 }
 

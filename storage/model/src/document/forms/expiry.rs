@@ -15,11 +15,30 @@ pub(super) const EXPECTED: &str = "seconds or milliseconds since 1970, 0 for a s
 /// The expiry of a cookie that is valid until the browser closes.
 pub(super) const NO_END: &str = "-1";
 
-/// The years 1990 to 2200, in seconds. Another expiry is probably a duration, a spreadsheet's count of days, or a date
-/// without separators.
+/// The years 1990 to 2200, in seconds. Another expiry is probably a mistake.
 const LIKELY_SECONDS: Range<f64> = 631_152_000.0..7_289_654_400.0;
 /// The years 2010 to 2200, in microseconds. A row of nines, which means "never", is outside.
 const MICROSECONDS: Range<f64> = 1_262_304_000e6..7_289_654_400e6;
+
+/// The years 1990 to 2200, in days since 1900, as spreadsheets count them.
+const SPREADSHEET_DAYS: Range<f64> = 32_874.0..109_940.0;
+
+/// What an expiry in seconds was meant to be, if it is a date in a spelling that looks like a number. Taken as seconds,
+/// it would end the cookie in 1970 or in 600 years.
+pub(super) fn mistaken_date(end: f64) -> Option<&'static str> {
+    if SPREADSHEET_DAYS.contains(&end) {
+        return Some("a spreadsheet's count of days, or a duration");
+    }
+    // `YYYYMMDD`, or `YYYYMMDDhhmmss` after it was taken for milliseconds.
+    if !(19_900_101.0..22_010_101.0).contains(&end) && !(19_900_101e3..22_010_101e3).contains(&end)
+    {
+        return None;
+    }
+    let digits = end.to_string();
+    let (month, day) = (digits.get(4..6)?, digits.get(6..8)?);
+    (("01"..="12").contains(&month) && ("01"..="31").contains(&day))
+        .then_some("a date without separators")
+}
 
 /// The warning for an expiry in seconds that is probably a mistake.
 pub(super) fn doubt(end: f64) -> Option<&'static str> {

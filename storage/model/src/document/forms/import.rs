@@ -374,6 +374,12 @@ fn push_cookie(
     list: &mut Vec<u8>,
     warnings: &mut Warnings,
 ) -> Result<(), DocumentError> {
+    if let Some(meant) = cookie.end().and_then(expiry::mistaken_date) {
+        return Err(refused(format!(
+            "the expiry of a cookie looks like {meant}: write {}",
+            expiry::EXPECTED
+        )));
+    }
     cookie
         .rest
         .retain(|(key, _)| !BOOKKEEPING.iter().any(|name| is_named(*key, name)));
