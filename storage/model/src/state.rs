@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::calendar::{Day, Month};
 use crate::format::Format;
-use crate::id::{ChunkId, RegionId, SessionId, ShardId, Slot, TenantId, Version};
+use crate::id::{ChunkId, GroupId, RegionId, SessionId, ShardId, Slot, TenantId, Version};
 use crate::tenant::{KeyHash, KeyId};
 use crate::time::UnixMillis;
 
@@ -128,6 +128,11 @@ pub enum Key {
     NameOfSession(TenantId, SessionId, [u8; 16]),
     /// The number of the erasure that removed the bindings to a session (a `u64`).
     NameErasure(TenantId, SessionId),
+    /// The nodes that a group should have and be led by (`meta::GroupTarget`), in the meta group.
+    Target(GroupId),
+    /// How many more nodes a join token admits, by the token's hash (a `u32`), in the meta group. Missing for a token
+    /// that admits one more.
+    TokenUses([u8; 32]),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.

@@ -26,8 +26,93 @@ pub struct ClusterStatus {
     pub regions: Vec<RegionStatus>,
     /// The nodes of the cluster.
     pub nodes: Vec<NodeStatus>,
-    /// The groups, the meta group first.
+    /// The groups of which the answering node has a replica, the meta group first.
     pub groups: Vec<GroupStatus>,
+    /// Where all groups of the cluster are, the meta group first. Empty from programs before 0.7.0.
+    #[serde(default)]
+    pub placement: Vec<GroupPlacement>,
+}
+
+/// What is left of a node's drain.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DrainProgress {
+    /// Groups that the node still leads.
+    pub leads: usize,
+    /// Groups whose vote is still to move to another node.
+    pub moving: usize,
+    /// Groups in which it keeps its vote, because every other node that answers has one too.
+    pub staying: usize,
+}
+
+impl DrainProgress {
+    /// Whether the node has given away all that other nodes can take.
+    #[must_use]
+    pub const fn is_done(&self) -> bool {
+        self.leads == 0 && self.moving == 0
+    }
+}
+
+impl ClusterStatus {
+    /// What a node that is draining or leaving still has.
+    #[must_use]
+    pub fn drain_progress(&self, node: u64) -> DrainProgress {
+        let region = self
+            .nodes
+            .iter()
+            .find(|it| it.id == node)
+            .map(|it| it.region);
+        let can_move = |group: &GroupPlacement| {
+            let can_take = |other: &NodeStatus| {
+                (other.reachable && other.role == "store" && other.phase == "active")
+                    && (Some(other.region) == region || group.group == "meta")
+                    && !group.replicas.contains(&other.id)
+            };
+            !group.target_replicas.contains(&node) || self.nodes.iter().any(can_take)
+        };
+        let held = || {
+            self.placement
+                .iter()
+                .filter(|group| group.replicas.contains(&node))
+        };
+        DrainProgress {
+            leads: self
+                .placement
+                .iter()
+                .filter(|group| group.leader == Some(node))
+                .count(),
+            moving: held().filter(|group| can_move(group)).count(),
+            staying: held().filter(|group| !can_move(group)).count(),
+        }
+    }
+}
+
+/// Where a group is and where it should be, as one node knows it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupPlacement {
+    /// `meta`, or region and shard as in `r1-s0`.
+    pub group: String,
+    /// The nodes of its voters. During a move, both the old and the new one.
+    pub replicas: Vec<u64>,
+    /// The node that leads it. For a group without a replica on the answering node, this is up to a second old.
+    pub leader: Option<u64>,
+    /// The nodes that should be its voters. They are `replicas` when nothing is left to move.
+    pub target_replicas: Vec<u64>,
+    /// The node that should lead it.
+    pub target_leader: Option<u64>,
+}
+
+impl GroupPlacement {
+    /// Whether the group holds sessions: it is neither the meta group nor a region's directory.
+    #[must_use]
+    pub fn is_shard(&self) -> bool {
+        self.group.contains("-s")
+    }
+
+    /// Whether a replica is still to be moved, added or removed.
+    #[must_use]
+    pub fn is_moving(&self) -> bool {
+        self.replicas != self.target_replicas
+    }
 }
 
 /// A region.
@@ -153,7 +238,7 @@ pub struct NodeStatus {
     /// Its region.
     #[serde(default)]
     pub region: u16,
-    /// `active` or `leaving`.
+    /// `active`, `draining`, `retiring` (drained by the autoscaler) or `leaving`.
     pub phase: String,
     /// `store` or `edge`.
     #[serde(default)]
@@ -164,6 +249,12 @@ pub struct NodeStatus {
     pub rtt_micros: Option<u64>,
     /// How many groups it leads, as far as the node that answers knows.
     pub leads: u64,
+    /// Of how many shards it has a replica.
+    #[serde(default)]
+    pub replicas: u64,
+    /// Whether it has been silent for longer than `cluster.replace_after`, so that its replicas are replaced.
+    #[serde(default)]
+    pub lost: bool,
     /// The version of the program that it runs; empty while it is not known.
     #[serde(default)]
     pub version: String,
@@ -172,7 +263,7 @@ pub struct NodeStatus {
     pub newest_format: u16,
 }
 
-/// A group, as its replica on the answering node sees it, or as the node knows it without a replica.
+/// A group, as its replica on the answering node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
     /// `meta`, or region and shard as in `r1-s0`.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use model::state::StateError;
 use rocksdb::DB;
 
+use super::options::RocksEngine;
 use crate::error::TabletError;
 use crate::{keys, value_format};
 
@@ -22,15 +23,23 @@ pub(super) struct DbHandle {
     pub(super) remove_on_drop: AtomicBool,
     /// Damaged reads. Shared with the copies that scrubs read.
     pub(super) damaged: Arc<AtomicU64>,
+    /// Shows the engine that the directory is in use. It is dropped after the database is closed.
+    _in_use: Arc<Path>,
 }
 
 impl DbHandle {
-    pub(super) fn new(db: DB, path: &Path, damaged: Arc<AtomicU64>) -> Arc<Self> {
+    pub(super) fn new(
+        engine: &RocksEngine,
+        db: DB,
+        path: &Path,
+        damaged: Arc<AtomicU64>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             db: Some(db),
             path: path.to_owned(),
             remove_on_drop: AtomicBool::new(false),
             damaged,
+            _in_use: engine.mark_in_use(path),
         })
     }
 

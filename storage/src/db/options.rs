@@ -7,6 +7,10 @@
 //! - Values from [`MIN_BLOB_BYTES`] are stored in blob files, so compactions do not copy them with the keys. They are
 //!   not compressed there: session bodies are encrypted and do not shrink.
 
+use std::path::Path;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 use rocksdb::{
     BlockBasedOptions, Cache, DBCompressionType, Env, LogLevel, Options, WriteBufferManager,
     WriteOptions,
@@ -77,6 +81,8 @@ pub struct RocksEngine {
     memtables: WriteBufferManager,
     env: Env,
     pub(crate) commit_counter: CommitCounter,
+    /// The directories of open databases.
+    in_use: Mutex<Vec<Weak<Path>>>,
 }
 
 impl std::fmt::Debug for RocksEngine {
@@ -111,7 +117,25 @@ impl RocksEngine {
             memtables,
             env,
             commit_counter: CommitCounter::default(),
+            in_use: Mutex::default(),
         })
+    }
+
+    /// Marks the directory of a database as in use, until the result is dropped.
+    pub(super) fn mark_in_use(&self, path: &Path) -> Arc<Path> {
+        let mark = Arc::from(path);
+        let mut in_use = self.in_use.lock();
+        in_use.retain(|known| known.strong_count() > 0);
+        in_use.push(Arc::downgrade(&mark));
+        mark
+    }
+
+    /// Whether a database of a group is open: its tablet, an earlier one that a reader still has, or a scrub's copy.
+    pub(crate) fn is_in_use(&self, groups: &Path, group: u32) -> bool {
+        let directory = groups.join(format!("{group:08x}"));
+        let in_use = self.in_use.lock();
+        let mut open = in_use.iter().filter_map(Weak::upgrade);
+        open.any(|path| path.starts_with(&directory))
     }
 
     /// Statistics for operators.

@@ -185,7 +185,7 @@ impl RocksTablet {
     pub(crate) fn open(engine: &RocksEngine, path: &Path, group: u32) -> Result<Self, TabletError> {
         let db = DB::open(&engine.options(false), path)
             .map_err(|error| TabletError::rocksdb_read("open of a tablet", &error))?;
-        let handle = DbHandle::new(db, path, Arc::default());
+        let handle = DbHandle::new(engine, db, path, Arc::default());
         Self::of(engine, handle, group)
     }
 

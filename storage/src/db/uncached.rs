@@ -29,7 +29,7 @@ impl RocksTablet {
         let opened = open(engine, path)
             .map_err(|error| TabletError::rocksdb_read("open of a cold copy", &error))
             .and_then(|db| {
-                let handle = DbHandle::new(db, path, Arc::clone(&self.handle.damaged));
+                let handle = DbHandle::new(engine, db, path, Arc::clone(&self.handle.damaged));
                 Self::of(engine, handle, self.group)
             });
         if let Err(TabletError::Damaged { what }) = &opened {

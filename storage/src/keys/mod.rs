@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::ops::Deref;
 
 use model::calendar::{Day, Month};
-use model::id::{ChunkId, RegionId, SessionId, ShardId, Slot, TenantId, Version};
+use model::id::{ChunkId, GroupId, RegionId, SessionId, ShardId, Slot, TenantId, Version};
 use model::state::{Due, Key};
 use model::tenant::{KeyHash, KeyId};
 use model::time::UnixMillis;
@@ -82,6 +82,8 @@ mod kind {
     pub(super) const NAME: u8 = 0x30;
     pub(super) const NAME_OF_SESSION: u8 = 0x31;
     pub(super) const NAME_ERASURE: u8 = 0x32;
+    pub(super) const TARGET: u8 = 0x33;
+    pub(super) const TOKEN_USES: u8 = 0x34;
 
     pub(super) const DUE_EXPIRE: u8 = 0x01;
     pub(super) const DUE_PURGE: u8 = 0x02;
@@ -227,6 +229,8 @@ pub fn encode(key: &Key) -> KeyBytes {
             of_session(kind::NAME_OF_SESSION, *tenant, id).and(token)
         }
         Key::NameErasure(tenant, id) => of_session(kind::NAME_ERASURE, *tenant, id),
+        Key::Target(group) => KeyBytes::new(kind::TARGET).and(&group.to_raw().to_be_bytes()),
+        Key::TokenUses(hash) => KeyBytes::new(kind::TOKEN_USES).and(hash),
         Key::Revision(tenant, id, at) => versioned(KeyBytes::new(kind::REVISION), *tenant, id, *at),
         Key::RevisionBody(tenant, id, at) => {
             versioned(KeyBytes::new(kind::REVISION_BODY), *tenant, id, *at)
@@ -286,7 +290,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
-pub fn first_of_kinds() -> [Key; 50] {
+pub fn first_of_kinds() -> [Key; 52] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version {
@@ -345,6 +349,8 @@ pub fn first_of_kinds() -> [Key; 50] {
         Key::Name(tenant, [0; 16]),
         Key::NameOfSession(tenant, id, [0; 16]),
         Key::NameErasure(tenant, id),
+        Key::Target(GroupId::Meta),
+        Key::TokenUses(hash),
     ]
 }
 

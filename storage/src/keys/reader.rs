@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 
 use model::calendar::{Day, Month};
-use model::id::{ChunkId, RegionId, SessionId, SessionKey, ShardId, Slot, TenantId, Version};
+use model::id::{
+    ChunkId, GroupId, RegionId, SessionId, SessionKey, ShardId, Slot, TenantId, Version,
+};
 use model::state::{Due, Key};
 use model::tenant::{KeyHash, KeyId};
 use model::time::UnixMillis;
@@ -180,6 +182,8 @@ impl Reader<'_> {
                 Key::NameOfSession(tenant, session, self.take()?)
             }
             kind::NAME_ERASURE => self.of_session(Key::NameErasure)?,
+            kind::TARGET => Key::Target(GroupId::from_raw(u32::from_be_bytes(self.take()?))?),
+            kind::TOKEN_USES => Key::TokenUses(self.take()?),
             _ => return None,
         })
     }

@@ -170,6 +170,8 @@ fn any_counter_key() -> impl Strategy<Value = Key> {
             token
         )),
         session_key().prop_map(|key| Key::NameErasure(key.tenant, key.session)),
+        any::<u32>().prop_map(|raw| Key::Target(GroupId::from_raw(raw).unwrap_or(GroupId::Meta))),
+        any::<[u8; 32]>().prop_map(Key::TokenUses),
     ]
 }
 
@@ -463,6 +465,15 @@ fn the_bytes_of_the_keys_of_names_stay() {
             format!("3101020304{id_hex}{token_hex}"),
         ),
         (Key::NameErasure(tenant, id), format!("3201020304{id_hex}")),
+    ]);
+}
+
+#[test]
+fn the_bytes_of_the_keys_of_targets_and_tokens_stay() {
+    let group = GroupId::Shard(RegionId::new(2).unwrap(), ShardId(3));
+    assert_encoded_as(&[
+        (Key::Target(group), "3380020003".to_owned()),
+        (Key::TokenUses([0xcd; 32]), format!("34{}", "cd".repeat(32))),
     ]);
 }
 

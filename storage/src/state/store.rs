@@ -87,6 +87,12 @@ impl StateEngine {
         }
     }
 
+    /// Whether a group's store, or a view of it, is still open on a disk.
+    #[must_use]
+    pub fn is_in_use(&self, groups: &Path, group: u32) -> bool {
+        matches!(self, Self::RocksDb(engine) if engine.is_in_use(groups, group))
+    }
+
     /// Removes a group's store without opening it. It must not be open.
     ///
     /// # Errors

@@ -1,18 +1,28 @@
-//! The meta group's state machine: regions, nodes, replicas and join tokens in one small value, and tenants and plans
-//! under keys of their own (`tenants/mod.rs`). No request for a session waits for it.
+//! The meta group's state machine: regions, nodes, replicas and join tokens in one small value. Tenants, plans
+//! (`tenants/mod.rs`) and the targets of groups (`target.rs`) have keys of their own. No request for a session waits
+//! for it.
 //!
 //! It assigns the ids of nodes, each once. A command that does not fit the state is refused with a reason and changes
 //! nothing.
 
+mod admission;
+mod command;
+mod drain;
 mod dry_run;
 mod region_state;
 mod removal;
+mod target;
 pub mod tenants;
+#[cfg(test)]
+mod testing;
 
+pub use admission::INVALID_TOKEN;
+pub use command::{MetaCommand, MetaOutcome};
 pub use dry_run::refusal;
 pub use region_state::{
     LEASE_DURATION, LOSS_TIMEOUT, Loss, RENEW_INTERVAL, RegionCommand, RegionState,
 };
+pub use target::GroupTarget;
 pub use tenants::{TenantChange, TenantCommand};
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,18 +31,13 @@ use bincode::{Decode, Encode};
 
 use crate::codec;
 use crate::format::Format;
-use crate::id::{GroupId, NodeId, RegionId, RequestId, TenantId};
+use crate::id::{GroupId, NodeId, RegionId, RequestId};
 use crate::placement;
 use crate::state::{self, Key, StateError, StateRead, StateWithFormat, StateWrite};
 use crate::time::UnixMillis;
 
-/// How many admissions are remembered. A retried admission gets the same node id.
-const MAX_ADMISSIONS: usize = 64;
-/// The reason for refusing a node without a valid join token. `raft` compares it, also with answers of other releases,
-/// so it never changes.
-pub const INVALID_TOKEN: &str = "the join token is not valid";
-/// Most join tokens that are valid at a time.
-const MAX_TOKENS: usize = 64;
+/// The outcome of a command, or the reason for which it is refused.
+type Applied = Result<MetaOutcome, &'static str>;
 
 /// One entry of the meta group's log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -65,6 +70,29 @@ pub enum NodePhase {
     Active,
     /// The node's replicas move to other nodes. Then it is removed.
     Leaving,
+    /// The node leads nothing, and its replicas move to other nodes where these can take them. It still serves clients.
+    Draining,
+    /// The same, because the autoscaler is about to remove the node.
+    Retiring,
+}
+
+impl NodePhase {
+    /// Whether the node is being drained, by an operator or by the autoscaler.
+    #[must_use]
+    pub const fn is_draining(self) -> bool {
+        matches!(self, Self::Draining | Self::Retiring)
+    }
+
+    /// The word for it in a cluster's status.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Active => "active",
+            Self::Leaving => "leaving",
+            Self::Draining => "draining",
+            Self::Retiring => "retiring",
+        }
+    }
 }
 
 /// What a node is for.
@@ -142,101 +170,6 @@ pub struct MetaState {
     pub losses: u32,
 }
 
-/// One change of the meta group's state.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum MetaCommand {
-    /// Creates a cluster with its first region and nodes. It is a cluster's first command.
-    Bootstrap {
-        /// The cluster's random id.
-        cluster: [u8; 16],
-        /// The first region's number.
-        region: RegionId,
-        /// The first region.
-        record: RegionRecord,
-        /// Its first nodes, which hold every group.
-        nodes: Vec<(NodeId, NodeAddress)>,
-    },
-    /// Makes a join token valid.
-    AddToken {
-        /// Hash of the token.
-        hash: [u8; 32],
-        /// Log time at which it expires.
-        until: UnixMillis,
-    },
-    /// Admits a node and assigns its id. The token becomes invalid.
-    Admit {
-        /// The same for every retry.
-        request: RequestId,
-        /// Hash of the node's join token.
-        token: [u8; 32],
-        /// The node's region.
-        region: RegionId,
-        /// Its addresses.
-        address: NodeAddress,
-        /// The node that it replaces, whose disk was lost or refused. That node leaves the cluster.
-        replaces: Option<NodeId>,
-        /// What it is for.
-        role: NodeRole,
-    },
-    /// Changes a node's addresses.
-    ChangeAddress {
-        /// The node.
-        node: NodeId,
-        /// The new addresses.
-        address: NodeAddress,
-    },
-    /// Makes a node leave: its replicas move to other nodes, and then it is removed.
-    Leave {
-        /// The node.
-        node: NodeId,
-    },
-    /// Records the replicas of a group.
-    SetReplicas {
-        /// The group.
-        group: GroupId,
-        /// Its replicas.
-        replicas: Vec<NodeId>,
-    },
-    /// Removes a node that has no replica left. Its id is refused for good.
-    Remove {
-        /// The node.
-        node: NodeId,
-    },
-    /// Changes tenants or plans.
-    Tenants(TenantCommand),
-    /// Adds a region with its first nodes, which get replicas of all its groups.
-    AddRegion {
-        /// Its number. No region may have had it before.
-        region: RegionId,
-        /// The region.
-        record: RegionRecord,
-        /// Its first nodes.
-        nodes: Vec<(NodeId, NodeAddress)>,
-    },
-    /// Makes this the master key that wraps tenants' keys. Every node that stores sessions must have it.
-    UseMasterKey(MasterKeyId),
-    /// Changes the state of a region.
-    Region(RegionCommand),
-    /// Cancels a [`Leave`](Self::Leave). Since [`Format::CANCELLED_REMOVALS`].
-    CancelLeave {
-        /// The node.
-        node: NodeId,
-    },
-}
-
-/// The result of a command.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum MetaOutcome {
-    /// The command was carried out.
-    Done,
-    /// The node was admitted with this id.
-    Admitted(NodeId),
-    /// This tenant was created or changed.
-    Tenant(TenantId),
-    /// The command changed nothing, for this reason.
-    Refused(String),
-}
-
 impl MetaState {
     /// The meta group's state; empty before bootstrap.
     ///
@@ -268,34 +201,41 @@ pub fn apply(
     let mut outcomes = Vec::with_capacity(entry.commands.len());
     for command in &entry.commands {
         let is_new = !meta.is_bootstrapped();
-        let outcome = if let MetaCommand::Tenants(command) = command {
-            tenants::apply(state, &mut meta, command)?
+        let outcome = if command.first_format() > format {
+            Err("the cluster still writes an older format")
         } else {
-            meta.change(command, format)
+            meta.change(state, command)?
         };
         if is_new && meta.is_bootstrapped() {
             tenants::bootstrap(state, &mut meta);
         }
         outcomes.push(outcome.unwrap_or_else(|reason| MetaOutcome::Refused(reason.to_owned())));
     }
-    state.put(Key::Meta, codec::encode(&meta));
+    // Targets change often, and each node saves the cluster map whenever this value changes.
+    let sets_targets = |command: &MetaCommand| matches!(command, MetaCommand::SetTargets(_));
+    if entry.commands.is_empty() || !entry.commands.iter().all(sets_targets) {
+        state.put(Key::Meta, codec::encode(&meta));
+    }
     Ok(outcomes)
 }
 
 impl MetaState {
     fn change(
         &mut self,
+        state: &mut impl StateWrite,
         command: &MetaCommand,
-        format: Format,
-    ) -> Result<MetaOutcome, &'static str> {
-        match command {
+    ) -> Result<Applied, StateError> {
+        Ok(match command {
             MetaCommand::Bootstrap {
                 cluster,
                 region,
                 record,
                 nodes,
             } => self.bootstrap(*cluster, *region, record, nodes),
-            MetaCommand::AddToken { hash, until } => self.add_token(*hash, *until),
+            MetaCommand::AddToken { hash, until } => self.add_token(state, *hash, *until, 1),
+            MetaCommand::AddSharedToken { hash, until, uses } => {
+                self.add_token(state, *hash, *until, *uses)
+            }
             MetaCommand::Admit {
                 request,
                 token,
@@ -304,34 +244,23 @@ impl MetaState {
                 replaces,
                 role,
             } => {
-                if let Some((_, node)) = self.admissions.iter().find(|(id, _)| id == request) {
-                    return Ok(MetaOutcome::Admitted(*node));
-                }
-                let node = self.admit(token, *region, address, *role, *replaces)?;
-                self.admissions.push((*request, node));
-                if self.admissions.len() > MAX_ADMISSIONS {
-                    self.admissions.remove(0);
-                }
-                Ok(MetaOutcome::Admitted(node))
+                let record = NodeRecord {
+                    region: *region,
+                    address: address.clone(),
+                    phase: NodePhase::Active,
+                    role: *role,
+                };
+                self.admit(state, *request, token, record, *replaces)?
             }
             MetaCommand::ChangeAddress { node, address } => {
-                self.node(*node)?.address = address.clone();
-                Ok(MetaOutcome::Done)
+                self.change_node(*node, |record| record.address = address.clone())
             }
             MetaCommand::Leave { node } => {
-                self.node(*node)?.phase = NodePhase::Leaving;
-                Ok(MetaOutcome::Done)
+                self.change_node(*node, |record| record.phase = NodePhase::Leaving)
             }
-            MetaCommand::SetReplicas { group, replicas } => {
-                if replicas.is_empty() || replicas.iter().any(|node| !self.nodes.contains_key(node))
-                {
-                    return Err("a replica's node does not belong to the cluster");
-                }
-                self.replicas.insert(*group, replicas.clone());
-                Ok(MetaOutcome::Done)
-            }
-            MetaCommand::Remove { node } => self.remove(*node, format),
-            MetaCommand::Tenants(_) => unreachable!("tenants have keys of their own"),
+            MetaCommand::SetReplicas { group, replicas } => self.set_replicas(*group, replicas),
+            MetaCommand::Remove { node } => self.remove(*node, state.format()),
+            MetaCommand::Tenants(command) => tenants::apply(state, self, command)?,
             MetaCommand::AddRegion {
                 region,
                 record,
@@ -339,11 +268,27 @@ impl MetaState {
             } => self.add_region(*region, record, nodes),
             MetaCommand::UseMasterKey(key) => self.use_master_key(*key),
             MetaCommand::Region(command) => self.change_region(*command),
-            MetaCommand::CancelLeave { node } => self.cancel_leave(*node, format),
-        }
+            MetaCommand::CancelLeave { node } => self.cancel_leave(*node),
+            MetaCommand::SetTargets(targets) => self.set_targets(state, targets),
+            MetaCommand::Drain { node, retire } => self.drain(*node, *retire),
+            MetaCommand::Undrain { node } => self.undrain(*node),
+        })
     }
 
-    fn use_master_key(&mut self, key: MasterKeyId) -> Result<MetaOutcome, &'static str> {
+    fn change_node(&mut self, node: NodeId, change: impl FnOnce(&mut NodeRecord)) -> Applied {
+        change(self.node(node)?);
+        Ok(MetaOutcome::Done)
+    }
+
+    fn set_replicas(&mut self, group: GroupId, replicas: &[NodeId]) -> Applied {
+        if replicas.is_empty() || replicas.iter().any(|node| !self.nodes.contains_key(node)) {
+            return Err("a replica's node does not belong to the cluster");
+        }
+        self.replicas.insert(group, replicas.to_vec());
+        Ok(MetaOutcome::Done)
+    }
+
+    fn use_master_key(&mut self, key: MasterKeyId) -> Applied {
         match self.master_key {
             Some(used) if key.number < used.number => Err("a newer master key is in use"),
             Some(used) if key.number == used.number && key != used => {
@@ -362,7 +307,7 @@ impl MetaState {
         region: RegionId,
         record: &RegionRecord,
         nodes: &[(NodeId, NodeAddress)],
-    ) -> Result<MetaOutcome, &'static str> {
+    ) -> Applied {
         if self.is_bootstrapped() {
             return if self.cluster == cluster {
                 Ok(MetaOutcome::Done)
@@ -382,7 +327,7 @@ impl MetaState {
         region: RegionId,
         record: &RegionRecord,
         nodes: &[(NodeId, NodeAddress)],
-    ) -> Result<MetaOutcome, &'static str> {
+    ) -> Applied {
         if !self.is_bootstrapped() {
             return Err("there is no cluster yet");
         }
@@ -435,56 +380,6 @@ impl MetaState {
         }
         self.regions.insert(region, record.clone());
         Ok(())
-    }
-
-    fn add_token(
-        &mut self,
-        hash: [u8; 32],
-        until: UnixMillis,
-    ) -> Result<MetaOutcome, &'static str> {
-        let now = self.log_time;
-        self.tokens.retain(|_, end| *end > now);
-        if self.tokens.len() >= MAX_TOKENS {
-            return Err(
-                "64 join tokens are valid, the most at a time: wait until one expires or is used",
-            );
-        }
-        self.tokens.insert(hash, until);
-        Ok(MetaOutcome::Done)
-    }
-
-    fn admit(
-        &mut self,
-        token: &[u8; 32],
-        region: RegionId,
-        address: &NodeAddress,
-        role: NodeRole,
-        replaces: Option<NodeId>,
-    ) -> Result<NodeId, &'static str> {
-        if !self.regions.contains_key(&region) {
-            return Err("no such region");
-        }
-        let end = self.tokens.get(token).copied().ok_or(INVALID_TOKEN)?;
-        if end <= self.log_time {
-            return Err("the join token has expired");
-        }
-        if let Some(old) = replaces {
-            self.node(old)?.phase = NodePhase::Leaving;
-        }
-        self.tokens.remove(token);
-        let node = NodeId(self.next_node);
-        self.next_node = self.next_node.saturating_add(1);
-        let phase = NodePhase::Active;
-        self.nodes.insert(
-            node,
-            NodeRecord {
-                region,
-                address: address.clone(),
-                phase,
-                role,
-            },
-        );
-        Ok(node)
     }
 
     fn node(&mut self, node: NodeId) -> Result<&mut NodeRecord, &'static str> {

@@ -25,15 +25,8 @@ impl MetaState {
         Ok(MetaOutcome::Done)
     }
 
-    /// Makes a leaving node active again. A node that is not leaving stays as it is.
-    pub(super) fn cancel_leave(
-        &mut self,
-        node: NodeId,
-        format: Format,
-    ) -> Result<MetaOutcome, &'static str> {
-        if format < Format::CANCELLED_REMOVALS {
-            return Err("the cluster still writes an older format");
-        }
+    /// Makes a node active again that is leaving or draining.
+    pub(super) fn cancel_leave(&mut self, node: NodeId) -> Result<MetaOutcome, &'static str> {
         if self.removed.contains(&node) {
             return Err("the node has left the cluster: it can only join anew");
         }
@@ -48,36 +41,10 @@ mod tests {
 
     use super::*;
     use crate::codec;
-    use crate::id::RegionId;
-    use crate::meta::{self, MetaCommand, MetaEntry, NodeAddress, RegionRecord};
+    use crate::meta::MetaCommand;
+    use crate::meta::testing::{apply, cluster};
     use crate::state::{Key, StateWrite as _};
     use crate::testing::MemoryState;
-    use crate::time::UnixMillis;
-
-    fn apply(state: &mut MemoryState, format: Format, command: MetaCommand) -> MetaOutcome {
-        let entry = MetaEntry {
-            apply_version: format.apply_version(),
-            log_time: UnixMillis(1),
-            commands: vec![command],
-        };
-        meta::apply(state, &entry).unwrap().remove(0)
-    }
-
-    fn cluster() -> MemoryState {
-        let mut state = MemoryState::default();
-        let nodes = [1, 2].map(|node| (NodeId(node), NodeAddress::default()));
-        let bootstrap = MetaCommand::Bootstrap {
-            cluster: [1; 16],
-            region: RegionId::new(1).unwrap(),
-            record: RegionRecord {
-                name: "one".to_owned(),
-                shards: 1,
-            },
-            nodes: nodes.into(),
-        };
-        apply(&mut state, Format::OLDEST, bootstrap);
-        state
-    }
 
     #[test]
     fn a_removal_can_be_cancelled_until_the_node_is_removed() {
@@ -97,8 +64,8 @@ mod tests {
         let mut meta = MetaState::load(&state).unwrap();
         meta.nodes.remove(&node);
         meta.removed.insert(node);
-        assert!(meta.cancel_leave(node, newest).is_err());
-        assert_eq!(meta.cancel_leave(NodeId(3), newest), Err("no such node"));
+        assert!(meta.cancel_leave(node).is_err());
+        assert_eq!(meta.cancel_leave(NodeId(3)), Err("no such node"));
     }
 
     #[test]

@@ -5,11 +5,18 @@
 //! quorum. No step is made while the group's membership is changing, unless it completes a change whose leader is gone.
 //! Any step may fail when it is carried out: the next decision starts from the actual state.
 //!
+//! A group with a target goes there (`follow.rs`). The planner sets the targets, for all groups of a region together
+//! (`plan/`). A group without a usable target, as in a cluster that writes an older format, only gets enough voters and
+//! leaves the nodes that leave the cluster.
+//!
 //! A mistaken removal of a node loses no quorum: the node stays a voter until enough other nodes answer. `forecast.rs`
 //! tells beforehand whether a node can leave.
 
+mod follow;
 mod forecast;
+pub mod plan;
 
+pub use follow::{is_usable, step_towards};
 pub use forecast::groups_needing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,14 +91,19 @@ pub fn next_steps(meta: &MetaState, views: &[GroupView]) -> Vec<PlacementStep> {
     let active: BTreeSet<NodeId> = meta
         .nodes
         .iter()
-        .filter(|(_, record)| record.phase == NodePhase::Active && record.role == NodeRole::Store)
+        .filter(|(_, record)| record.phase != NodePhase::Leaving && record.role == NodeRole::Store)
         .map(|(node, _)| *node)
         .collect();
     let mut load: BTreeMap<NodeId, usize> = active.iter().map(|node| (*node, 0)).collect();
-    for node in views
+    let is_reported = |group: &GroupId| views.iter().any(|view| view.group == *group);
+    let recorded = meta
+        .replicas
         .iter()
-        .flat_map(|view| view.voters.union(&view.learners))
-    {
+        .filter(|(group, _)| !is_reported(group));
+    let reported = views
+        .iter()
+        .flat_map(|view| view.voters.union(&view.learners));
+    for node in reported.chain(recorded.flat_map(|(_, nodes)| nodes)) {
         if let Some(count) = load.get_mut(node) {
             *count = count.saturating_add(1);
         }
@@ -103,12 +115,7 @@ pub fn next_steps(meta: &MetaState, views: &[GroupView]) -> Vec<PlacementStep> {
         .collect();
     // A node is removed only if the leader of every group has reported. A group without a report may still have a
     // replica on it.
-    if steps.is_empty()
-        && meta
-            .replicas
-            .keys()
-            .all(|group| views.iter().any(|view| view.group == *group))
-    {
+    if steps.is_empty() && meta.replicas.keys().all(is_reported) {
         steps.extend(removable_nodes(meta, views));
     }
     steps
@@ -163,6 +170,12 @@ fn step_of(
     if let Some(&node) = view.learners.first() {
         return Some(PlacementStep::DropLearner { group, node });
     }
+    record(meta, view)
+}
+
+/// The step that puts a group's voters on record, unless they are.
+fn record(meta: &MetaState, view: &GroupView) -> Option<PlacementStep> {
+    let group = view.group;
     let replicas: Vec<NodeId> = view.voters.iter().copied().collect();
     let recorded: BTreeSet<NodeId> = meta
         .replicas
@@ -236,8 +249,8 @@ fn candidate(
     Some(node)
 }
 
-/// The best node for a new replica among those that `among` accepts. It prefers a region, then a zone, without a voter
-/// of the group, then the node with the fewest replicas.
+/// The best node for a new replica among those that `among` accepts. It prefers one that is not draining, then a
+/// region and a zone without a voter of the group, then the node with the fewest replicas.
 fn best(
     meta: &MetaState,
     view: &GroupView,
@@ -261,6 +274,9 @@ fn best(
         .filter(|node| !view.voters.contains(node) && among(node))
         .min_by_key(|node| {
             (
+                meta.nodes
+                    .get(node)
+                    .is_some_and(|it| it.phase.is_draining()),
                 near.contains(&region_of(meta, **node)),
                 taken.contains(&zone(node)),
                 load.get(node).copied(),

@@ -258,3 +258,87 @@ fn a_replica_goes_to_a_node_that_answers_also_when_the_first_choice_dies() {
         "no node is there to take it"
     );
 }
+
+fn target(voters: &[u64]) -> crate::meta::GroupTarget {
+    let voters: Vec<NodeId> = ids(voters).into_iter().collect();
+    let leader = *voters.first().unwrap();
+    crate::meta::GroupTarget { voters, leader }
+}
+
+#[test]
+fn a_move_copies_then_swaps_the_vote_then_records_and_only_then_drops() {
+    let (group, wanted) = (GroupId::Meta, target(&[1, 2, 4]));
+    let step =
+        |recorded: &[u64], view| step_towards(&meta(&[1, 2, 3, 4], &[], recorded), &view, &wanted);
+    let node = NodeId(4);
+    assert_eq!(
+        step(&[1, 2, 3], view(&[1, 2, 3], &[], &[1, 2, 3])),
+        Some(PlacementStep::AddLearner { group, node })
+    );
+    assert_eq!(step(&[1, 2, 3], view(&[1, 2, 3], &[4], &[1, 2, 3])), None);
+    let voters = ids(&[1, 2, 4]);
+    assert_eq!(
+        step(&[1, 2, 3], view(&[1, 2, 3], &[4], &[1, 2, 3, 4])),
+        Some(PlacementStep::ChangeVoters { group, voters })
+    );
+    let (moved, replicas) = (view(&[1, 2, 4], &[3], &[1, 2, 3, 4]), wanted.voters.clone());
+    assert_eq!(
+        step(&[1, 2, 3, 4], moved.clone()),
+        Some(PlacementStep::RecordReplicas { group, replicas })
+    );
+    let node = NodeId(3);
+    assert_eq!(
+        step(&[1, 2, 4], moved),
+        Some(PlacementStep::DropLearner { group, node })
+    );
+    assert_eq!(step(&[1, 2, 4], view(&[1, 2, 4], &[], &[1, 2, 4])), None);
+}
+
+#[test]
+fn of_two_moves_one_is_made_at_a_time_and_the_silent_voter_goes_first() {
+    let (meta, wanted) = (meta(&[1, 2, 3, 4, 5], &[], &[1, 2, 3]), target(&[1, 4, 5]));
+    assert_eq!(
+        step_towards(&meta, &view(&[1, 2, 3], &[5], &[1, 2]), &wanted),
+        None
+    );
+    let (group, voters) = (GroupId::Meta, ids(&[1, 2, 5]));
+    assert_eq!(
+        step_towards(&meta, &view(&[1, 2, 3], &[5], &[1, 2, 5]), &wanted),
+        Some(PlacementStep::ChangeVoters { group, voters })
+    );
+}
+
+#[test]
+fn a_move_that_would_leave_no_live_majority_waits_and_an_abandoned_one_is_rolled_back() {
+    let meta = meta(&[1, 2, 3, 4], &[], &[1, 2, 3]);
+    assert_eq!(
+        step_towards(&meta, &view(&[1, 2, 3], &[], &[1, 2]), &target(&[1, 3])),
+        None
+    );
+    let (group, node) = (GroupId::Meta, NodeId(4));
+    assert_eq!(
+        step_towards(
+            &meta,
+            &view(&[1, 2, 3], &[4], &[1, 2, 3, 4]),
+            &target(&[1, 2, 3])
+        ),
+        Some(PlacementStep::DropLearner { group, node })
+    );
+}
+
+#[test]
+fn a_target_with_a_leaving_or_unknown_node_or_too_few_nodes_is_not_usable() {
+    let meta = meta(&[1, 2, 4], &[3], &[1, 2, 3]);
+    for (voters, usable) in [
+        (&[1, 2, 4][..], true),
+        (&[1, 2, 3], false),
+        (&[1, 2, 9], false),
+        (&[1, 2], false),
+    ] {
+        assert_eq!(
+            is_usable(&meta, GroupId::Meta, &target(voters)),
+            usable,
+            "{voters:?}"
+        );
+    }
+}
