@@ -45,7 +45,7 @@ groups:
           summary: "The group {{ $labels.group }} has no leader"
           description: "Its sessions take no writes: a majority of its nodes does not run, or they do not reach each other. `pspd cluster status` shows which."
       - alert: PspdFewerThanThreeCopies
-        expr: count by (group) (psp_raft_applied_index{group=~"r[0-9]+-s[0-9]+"}) < 3 and on () count(up{job="pspd"}) >= 3
+        expr: sum by (group) (psp_raft_votes{group=~"r[0-9]+-s[0-9]+"}) < 3 and on () count(up{job="pspd"}) >= 3
         for: 5m
         labels: { severity: ticket }
         annotations:

@@ -154,7 +154,7 @@ impl AdminApi for HostAdmin {
 
     async fn join_token(&self, valid: Duration, lets_in: TokenScope) -> Result<String, AdminError> {
         self.host
-            .create_join_token(valid, lets_in)
+            .create_join_token(valid, lets_in, 1)
             .await
             .map(|token| token.reveal())
             .map_err(join_error)

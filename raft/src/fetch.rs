@@ -109,7 +109,7 @@ pub(crate) async fn fetch(
     let manifest = read_manifest(&mut pieces).await?;
     let reader = pieces.into_reader()?;
     let mut stream = ByteStream { writer, reader };
-    let received: SnapshotData = receive_files(manifest, store, &mut stream).await?;
+    let received: SnapshotData = receive_files(manifest, store, &mut stream, None).await?;
     let snapshot = received.with_meta()?;
     match snapshot.meta.last_log_id {
         Some(last) if last.index >= ask.at_least => Ok(snapshot),

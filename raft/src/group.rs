@@ -1,6 +1,7 @@
 //! The replicas of shards and of the meta group, as the host and the service use them: to propose commands and to read.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -92,6 +93,7 @@ impl ShardGroup for ShardReplica {
                 .filter(|leader| *leader != self.replica.parts.me);
             return Err(ProposeError::NotLeader { leader });
         }
+        self.replica.requests.fetch_add(1, Ordering::Relaxed);
         let log = &self.replica.parts.log;
         // A full disk must not stop commands that free space, or that billing, limits and audit logs depend on.
         let ignores_full_disk = match &command {
@@ -139,6 +141,7 @@ impl ShardGroup for ShardReplica {
     }
 
     async fn barrier(&self, timeout: Duration) -> Result<(), BarrierError> {
+        self.replica.requests.fetch_add(1, Ordering::Relaxed);
         barrier(&self.replica, &self.reads, Instant::now() + timeout).await
     }
 

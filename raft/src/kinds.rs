@@ -28,6 +28,10 @@ pub(crate) const META: Kind = Kind(19);
 pub(crate) const UPGRADE: Kind = Kind(20);
 /// How long a node has accepted connections from a certain process of a third node.
 pub(crate) const PROCESS_AGE: Kind = Kind(21);
+/// A node's report of its load.
+pub(crate) const LOAD: Kind = Kind(22);
+/// Asks a group's leader whether the sender may delete its replica.
+pub(crate) const RELEASE: Kind = Kind(23);
 /// A call for the node's session service.
 pub(crate) const SERVICE: Kind = Kind(32);
 /// A relayed call of kind [`META`] or [`SERVICE`], for a node that its sender cannot reach.

@@ -29,6 +29,7 @@
 mod acks;
 pub mod blocking;
 mod coalesce;
+mod copy_pace;
 mod entries;
 pub mod error;
 mod fetch;

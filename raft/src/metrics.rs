@@ -99,13 +99,49 @@ pub(crate) fn set_replica(replica: &Replica) {
     let group = replica.parts.group.to_string();
     let leads = replica.role().is_ready_leader;
     gauge!("psp_raft_leads", "group" => group.clone()).set(f64::from(u8::from(leads)));
+    let votes = replica.is_in_service() && replica.voters().contains(&replica.parts.me);
+    gauge!("psp_raft_votes", "group" => group.clone()).set(f64::from(u8::from(votes)));
     counter!("psp_raft_term", "group" => group.clone()).absolute(term);
     counter!("psp_raft_last_index", "group" => group.clone()).absolute(last);
     counter!("psp_raft_applied_index", "group" => group).absolute(applied);
 }
 
+/// Counts the deletion of a replica that has moved away. Its series stay until the node's next start.
+pub(crate) fn replica_deleted(group: model::id::GroupId) {
+    gauge!("psp_raft_leads", "group" => group.to_string()).set(0.0);
+    gauge!("psp_raft_votes", "group" => group.to_string()).set(0.0);
+    counter!("psp_replicas_deleted_total").increment(1);
+}
+
+/// Sets how many groups are not at their targets, and how many nodes count as lost.
+pub(crate) fn set_placement(moving: usize, lost: usize) {
+    let number = |count: usize| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
+    gauge!("psp_groups_moving").set(number(moving));
+    gauge!("psp_nodes_lost").set(number(lost));
+}
+
+fn describe_placement() {
+    describe_gauge!(
+        "psp_raft_votes",
+        "1 while this node is a voter of the group."
+    );
+    describe_gauge!(
+        "psp_groups_moving",
+        "Groups of the cluster with a replica that is still to be moved."
+    );
+    describe_gauge!(
+        "psp_nodes_lost",
+        "Nodes that have been silent for longer than cluster.replace_after."
+    );
+    describe_counter!(
+        "psp_replicas_deleted_total",
+        "Replicas that were deleted here after they had moved away."
+    );
+}
+
 fn describe() {
     describe_repair();
+    describe_placement();
     describe_counter!(
         "psp_log_batches_total",
         "Batches of log entries made durable."

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::id::{GroupId, NodeId};
@@ -22,6 +22,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::acks::AckTimes;
 use crate::coalesce::Coalesce;
+use crate::copy_pace::CopyPace;
 use crate::lease::VoteGate;
 use crate::log_time::{LogTime, NodeClocks};
 use crate::sleep::SleepWatch;
@@ -68,6 +69,9 @@ pub(crate) struct Parts {
     pub(crate) tasks: TaskTracker,
     pub(crate) timers: RaftTimers,
     pub(crate) vote_gate: VoteGate,
+    pub(crate) copy_pace: Arc<CopyPace>,
+    /// The group's commit index when this node last deleted a replica of it; zero if it never did.
+    pub(crate) departed_at: u64,
 }
 
 /// A replica.
@@ -80,6 +84,10 @@ pub(crate) struct Replica {
     /// on its way.
     offered: AtomicBool,
     closed: AtomicBool,
+    /// Whether the cluster map has this replica. If not, it is still being copied, or it has moved away.
+    listed: AtomicBool,
+    /// Proposals and read barriers since the replica was opened.
+    pub(crate) requests: AtomicU64,
     /// The rounds in which a quorum confirms this leader for waiting reads.
     rounds: Coalesce<(), Result<u64, ReadIndexError>>,
     freshness: Mutex<Freshness>,
@@ -104,6 +112,8 @@ impl Replica {
             role: watch::Sender::new(Role::default()),
             offered: AtomicBool::new(false),
             closed: AtomicBool::new(false),
+            listed: AtomicBool::new(false),
+            requests: AtomicU64::new(0),
             rounds: Coalesce::default(),
             freshness: Mutex::default(),
             heard: Mutex::default(),
@@ -118,6 +128,23 @@ impl Replica {
     /// Whether it was [closed](Self::close).
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::SeqCst)
+    }
+
+    /// Records whether the cluster map has this replica. Returns whether it had it before.
+    pub(crate) fn set_listed(&self, listed: bool) -> bool {
+        self.listed.swap(listed, Ordering::Relaxed)
+    }
+
+    /// Whether requests may use this replica. Any other one may be far behind, or get no more entries.
+    pub(crate) fn is_in_service(&self) -> bool {
+        self.listed.load(Ordering::Relaxed) || self.role().is_ready_leader
+    }
+
+    /// Whether this node has deleted an earlier replica of the group, and this one does not reach as far yet. Until it
+    /// does, it neither votes nor campaigns.
+    pub(crate) fn is_returning(&self) -> bool {
+        let last = self.parts.log.state().last.map_or(0, |id| id.index);
+        last.max(self.parts.progress.applied_index()) < self.parts.departed_at
     }
 
     /// The leader, and whether it is this node.

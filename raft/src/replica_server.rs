@@ -1,7 +1,8 @@
 //! Receives the calls and streams that other replicas of a group send to this node's replica.
 //!
 //! Appends from one node are passed to openraft in the order in which they arrive, without waiting for each other's
-//! sync. Each other call has a task of its own. Votes are refused while the vote gate is closed (`lease.rs`).
+//! sync. Each other call has a task of its own. Votes are refused while the vote gate is closed (`lease.rs`), and while
+//! a replica that returns to this node lacks what the deleted one had (`host/departure.rs`).
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -101,7 +102,8 @@ impl ReplicaServer {
         let Ok(vote) = message::decode_vote_request(request.body) else {
             return reply.send(Err(RemoteError::code(kinds::BAD_MESSAGE)));
         };
-        if self.replica.parts.vote_gate.is_closed() && !vote.leadership_transfer {
+        let is_gated = self.replica.parts.vote_gate.is_closed() && !vote.leadership_transfer;
+        if is_gated || self.replica.is_returning() {
             metrics::vote_withheld();
             return reply.send(Err(RemoteError::code(kinds::VOTE_GATE_CLOSED)));
         }
@@ -174,7 +176,11 @@ impl ReplicaServer {
 
     async fn receive(&self, offer: SnapshotOffer, mut stream: ByteStream) -> std::io::Result<()> {
         let store = self.replica.parts.store.clone();
-        let received = snapshot::receive(&offer, store.clone(), &mut stream).await?;
+        let parts = &self.replica.parts;
+        let is_voter = self.replica.voters().contains(&parts.me);
+        let pace = (!is_voter).then_some(&*parts.copy_pace);
+        let received =
+            snapshot::receive_files(offer.manifest, store.clone(), &mut stream, pace).await?;
         // A failed installation would end the group, so damage on the leader's disk must be found before.
         received.clone().verify(store).await?;
         let snapshot = received.with_meta()?;

@@ -178,7 +178,8 @@ pub trait Topology: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The replica of a group on this node, if there is one and it is open.
+    /// The replica of a group on this node, if there is one that is open and in service. A replica that is still being
+    /// copied here, or that has moved away, is not in service.
     fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>>;
 
     /// The nodes that have a replica of a group. May include this node.

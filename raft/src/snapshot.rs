@@ -25,6 +25,7 @@ use storage::state::TabletStore;
 use storage::state::store::Checkpoint;
 use tokio::time::{sleep, timeout};
 
+use crate::copy_pace::CopyPace;
 use crate::message::{self, BadMessage, Reader, Writer};
 use crate::transport::{ByteStream, ByteStreamReader, ByteStreamWriter};
 use crate::types::{Snapshot, SnapshotMeta, TypeConfig, Vote};
@@ -301,20 +302,13 @@ pub(crate) async fn send_missing(
     writer.finish().await.map_err(io::Error::other)
 }
 
-/// Receives a snapshot into the staging area of `store`. Afterwards, [`confirm_installed`] uses the same stream.
-pub(crate) async fn receive(
-    offer: &SnapshotOffer,
-    store: TabletStore,
-    stream: &mut ByteStream,
-) -> io::Result<SnapshotData> {
-    receive_files(offer.manifest.clone(), store, stream).await
-}
-
-/// Asks for the missing files of a snapshot, and receives them into the staging area of `store`.
+/// Asks for the missing files of a snapshot, and receives them into the staging area of `store`. Afterwards,
+/// [`confirm_installed`] uses the same stream.
 pub(crate) async fn receive_files(
     manifest: SnapshotManifest,
     store: TabletStore,
     stream: &mut ByteStream,
+    pace: Option<&CopyPace>,
 ) -> io::Result<SnapshotData> {
     let mut receiver = blocking(move || store.receive(manifest)).await?;
     let missing = receiver.missing();
@@ -341,6 +335,9 @@ pub(crate) async fn receive_files(
             receiver =
                 blocking(move || receiver.write_at(file, at, &piece).map(|()| receiver)).await?;
             offset += taken;
+            if let Some(pace) = pace {
+                pace.wait(taken).await;
+            }
             // An empty file must be written once, too.
             if offset >= end {
                 break;

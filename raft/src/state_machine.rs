@@ -66,6 +66,8 @@ pub(crate) struct Progress {
     index: watch::Sender<u64>,
     /// The highest index that readers may have seen.
     shown: AtomicU64,
+    /// Time that applying entries has taken, in microseconds.
+    pub(crate) apply_micros: AtomicU64,
     /// Notified when another node waits to apply what is committed here.
     asked: Notify,
     log_time: Mutex<UnixMillis>,
@@ -92,6 +94,7 @@ impl Progress {
             installed: Mutex::new(None),
             index: watch::Sender::new(0),
             shown: AtomicU64::new(0),
+            apply_micros: AtomicU64::new(0),
             asked: Notify::new(),
             log_time: Mutex::new(UnixMillis(0)),
             meta: watch::Sender::new(Arc::default()),
@@ -277,6 +280,7 @@ impl StateMachine {
     async fn apply_batch(&mut self, batch: Vec<Item>) -> io::Result<()> {
         self.parts.log.wait_truncated().await?;
         self.check_open()?;
+        let began = tokio::time::Instant::now();
         let tablet = self.parts.store.current();
         let mut effects = Effects {
             format: self.format,
@@ -299,6 +303,10 @@ impl StateMachine {
             tokio::time::sleep(DISK_FULL_RETRY).await;
             self.check_open()?;
         }
+        let took = u64::try_from(began.elapsed().as_micros()).unwrap_or(0);
+        self.progress
+            .apply_micros
+            .fetch_add(took, Ordering::Relaxed);
         self.applied = effects.applied;
         if effects.format > self.format {
             self.format = effects.format;

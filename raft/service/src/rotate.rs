@@ -439,6 +439,10 @@ impl Inner {
         let (region, shards) = links.directory.region();
         for group in placement::all_groups(region, shards) {
             let Some(local) = links.directory.local_replica(group) else {
+                // The disk may have a replica that is not in service, or old entries of a deleted one.
+                if links.directory.purged_erasures(group) == Some(0) {
+                    return Ok(true);
+                }
                 continue;
             };
             local.barrier(self.config.barrier_timeout).await?;

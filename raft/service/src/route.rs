@@ -208,7 +208,14 @@ impl Inner {
             PeerError::OutcomeUnknown => RemoteCallError::Lost,
         })?;
         match Reply::decode(&bytes) {
-            Ok(Reply::Failed(error)) => Err(RemoteCallError::Failed(error)),
+            Ok(Reply::Failed(error)) => {
+                // The replica may have moved away from the node.
+                let is_gone = error == TryError::NotReady(NotReadyReason::Unreachable);
+                if is_gone && self.leader_hints.read().get(&group) == Some(&to) {
+                    self.learn_leader(group, None);
+                }
+                Err(RemoteCallError::Failed(error))
+            }
             Ok(reply) => Ok(reply),
             Err(_content) => Err(RemoteCallError::Lost),
         }

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::inner::{Inner, PeerView};
-use super::{admit, hello, permission};
+use super::{hello, meta_change, permission};
 
 /// Between two searches for nodes that do not answer.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -243,7 +243,7 @@ async fn send_address(inner: &Arc<Inner>, address: NodeAddress) -> bool {
             let stores = others.filter(|node| permission::stores_sessions(&map, *node));
             let asked: Vec<_> = stores
                 .map(|node| {
-                    async move { admit::send_to(inner, node, body).await.ok_or(()) }.boxed()
+                    async move { meta_change::send_to(inner, node, body).await.ok_or(()) }.boxed()
                 })
                 .collect();
             if asked.is_empty() {

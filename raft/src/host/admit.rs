@@ -1,8 +1,8 @@
-//! Admits new nodes to the cluster, and proposes changes of the meta group.
+//! Admits new nodes to the cluster.
 //!
 //! A join token consists of a secret and the fingerprint of the cluster's certificate authority. The fingerprint proves
 //! to the new node that it talks to the cluster, and the secret proves to the cluster that the node may join. The meta
-//! group has the secret's hash until the token is used or expires. The node that is asked must have the authority's
+//! group has the secret's hash until the token is used up or expires. The node that is asked must have the authority's
 //! key. It gets an id for the new node from the meta group and signs the new node's certificate; the private key never
 //! leaves the new node. A retry with the same request and key gets the same id.
 
@@ -14,32 +14,27 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 use model::codec::{self, Blob};
 use model::format::Format;
-use model::id::{GroupId, NodeId, RegionId, RequestId};
+use model::id::{NodeId, RegionId, RequestId};
 use model::meta::{
     INVALID_TOKEN, MetaCommand, MetaOutcome, MetaState, NodeAddress, NodePhase, NodeRole,
 };
 use model::rebalance::groups_needing;
 use storage::disk::Disk;
-use tokio::time::Instant;
 
 use super::hello::{Program, split_program, with_program};
 use super::inner::Inner;
 use super::join_attempt::{self, JoinAttempt};
-use super::relay;
+use super::meta_change::{META_TIMEOUT, propose};
 use super::token::{JoinToken, TokenScope};
-use super::{permission, placement, probe};
+use super::{placement, probe};
 use crate::kinds;
 use crate::node_files::{self, ClusterMap};
 use crate::transport::ca::{ClusterName, Identity, Validity};
 use crate::transport::join::{self as asking, JoinError};
-use crate::transport::{Call, Lane, Protocol, RemoteError};
+use crate::transport::{Protocol, RemoteError};
 
-/// For how long a change of the meta group is tried.
-const META_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node that is to be rebuilt has to answer. If it does, the rebuild is refused.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between two tries.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// For how long a node's certificate is valid, in days.
 const CERTIFICATE_DAYS: u32 = 825;
 /// The error code for a refused joining node; the detail is the reason.
@@ -235,11 +230,12 @@ pub fn known_peers(own: &dyn Disk) -> Vec<(NodeId, String)> {
         .collect()
 }
 
-/// Creates a join token that is valid for `validity`.
+/// Creates a join token for `uses` nodes that is valid for `validity`.
 pub(crate) async fn create_join_token(
     inner: &Arc<Inner>,
     validity: Duration,
     lets_in: TokenScope,
+    uses: u32,
 ) -> Result<JoinToken, ClusterChangeError> {
     let authority = inner
         .authority
@@ -249,7 +245,11 @@ pub(crate) async fn create_join_token(
     let token = JoinToken::new(rand::random(), authority);
     let until = inner.clocks.wall().plus(validity);
     let hash = token.hash(lets_in);
-    propose(inner, MetaCommand::AddToken { hash, until }).await?;
+    let command = match uses {
+        0 | 1 => MetaCommand::AddToken { hash, until },
+        _ => MetaCommand::AddSharedToken { hash, until, uses },
+    };
+    propose(inner, command).await?;
     Ok(token)
 }
 
@@ -296,7 +296,7 @@ pub(super) async fn check_rebuild(
     let before = map.admissions.iter().find(|(known, _)| *known == id);
     let Some((_, new)) = before else {
         let record = map.nodes.get(&node);
-        if record.is_none_or(|record| record.phase != NodePhase::Active) {
+        if record.is_none_or(|record| record.phase == NodePhase::Leaving) {
             return refuse(format!("node {node} was removed from the cluster"));
         }
         let needing = groups_needing(&map, node, &placement::answering_nodes(inner)).len();
@@ -337,7 +337,11 @@ async fn grant(
         Some(node) => {
             check_rebuild(inner, node, id).await?;
             let any = TokenScope::default();
-            vec![create_join_token(inner, META_TIMEOUT, any).await?.hash(any)]
+            vec![
+                create_join_token(inner, META_TIMEOUT, any, 1)
+                    .await?
+                    .hash(any),
+            ]
         }
         None => {
             let all = TokenScope::matching(request.role, request.region);
@@ -412,7 +416,7 @@ pub(crate) async fn admit_for_test(
     replaces: Option<NodeId>,
 ) -> Result<(NodeId, MetaState), ClusterChangeError> {
     let any = TokenScope::default();
-    let token = create_join_token(inner, Duration::from_secs(60), any).await?;
+    let token = create_join_token(inner, Duration::from_secs(60), any, 1).await?;
     let command = MetaCommand::Admit {
         request,
         token: token.hash(any),
@@ -436,64 +440,4 @@ async fn state_with_node(inner: &Arc<Inner>, node: NodeId) -> Option<MetaState> 
     let known = states.wait_for(|state| state.nodes.contains_key(&node));
     let state = tokio::time::timeout(META_TIMEOUT, known).await.ok()?.ok()?;
     Some((**state).clone())
-}
-
-/// Has the meta group's leader make a change, whichever node that is. An edge sends only changes that it may propose.
-pub(crate) async fn propose(
-    inner: &Arc<Inner>,
-    command: MetaCommand,
-) -> Result<MetaOutcome, ClusterChangeError> {
-    if inner.is_edge(inner.me) && !permission::edge_may_propose(inner.me, &command) {
-        return Err(ClusterChangeError::Refused(permission::REFUSAL.to_owned()));
-    }
-    let deadline = Instant::now() + META_TIMEOUT;
-    let body = codec::encode(&command);
-    while Instant::now() < deadline {
-        if let Some(outcome) = propose_once(inner, &command, &body, deadline).await {
-            return match outcome {
-                MetaOutcome::Refused(reason) => Err(ClusterChangeError::Refused(reason)),
-                other => Ok(other),
-            };
-        }
-        if !inner.pause(RETRY_INTERVAL).await {
-            break;
-        }
-    }
-    Err(ClusterChangeError::NoAnswer)
-}
-
-async fn propose_once(
-    inner: &Arc<Inner>,
-    command: &MetaCommand,
-    body: &Bytes,
-    deadline: Instant,
-) -> Option<MetaOutcome> {
-    let meta = inner.meta()?;
-    let leader = meta.replica.role().leader;
-    match leader {
-        Some(leader) if leader == inner.me => meta.propose(command.clone(), deadline).await.ok(),
-        Some(leader) => send_to(inner, leader, body).await,
-        // A node that has just joined does not know the leader, so it asks all others.
-        None => {
-            for node in inner.other_nodes() {
-                if let Some(outcome) = send_to(inner, node, body).await {
-                    return Some(outcome);
-                }
-            }
-            None
-        }
-    }
-}
-
-/// Sends an encoded [`MetaCommand`] to a node. `None` if no outcome comes back, as from a node that does not lead.
-pub(super) async fn send_to(inner: &Arc<Inner>, node: NodeId, body: &Bytes) -> Option<MetaOutcome> {
-    let call = Call {
-        lane: Lane::Control,
-        kind: kinds::META,
-        group: GroupId::Meta,
-        body: body.clone(),
-        timeout: Duration::from_secs(5),
-    };
-    let answer = relay::call(inner, node, call).await.ok()?;
-    codec::decode(&answer).ok()
 }

@@ -1,12 +1,12 @@
 //! Decides which node leads which group: spreads the leaderships evenly, and transfers them when a node leaves.
 //!
-//! A group's preferred leader follows from the group's number and its voters, so all nodes agree on it without
-//! messages.
+//! A group's preferred leader is the one in its target (`planner.rs`). Without a target, it follows from the group's
+//! number and its voters. So all nodes agree on it without messages.
 //!
 //! - A leader that is not the preferred one transfers its leadership to that one, if it is reachable, does not drain,
 //!   and has the log. It does so for one group at a time, to keep the load of transfers low.
 //! - A node with a wrong clock, a slow disk or processor, or a disk that is short of space gives up all leaderships at
-//!   once, and gets none.
+//!   once, and gets none. So does one that is drained.
 //! - While the preferred leader of a group cannot lead, the next one in the group's order does. So the leaderships of
 //!   an unhealthy or dead node are spread over all others.
 //! - A node that does not reach a member of the group that another voter reaches counts as one that cannot lead: that
@@ -24,7 +24,7 @@ use model::meta::NodePhase;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::inner::{Inner, OpenReplica};
-use super::probe;
+use super::{placement, probe};
 use crate::replica::Replica;
 
 /// Between two checks.
@@ -111,7 +111,7 @@ fn best_leader(inner: &Inner, replica: &Replica, unfit: bool) -> Option<NodeId> 
     let map = inner.map();
     let leaves = |node: &NodeId| {
         let record = map.nodes.get(node);
-        record.is_some_and(|record| record.phase == NodePhase::Leaving)
+        record.is_some_and(|record| record.phase != NodePhase::Active)
     };
     // One late probe is no reason to choose another leader.
     let is_there = |node: &NodeId| {
@@ -122,7 +122,7 @@ fn best_leader(inner: &Inner, replica: &Replica, unfit: bool) -> Option<NodeId> 
     };
     let may = |node: &NodeId| match *node == me {
         true => !unfit,
-        // A node that is leaving would transfer the leadership again at once.
+        // A node that is leaving or draining would transfer the leadership again at once.
         false => is_there(node) && !leaves(node),
     };
     let misses = |node: &NodeId| {
@@ -131,9 +131,22 @@ fn best_leader(inner: &Inner, replica: &Replica, unfit: bool) -> Option<NodeId> 
         (count(&voters), count(&members))
     };
     let least = voters.iter().filter(|node| may(node)).map(misses).min();
-    preferred_of(replica.parts.group, &voters, |node| {
-        may(node) && Some(misses(node)) == least
-    })
+    let fit = |node: &NodeId| may(node) && Some(misses(node)) == least;
+    let group = replica.parts.group;
+    let Some(target) = placement::usable_target(inner, group) else {
+        return preferred_of(group, &voters, fit);
+    };
+    // While the wanted leader is being copied, the present one stays.
+    let first = if voters.contains(&target.leader) {
+        target.leader
+    } else {
+        me
+    };
+    let stays = |node: &NodeId| fit(node) && target.voters.contains(node);
+    Some(first)
+        .filter(fit)
+        .or_else(|| preferred_of(group, &voters, stays))
+        .or_else(|| preferred_of(group, &voters, fit))
 }
 
 /// How many of these a node does not reach, as far as is known here.
@@ -241,7 +254,7 @@ fn leads(replica: &Replica) -> bool {
 pub(crate) fn undrain(inner: &Inner) {
     inner.draining.store(false, Ordering::Release);
     for opened in inner.open_replicas() {
-        if !opened.replica.parts.vote_gate.is_closed() {
+        if !opened.replica.parts.vote_gate.is_closed() && !opened.replica.is_returning() {
             opened.replica.parts.raft.runtime_config().elect(true);
         }
     }

@@ -83,6 +83,14 @@ pub struct Tuning {
     pub newest_format: Format,
     /// How long all nodes must have run programs that read a newer format before the cluster writes it by itself.
     pub upgrade_after: Duration,
+    /// For how long a node may be silent before its replicas are replaced.
+    pub replace_after: Duration,
+    /// For how long an edge may be silent before it is removed from the cluster. `None`: for any time.
+    pub remove_edges_after: Option<Duration>,
+    /// Bytes in a second at which this node receives the snapshots of new replicas, all together.
+    pub copy_rate: u64,
+    /// Over how long the load of the groups is measured before it may move replicas or leaderships.
+    pub load_window: Duration,
     /// How long a start waits after the transport is started and before the groups are opened. On simulated disks,
     /// opening them takes no time.
     #[cfg(any(test, feature = "testing"))]
@@ -101,6 +109,10 @@ impl Default for Tuning {
             scrub: ScrubPace::default(),
             newest_format: Format::NEWEST,
             upgrade_after: Duration::from_hours(24),
+            replace_after: Duration::from_mins(10),
+            remove_edges_after: None,
+            copy_rate: 64 << 20,
+            load_window: Duration::from_mins(5),
             #[cfg(any(test, feature = "testing"))]
             startup_delay: Duration::ZERO,
         }

@@ -22,6 +22,7 @@ use crate::network::Network;
 use crate::proposer::Proposer;
 use crate::replica::{self, Replica};
 use crate::replica_server::ReplicaServer;
+use crate::shard::EventSink as _;
 use crate::state_machine::{self, Progress, StateMachine};
 use crate::timing;
 use crate::types::Raft;
@@ -31,6 +32,9 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a group waits at its start for a snapshot that frees space in a full log.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Between two checks whether a replica that returns to this node may campaign.
+const RETURN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The groups that this node should have open.
 pub(crate) fn wanted(inner: &Inner) -> Vec<GroupId> {
@@ -66,8 +70,8 @@ pub(super) fn is_unused(log: &GroupLog) -> bool {
     log.vote().is_none() && log.state().last.is_none()
 }
 
-/// Whether this node may create a replica of this group for a leader that adds it now: the node belongs to the cluster,
-/// and has never had this replica.
+/// Whether this node may create a replica of this group for a leader that adds it now: the node stays in the cluster,
+/// and has no such replica.
 pub(crate) fn may_create(inner: &Inner, group: GroupId) -> bool {
     let GroupId::Shard(region, shard) = group else {
         return false;
@@ -80,7 +84,7 @@ pub(crate) fn may_create(inner: &Inner, group: GroupId) -> bool {
     let active = map
         .nodes
         .get(&inner.me)
-        .is_some_and(|me| me.phase == NodePhase::Active);
+        .is_some_and(|me| me.phase != NodePhase::Leaving);
     let log = inner.log.lock();
     known
         && active
@@ -107,10 +111,32 @@ pub(super) enum OpenFailure {
 pub(crate) async fn open(inner: &Arc<Inner>, group: GroupId) -> Result<(), StartError> {
     let _one_at_a_time = inner.opening.lock().await;
     let stops = || inner.stop.is_cancelled();
-    if stops() || inner.open_replica(group).is_some() || inner.repairs.has(group) {
+    let is_busy = inner.repairs.has(group) || inner.departures.is_under_way(group);
+    if stops() || is_busy || inner.open_replica(group).is_some() {
         return Ok(());
     }
-    let opened = match open_store(inner, group).await {
+    let store = open_store(inner, group).await;
+    start_or_repair(inner, group, store).await
+}
+
+/// Opens a replica again that was closed for a departure which does not take place.
+pub(super) async fn reopen(
+    inner: &Arc<Inner>,
+    group: GroupId,
+    store: TabletStore,
+) -> Result<(), StartError> {
+    let _one_at_a_time = inner.opening.lock().await;
+    inner.departures.cancel(group);
+    start_or_repair(inner, group, Ok(store)).await
+}
+
+async fn start_or_repair(
+    inner: &Arc<Inner>,
+    group: GroupId,
+    store: Result<TabletStore, OpenFailure>,
+) -> Result<(), StartError> {
+    let stops = || inner.stop.is_cancelled();
+    let opened = match store {
         Ok(store) => start_from_store(inner, group, store).await,
         Err(unopened) => Err(unopened),
     };
@@ -208,6 +234,17 @@ pub(super) async fn start_from_store(
         .as_ref()
         .map(|log| log.group(group.to_raw()));
     let log = log.ok_or_else(|| failed("the host stops".to_owned()))?;
+    let departure = inner.departures.of(group);
+    if let Some(departure) = departure.filter(|_| is_unused(&log)) {
+        let (term, node) = departure.leadership;
+        let vote = storage::log::Vote {
+            term,
+            node,
+            committed: false,
+        };
+        // A failure shows in the wait below.
+        log.save_vote(vote, Box::new(drop));
+    }
     // openraft assumes that everything in a log at its start is durable, and acknowledges it. A replica that was closed
     // a moment ago for a rebuild may have left entries and a vote that are not synced yet.
     log.wait_durable()
@@ -218,7 +255,7 @@ pub(super) async fn start_from_store(
         GroupId::Shard(..) => inner.tuning.shard_timers,
     };
     let gate = VoteGate::at_start(!is_unused(&log), pace.lease());
-    let may_elect = !gate.is_closed() && !inner.is_draining();
+    let may_elect = !gate.is_closed() && departure.is_none() && !inner.is_draining();
     let config = timing::config(group.to_string(), &pace, may_elect)
         .map_err(|error| failed(error.to_string()))?;
     let damaged = |what: String| OpenFailure::Damaged {
@@ -266,6 +303,8 @@ pub(super) async fn start_from_store(
         tasks: inner.tasks.clone(),
         timers: pace,
         vote_gate: gate,
+        copy_pace: Arc::clone(&inner.copy_pace),
+        departed_at: departure.map_or(0, |departure| departure.index),
     });
     start(inner, replica);
     Ok(())
@@ -307,6 +346,11 @@ fn start(inner: &Arc<Inner>, replica: Arc<Replica>) {
         let tasks = inner.tasks.clone();
         tasks.spawn(async move {
             sleep_until(until).await;
+            while replica.is_returning() {
+                if replica.is_closed() || !inner.pause(RETURN_CHECK_INTERVAL).await {
+                    return;
+                }
+            }
             if !inner.is_draining() {
                 replica.parts.raft.runtime_config().elect(true);
             }
@@ -318,7 +362,32 @@ fn start(inner: &Arc<Inner>, replica: Arc<Replica>) {
         server,
         kind,
     });
+    opened.replica.set_listed(is_listed(inner, group));
     inner.groups.write().insert(group, opened);
+}
+
+/// Whether the cluster map has a replica of the group on this node. Every node has the meta group and its region's
+/// directory, and a group that is not on record yet is on all first nodes.
+pub(super) fn is_listed(inner: &Inner, group: GroupId) -> bool {
+    let is_shard = matches!(group, GroupId::Shard(_, shard) if shard != ShardId::DIRECTORY);
+    let map = inner.map.borrow();
+    !is_shard
+        || map
+            .replicas
+            .get(&group)
+            .is_none_or(|nodes| nodes.contains(&inner.me))
+}
+
+/// Takes replicas into service, or out of it, as the cluster map says.
+pub(super) fn update_listed(inner: &Inner) {
+    for opened in inner.open_replicas() {
+        let group = opened.replica.parts.group;
+        let listed = is_listed(inner, group);
+        if opened.replica.set_listed(listed) && !listed {
+            // Watchers must continue on other nodes.
+            inner.snapshot_installed(group);
+        }
+    }
 }
 
 /// Follows a replica's role until it stops. A group that stops without being closed ends the node, unless it can be
@@ -326,8 +395,7 @@ fn start(inner: &Arc<Inner>, replica: Arc<Replica>) {
 async fn watch_over(inner: Arc<Inner>, replica: Arc<Replica>) {
     let group = replica.parts.group;
     Arc::clone(&replica).track_role().await;
-    let still_open = inner.groups.read().contains_key(&group);
-    if still_open && !inner.stop.is_cancelled() {
+    if !replica.is_closed() && !inner.stop.is_cancelled() {
         if let Some(what) = replica.parts.progress.damage()
             && repair::start_repair(&inner, group, &what, None)
         {

@@ -126,6 +126,10 @@ pub(super) fn last_indices(inner: &Inner) -> BTreeMap<u32, u64> {
         let last = indices.entry(raw).or_default();
         *last = index.max(*last);
     };
+    // A leader that is cut off may not know that a replica has moved away, and must not take its log for lost.
+    for (group, departure) in inner.departures.all() {
+        add(group.to_raw(), departure.index);
+    }
     for opened in inner.open_replicas() {
         let parts = &opened.replica.parts;
         add(parts.group.to_raw(), parts.progress.applied_index());

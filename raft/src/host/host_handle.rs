@@ -15,9 +15,10 @@ use model::service::GatewayInfo;
 use model::state::StateRead;
 use tokio::time::Instant;
 
-use super::admit::{self, ClusterChangeError};
+use super::admit::ClusterChangeError;
 use super::config::HostHandle;
 use super::inner::{Inner, OpenReplicaKind};
+use super::meta_change;
 use super::relay;
 use crate::group::{self, MetaReplica, ShardReplica};
 use crate::kinds;
@@ -90,12 +91,13 @@ impl Topology for WeakHost {
     fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>> {
         let host = self.host.upgrade()?;
         let groups = host.groups.read();
-        match &groups.get(&group)?.kind {
-            OpenReplicaKind::Shard(shard) => {
+        let opened = groups.get(&group)?;
+        match &opened.kind {
+            OpenReplicaKind::Shard(shard) if opened.replica.is_in_service() => {
                 let shard: Arc<dyn ShardGroup> = Arc::<ShardReplica>::clone(shard);
                 Some(shard)
             }
-            OpenReplicaKind::Meta(_) => None,
+            OpenReplicaKind::Shard(_) | OpenReplicaKind::Meta(_) => None,
         }
     }
 
@@ -103,7 +105,8 @@ impl Topology for WeakHost {
         let Some(host) = self.host.upgrade() else {
             return Vec::new();
         };
-        if let Some(opened) = host.open_replica(group) {
+        let opened = host.open_replica(group);
+        if let Some(opened) = opened.filter(|opened| opened.replica.is_in_service()) {
             let members = opened.replica.members();
             if !members.is_empty() {
                 return members;
@@ -174,7 +177,7 @@ impl MetaGroup for MetaGroupHandle {
 
     async fn change(&self, command: MetaCommand) -> Result<MetaOutcome, ProposeError> {
         let host = self.host.upgrade().ok_or(ProposeError::Busy)?;
-        match admit::propose(&host, command).await {
+        match meta_change::propose(&host, command).await {
             Ok(outcome) => Ok(outcome),
             Err(ClusterChangeError::Refused(reason)) => Ok(MetaOutcome::Refused(reason)),
             Err(_) => Err(ProposeError::Unknown),

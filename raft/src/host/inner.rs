@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use model::id::{GroupId, NodeId, RegionId};
-use model::meta::{MetaState, NodeAddress, NodeRole};
+use model::meta::{GroupTarget, MetaState, NodeAddress, NodePhase, NodeRole};
 use model::shard::Event;
 use parking_lot::{Mutex, RwLock};
 use storage::log::LogEngine;
@@ -20,6 +21,7 @@ use tokio_util::task::TaskTracker;
 use super::address::Addresses;
 use super::compact::Compactor;
 use super::config::{AttachedService, FirstNodes, Tuning};
+use super::departure::Departures;
 use super::health::Health;
 use super::hello::Program;
 use super::purge_erased::ErasurePurger;
@@ -30,9 +32,10 @@ use super::scrub::Scrubber;
 use super::space::DiskSpace;
 use super::startup_stores::StartupStores;
 use crate::blocking::blocking;
+use crate::copy_pace::CopyPace;
 use crate::error::Fatal;
 use crate::format::ClusterFormat;
-use crate::group::{MetaReplica, ShardReplica};
+use crate::group::{MetaReplica, ShardReplica, view_of};
 use crate::log_time::{ClusterClock, NodeClocks};
 use crate::node_files::NodeFiles;
 use crate::reads::ReadIndexClient;
@@ -59,6 +62,10 @@ pub(crate) enum OpenReplicaKind {
 
 /// What this node knows of a peer since it started.
 #[derive(Clone, Debug, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "these facts are independent of each other"
+)]
 pub(crate) struct PeerView {
     pub(crate) round_trips: RoundTrips,
     /// How many probes in a row were not answered.
@@ -70,6 +77,12 @@ pub(crate) struct PeerView {
     pub(crate) last_probe_received: Option<Instant>,
     /// The nodes that the peer reaches, as its last probe said.
     pub(crate) reachable_nodes: Vec<NodeId>,
+    /// The groups that the peer leads with a lease, as its last probe said.
+    pub(crate) leads: Vec<GroupId>,
+    /// Whether the peer's disk is short of space, as its last probe said.
+    pub(crate) is_disk_short: bool,
+    /// For how long no node has reached the peer (`silence.rs`).
+    pub(crate) silence: Duration,
     /// Whether the peer gives its leaderships away: it is draining, or unfit to lead.
     pub(crate) draining: bool,
     /// How long the peer's log syncs take, as its last probe said. Zero while unknown.
@@ -157,6 +170,12 @@ pub(crate) struct Inner {
     pub(crate) health: Health,
     pub(crate) repairs: Repairs,
     pub(crate) retained_data: RetainedData,
+    pub(crate) departures: Departures,
+    pub(crate) copy_pace: Arc<CopyPace>,
+    /// What the node has published of itself, for the autoscaler.
+    pub(crate) published: Mutex<Bytes>,
+    /// Whether the node's replicas have caught up since its start.
+    pub(crate) has_caught_up: AtomicBool,
     pub(crate) scrub: Scrubber,
     pub(crate) compact: Compactor,
     pub(crate) erasure_purger: ErasurePurger,
@@ -207,6 +226,22 @@ impl Inner {
     /// The cluster map: the meta group's state, as last applied here or as saved on this disk.
     pub(crate) fn map(&self) -> Arc<MetaState> {
         Arc::clone(&self.map.borrow())
+    }
+
+    /// A group's target, as last applied here. It may be outdated (`model::rebalance::is_usable`).
+    pub(crate) fn target(&self, group: GroupId) -> Option<GroupTarget> {
+        let view = view_of(&self.meta()?.replica).ok()?;
+        // A damaged value has the replica rebuilt. Until then, the group counts as one without a target.
+        GroupTarget::load(&view, group).ok()?
+    }
+
+    /// A node's phase, if it is in the cluster map.
+    pub(crate) fn phase(&self, node: NodeId) -> Option<NodePhase> {
+        self.map
+            .borrow()
+            .nodes
+            .get(&node)
+            .map(|record| record.phase)
     }
 
     /// The other nodes of the cluster. Before it is created, its other first nodes.

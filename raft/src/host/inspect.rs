@@ -58,6 +58,10 @@ pub struct ReplicaFacts {
     /// Whether it knows that these voters are committed and no change is in progress. Until then, the earlier voters
     /// may still decide alone.
     pub is_membership_settled: bool,
+    /// The group's commit index when this node last deleted a replica of it; zero if it never did.
+    pub departed_at: u64,
+    /// Whether requests may use it: it is neither being copied here nor has it moved away.
+    pub is_in_service: bool,
 }
 
 impl ReplicaFacts {
@@ -81,6 +85,8 @@ impl ReplicaFacts {
             log_time: UnixMillis(0),
             voters: Vec::new(),
             is_membership_settled: true,
+            departed_at: 0,
+            is_in_service: true,
         }
     }
 }
@@ -167,6 +173,8 @@ impl InspectedReplica {
             log_time: replica.parts.progress.log_time(),
             voters: replica.voters(),
             is_membership_settled: settled(opened),
+            departed_at: replica.parts.departed_at,
+            is_in_service: replica.is_in_service(),
         };
         Self {
             facts,

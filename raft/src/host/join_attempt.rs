@@ -236,7 +236,7 @@ mod tests {
         cluster.until("the cluster is created", is_created).await;
         let inner = Arc::clone(&cluster.host(NodeId(1)).inner);
         let validity = Duration::from_mins(1);
-        let token = admit::create_join_token(&inner, validity, TokenScope::default())
+        let token = admit::create_join_token(&inner, validity, TokenScope::default(), 1)
             .await
             .unwrap();
         let mut disk = SimDisk::new(82);
@@ -247,7 +247,7 @@ mod tests {
             // The answer is lost: the process has ended.
             disk = disk.crash(CrashKeeps::Nothing);
         }
-        let another = admit::create_join_token(&inner, validity, TokenScope::default())
+        let another = admit::create_join_token(&inner, validity, TokenScope::default(), 1)
             .await
             .unwrap();
         let answer = admit::admit(&inner, None, Protocol::V2, request(&disk, &another)).await;

@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MAX_META_AGE: Duration = Duration::from_secs(10);
 /// How many log entries before a snapshot stay for followers that are slightly behind. None stay in a group whose old
 /// entries keep a segment of the log in use: a group with few entries would keep it for ever.
-const KEPT_ENTRIES: u64 = 64;
+pub(super) const KEPT_ENTRIES: u64 = 64;
 /// After so many rounds in a row in which a state could not be flushed, the node ends.
 const MAX_FLUSH_FAILURES: u32 = 3;
 
@@ -140,20 +140,31 @@ async fn flush(inner: &Arc<Inner>) -> Option<Fatal> {
 /// Takes a snapshot of everything that is applied, and purges the log up to `kept` entries before the last finished
 /// snapshot.
 pub(crate) async fn snapshot_and_purge(opened: &OpenReplica, kept: u64) {
-    let raft = &opened.replica.parts.raft;
-    let (snapshot, applied) = {
-        let metrics = raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let index = |id: Option<crate::types::LogId>| id.map_or(0, |id| id.index);
-        (index(metrics.snapshot), index(metrics.last_applied))
-    };
-    let group = opened.replica.parts.group;
-    if applied > snapshot && raft.trigger().snapshot().await.is_err() {
-        tracing::debug!(%group, "the group stops: no snapshot");
+    snapshot(opened).await;
+    purge(opened, kept).await;
+}
+
+fn snapshot_index(opened: &OpenReplica) -> u64 {
+    let metrics = opened.replica.parts.raft.metrics();
+    let last = metrics.borrow_watched().snapshot;
+    last.map_or(0, |id| id.index)
+}
+
+/// Begins a snapshot of everything that is applied, unless the last one has that.
+pub(super) async fn snapshot(opened: &OpenReplica) {
+    let parts = &opened.replica.parts;
+    let is_due = parts.progress.applied_index() > snapshot_index(opened);
+    if is_due && parts.raft.trigger().snapshot().await.is_err() {
+        tracing::debug!(group = %parts.group, "the group stops: no snapshot");
     }
-    let upto = snapshot.saturating_sub(kept);
-    if upto > 0 && raft.trigger().purge_log(upto).await.is_err() {
-        tracing::debug!(%group, "the group stops: no purge");
+}
+
+/// Purges the log up to `kept` entries before the last finished snapshot.
+pub(super) async fn purge(opened: &OpenReplica, kept: u64) {
+    let parts = &opened.replica.parts;
+    let upto = snapshot_index(opened).saturating_sub(kept);
+    if upto > 0 && parts.raft.trigger().purge_log(upto).await.is_err() {
+        tracing::debug!(group = %parts.group, "the group stops: no purge");
     }
 }
 
@@ -180,6 +191,7 @@ pub(crate) async fn follow_map(inner: Arc<Inner>) {
                 inner.fail(Fatal::Removed);
                 return;
             }
+            groups::update_listed(&inner);
             upgrade::refuse_older(&inner);
             address::apply_map(&inner).await;
         }

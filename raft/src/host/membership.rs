@@ -1,22 +1,63 @@
-//! The operations of [`Host`] that admit nodes to the cluster and remove them.
+//! The operations of [`Host`] that admit nodes to the cluster, drain them and remove them.
 
 use std::time::Duration;
 
 use model::id::NodeId;
+use model::meta::{MetaCommand, NodePhase};
+use model::placement::directory_group;
 
+use super::meta_change::propose;
 use super::{ClusterChangeError, Host, JoinToken, TokenScope, admit, removal};
 
 impl Host {
-    /// Creates a token for one node, valid for `validity`. `lets_in` limits the node's role and region.
+    /// Creates a token for `uses` nodes, valid for `validity`. `lets_in` limits their role and region.
     ///
     /// # Errors
     /// When the meta group does not accept it, or this node does not have the authority's key.
+    /// [`ClusterChangeError::Upgrading`] for more than one use while the cluster writes a format before 12.
     pub async fn create_join_token(
         &self,
         validity: Duration,
         lets_in: TokenScope,
+        uses: u32,
     ) -> Result<JoinToken, ClusterChangeError> {
-        admit::create_join_token(&self.inner, validity, lets_in).await
+        admit::create_join_token(&self.inner, validity, lets_in, uses).await
+    }
+
+    /// Drains a node: it gives its leaderships away, and its replicas where other nodes can take them. It keeps serving
+    /// clients, and stays drained over a restart. `retire` marks it as the autoscaler's to remove.
+    ///
+    /// # Errors
+    /// When the meta group does not accept it: the node is unknown, leaving, or the last one of its region that can
+    /// lead. [`ClusterChangeError::Upgrading`] while the cluster writes a format before 12.
+    pub async fn drain_node(&self, node: NodeId, retire: bool) -> Result<(), ClusterChangeError> {
+        propose(&self.inner, MetaCommand::Drain { node, retire })
+            .await
+            .map(drop)
+    }
+
+    /// Cancels [`Self::drain_node`].
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn undrain_node(&self, node: NodeId) -> Result<(), ClusterChangeError> {
+        propose(&self.inner, MetaCommand::Undrain { node })
+            .await
+            .map(drop)
+    }
+
+    /// This node's phase; `None` until it knows the cluster.
+    #[must_use]
+    pub fn phase(&self) -> Option<NodePhase> {
+        self.inner.phase(self.inner.me)
+    }
+
+    /// Whether this node leads its region's directory. One node of a region does, so that one makes the decisions that
+    /// the region needs once.
+    #[must_use]
+    pub fn leads_region(&self) -> bool {
+        let directory = self.inner.open_replica(directory_group(self.inner.region));
+        directory.is_some_and(|opened| opened.replica.is_leader())
     }
 
     /// Starts the removal of a node: its replicas move away first, then `MetaState::removed` contains it.

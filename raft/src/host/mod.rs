@@ -17,11 +17,14 @@
 //! | `health.rs`, `space.rs` | whether disk and processor are fast enough to lead; the disk's reserve |
 //! | `repair.rs` | damaged replicas, which are rebuilt from other nodes |
 //! | `retained.rs`, `retained_log.rs` | replicas and logs of the ids that this node had before a rebuild |
-//! | `placement.rs` | moving replicas to the nodes that should have them, one step at a time |
+//! | `planner.rs`, `load.rs`, `silence.rs` | where each group should be; what groups cost; which nodes are lost |
+//! | `placement.rs`, `copies.rs` | moving replicas to the nodes that should have them, one step at a time |
+//! | `departure.rs`, `release.rs` | deleting a replica that has moved away, once its leader allows it |
+//! | `catch_up.rs` | whether a restarted node has caught up |
 //! | `scrub.rs`, `compact.rs` | reading all stored data to find damage; rewriting the state when an operator asks |
 //! | `purge_erased.rs` | removing erased keys from the disk |
 //! | `address.rs` | the addresses of the nodes |
-//! | `membership.rs` | the operations of [`Host`] that admit and remove nodes |
+//! | `membership.rs`, `meta_change.rs` | admitting, draining and removing nodes; proposing a change of the meta group |
 //! | `removal.rs`, `recovery.rs` | removing nodes; continuing with one node after a majority is lost for good |
 //! | `admit.rs`, `join_attempt.rs`, `token.rs` | joining; what a joining node saves; join tokens |
 //! | `permission.rs`, `upgrade.rs` | what an edge may change in the meta group; raising the cluster's format |
@@ -35,9 +38,12 @@ mod address;
 mod admit;
 pub(crate) mod balance;
 mod bootstrap;
+mod catch_up;
 mod compact;
 mod config;
+mod copies;
 mod copy_detection;
+mod departure;
 mod first_plans;
 mod groups;
 mod hashes;
@@ -49,15 +55,19 @@ mod inner;
 #[cfg(any(test, feature = "testing"))]
 mod inspect;
 mod join_attempt;
+mod load;
 mod maintenance;
 mod membership;
+mod meta_change;
 mod open;
 mod permission;
 mod placement;
+mod planner;
 mod probe;
 mod purge_erased;
 pub mod recovery;
 mod relay;
+mod release;
 mod removal;
 mod repair;
 mod retained;
@@ -65,6 +75,7 @@ mod retained_log;
 mod round_trips;
 mod router;
 mod scrub;
+mod silence;
 mod space;
 mod startup_stores;
 mod status;
@@ -99,6 +110,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::blocking::blocking;
+use crate::copy_pace::CopyPace;
 use crate::error::{Fatal, StartError};
 use crate::log_time::{ClusterClock, NodeClocks};
 use crate::reads::ReadIndexClient;
@@ -169,6 +181,7 @@ impl Host {
             cluster_of_missing_data: opened.cluster_of_missing_data,
             translate: config.translate,
             addresses: address::Addresses::new(config.address),
+            copy_pace: Arc::new(CopyPace::new(config.tuning.copy_rate)),
             tuning: config.tuning,
             authority: config.authority,
             log: Mutex::new(Some(opened.log)),
@@ -193,6 +206,9 @@ impl Host {
             health: health::Health::default(),
             repairs: repair::Repairs::default(),
             retained_data: retained::RetainedData::default(),
+            departures: opened.departures,
+            published: Mutex::default(),
+            has_caught_up: AtomicBool::new(false),
             scrub: scrub::Scrubber::default(),
             compact: compact::Compactor::default(),
             erasure_purger: purge_erased::ErasurePurger::default(),
@@ -252,6 +268,8 @@ impl Host {
             .spawn(maintenance::follow_map(Arc::clone(inner)));
         inner.tasks.spawn(balance::run(Arc::clone(inner)));
         inner.tasks.spawn(placement::run(Arc::clone(inner)));
+        inner.tasks.spawn(planner::run(Arc::clone(inner)));
+        inner.tasks.spawn(departure::run(Arc::clone(inner)));
         inner.tasks.spawn(upgrade::run(Arc::clone(inner)));
         if !inner.seed.is_empty() {
             inner.tasks.spawn(bootstrap::run(Arc::clone(inner)));
@@ -291,9 +309,9 @@ impl Host {
     #[must_use]
     pub fn leaderless(&self) -> Vec<GroupId> {
         let opened = self.inner.open_replicas();
-        let lost = opened
-            .iter()
-            .filter(|opened| opened.replica.role().leader.is_none());
+        let lost = opened.iter().filter(|opened| {
+            opened.replica.is_in_service() && opened.replica.role().leader.is_none()
+        });
         lost.map(|opened| opened.replica.parts.group).collect()
     }
 

@@ -15,6 +15,7 @@ use storage::incarnation::{IncarnationCounter, IncarnationError};
 use storage::log::{LogEngine, OpenError};
 
 use super::config::{Engines, HostConfig, LogWriter};
+use super::departure::Departures;
 use super::groups;
 use super::startup_stores::StartupStores;
 use crate::error::StartError;
@@ -32,6 +33,7 @@ pub(super) struct StartupState {
     /// Whether this disk has never known a cluster.
     pub(super) is_new: bool,
     pub(super) startup_stores: StartupStores,
+    pub(super) departures: Departures,
     /// The cluster that the node belongs to, if its disks are empty nevertheless.
     pub(super) cluster_of_missing_data: Option<[u8; 16]>,
 }
@@ -102,6 +104,7 @@ pub(super) fn open(engines: &mut Engines, config: &HostConfig) -> Result<Startup
         };
         return Err(StartError::Config(what));
     }
+    let departures = Departures::new(files.departures().map_err(own_files_error)?);
     let restored = StartupStores::open(engines, &log);
     // The cluster map is saved shortly after the cluster is created. So a node without a map may have data, which then
     // is in its log.
@@ -110,6 +113,7 @@ pub(super) fn open(engines: &mut Engines, config: &HostConfig) -> Result<Startup
     Ok(StartupState {
         cluster_of_missing_data: config.known_cluster.filter(|_| is_empty),
         startup_stores: restored,
+        departures,
         format,
         log,
         node_files: files,

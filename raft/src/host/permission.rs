@@ -68,6 +68,10 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
         | MetaCommand::Remove { .. }
         | MetaCommand::AddRegion { .. }
         | MetaCommand::UseMasterKey(_)
+        | MetaCommand::SetTargets(_)
+        | MetaCommand::Drain { .. }
+        | MetaCommand::Undrain { .. }
+        | MetaCommand::AddSharedToken { .. }
         | MetaCommand::Region(_) => false,
     }
 }
@@ -181,6 +185,12 @@ mod tests {
         commands.extend([
             MetaCommand::Leave { node: EDGE },
             MetaCommand::CancelLeave { node: EDGE },
+            MetaCommand::Drain {
+                node: STORE,
+                retire: false,
+            },
+            MetaCommand::Undrain { node: STORE },
+            MetaCommand::SetTargets(Vec::new()),
             set_replicas,
             MetaCommand::Remove { node: STORE },
             MetaCommand::Tenants(TenantCommand::RestorePlans(Plans::load(state).unwrap())),

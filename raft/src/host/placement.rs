@@ -1,4 +1,5 @@
-//! Moves replicas to the nodes that should have them, one step in each round. `model::rebalance` decides on the steps.
+//! Moves replicas to the nodes that should have them, one step in each round. `model::rebalance` decides on the steps,
+//! `planner.rs` on the targets, and `copies.rs` on when a copy begins.
 //!
 //! Each group's leader carries out the steps of its own group, and reports the group's replicas to the meta group,
 //! which records them (`MetaState::replicas`). The leader of the meta group removes a leaving node once no group has it
@@ -11,21 +12,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::{GroupId, NodeId, ShardId};
-use model::meta::{MetaCommand, MetaState, NodePhase, NodeRole};
-use model::rebalance::{GroupView, PlacementStep, next_steps};
+use model::meta::{GroupTarget, MetaCommand, MetaState, NodePhase, NodeRole};
+use model::rebalance::{GroupView, PlacementStep, is_usable, next_steps, step_towards};
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::admit::ClusterChangeError;
-use super::inner::Inner;
-use super::{admit, balance};
+use super::copies::Copies;
+use super::inner::{Inner, OpenReplica};
+use super::{balance, meta_change};
+use crate::group::barrier;
 use crate::replica::Replica;
 
 /// Between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// How long one change may take before the round continues without it.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long it may take to learn whether a target is the newest one.
+const TARGET_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many voters a group has of which every node has a replica. The other nodes are learners.
 const MAX_VOTERS: usize = model::rebalance::REPLICAS;
 /// Entries that a replica may lack and still count as caught up.
@@ -33,38 +38,79 @@ const MAX_LAG: u64 = 64;
 
 /// Reconciles, for as long as the host runs.
 pub(crate) async fn run(inner: Arc<Inner>) {
+    let mut copies = Copies::default();
     while inner.pause(ROUND_INTERVAL).await {
-        let map = inner.map();
-        if !map.is_bootstrapped() {
+        if !inner.map().is_bootstrapped() {
             continue;
         }
-        for opened in inner.open_replicas() {
-            let replica = &opened.replica;
-            if replica.role().is_ready_leader
-                && let Some(step) = step(&map, &view(&inner, replica))
-            {
-                tracing::info!(?step, "changing the placement of a group");
-                carry_out(&inner, replica, step).await;
-            }
+        let mut led = inner.open_replicas();
+        led.retain(|opened| opened.replica.role().is_ready_leader);
+        // A group that lacks a voter is copied first.
+        led.sort_by_cached_key(|opened| {
+            let view = view(&inner, &opened.replica);
+            view.voters.is_subset(&view.answering)
+        });
+        for opened in led {
+            advance(&inner, &opened, &mut copies).await;
         }
         let leads_meta = inner
             .meta()
             .is_some_and(|meta| meta.replica.role().is_ready_leader);
-        if let Some(node) = find_removable(&map).filter(|_| leads_meta) {
+        if let Some(node) = find_removable(&inner.map()).filter(|_| leads_meta) {
             report(&inner, MetaCommand::Remove { node }).await;
         }
     }
 }
 
+/// Carries out the next step of a group that this node leads, if there is one.
+async fn advance(inner: &Arc<Inner>, opened: &OpenReplica, copies: &mut Copies) {
+    let (replica, group) = (&opened.replica, opened.replica.parts.group);
+    let next = || {
+        let (map, target) = (inner.map(), usable_target(inner, group));
+        let step = step(&map, &view(inner, replica), target.as_ref());
+        Some((
+            step.filter(|_| replica.role().is_ready_leader)?,
+            target.is_some(),
+        ))
+    };
+    let Some((step, has_target)) = next() else {
+        return;
+    };
+    if let PlacementStep::AddLearner { node, .. } = step
+        && has_target
+        && !always_has(&inner.map(), group, node)
+    {
+        // A copy is expensive, so it does not begin on a target that is old.
+        let Some(meta) = inner.meta() else { return };
+        let deadline = Instant::now() + TARGET_TIMEOUT;
+        let is_new = barrier(&meta.replica, inner.reads(), deadline)
+            .await
+            .is_ok();
+        if !is_new || next() != Some((step.clone(), true)) || !copies.may_begin(inner, opened).await
+        {
+            return;
+        }
+    }
+    tracing::info!(?step, "changing the placement of a group");
+    carry_out(inner, replica, step, has_target).await;
+}
+
+/// A group's target, unless it has none or an outdated one.
+pub(super) fn usable_target(inner: &Inner, group: GroupId) -> Option<GroupTarget> {
+    inner
+        .target(group)
+        .filter(|target| is_usable(&inner.map(), group, target))
+}
+
 /// The next step of one group.
-fn step(map: &MetaState, view: &GroupView) -> Option<PlacementStep> {
-    let active = |node: &NodeId| {
+fn step(map: &MetaState, view: &GroupView, target: Option<&GroupTarget>) -> Option<PlacementStep> {
+    let stays = |node: &NodeId| {
         map.nodes
             .get(node)
-            .is_some_and(|record| record.phase == NodePhase::Active)
+            .is_some_and(|record| record.phase != NodePhase::Leaving)
     };
     let group = view.group;
-    let learns = |node: &NodeId| active(node) && always_has(map, group, *node);
+    let learns = |node: &NodeId| stays(node) && always_has(map, group, *node);
     if view.stable {
         let member = |node: &NodeId| view.voters.contains(node) || view.learners.contains(node);
         if let Some(node) = map.nodes.keys().find(|node| learns(node) && !member(node)) {
@@ -72,13 +118,19 @@ fn step(map: &MetaState, view: &GroupView) -> Option<PlacementStep> {
         }
     }
     let mut kept = view.clone();
-    let enough = view.voters.iter().filter(|node| active(node)).count() >= MAX_VOTERS;
-    // The planner does not see these learners, so it neither drops them as surplus nor makes them voters. An edge never
-    // becomes a voter.
-    let only_learns = |node: &NodeId| learns(node) && (enough || is_edge(map, *node));
+    let enough = view.voters.iter().filter(|node| stays(node)).count() >= MAX_VOTERS;
+    let may_vote = |node: &NodeId| match target {
+        Some(target) => target.voters.contains(node),
+        None => !enough && !is_edge(map, *node),
+    };
+    // `model::rebalance` does not see these learners, so it neither drops them as surplus nor makes them voters.
+    let only_learns = |node: &NodeId| learns(node) && !may_vote(node);
     let still_leaves = |node: &NodeId| group == GroupId::Meta && has_shards(map, *node);
     kept.learners
         .retain(|node| !only_learns(node) && !still_leaves(node));
+    if let Some(target) = target {
+        return step_towards(map, &kept, target);
+    }
     next_steps(map, std::slice::from_ref(&kept))
         .into_iter()
         .find(|step| !matches!(step, PlacementStep::Remove { .. }))
@@ -125,7 +177,7 @@ fn find_removable(map: &MetaState) -> Option<NodeId> {
 }
 
 async fn report(inner: &Arc<Inner>, command: MetaCommand) {
-    if let Err(error) = admit::propose(inner, command).await {
+    if let Err(error) = meta_change::propose(inner, command).await {
         tracing::warn!(%error, "placement was not reported");
     }
 }
@@ -137,8 +189,15 @@ pub(super) fn answering_nodes(inner: &Inner) -> BTreeSet<NodeId> {
     there.map(|(node, _)| *node).chain([inner.me]).collect()
 }
 
-/// What the planner must know of a group that this node leads.
-fn view(inner: &Inner, replica: &Replica) -> GroupView {
+/// This node, and those that answered one of its last probes.
+pub(super) fn recently_answering(inner: &Inner) -> BTreeSet<NodeId> {
+    let peers = inner.peers.lock();
+    let there = peers.iter().filter(|(_, peer)| peer.answered_recently);
+    there.map(|(node, _)| *node).chain([inner.me]).collect()
+}
+
+/// What the next step of a group that this node leads depends on.
+pub(super) fn view(inner: &Inner, replica: &Replica) -> GroupView {
     let answering = answering_nodes(inner);
     let acknowledging = replica.responsive_members();
     let metrics = replica.parts.raft.metrics();
@@ -147,12 +206,17 @@ fn view(inner: &Inner, replica: &Replica) -> GroupView {
     let committed =
         metrics.committed_membership_config.log_id() == metrics.membership_config.log_id();
     let last = metrics.last_log_index.unwrap_or(0);
-    let near = |matched: u64| matched.saturating_add(MAX_LAG) >= last;
+    // A learner that returns to a node may vote only once it has the entry that added it (`departure.rs`).
+    let added = metrics.membership_config.log_id().map_or(0, |id| id.index);
+    let is_learner = |node: u64| membership.learner_ids().any(|learner| learner == node);
+    let near = |node: u64, matched: u64| {
+        matched.saturating_add(MAX_LAG) >= last && (matched >= added || !is_learner(node))
+    };
     let mut caught_up: BTreeSet<NodeId> = metrics
         .replication
         .iter()
         .flatten()
-        .filter(|(_, matched)| matched.is_some_and(|id| near(id.index)))
+        .filter(|(node, matched)| matched.is_some_and(|id| near(**node, id.index)))
         .map(|(node, _)| NodeId(*node))
         .filter(|node| answering.contains(node) && acknowledging.contains(node))
         .collect();
@@ -170,7 +234,7 @@ fn view(inner: &Inner, replica: &Replica) -> GroupView {
     }
 }
 
-async fn carry_out(inner: &Arc<Inner>, replica: &Replica, step: PlacementStep) {
+async fn carry_out(inner: &Arc<Inner>, replica: &Replica, step: PlacementStep, has_target: bool) {
     let raft = &replica.parts.raft;
     let group = replica.parts.group;
     let done = match step {
@@ -191,8 +255,8 @@ async fn carry_out(inner: &Arc<Inner>, replica: &Replica, step: PlacementStep) {
                 return;
             }
             let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
-            // A node that is no longer a voter of the meta group stays a learner, until `step` drops it.
-            let changed = raft.change_membership(voters, group == GroupId::Meta);
+            // In these cases, a node that is no longer a voter stays a learner until `step` drops it.
+            let changed = raft.change_membership(voters, has_target || group == GroupId::Meta);
             timeout(CHANGE_TIMEOUT, changed).await.map(refusal)
         }
         PlacementStep::DropLearner { node, .. } => {
@@ -235,7 +299,7 @@ async fn put_on_record(
         .filter(|node| map.nodes.contains_key(node))
         .collect();
     let replicas = replicas.into_iter().collect();
-    admit::propose(inner, MetaCommand::SetReplicas { group, replicas })
+    meta_change::propose(inner, MetaCommand::SetReplicas { group, replicas })
         .await
         .map(drop)
 }
@@ -277,11 +341,11 @@ mod tests {
             stable: true,
             unfinished: None,
         };
-        assert_eq!(step(&map, &view), None);
+        assert_eq!(step(&map, &view, None), None);
         map.replicas.insert(shard(0), of(&[1]));
         let (group, node) = (GroupId::Meta, NodeId(2));
         assert_eq!(
-            step(&map, &view),
+            step(&map, &view, None),
             Some(PlacementStep::DropLearner { group, node })
         );
     }

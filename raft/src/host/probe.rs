@@ -10,6 +10,7 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 use model::codec;
 use model::id::{GroupId, NodeId};
+use model::meta::NodePhase;
 use model::time::UnixMillis;
 use tokio::time::Instant;
 
@@ -70,7 +71,8 @@ fn own_probe(inner: &Inner) -> Bytes {
 
 /// Whether this node should not lead.
 pub(crate) fn is_unfit_to_lead(inner: &Inner) -> bool {
-    has_wrong_clock(inner) || inner.health.is_unhealthy() || inner.space.is_short()
+    let is_drained = inner.phase(inner.me).is_some_and(NodePhase::is_draining);
+    is_drained || has_wrong_clock(inner) || inner.health.is_unhealthy() || inner.space.is_short()
 }
 
 /// Whether this node's wall clock is too far from the others'.
@@ -128,6 +130,11 @@ fn record(inner: &Arc<Inner>, from: NodeId, probe: &Probe) -> bool {
     let mut peers = inner.peers.lock();
     let peer = peers.entry(from).or_default();
     peer.draining = probe.draining;
+    peer.is_disk_short = probe.short;
+    let leads = probe.leads.iter();
+    peer.leads = leads
+        .filter_map(|(raw, _)| GroupId::from_raw(*raw))
+        .collect();
     peer.sync_time = Duration::from_micros(probe.sync_micros);
     peer.timer_lateness = probe.late_percent;
     peer.reachable_nodes.clone_from(&probe.reaches);

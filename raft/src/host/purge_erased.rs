@@ -6,11 +6,15 @@
 //! up to which erasure that is done. This is saved on the same disk, so an old image of the disk says what holds for
 //! that image.
 //!
+//! The log's files may also have entries of a replica that was deleted here. A pass removes them when an erasure in
+//! that group asks for it.
+//!
 //! Guarantee: if an erasure counts as done ([`purged_erasures`]), no file of this node has the erased key. If a reader
 //! or a snapshot transfer still uses an older state, the pass does not count, and another one follows. After a pass,
 //! the node rests [`REST_FACTOR`] times as long as the pass took, so that later erasures share the next one.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +25,7 @@ use storage::log::LogEngine;
 use tokio::time::Instant;
 
 use super::inner::{Inner, OpenReplica, OpenReplicaKind};
-use super::maintenance;
+use super::{departure, maintenance};
 use crate::blocking::blocking;
 use crate::group::view_of;
 use crate::metrics;
@@ -38,7 +42,11 @@ const LOG_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Up to which erasure the erased keys are removed from the disk, for each group.
 #[derive(Debug, Default)]
-pub(crate) struct ErasurePurger(Mutex<BTreeMap<GroupId, PurgedErasures>>);
+pub(crate) struct ErasurePurger {
+    known: Mutex<BTreeMap<GroupId, PurgedErasures>>,
+    /// Held while `known` is read from the disk, or changed and saved.
+    saving: tokio::sync::Mutex<()>,
+}
 
 /// Up to which of a group's erasures the erased keys are removed from this disk; `None` if the disk has nothing of the
 /// group.
@@ -49,15 +57,43 @@ pub(crate) fn purged_erasures(inner: &Inner, group: GroupId) -> Option<u64> {
     let Some(opened) = inner.open_replica(group) else {
         // A replica that is being rebuilt, or is not opened any more, still has files.
         let there = inner.state.groups(&inner.folder).unwrap_or_default();
-        return there.contains(&group.to_raw()).then_some(0);
+        let is_there = there.contains(&group.to_raw()) || inner.departures.request_purge(group);
+        return is_there.then_some(0);
     };
+    if !opened.replica.is_in_service() {
+        return Some(0);
+    }
     Some(purged_up_to(inner, &opened))
+}
+
+/// Forgets what was removed of a group's replica, because that is deleted: the next one has other files.
+pub(super) async fn forget(inner: &Inner, group: GroupId) -> io::Result<()> {
+    save(inner, |known| known.retain(|it, _| *it != group)).await
+}
+
+/// Changes what is known to be removed, and saves it.
+async fn save(
+    inner: &Inner,
+    change: impl FnOnce(&mut BTreeMap<GroupId, PurgedErasures>),
+) -> io::Result<()> {
+    let _one_at_a_time = inner.erasure_purger.saving.lock().await;
+    let all = {
+        let mut known = inner.erasure_purger.known.lock();
+        change(&mut known);
+        known
+            .iter()
+            .map(|(group, it)| (group.to_raw(), *it))
+            .collect()
+    };
+    let files = Arc::clone(&inner.node_files);
+    let saved = blocking(move || files.save_purged_erasures(&all)).await;
+    saved.map_err(io::Error::other)?
 }
 
 /// Like [`purged_erasures`], for an open replica. Zero if its tablet was replaced since, because the new one may have
 /// erased keys again.
 fn purged_up_to(inner: &Inner, opened: &OpenReplica) -> u64 {
-    let known = inner.erasure_purger.0.lock();
+    let known = inner.erasure_purger.known.lock();
     let known = known.get(&opened.replica.parts.group);
     let same = known.filter(|known| known.tablet == opened.replica.parts.store.tablet_number());
     same.map_or(0, |known| known.erasures)
@@ -84,8 +120,9 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         let open = inner.open_replicas();
         let due = |opened: &&Arc<OpenReplica>| erasures(opened) > purged_up_to(&inner, opened);
         let due: Vec<Arc<OpenReplica>> = open.iter().filter(due).cloned().collect();
-        waits.set(if due.is_empty() { 0.0 } else { 1.0 });
-        if due.is_empty() {
+        let is_idle = due.is_empty() && !inner.departures.is_purge_requested();
+        waits.set(if is_idle { 0.0 } else { 1.0 });
+        if is_idle {
             continue;
         }
         let began = Instant::now();
@@ -101,12 +138,13 @@ pub(crate) async fn run(inner: Arc<Inner>) {
 }
 
 async fn load(inner: &Arc<Inner>) {
+    let _one_at_a_time = inner.erasure_purger.saving.lock().await;
     let files = Arc::clone(&inner.node_files);
     match blocking(move || files.purged_erasures()).await {
         Ok(Ok(known)) => {
             let known = known.into_iter();
             let known = known.filter_map(|(raw, it)| Some((GroupId::from_raw(raw)?, it)));
-            *inner.erasure_purger.0.lock() = known.collect();
+            *inner.erasure_purger.known.lock() = known.collect();
         }
         // Then all erased keys are removed once more.
         Ok(Err(error)) => {
@@ -136,19 +174,20 @@ async fn pass(inner: &Arc<Inner>, due: &[Arc<OpenReplica>]) -> Result<(), String
             Err(error) => return Err(error.to_string()),
         };
     }
+    let departed = inner.departures.in_log_files();
     retire_log_segments(inner).await?;
-    let all = {
-        let mut known = inner.erasure_purger.0.lock();
-        known.extend(reached);
-        known.clone()
+    let keep = |known: &mut BTreeMap<_, _>| {
+        // A replica that was closed meanwhile may have been deleted.
+        let open = due.iter().filter(|opened| !opened.replica.is_closed());
+        known.extend(open.filter_map(|opened| reached.remove_entry(&opened.replica.parts.group)));
     };
-    let all = all.into_iter().map(|(group, it)| (group.to_raw(), it));
-    let (files, all) = (Arc::clone(&inner.node_files), all.collect());
     // This holds even if it cannot be saved. Then the work is repeated after the next start.
-    match blocking(move || files.save_purged_erasures(&all)).await {
-        Ok(Err(error)) => tracing::warn!(%error, "the list of removed keys cannot be saved"),
-        Err(error) => tracing::error!(%error, "saving the list of removed keys failed"),
-        Ok(Ok(())) => {}
+    if let Err(error) = save(inner, keep).await {
+        tracing::warn!(%error, "the list of removed keys cannot be saved");
+    }
+    for (group, departure) in departed {
+        let purged = departure::mark_purged(inner, group, departure).await;
+        purged.map_err(|error| format!("{group}: {error}"))?;
     }
     Ok(())
 }

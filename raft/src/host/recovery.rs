@@ -216,6 +216,8 @@ fn survey(
         node_files::write_map(&*engines.own, &ClusterMap { node: me, meta }, format)?;
         // A peer may have refused this disk. All peers are given up, so that does not count any more.
         node_files::lift_refusal(&*engines.own)?;
+        // A group that had moved away begins anew, and would never reach the index of its departure.
+        node_files::forget_departures(&*engines.own)?;
     }
     Ok(report)
 }

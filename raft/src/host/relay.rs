@@ -200,7 +200,7 @@ mod tests {
     use model::meta::{MetaCommand, MetaOutcome, NodeAddress, NodePhase, NodeRole, TenantCommand};
 
     use super::*;
-    use crate::host::{ClusterChangeError, TokenScope, admit};
+    use crate::host::{ClusterChangeError, TokenScope, admit, meta_change};
     use crate::node_files::{self, ClusterMap};
     use crate::testing::{Cluster, region, shard};
     use crate::transport::Lane;
@@ -214,7 +214,7 @@ mod tests {
         let is_made = |cluster: &Cluster| cluster.host(ONE).inner.map().is_bootstrapped();
         cluster.until("the cluster is created", is_made).await;
         let any = TokenScope::default();
-        let token = admit::create_join_token(&inner, Duration::from_mins(1), any).await;
+        let token = admit::create_join_token(&inner, Duration::from_mins(1), any, 1).await;
         let command = MetaCommand::Admit {
             request: RequestId([1; 16]),
             token: token.unwrap().hash(any),
@@ -226,7 +226,7 @@ mod tests {
             replaces: None,
             role: NodeRole::Edge,
         };
-        let admitted = admit::propose(&inner, command).await.unwrap();
+        let admitted = meta_change::propose(&inner, command).await.unwrap();
         let MetaOutcome::Admitted(edge) = admitted else {
             panic!("{admitted:?}")
         };
@@ -318,7 +318,7 @@ mod tests {
             plan: "enterprise".to_owned(),
             regions: Vec::new(),
         });
-        let made = admit::propose(&cluster.host(edge).inner, make).await;
+        let made = meta_change::propose(&cluster.host(edge).inner, make).await;
         assert!(matches!(made, Ok(MetaOutcome::Tenant(_))), "{made:?}");
         let map = cluster.host(ONE).inner.map();
         assert_eq!(map.nodes[&THREE].phase, NodePhase::Active);

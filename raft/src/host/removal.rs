@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::format::Format;
 use model::id::NodeId;
 use model::meta::{MetaCommand, MetaState, NodePhase, NodeRole};
 use model::rebalance::groups_needing;
 use tokio::time::Instant;
 
-use super::admit::{ClusterChangeError, propose};
+use super::admit::ClusterChangeError;
 use super::inner::Inner;
+use super::meta_change::propose;
 use super::placement;
 
 /// How long a removal waits before its check. By then, each node that was dead before has missed a probe: nodes are
@@ -48,9 +48,6 @@ pub(crate) async fn remove(
 
 /// Cancels the removal of a node, as long as it has not left the cluster.
 pub(crate) async fn cancel(inner: &Arc<Inner>, node: NodeId) -> Result<(), ClusterChangeError> {
-    if inner.format.applied() < Format::CANCELLED_REMOVALS {
-        return Err(ClusterChangeError::Upgrading);
-    }
     propose(inner, MetaCommand::CancelLeave { node })
         .await
         .map(drop)
@@ -68,7 +65,7 @@ fn objection(map: &MetaState, node: NodeId, answering: &BTreeSet<NodeId>) -> Opt
         **other != node
             && it.region == record.region
             && it.role == NodeRole::Store
-            && it.phase == NodePhase::Active
+            && it.phase != NodePhase::Leaving
     });
     let remaining: Vec<NodeId> = remaining.map(|(other, _)| *other).collect();
     let silent = remaining.iter().filter(|other| !answering.contains(other));
@@ -94,6 +91,7 @@ fn list(nodes: &[NodeId]) -> String {
 mod tests {
     use std::path::Path;
 
+    use model::format::Format;
     use storage::disk::CrashKeeps;
     use storage::state::StateEngine;
 

@@ -138,6 +138,11 @@ pub(crate) fn start_repair(
     if !inner.repairs.enter(group, what) {
         return true;
     }
+    // A departure checks the same after it has begun, so at most one of the two goes on.
+    if inner.departures.is_under_way(group) {
+        inner.repairs.leave(group);
+        return true;
+    }
     if inner.repairs.is_too_frequent(group) {
         let reason = format!("its state is damaged again after {MAX_REPAIRS} repairs: {what}");
         inner.fail(Fatal::Group { group, reason });

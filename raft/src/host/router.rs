@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::codec;
-use model::format::Format;
 use model::id::{GroupId, NodeId};
 use model::meta::{MetaCommand, MetaOutcome};
 use std::time::Duration;
@@ -15,7 +14,7 @@ use tokio::time::Instant;
 
 use super::inner::Inner;
 use super::relay::{self, RelayedCall};
-use super::{admit, copy_detection, groups, hello, permission, probe, upgrade};
+use super::{admit, copy_detection, groups, hello, load, permission, probe, release, upgrade};
 use crate::error::Fatal;
 use crate::group::MetaReplica;
 use crate::kinds;
@@ -149,8 +148,7 @@ impl LiveHost {
             return reply.send(Err(RemoteError::code(kinds::BAD_MESSAGE)));
         };
         // Nodes that run an older program could not read the entry.
-        let is_early = self.0.format.applied() < Format::CANCELLED_REMOVALS;
-        if is_early && matches!(command, MetaCommand::CancelLeave { .. }) {
+        if self.0.format.applied() < command.first_format() {
             return reply.send(Err(RemoteError::code(kinds::NOT_DONE)));
         }
         let (inner, from) = (Arc::clone(&self.0), request.from);
@@ -171,6 +169,12 @@ impl LiveHost {
         let inner = Arc::clone(&self.0);
         let tasks = inner.tasks.clone();
         tasks.spawn(async move { reply.send(upgrade::answer(&inner, from).await) });
+    }
+
+    fn release(&self, request: Request, reply: Reply) {
+        let inner = Arc::clone(&self.0);
+        let tasks = inner.tasks.clone();
+        tasks.spawn(async move { reply.send(release::answer(&inner, &request).await) });
     }
 
     /// Handles a relayed call, which is for this node or is passed on to its target.
@@ -242,6 +246,8 @@ impl InboundHandler for Router {
             kinds::META => host.meta(&request, reply),
             kinds::PROCESS_AGE => copy_detection::answer_process_age(&host.0, &request, reply),
             kinds::UPGRADE => host.upgrade(request.from, reply),
+            kinds::LOAD => reply.send(Ok(load::answer(&host.0))),
+            kinds::RELEASE => host.release(request, reply),
             kinds::SERVICE => host.service(request, reply),
             kinds::RELAY => host.relayed_call(request, reply),
             Kind(_) => reply.send(Err(RemoteError::code(RemoteError::NO_KIND))),

@@ -131,7 +131,7 @@ fn reserve(size: u64) -> u64 {
 }
 
 /// Size and free bytes of the file system of this folder.
-fn size_and_free(folder: &Path) -> Option<(u64, u64)> {
+pub(super) fn size_and_free(folder: &Path) -> Option<(u64, u64)> {
     match rustix::fs::statvfs(folder) {
         Ok(found) => {
             let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);

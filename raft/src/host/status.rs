@@ -4,30 +4,39 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::id::{NodeId, RegionId};
+use model::id::{GroupId, NodeId, RegionId};
+use model::leadership::preferred_leader;
 use model::meta::{NodePhase, NodeRecord, NodeRole, RegionRecord};
 use model::service::GatewayInfo;
-use model::status::{ClusterStatus, GroupStatus, NodeStatus, RegionStatus, ReplicaStatus};
+use model::status::{
+    ClusterStatus, GroupPlacement, GroupStatus, NodeStatus, RegionStatus, ReplicaStatus,
+};
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::hello;
 use super::inner::{Inner, OpenReplica};
+use super::placement::usable_target;
+use super::{hello, silence};
 use crate::types::LogId;
 
 /// The status in its published schema.
 pub(crate) fn status(inner: &Arc<Inner>) -> ClusterStatus {
     let map = inner.map();
     let opened = inner.open_replicas();
-    let mut leads: BTreeMap<NodeId, u64> = BTreeMap::new();
-    for leader in opened
+    let in_service = opened
         .iter()
-        .filter_map(|opened| opened.replica.role().leader)
-    {
-        *leads.entry(leader).or_default() += 1;
-    }
+        .filter(|opened| opened.replica.is_in_service());
+    let placement = placement(inner);
+    let lost = silence::lost_nodes(inner);
     let node = |(id, record): (&NodeId, &NodeRecord)| {
-        let leads = leads.get(id).copied().unwrap_or(0);
-        node_status(inner, *id, record, leads)
+        let count = |has: &dyn Fn(&GroupPlacement) -> bool| {
+            placement.iter().filter(|it| has(it)).count() as u64
+        };
+        NodeStatus {
+            leads: count(&|group| group.leader == Some(id.0)),
+            replicas: count(&|group| group.is_shard() && group.replicas.contains(&id.0)),
+            lost: lost.contains(id),
+            ..node_status(inner, *id, record)
+        }
     };
     let region = |(number, record): (&RegionId, &RegionRecord)| RegionStatus {
         region: number.get(),
@@ -44,8 +53,58 @@ pub(crate) fn status(inner: &Arc<Inner>) -> ClusterStatus {
         shards: inner.shards_of_region(),
         format: inner.format.applied().0,
         nodes: map.nodes.iter().map(node).collect(),
-        groups: opened.iter().map(|opened| group_status(opened)).collect(),
+        groups: in_service.map(|opened| group_status(opened)).collect(),
+        placement,
     }
+}
+
+/// Where all groups are, and where they should be.
+fn placement(inner: &Inner) -> Vec<GroupPlacement> {
+    let map = inner.map();
+    let mut leaders: BTreeMap<GroupId, NodeId> = BTreeMap::new();
+    for (node, peer) in inner
+        .peers
+        .lock()
+        .iter()
+        .filter(|(_, peer)| peer.is_reachable())
+    {
+        leaders.extend(peer.leads.iter().map(|group| (*group, *node)));
+    }
+    let sorted = |nodes: &[NodeId]| {
+        let mut ids: Vec<u64> = nodes.iter().map(|node| node.0).collect();
+        ids.sort_unstable();
+        ids
+    };
+    let of_group = |(group, replicas): (&GroupId, &Vec<NodeId>)| {
+        let own = inner
+            .open_replica(*group)
+            .filter(|opened| opened.replica.is_in_service());
+        let leader = own.map_or_else(
+            || leaders.get(group).copied(),
+            |opened| opened.replica.role().leader,
+        );
+        let target = usable_target(inner, *group);
+        let wanted = target
+            .as_ref()
+            .map(|it| it.leader)
+            .or_else(|| preferred_leader(*group, replicas));
+        GroupPlacement {
+            group: group.to_string(),
+            replicas: sorted(replicas),
+            leader: leader.map(|node| node.0),
+            target_replicas: sorted(target.as_ref().map_or(replicas, |it| &it.voters)),
+            target_leader: wanted.map(|node| node.0),
+        }
+    };
+    map.replicas.iter().map(of_group).collect()
+}
+
+/// How many groups have a replica that is still to be moved.
+pub(super) fn moving_groups(inner: &Inner) -> usize {
+    placement(inner)
+        .iter()
+        .filter(|group| group.is_moving())
+        .count()
 }
 
 /// The gateways of all nodes that are not leaving.
@@ -69,7 +128,7 @@ pub(crate) fn gateways(inner: &Inner) -> Vec<GatewayInfo> {
         }
     };
     nodes
-        .filter(|(_, record)| record.phase == NodePhase::Active)
+        .filter(|(_, record)| record.phase != NodePhase::Leaving)
         .map(gateway)
         .collect()
 }
@@ -88,17 +147,13 @@ fn reachability(inner: &Inner, node: NodeId) -> (bool, Option<(Duration, Duratio
     )
 }
 
-fn node_status(inner: &Inner, id: NodeId, record: &NodeRecord, leads: u64) -> NodeStatus {
+fn node_status(inner: &Inner, id: NodeId, record: &NodeRecord) -> NodeStatus {
     let (reachable, latency) = reachability(inner, id);
     let rtt = latency.filter(|_| id != inner.me).map(|(rtt, _)| rtt);
     let program = if id == inner.me {
         Some(hello::program(inner))
     } else {
         (inner.peers.lock().get(&id)).and_then(|peer| peer.program.clone())
-    };
-    let phase = match record.phase {
-        NodePhase::Active => "active",
-        NodePhase::Leaving => "leaving",
     };
     let role = match record.role {
         NodeRole::Store => "store",
@@ -111,13 +166,13 @@ fn node_status(inner: &Inner, id: NodeId, record: &NodeRecord, leads: u64) -> No
         admin: record.address.admin.clone(),
         zone: record.address.zone.clone(),
         region: record.region.get(),
-        phase: phase.to_owned(),
+        phase: record.phase.name().to_owned(),
         role: role.to_owned(),
         reachable,
         rtt_micros: rtt.map(|rtt| u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX)),
-        leads,
         newest_format: program.as_ref().map_or(0, |program| program.newest_format),
         version: program.map(|program| program.version).unwrap_or_default(),
+        ..NodeStatus::default()
     }
 }
 

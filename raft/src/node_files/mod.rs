@@ -34,7 +34,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use bytes::Bytes;
 use model::codec;
 use model::format::Format;
 use model::id::NodeId;
@@ -44,11 +43,16 @@ use storage::disk::Disk;
 use storage::incarnation::{IncarnationCounter, disk_id};
 use tokio::time::Instant;
 
+mod departures;
 mod processes;
 mod refused_disk;
+mod small_file;
 
+pub(crate) use departures::{Departure, DepartureStage, forget_departures};
 use processes::Processes;
 pub(crate) use refused_disk::{lift_refusal, refusal_of};
+use small_file::decode;
+pub(crate) use small_file::{is_damage, read, write};
 
 use crate::random;
 use crate::transport::Refusal;
@@ -59,8 +63,6 @@ const MAP: &str = "map";
 /// does not know formats, refuses the folder with exit code 3.
 const NEWER_MAP: &str = "map-7";
 const PURGED_ERASURES: &str = "forgotten";
-/// The length of the checksum at the beginning of each file, in bytes.
-const CHECKSUM: usize = 32;
 
 /// The node's disk is older than what the peer remembers of it.
 pub(crate) const OLD_INCARNATION: u16 = 1;
@@ -386,8 +388,9 @@ impl NodeFiles {
 
 /// Saves the cluster map in the empty folder of a node that has just joined.
 pub(crate) fn save_joined_map(disk: &dyn Disk, map: &ClusterMap) -> io::Result<()> {
-    // An earlier refusal was about the node that had this folder before.
+    // An earlier refusal and earlier departures were about the node that had this folder before.
     lift_refusal(disk)?;
+    forget_departures(disk)?;
     write(disk, MAP, &codec::encode(map))
 }
 
@@ -420,52 +423,6 @@ fn map_of(disk: &dyn Disk) -> io::Result<Option<ClusterMap>> {
     bytes.map(|bytes| decode(&bytes, MAP)).transpose()
 }
 
-/// Reads a file that [`write()`] has written; `None` if there is none.
-pub(crate) fn read(disk: &dyn Disk, name: &str) -> io::Result<Option<Bytes>> {
-    let file = match disk.open(name) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    let length = usize::try_from(file.size()?).map_err(|_large| damaged(name))?;
-    let mut bytes = vec![0; length];
-    if file.read_at(&mut bytes, 0)? != length {
-        return Err(damaged(name));
-    }
-    let Some((sum, body)) = bytes.split_at_checked(CHECKSUM) else {
-        return Err(damaged(name));
-    };
-    if blake3::hash(body).as_bytes() != sum {
-        return Err(damaged(name));
-    }
-    Ok(Some(Bytes::from(bytes).slice(CHECKSUM..)))
-}
-
-/// Replaces a small file as a whole, durably.
-pub(crate) fn write(disk: &dyn Disk, name: &str, body: &[u8]) -> io::Result<()> {
-    let aside = format!("{name}.new");
-    match disk.remove(&aside) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    let file = disk.create(&aside)?;
-    let mut bytes = blake3::hash(body).as_bytes().to_vec();
-    bytes.extend_from_slice(body);
-    file.write_at(&bytes, 0)?;
-    file.sync_data()?;
-    disk.rename(&aside, name)?;
-    disk.sync_dir()
-}
-
-fn decode<T: Decode<()>>(bytes: &[u8], name: &str) -> io::Result<T> {
-    codec::decode(bytes).map_err(|error| {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("the file {name} is damaged: {error}"),
-        )
-    })
-}
-
 /// Reads what the peers have shown. In files of older versions, the processes are missing.
 fn decode_seen(bytes: &[u8]) -> io::Result<BTreeMap<NodeId, KnownPeer>> {
     decode(bytes, PEERS).or_else(|error| {
@@ -479,18 +436,6 @@ fn decode_seen(bytes: &[u8]) -> io::Result<BTreeMap<NodeId, KnownPeer>> {
             .map(|(node, restart_counter)| (node, unknown(restart_counter)))
             .collect())
     })
-}
-
-/// Whether an error says that the content of a file is damaged.
-pub(crate) fn is_damage(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::InvalidData
-}
-
-fn damaged(name: &str) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("the file {name} is missing or damaged"),
-    )
 }
 
 #[cfg(test)]

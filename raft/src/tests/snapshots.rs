@@ -69,7 +69,9 @@ async fn transfer(data: &SnapshotData, target: &TabletStore, limit: usize) -> (u
     let ((leader, near), (far, mut follower)) = (ByteStream::pair(4), ByteStream::pair(4));
     // Each end is dropped when it is done, so that the other sees it.
     let receive = async {
-        let received = snapshot::receive(&offer, target.clone(), &mut follower).await;
+        let received =
+            snapshot::receive_files(offer.manifest.clone(), target.clone(), &mut follower, None)
+                .await;
         let installed = match received {
             Ok(received) => received.install(target.clone()).await,
             Err(error) => Err(error),

@@ -1,0 +1,220 @@
+//! Runs the planner (`model::rebalance::plan`) on the meta group's leader, and stores the targets that it changes.
+//!
+//! It plans the shards of each region together, and each directory and the meta group by itself. Of the nodes that are
+//! lost (`silence.rs`), one in each region is replaced at a time. It also removes edges that have been silent for too
+//! long, if that is configured.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::format::Format;
+use model::id::{GroupId, NodeId, RegionId};
+use model::meta::{MetaCommand, MetaState, NodePhase, NodeRecord, NodeRole};
+use model::placement::{directory_group, shard_groups};
+use model::rebalance::plan::{Balance, NodeState, PlanGroup, PlanNode, plan};
+use tokio::time::Instant;
+
+use super::inner::Inner;
+use super::load::LoadMeter;
+use super::{bootstrap, meta_change, placement, silence, status};
+use crate::metrics;
+
+/// Between two rounds.
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+/// Between two measurements of the load.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Plans, for as long as the host runs.
+pub(crate) async fn run(inner: Arc<Inner>) {
+    let mut meter = LoadMeter::default();
+    let mut measured: Option<Instant> = None;
+    let mut is_odd_round = false;
+    while inner.pause(ROUND_INTERVAL).await {
+        silence::advance(&inner, ROUND_INTERVAL);
+        let lost = silence::lost_nodes(&inner);
+        is_odd_round = !is_odd_round;
+        if is_odd_round {
+            metrics::set_placement(status::moving_groups(&inner), lost.len());
+        }
+        let leads = inner
+            .meta()
+            .is_some_and(|meta| meta.replica.role().is_ready_leader);
+        if !leads || inner.format.applied() < Format::TARGETS || !bootstrap::is_created(&inner) {
+            (meter, measured) = (LoadMeter::default(), None);
+            continue;
+        }
+        let mut balance = Balance::Counts;
+        if measured.is_none_or(|at| at.elapsed() >= MEASURE_INTERVAL.min(inner.tuning.load_window))
+        {
+            measured = Some(Instant::now());
+            if meter.measure(&inner).await {
+                balance = Balance::CountsAndLoad;
+            }
+        }
+        for command in commands(&inner, &meter, &lost, balance) {
+            tracing::info!(?command, "the planner changes the cluster");
+            if let Err(error) = meta_change::propose(&inner, command).await {
+                tracing::warn!(%error, "the planner's change was not made");
+                break;
+            }
+        }
+    }
+}
+
+/// The changes of one round.
+fn commands(
+    inner: &Inner,
+    meter: &LoadMeter,
+    lost: &BTreeSet<NodeId>,
+    balance: Balance,
+) -> Vec<MetaCommand> {
+    let (map, Some(meta)) = (inner.map(), inner.meta()) else {
+        return Vec::new();
+    };
+    let states = node_states(inner, &map, lost);
+    let node = |(id, record): (&NodeId, &NodeRecord)| {
+        Some(PlanNode {
+            id: *id,
+            zone: record.address.zone.clone(),
+            state: *states.get(id)?,
+            free_bytes: meter.free_bytes(*id),
+        })
+    };
+    let group = |id: GroupId| PlanGroup {
+        id,
+        replicas: map.replicas.get(&id).cloned().unwrap_or_default(),
+        target: inner.target(id),
+        load: meter.load(id),
+    };
+    let mut targets = Vec::new();
+    let mut all_nodes = Vec::new();
+    for (region, record) in &map.regions {
+        let of_region = map.nodes.iter().filter(|(_, it)| it.region == *region);
+        let nodes: Vec<PlanNode> = of_region.filter_map(node).collect();
+        let shards: Vec<PlanGroup> = shard_groups(*region, record.shards).map(group).collect();
+        targets.extend(plan(&nodes, &shards, balance));
+        targets.extend(plan(
+            &nodes,
+            &[group(directory_group(*region))],
+            Balance::Counts,
+        ));
+        // The meta group must survive the loss of a region, so with several regions each is one zone for it.
+        let zone = (map.regions.len() > 1).then(|| region.get().to_string());
+        let in_zone = |node: PlanNode| PlanNode {
+            zone: zone.clone().unwrap_or(node.zone),
+            ..node
+        };
+        all_nodes.extend(nodes.into_iter().map(in_zone));
+    }
+    // The record of a new cluster has the nodes of its first region, which are not the voters.
+    let meta_group = PlanGroup {
+        replicas: meta.replica.voters(),
+        ..group(GroupId::Meta)
+    };
+    targets.extend(plan(&all_nodes, &[meta_group], Balance::Counts));
+    let limit = inner.tuning.remove_edges_after;
+    let edges = limit
+        .into_iter()
+        .flat_map(|limit| silence::silent_for(inner, NodeRole::Edge, limit));
+    let edges = edges.filter(|node| inner.phase(*node) != Some(NodePhase::Leaving));
+    let set = (!targets.is_empty()).then_some(MetaCommand::SetTargets(targets));
+    set.into_iter()
+        .chain(edges.map(|node| MetaCommand::Leave { node }))
+        .collect()
+}
+
+/// What the planner may do with each node that stores sessions.
+fn node_states(
+    inner: &Inner,
+    map: &MetaState,
+    lost: &BTreeSet<NodeId>,
+) -> BTreeMap<NodeId, NodeState> {
+    let answering = placement::recently_answering(inner);
+    let waiting = waiting_for_replacement(map, lost, &answering);
+    let peers = inner.peers.lock();
+    let is_full = |node: NodeId| match node == inner.me {
+        true => inner.space.is_short(),
+        false => peers.get(&node).is_some_and(|peer| peer.is_disk_short),
+    };
+    let state = |node: NodeId, phase: NodePhase| match phase {
+        NodePhase::Leaving => NodeState::Leaving,
+        NodePhase::Draining | NodePhase::Retiring => NodeState::Draining,
+        NodePhase::Active if lost.contains(&node) && !waiting.contains(&node) => NodeState::Lost,
+        NodePhase::Active if !answering.contains(&node) => NodeState::Silent,
+        NodePhase::Active if is_full(node) => NodeState::Full,
+        NodePhase::Active => NodeState::Open,
+    };
+    let stores = map
+        .nodes
+        .iter()
+        .filter(|(_, it)| it.role == NodeRole::Store);
+    stores
+        .map(|(node, it)| (*node, state(*node, it.phase)))
+        .collect()
+}
+
+/// The lost nodes that wait while another one of their region is replaced. A group without a majority cannot replace a
+/// voter, so it keeps no node waiting.
+fn waiting_for_replacement(
+    map: &MetaState,
+    lost: &BTreeSet<NodeId>,
+    answering: &BTreeSet<NodeId>,
+) -> BTreeSet<NodeId> {
+    let can_replace = |voters: &&Vec<NodeId>| {
+        voters
+            .iter()
+            .filter(|node| answering.contains(node))
+            .count()
+            * 2
+            > voters.len()
+    };
+    let has_work = |node: &&NodeId| {
+        map.replicas
+            .values()
+            .filter(can_replace)
+            .any(|voters| voters.contains(node))
+    };
+    let mut busy: BTreeSet<RegionId> = BTreeSet::new();
+    let is_later = |node: &&NodeId| {
+        map.nodes
+            .get(node)
+            .is_some_and(|it| !busy.insert(it.region))
+    };
+    lost.iter()
+        .filter(has_work)
+        .filter(is_later)
+        .copied()
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::meta::NodeAddress;
+
+    use super::*;
+    use crate::testing::{region, shard};
+
+    #[test]
+    fn a_second_lost_node_waits_only_while_the_first_can_be_replaced() {
+        let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
+        let set = |of: &[u64]| ids(of).into_iter().collect::<BTreeSet<_>>();
+        let mut map = MetaState::default();
+        for node in ids(&[1, 2, 3, 4, 5]) {
+            let record = NodeRecord {
+                region: region(),
+                address: NodeAddress::default(),
+                phase: NodePhase::Active,
+                role: NodeRole::Store,
+            };
+            map.nodes.insert(node, record);
+        }
+        map.replicas.insert(shard(0), ids(&[1, 2, 3]));
+        map.replicas.insert(shard(1), ids(&[2, 3, 4]));
+        let waiting =
+            |map: &MetaState| waiting_for_replacement(map, &set(&[1, 2]), &set(&[3, 4, 5]));
+        assert_eq!(waiting(&map), set(&[]));
+        map.replicas.insert(shard(2), ids(&[1, 4, 5]));
+        assert_eq!(waiting(&map), set(&[2]));
+    }
+}
