@@ -61,6 +61,7 @@ impl Hooks {
         ClusterStatus {
             // Two clusters that run at the same time need different names.
             cluster: admin.clone(),
+            placement: Vec::new(),
             node: NODE,
             region,
             shards: SHARDS,
