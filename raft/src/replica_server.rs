@@ -2,7 +2,7 @@
 //!
 //! Appends from one node are passed to openraft in the order in which they arrive, without waiting for each other's
 //! sync. Each other call has a task of its own. Votes are refused while the vote gate is closed (`lease.rs`), and while
-//! a replica that returns to this node lacks what the deleted one had (`host/departure.rs`).
+//! a replica that returns to this node lacks what the deleted one had (`host/departure/`).
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

@@ -19,7 +19,7 @@
 //! | `retained.rs`, `retained_log.rs` | replicas and logs of the ids that this node had before a rebuild |
 //! | `planner.rs`, `load.rs`, `silence.rs` | where each group should be; what groups cost; which nodes are lost |
 //! | `placement.rs`, `copies.rs` | moving replicas to the nodes that should have them, one step at a time |
-//! | `departure.rs`, `release.rs` | deleting a replica that has moved away, once its leader allows it |
+//! | `departure/`, `release.rs` | deleting a replica that has moved away, once its leader allows it |
 //! | `catch_up.rs` | whether a restarted node has caught up |
 //! | `scrub.rs`, `compact.rs` | reading all stored data to find damage; rewriting the state when an operator asks |
 //! | `purge_erased.rs` | removing erased keys from the disk |

@@ -206,7 +206,7 @@ pub(super) fn view(inner: &Inner, replica: &Replica) -> GroupView {
     let committed =
         metrics.committed_membership_config.log_id() == metrics.membership_config.log_id();
     let last = metrics.last_log_index.unwrap_or(0);
-    // A learner that returns to a node may vote only once it has the entry that added it (`departure.rs`).
+    // A learner that returns to a node may vote only once it has the entry that added it (`departure/`).
     let added = metrics.membership_config.log_id().map_or(0, |id| id.index);
     let is_learner = |node: u64| membership.learner_ids().any(|learner| learner == node);
     let near = |node: u64, matched: u64| {

@@ -1,4 +1,4 @@
-//! The question whether a replica may be deleted, and the leader's answer (`departure.rs`).
+//! The question whether a replica may be deleted, and the leader's answer (`departure/`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What this node remembers of the replicas that it has deleted (`host/departure.rs`).
+//! What this node remembers of the replicas that it has deleted (`host/departure/`).
 //!
 //! It must not be lost: like a vote, it keeps the node from contradicting itself. A node with a damaged file is rebuilt.
 

@@ -244,3 +244,6 @@ async fn save(
     inner.departures.saved.lock().insert(group, departure);
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

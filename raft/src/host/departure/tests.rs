@@ -1,0 +1,209 @@
+//! Tests of replicas that leave a node which stays, and return to it.
+
+use std::path::Path;
+
+use model::id::NodeId;
+use storage::disk::CrashKeeps;
+use tokio::time::Instant;
+
+use super::*;
+use crate::testing::{Cluster, read, shard};
+
+const FIRST: NodeId = NodeId(1);
+const STALE: NodeId = NodeId(2);
+const SOURCE: NodeId = NodeId(3);
+const SPARE: NodeId = NodeId(4);
+const CHUNKS: u64 = 20;
+
+/// Three nodes with one shard that has some chunks, and a fourth node without it.
+async fn with_a_spare_node(seed: u64, rocksdb: Option<&Path>) -> Cluster {
+    let mut cluster = Cluster::new(seed, 3, 1);
+    cluster.rocksdb = rocksdb.map(Path::to_owned);
+    cluster.tuning.replace_after = Duration::from_secs(4);
+    cluster.start_all().await;
+    let is_newest = |cluster: &Cluster| {
+        let mut nodes = cluster.running().into_iter();
+        nodes.all(|node| cluster.host(node).status().format == Format::NEWEST.0)
+    };
+    cluster.until("the cluster is created", is_newest).await;
+    assert_eq!(cluster.admit(FIRST, None).await, SPARE);
+    cluster.until("the new node knows it", is_newest).await;
+    for id in 0..CHUNKS {
+        cluster.write(shard(0), id, b"kept").await;
+    }
+    cluster
+}
+
+fn inner(cluster: &Cluster, node: NodeId) -> &Arc<Inner> {
+    &cluster.host(node).inner
+}
+
+fn stage(cluster: &Cluster, node: NodeId) -> Option<DepartureStage> {
+    let departure = inner(cluster, node).departures.of(shard(0));
+    departure.map(|departure| departure.stage)
+}
+
+fn has_files(cluster: &Cluster, node: NodeId) -> bool {
+    let inner = inner(cluster, node);
+    let groups = inner.state.groups(&inner.folder).unwrap();
+    groups.contains(&shard(0).to_raw())
+}
+
+async fn drain(cluster: &Cluster, node: NodeId) {
+    cluster.host(FIRST).drain_node(node, false).await.unwrap();
+    let is_drained = |cluster: &Cluster| {
+        cluster
+            .host(FIRST)
+            .status()
+            .drain_progress(node.0)
+            .is_done()
+    };
+    cluster.until("it is drained", is_drained).await;
+}
+
+async fn until_stage(cluster: &Cluster, node: NodeId, wanted: DepartureStage) {
+    let is_there = |cluster: &Cluster| stage(cluster, node) == Some(wanted);
+    cluster.until("the departure gets further", is_there).await;
+}
+
+async fn until_whole(cluster: &Cluster, node: NodeId) {
+    let is_whole = |cluster: &Cluster| {
+        let replica = cluster.host(node).handle().topology.local_replica(shard(0));
+        replica.is_some_and(|replica| (0..CHUNKS).all(|id| read(&*replica, id).is_some()))
+    };
+    cluster.until("the replica has all chunks", is_whole).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_is_deleted_after_its_last_reader_and_a_crash_and_may_return() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = with_a_spare_node(91, Some(folder.path())).await;
+    let view = cluster.group(SOURCE, shard(0)).view().unwrap();
+    drain(&cluster, SOURCE).await;
+    until_whole(&cluster, SPARE).await;
+    until_stage(&cluster, SOURCE, DepartureStage::Deleting).await;
+    let departure = inner(&cluster, SOURCE).departures.of(shard(0)).unwrap();
+    delete(inner(&cluster, SOURCE), shard(0), departure)
+        .await
+        .unwrap();
+    assert!(has_files(&cluster, SOURCE), "a reader has them open");
+
+    cluster.kill(SOURCE, CrashKeeps::Nothing).await;
+    drop(view);
+    cluster.start(SOURCE).await.unwrap();
+    assert!(inner(&cluster, SOURCE).open_replica(shard(0)).is_none());
+    until_stage(&cluster, SOURCE, DepartureStage::Deleted).await;
+    assert!(!has_files(&cluster, SOURCE));
+
+    cluster.host(FIRST).undrain_node(SOURCE).await.unwrap();
+    drain(&cluster, SPARE).await;
+    until_whole(&cluster, SOURCE).await;
+    until_stage(&cluster, SPARE, DepartureStage::Deleted).await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_returning_replica_elects_no_node_that_has_missed_the_move() {
+    let mut cluster = with_a_spare_node(92, None).await;
+    until_whole(&cluster, STALE).await;
+    cluster.isolate(STALE);
+    drain(&cluster, SOURCE).await;
+    until_stage(&cluster, SOURCE, DepartureStage::Deleted).await;
+    cluster.write(shard(0), CHUNKS, b"acknowledged").await;
+
+    // These two are a majority of the voters that the stale node knows. It gives the new replica its own log.
+    cluster.isolate(SOURCE);
+    cluster.net.heal(STALE, SOURCE);
+    cluster.net.heal(SOURCE, STALE);
+    groups::open(inner(&cluster, SOURCE), shard(0))
+        .await
+        .unwrap();
+    let later = Instant::now() + Duration::from_secs(4);
+    let has_no_leader = |cluster: &Cluster| {
+        assert!(!cluster.group(STALE, shard(0)).is_leader());
+        Instant::now() >= later
+    };
+    cluster
+        .until("several elections later", has_no_leader)
+        .await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_node_is_replaced_and_keeps_its_replica_until_a_majority_holds_all_of_it() {
+    let mut cluster = with_a_spare_node(93, None).await;
+    until_whole(&cluster, SOURCE).await;
+    cluster.kill(SOURCE, CrashKeeps::Nothing).await;
+    let is_lost = |cluster: &Cluster| {
+        cluster
+            .host(FIRST)
+            .status()
+            .nodes
+            .iter()
+            .any(|node| node.lost)
+    };
+    cluster.until("it counts as lost", is_lost).await;
+    let is_replaced = |cluster: &Cluster| {
+        let placement = cluster.host(FIRST).status().placement;
+        placement.iter().all(|group| group.replicas == [1, 2, 4])
+    };
+    cluster
+        .until("all groups have replaced it", is_replaced)
+        .await;
+
+    // The node learns of the move, while two of the shard's three voters are closed.
+    for node in [STALE, SPARE] {
+        inner(&cluster, node)
+            .departures
+            .under_way
+            .lock()
+            .insert(shard(0));
+        assert!(groups::close(inner(&cluster, node), shard(0)).await);
+    }
+    cluster.start(SOURCE).await.unwrap();
+    let knows = |cluster: &Cluster| !groups::is_listed(inner(cluster, SOURCE), shard(0));
+    cluster.until("it knows of the move", knows).await;
+    let later = Instant::now() + CHECK_INTERVAL * 3;
+    cluster
+        .until("some checks later", |_| Instant::now() >= later)
+        .await;
+    assert_eq!(stage(&cluster, SOURCE), None);
+
+    inner(&cluster, SPARE).departures.cancel(shard(0));
+    groups::open(inner(&cluster, SPARE), shard(0))
+        .await
+        .unwrap();
+    until_stage(&cluster, SOURCE, DepartureStage::Deleted).await;
+    assert!(!has_files(&cluster, SOURCE));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_erasure_waits_until_the_log_has_no_entries_of_a_deleted_replica() {
+    let mut cluster = with_a_spare_node(94, None).await;
+    drain(&cluster, SOURCE).await;
+    until_stage(&cluster, SOURCE, DepartureStage::Deleted).await;
+    let purged =
+        |cluster: &Cluster| purge_erased::purged_erasures(inner(cluster, SOURCE), shard(0));
+    assert_eq!(purged(&cluster), Some(0));
+    cluster
+        .until("nothing is left", |cluster| purged(cluster).is_none())
+        .await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_outage_of_a_whole_region_makes_no_node_lost() {
+    let mut cluster = with_a_spare_node(95, None).await;
+    cluster.isolate(FIRST);
+    let later = Instant::now() + cluster.tuning.replace_after + Duration::from_secs(3);
+    cluster
+        .until("the time is over", |_| Instant::now() >= later)
+        .await;
+    let lost = |node| -> Vec<u64> {
+        let nodes = cluster.host(node).status().nodes.into_iter();
+        nodes.filter(|node| node.lost).map(|node| node.id).collect()
+    };
+    assert_eq!((lost(FIRST), lost(STALE)), (Vec::new(), vec![FIRST.0]));
+    cluster.stop_all().await;
+}
