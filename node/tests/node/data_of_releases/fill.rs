@@ -220,6 +220,7 @@ pub(super) async fn december(one: &mut Filled<'_>, now: u64) {
     let once = one.nodes.ask(once.with("idempotency-key", "order-7")).await;
     let id = once.success()["id"].as_str().expect("an id").to_owned();
     one.known.sessions.insert("once".to_owned(), id);
+    save_by_name(one).await;
     exceed_retained_bytes(one).await;
     one.make_tenant("closed", json!({"plan": "payg"})).await;
     one.store("closed", "closed", json!({})).await;
@@ -239,6 +240,15 @@ pub(super) async fn december(one: &mut Filled<'_>, now: u64) {
         (answer.status == 410).then_some(())
     })
     .await;
+}
+
+async fn save_by_name(one: &mut Filled<'_>) {
+    let path = format!("{SESSIONS}/@github");
+    let named = one
+        .act("acme", Method::PUT, &path, json!({"name": "named"}))
+        .await;
+    let id = named["id"].as_str().expect("an id").to_owned();
+    one.known.sessions.insert("named".to_owned(), id);
 }
 
 /// Deletes more sessions than the tenant's limit of stored bytes permits to restore. The oldest of them are removed for

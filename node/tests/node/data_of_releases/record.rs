@@ -17,12 +17,13 @@ const LONGEST_TEXT: usize = 4096;
 const VARIABLE_MEMBERS: [&str; 3] = ["requestId", "forecast", "calls"];
 
 /// Requests about each tenant, with its owner's key. The months are those of [`super::write`].
-const OF_TENANT: [&str; 14] = [
+const OF_TENANT: [&str; 15] = [
     "/api/v2/tenant",
     "/api/v2/keys",
     "/api/v2/audit",
     "/api/v2/sessions",
     "/api/v2/sessions?tag=shop",
+    "/api/v2/sessions/@github",
     "/api/v2/sessions?name=Gr%C3%BC%C3%9Fe%20%F0%9F%91%8B",
     "/api/v2/conflicts",
     "/api/v2/usage?from=2026-11-01&to=2026-12-19",
