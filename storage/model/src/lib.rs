@@ -15,6 +15,7 @@
 //! | [`placement`] | the shard and group of a session |
 //! | [`leadership`] | which voter of a group should lead it |
 //! | [`rebalance`] | the steps from the present replicas to the wanted ones |
+//! | [`scale`] | how many nodes and edges a load needs |
 //! | [`state`], [`codec`], [`format`](mod@format) | the keys of stored values, their encoding, and the formats |
 //! | [`service`] | the interface between gateway and store |
 //! | [`status`] | the schema of a cluster's status |
@@ -56,6 +57,7 @@ pub mod meta;
 pub mod name;
 pub mod placement;
 pub mod rebalance;
+pub mod scale;
 pub mod service;
 pub mod shard;
 pub mod state;
