@@ -98,7 +98,8 @@ pspd profile ls
 pspd profile rm prod
 pspd completions bash > ~/.local/share/bash-completion/completions/pspd
 pspd completions zsh > ~/.zfunc/_pspd
-pspd completions fish > ~/.config/fish/completions/pspd.fish"#;
+pspd completions fish > ~/.config/fish/completions/pspd.fish
+pspd manual --out ~/.local/share/man/man1"#;
 
 /// Adds the examples to a command and to all commands below it. `path` is empty for the program, else as in
 /// ` session ls`.

@@ -4,6 +4,7 @@ pub(crate) mod backup;
 mod cluster;
 mod dev;
 mod examples;
+mod manual;
 pub(crate) mod profile;
 pub(crate) mod recover;
 pub(crate) mod session;
@@ -75,6 +76,12 @@ enum Command {
     Completions {
         /// The shell.
         shell: Shell,
+    },
+    /// Write a manual page for each command.
+    Manual {
+        /// Folder of the pages. It is created if it is missing.
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
     },
 }
 
@@ -175,6 +182,7 @@ pub(crate) fn run() -> Result<(), Problem> {
             clap_complete::generate(shell, &mut without_hidden(&command()), "pspd", &mut script);
             console::out(&script).or_problem(Exit::Failed, || "cannot write the script".to_owned())
         }
+        Command::Manual { out } => manual::write(command(), &out),
     }
 }
 

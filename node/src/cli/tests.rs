@@ -103,6 +103,34 @@ fn every_command_has_examples_and_each_example_parses() {
     check_examples(&command(), &[]);
 }
 
+fn check_pages(of: &clap::Command, name: &str, folder: &std::path::Path) {
+    let page = std::fs::read_to_string(folder.join(format!("{name}.1"))).expect(name);
+    let page = page.replace("\\-", "-");
+    assert!(page.contains(".SH EXAMPLES\n.nf\n"), "{page}");
+    assert!(!page.contains("--internal"), "{page}");
+    let shown = of.get_arguments().filter(|it| !it.is_hide_set());
+    for option in shown.filter_map(clap::Arg::get_long) {
+        assert!(page.contains(&format!("--{option}")), "{name}: {option}");
+    }
+    for below in of.get_subcommands() {
+        let name = format!("{name}-{}", below.get_name());
+        assert!(page.contains(&format!("{name}(1)")), "{page}");
+        check_pages(below, &name, folder);
+    }
+}
+
+#[test]
+fn every_command_has_a_manual_page_with_its_options_and_examples() {
+    let folder = tempfile::tempdir().unwrap();
+    let pages = folder.path().join("man1");
+    manual::write(command(), &pages).unwrap();
+    check_pages(&command(), "pspd", &pages);
+    let save = std::fs::read_to_string(pages.join("pspd-session-save.1")).unwrap();
+    assert!(save.contains("PSP_ENDPOINT"), "{save}");
+    let problem = manual::write(command(), &pages.join("pspd.1")).unwrap_err();
+    assert_eq!(problem.exit(), Exit::Failed);
+}
+
 #[test]
 fn a_timeout_is_seconds_or_has_a_unit() {
     let millis = |text| target::timeout(text).map(|time| time.as_millis());
