@@ -1,8 +1,36 @@
 //! The planner: decides which nodes should have the replicas of each group, and which should lead it. It is a pure
 //! function over all groups of a region.
+//!
+//! It starts from the present targets, and changes one only for a reason. The reasons are, by priority:
+//!
+//! 1. A group has the right number of voters, on nodes that stay (`copies.rs`).
+//! 2. Its voters are spread over the zones (`copies.rs`).
+//! 3. The nodes have equally many replicas, as far as the zones allow (`even.rs`).
+//! 4. The nodes lead equally many groups (`leaders.rs`, `even.rs`).
+//! 5. No node has much more measured load than the others (`load.rs`).
+//!
+//! The targets tell whether there is a reason; the actual replicas tell which change is the cheapest. So a plan stays
+//! the same while it is carried out.
 
+#![expect(
+    clippy::indexing_slicing,
+    clippy::arithmetic_side_effects,
+    reason = "indices are positions in the layout's own lists, and sums of measured values saturate or have 128 bits"
+)]
+
+mod copies;
+mod even;
+mod layout;
+mod leaders;
+mod load;
+
+use self::layout::Layout;
 use crate::id::{GroupId, NodeId};
 use crate::meta::GroupTarget;
+
+/// Most rounds over the replicas in one call. A round can free disk space that an earlier decision lacked, so rounds
+/// repeat until one changes nothing. That is usually the second.
+const MAX_ROUNDS: usize = 8;
 
 /// What the planner may do with a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,11 +97,37 @@ pub enum Balance {
 }
 
 /// The targets that should change.
+///
+/// A group without a target counts as having its replicas and their preferred leader as one. A target that names a
+/// node outside `nodes` is replaced.
 #[must_use]
 pub fn plan(
-    _nodes: &[PlanNode],
-    _groups: &[PlanGroup],
-    _balance: Balance,
+    nodes: &[PlanNode],
+    groups: &[PlanGroup],
+    balance: Balance,
 ) -> Vec<(GroupId, GroupTarget)> {
-    Vec::new()
+    let mut layout = Layout::new(nodes, groups);
+    even_counts(&mut layout);
+    if balance == Balance::CountsAndLoad && layout.is_at_rest() && load::swap(&mut layout) {
+        even_counts(&mut layout);
+    }
+    layout.changed_targets(groups)
+}
+
+fn even_counts(layout: &mut Layout) {
+    for _ in 0..MAX_ROUNDS {
+        let before = layout.edits;
+        copies::repair(layout);
+        even::cancel_moves(layout);
+        // A silent node may return or be lost. Either changes what is even, and its groups have no voter to spare.
+        if !layout.has_silent_voter() {
+            copies::spread_over_zones(layout);
+            even::replicas(layout);
+        }
+        if layout.edits == before {
+            break;
+        }
+    }
+    leaders::appoint(layout);
+    even::leaderships(layout);
 }
