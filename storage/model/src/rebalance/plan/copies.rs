@@ -96,7 +96,7 @@ fn most_dispensable(layout: &Layout, group: usize, voters: &[usize]) -> Option<u
 
 /// The open node that is the best addition to these voters.
 fn best_taker(layout: &Layout, group: usize, voters: &[usize]) -> Option<usize> {
-    let mut best = None;
+    let mut best: Option<(usize, bool, usize, usize)> = None;
     for open in &layout.open_by_zone {
         let crowd = layout.in_zone(voters, layout.nodes[open[0]].zone);
         if best.is_some_and(|(least, ..)| least < crowd) {

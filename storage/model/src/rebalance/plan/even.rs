@@ -8,8 +8,6 @@ use super::layout::{Layout, Move};
 
 /// How many more of a node's groups are tried for an emptier taker, once a taker is found.
 const LOOK_AHEAD: usize = 32;
-/// A prime that scatters the groups that a node gives away, so that moves do not queue up in a few groups.
-const SCATTER: usize = 7919;
 
 /// What the nodes of a chain pass on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -172,7 +170,7 @@ impl Search<'_> {
 
     fn offer_replicas(&mut self, from: usize, groups: &[usize]) -> Option<Move> {
         let layout = self.layout;
-        let start = (self.most * SCATTER + from).checked_rem(groups.len())?;
+        let start = scatter(self.most, from).checked_rem(groups.len())?;
         let mut best: Option<Move> = None;
         // Only nodes with fewer replicas than this can be better than `best`.
         let mut limit = usize::MAX;
@@ -232,4 +230,11 @@ impl Search<'_> {
         let best = self.reached[first..].iter().copied().min_by_key(count);
         best.filter(|step| count(step) + 2 <= self.most)
     }
+}
+
+/// Where a node with `count` replicas begins to look for one to give away (Fibonacci hashing). If all began at the same
+/// place, moves would queue up in a few groups, and nodes would share too many groups to relieve each other.
+fn scatter(count: usize, node: usize) -> usize {
+    let seed = ((count as u64) << 20) + node as u64;
+    usize::try_from(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40).unwrap_or(0)
 }

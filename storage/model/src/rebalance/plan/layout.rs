@@ -52,8 +52,9 @@ pub(super) struct Group {
     pub(super) has_quorum: bool,
     /// Whether the target that it came with names an unknown node.
     is_stale: bool,
-    /// Whether its voters were edited. The edits may cancel each other.
-    is_edited: bool,
+    /// Counts the changes of its voters. They may cancel each other.
+    edits: usize,
+    /// The leader that it came with.
     first_leader: Option<usize>,
 }
 
@@ -137,7 +138,7 @@ impl Layout {
             leader,
             load: given.load,
             is_stale,
-            is_edited: false,
+            edits: 0,
             first_leader: leader,
         };
         for &voter in &group.voters {
@@ -195,7 +196,7 @@ impl Layout {
     pub(super) fn add_voter(&mut self, group: usize, node: usize) {
         let entry = &mut self.groups[group];
         entry.voters.push(node);
-        entry.is_edited = true;
+        entry.edits += 1;
         enter(&mut self.nodes[node], node, entry, group);
         self.edits += 1;
     }
@@ -203,7 +204,7 @@ impl Layout {
     pub(super) fn remove_voter(&mut self, group: usize, node: usize) {
         let (entry, giver) = (&mut self.groups[group], &mut self.nodes[node]);
         remove(&mut entry.voters, node);
-        entry.is_edited = true;
+        entry.edits += 1;
         if entry.holders.contains(&node) {
             remove(&mut giver.staying, group);
         } else {
@@ -243,7 +244,7 @@ impl Layout {
     pub(super) fn changed_targets(&self, given: &[PlanGroup]) -> Vec<(GroupId, GroupTarget)> {
         let changed = |group: &Group, given: &PlanGroup| {
             let is_due = group.is_stale || group.leader != group.first_leader;
-            if !is_due && !group.is_edited {
+            if !is_due && group.edits == 0 {
                 return None;
             }
             let mut voters: Vec<NodeId> =

@@ -131,3 +131,6 @@ fn even_counts(layout: &mut Layout) {
     leaders::appoint(layout);
     even::leaderships(layout);
 }
+
+#[cfg(test)]
+mod tests;
