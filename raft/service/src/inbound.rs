@@ -55,8 +55,13 @@ impl Inner {
         let reply = self.answer_request(&local, request, from).await?;
         // A remote watch polls again and again for a version that it knows. The session does not move for that.
         let is_use = !matches!(reply, Reply::Read(ReadReply::Unchanged { .. }));
-        if let Some(key) = key.filter(|_| is_use && local.is_leader()) {
-            self.note_remote_use(from, key);
+        match key.filter(|_| is_use) {
+            Some(key) if local.is_leader() => self.note_remote_use(from, key),
+            // A node of this region without a replica may read from any other one.
+            Some(key) if self.region_of(from) == Some(self.region) => {
+                self.note_local_use(group, key);
+            }
+            _ => {}
         }
         Ok(reply)
     }
@@ -112,6 +117,12 @@ impl Inner {
                 Ok(Reply::Read(
                     self.read_here(local, &request, deadline).await?,
                 ))
+            }
+            Request::ReadCopy(request, alone) => {
+                let reply = self.read_own_copy(local, &request, alone).await?;
+                reply
+                    .map(Reply::Read)
+                    .ok_or(TryError::NotReady(NotReadyReason::Stale))
             }
             Request::Count(tenant, timeout) => {
                 let count = self.count_here(local, tenant, until(timeout)).await?;

@@ -333,6 +333,8 @@ impl EventSink for Service {
     }
 
     fn snapshot_installed(&self, group: GroupId) {
+        // No event says which of the group's sessions are deleted.
+        self.inner.cache.clear();
         self.inner.hub.replaced(group);
     }
 }

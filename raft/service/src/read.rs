@@ -467,7 +467,7 @@ async fn wait_for_version(
 }
 
 /// Adds the time of a call to the age of its answer.
-fn add_age(mut reply: ReadReply, by: Duration) -> ReadReply {
+pub(crate) fn add_age(mut reply: ReadReply, by: Duration) -> ReadReply {
     let (ReadReply::Found { staleness, .. } | ReadReply::Unchanged { staleness, .. }) = &mut reply;
     if let Some(staleness) = staleness {
         *staleness = staleness.saturating_add(by);

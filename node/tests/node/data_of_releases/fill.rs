@@ -211,16 +211,7 @@ pub(super) async fn december(one: &mut Filled<'_>, now: u64) {
         let body = json!({"name": name, "timestamps": {"expires": expires}});
         one.store("acme", name, body).await;
     }
-    let once = Ask::new(
-        &one.known.keys["acme"],
-        Method::POST,
-        SESSIONS,
-        json!({"name": "once"}),
-    );
-    let once = one.nodes.ask(once.with("idempotency-key", "order-7")).await;
-    let id = once.success()["id"].as_str().expect("an id").to_owned();
-    one.known.sessions.insert("once".to_owned(), id);
-    save_by_name(one).await;
+    save_once_and_by_name(one).await;
     exceed_retained_bytes(one).await;
     one.make_tenant("closed", json!({"plan": "payg"})).await;
     one.store("closed", "closed", json!({})).await;
@@ -242,7 +233,17 @@ pub(super) async fn december(one: &mut Filled<'_>, now: u64) {
     .await;
 }
 
-async fn save_by_name(one: &mut Filled<'_>) {
+/// Saves a session with an idempotency key, and one by a name.
+async fn save_once_and_by_name(one: &mut Filled<'_>) {
+    let once = Ask::new(
+        &one.known.keys["acme"],
+        Method::POST,
+        SESSIONS,
+        json!({"name": "once"}),
+    );
+    let once = one.nodes.ask(once.with("idempotency-key", "order-7")).await;
+    let id = once.success()["id"].as_str().expect("an id").to_owned();
+    one.known.sessions.insert("once".to_owned(), id);
     let path = format!("{SESSIONS}/@github");
     let named = one
         .act("acme", Method::PUT, &path, json!({"name": "named"}))

@@ -218,9 +218,11 @@ impl Inner {
         self.failover.continuity.is_unclear()
     }
 
-    /// Whether this node has served its region without a break, and no other region has taken over.
+    /// Whether this node has served its region without a break, and no other region has taken over. A node
+    /// without replicas knows that only from others, and two of them must not confirm it to each other for ever.
     pub(crate) fn knows_region_state(&self) -> bool {
-        !self.is_taken_by_operator() && self.failover.continuity.is_unbroken()
+        let has_replicas = self.local_shards().is_ok_and(|shards| !shards.is_empty());
+        has_replicas && !self.is_taken_by_operator() && self.failover.continuity.is_unbroken()
     }
 
     /// How much older a local read of a session without a lease may be than its replica says, because another region

@@ -372,7 +372,13 @@ impl Inner {
             let until = self.try_deadline(deadline, 0);
             let request = request(Self::time_left(until)?);
             let error = match self.ask(links, node, group, request, until).await {
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => {
+                    if !avoid.is_empty() {
+                        // So that the next request does not try the others again.
+                        self.learn_leader(group, Some(node));
+                    }
+                    return Ok(reply);
+                }
                 Err(RemoteCallError::Failed(error)) if !error.may_retry() => return Err(error),
                 Err(error) => error.into_read_error(),
             };

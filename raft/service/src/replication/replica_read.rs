@@ -1,4 +1,4 @@
-//! Local reads of sessions that live in other regions, from the copies that this node has, and the age of these copies.
+//! Local reads of sessions that live in other regions, from the copies in this region, and the age of these copies.
 //!
 //! While copies are read, this node asks the shards that they come from for the number of their last change, twice a
 //! second. A copy that includes this change is as old as the question. This needs no clock but this node's own.
@@ -7,6 +7,7 @@
 //! [`MAX_CLOCK_DIFFERENCE`], by which these may differ.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -19,12 +20,16 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::Inner;
 use crate::error::{NotReadyReason, TryError};
-use crate::read::{Coverage, covers};
-use crate::route::Links;
+use crate::read::{Coverage, add_age, covers};
+use crate::route::{Links, RemoteCallError, Target};
 use crate::view::View;
-use crate::wire::{Query, QueryReply};
+use crate::wire::{Query, QueryReply, Reply, Request};
 use raft::log_time::TimeStatus;
+use raft::shard::ShardGroup;
 
+/// How many nodes of its region a node without a replica asks for a copy, and how long each has to answer.
+const NEIGHBORS_ASKED: usize = 2;
+const NEIGHBOR_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two queries to a shard.
 const QUERY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a shard has to answer.
@@ -95,8 +100,8 @@ impl ReplicaAges {
 }
 
 impl Inner {
-    /// Answers a local read from the copy on this node, if that is good enough. `alone` if the session's home region
-    /// does not answer.
+    /// Answers a local read from the copy in this region, if that is good enough. `alone` if the session's home
+    /// region does not answer.
     pub(crate) async fn read_replica(
         &self,
         links: &Links,
@@ -111,10 +116,58 @@ impl Inner {
         }
         let key = SessionKey::new(request.tenant, request.session);
         let here = Self::group_in_region(links, key.session, self.region)?;
-        let Some(replica) = links.directory.local_replica(here) else {
+        if let Some(replica) = links.directory.local_replica(here) {
+            return self.read_own_copy(&replica, request, alone).await;
+        }
+        // An edge may be far from its region, so it asks the session's home at once.
+        if links.directory.is_edge()
+            || self.group_of(links, key.session)? == here
+            || self.tenant_replication(key.tenant)?.mode == ReplicationMode::None
+        {
             return Ok(None);
-        };
-        let view = View::of(&replica)?;
+        }
+        self.read_neighbors_copy(links, here, request, alone).await
+    }
+
+    /// Asks the nodes that have a replica of `here`, until one of them answers.
+    async fn read_neighbors_copy(
+        &self,
+        links: &Links,
+        here: GroupId,
+        request: &ReadRequest,
+        alone: bool,
+    ) -> Result<Option<ReadReply>, TryError> {
+        let mut avoid = Vec::new();
+        for _ in 0..NEIGHBORS_ASKED {
+            let Target::Node(node) = self.leader(links, here, &mut avoid)? else {
+                break;
+            };
+            let (asked, read) = (Instant::now(), Request::ReadCopy(request.clone(), alone));
+            let deadline = asked + NEIGHBOR_TIMEOUT.min(request.timeout / 4);
+            match self.ask(links, node, here, read, deadline).await {
+                Ok(Reply::Read(reply)) => {
+                    self.learn_leader(here, Some(node));
+                    return Ok(Some(add_age(reply, asked.elapsed())));
+                }
+                Err(RemoteCallError::NotSent | RemoteCallError::Lost) => avoid.push(node),
+                Ok(_) | Err(RemoteCallError::Failed(_)) => break,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Like [`Self::read_replica`], from the copy that this replica has.
+    pub(crate) async fn read_own_copy(
+        &self,
+        replica: &Arc<dyn ShardGroup>,
+        request: &ReadRequest,
+        alone: bool,
+    ) -> Result<Option<ReadReply>, TryError> {
+        let (links, key) = (
+            &self.links()?,
+            SessionKey::new(request.tenant, request.session),
+        );
+        let view = View::of(replica)?;
         let Some(Record::Replica(copied)) = Record::load(&view, key.tenant, key.session)? else {
             return Ok(None);
         };

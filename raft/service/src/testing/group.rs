@@ -125,6 +125,11 @@ impl FakeGroup {
         nodes
     }
 
+    /// Deletes a node's replica.
+    pub(super) fn remove_replica(&self, node: NodeId) {
+        self.state.lock().replicas.remove(&node);
+    }
+
     /// Adds a fault for a later proposal.
     pub fn fault(&self, fault: Fault) {
         self.state.lock().faults.push_back(fault);

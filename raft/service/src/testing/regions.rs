@@ -392,6 +392,14 @@ impl FakeRegions {
         self.run(node_of(region));
     }
 
+    /// Leaves a region's shards to its second node.
+    pub fn drain_first(&self, region: RegionId) {
+        for id in placement::shard_groups(region, SHARDS) {
+            self.cluster.groups[&id].lead(Some(peer_of(region)));
+            self.cluster.groups[&id].remove_replica(node_of(region));
+        }
+    }
+
     /// Pauses a region's node, as SIGSTOP does.
     pub fn pause(&self, region: RegionId) {
         let down = |links: &Links| links.fail(region, region);

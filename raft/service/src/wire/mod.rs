@@ -67,6 +67,9 @@ pub(super) enum Request {
     WriteNamed(WriteRequest, Box<NameCheck>, Duration),
     /// Return the binding of a name, after a swap for which the node must lead the group. Since format 11.
     Binding(BindingRequest, Duration),
+    /// Read a session from the group's copy of it. The flag says that its home region does not answer. A program before
+    /// 0.7.0 does not understand it, which counts as having no copy.
+    ReadCopy(ReadRequest, bool),
 }
 
 /// A query of a group's state.
@@ -305,6 +308,7 @@ impl Request {
             Self::Write(request, _) | Self::WriteNamed(request, ..) => body_bytes(&request.op),
             Self::Propose(command, _) => command.weight(),
             Self::Read(_)
+            | Self::ReadCopy(..)
             | Self::Count(..)
             | Self::List(_)
             | Self::Query(..)

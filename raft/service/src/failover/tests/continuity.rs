@@ -183,3 +183,13 @@ async fn a_region_that_is_cut_off_goes_on_serving_what_only_an_operator_may_have
     assert_eq!(serves, Ok(()));
     users.must_serve(session).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_replicas_does_not_vouch_for_its_region() {
+    let wanted = replication(ReplicationMode::Geo, FailoverMode::Manual);
+    let (users, _) = Clients::in_regions(FakeRegions::with_peers(), wanted, &[]).await;
+    let first = users.regions.service(EU);
+    assert!(first.inner.knows_region_state());
+    users.regions.drain_first(EU);
+    assert!(!first.inner.knows_region_state());
+}

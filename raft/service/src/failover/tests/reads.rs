@@ -10,7 +10,7 @@ use model::tenant::replication::{FailoverMode, ReplicationMode};
 use model::time::Clock as _;
 
 use super::{Clients, replication, until};
-use crate::testing::{AP, EU, US};
+use crate::testing::{AP, EU, FakeRegions, US};
 
 #[tokio::test(start_paused = true)]
 async fn two_reads_at_once_find_a_session_whose_remembered_home_is_wrong() {
@@ -60,4 +60,15 @@ async fn a_copy_expires_also_while_its_region_is_silent() {
     })
     .await;
     assert!(users.regions.clock.now() >= expires);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_a_replica_reads_the_copy_of_its_region() {
+    let wanted = replication(ReplicationMode::Geo, FailoverMode::Manual);
+    let (users, ids) = Clients::in_regions(FakeRegions::with_peers(), wanted, &[]).await;
+    users.until_copied(US, ids[0], "1").await;
+    users.regions.drain_first(US);
+    users.until_copied(US, ids[0], "1").await;
+    users.regions.kill(EU);
+    assert_eq!(users.local_name(US, ids[0]).await.as_deref(), Some("1"));
 }
