@@ -146,7 +146,8 @@ pub trait EventSink: Send + Sync + 'static {
     /// These events were committed in this group.
     fn committed(&self, group: GroupId, events: Vec<Event>);
 
-    /// A snapshot replaced the group's state. The events of the entries in it are not delivered.
+    /// A snapshot replaced the group's state, or the replica has moved away. The events of some entries are not
+    /// delivered.
     fn snapshot_installed(&self, group: GroupId);
 }
 

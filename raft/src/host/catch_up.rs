@@ -9,6 +9,7 @@ use std::time::Duration;
 use model::id::{GroupId, NodeId};
 
 use super::Host;
+use super::inner::PeerView;
 
 /// A replica has caught up if it has applied what its leader had committed this long ago.
 const MAX_AGE: Duration = Duration::from_secs(2);
@@ -27,7 +28,11 @@ impl Host {
         let mut led: Vec<GroupId> = Vec::new();
         for node in others {
             match inner.peers.lock().get(&node) {
-                Some(peer) if peer.answered_recently => led.extend(&peer.leads),
+                Some(PeerView {
+                    answered_recently: true,
+                    leads: Some(leads),
+                    ..
+                }) => led.extend(leads),
                 Some(peer) if peer.is_silent() => {}
                 // It is not known yet what this node leads.
                 _ => return true,
@@ -38,7 +43,7 @@ impl Host {
             let replica = &opened.replica;
             replica.is_in_service() && replica.staleness().is_none_or(|age| age > MAX_AGE)
         });
-        if !is_behind && !led.is_empty() {
+        if !is_behind {
             inner.has_caught_up.store(true, Ordering::Relaxed);
         }
         is_behind

@@ -91,7 +91,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
 
 async fn pass(inner: &Arc<Inner>) -> CompactReport {
     let mut report = CompactReport::default();
-    for opened in inner.open_replicas() {
+    for opened in inner.replicas_in_turn() {
         let (group, store) = (
             opened.replica.parts.group,
             opened.replica.parts.store.clone(),

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::inner::{Inner, OpenReplica};
 use super::{maintenance, placement};
+use crate::replica::Replica;
 
 /// A log of up to this many bytes is sent as it is.
 const SHORT_LOG_BYTES: u64 = 8 << 20;
@@ -81,7 +82,15 @@ fn is_in_progress(inner: &Inner, copy: &ShardCopy) -> bool {
     if copy.snapshot.is_some() {
         return copy.asked.elapsed() < ASKED_WITHIN;
     }
-    let view = placement::view(inner, &opened.replica);
+    is_copying(inner, &opened.replica)
+}
+
+/// Whether this replica leads, and has a learner that answers and has not caught up.
+pub(super) fn is_copying(inner: &Inner, replica: &Replica) -> bool {
+    if !replica.role().is_ready_leader {
+        return false;
+    }
+    let view = placement::view(inner, replica);
     let mut behind = view.learners.difference(&view.caught_up);
     behind.any(|node| view.answering.contains(node))
 }

@@ -77,8 +77,8 @@ pub(crate) struct PeerView {
     pub(crate) last_probe_received: Option<Instant>,
     /// The nodes that the peer reaches, as its last probe said.
     pub(crate) reachable_nodes: Vec<NodeId>,
-    /// The groups that the peer leads with a lease, as its last probe said.
-    pub(crate) leads: Vec<GroupId>,
+    /// The groups that the peer leads with a lease, as its last probe said. `None` before the first one.
+    pub(crate) leads: Option<Vec<GroupId>>,
     /// Whether the peer's disk is short of space, as its last probe said.
     pub(crate) is_disk_short: bool,
     /// For how long no node has reached the peer (`silence.rs`).
@@ -204,6 +204,15 @@ impl Inner {
 
     pub(crate) fn open_replicas(&self) -> Vec<Arc<OpenReplica>> {
         self.groups.read().values().cloned().collect()
+    }
+
+    /// The open replicas, each taken only when its turn comes. For long work, which must not keep the others from being
+    /// deleted.
+    pub(crate) fn replicas_in_turn(&self) -> impl Iterator<Item = Arc<OpenReplica>> {
+        let groups: Vec<GroupId> = self.groups.read().keys().copied().collect();
+        groups
+            .into_iter()
+            .filter_map(|group| self.open_replica(group))
     }
 
     pub(crate) fn meta(&self) -> Option<Arc<MetaReplica>> {

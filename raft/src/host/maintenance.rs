@@ -10,7 +10,7 @@ use storage::state::FlushPolicy;
 use tokio::time::Instant;
 
 use super::inner::{Inner, OpenReplica};
-use super::{address, groups, repair, upgrade};
+use super::{address, copies, groups, repair, upgrade};
 use crate::blocking::blocking;
 use crate::error::Fatal;
 use crate::group::barrier;
@@ -89,7 +89,9 @@ pub(crate) async fn limit_log(inner: Arc<Inner>) {
         for opened in inner.open_replicas() {
             metrics::set_replica(&opened.replica);
             let raw = opened.replica.parts.group.to_raw();
-            let large = opened.replica.parts.log.bytes() > inner.tuning.log_bytes;
+            let large = opened.replica.parts.log.bytes() > inner.tuning.log_bytes
+                // A new replica needs the log behind its snapshot. Without it, the copy would begin again.
+                && !copies::is_copying(&inner, &opened.replica);
             let pins = pinning.contains(&raw);
             if large || pins {
                 snapshot_and_purge(&opened, if pins { 0 } else { KEPT_ENTRIES }).await;

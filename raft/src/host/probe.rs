@@ -132,9 +132,11 @@ fn record(inner: &Arc<Inner>, from: NodeId, probe: &Probe) -> bool {
     peer.draining = probe.draining;
     peer.is_disk_short = probe.short;
     let leads = probe.leads.iter();
-    peer.leads = leads
-        .filter_map(|(raw, _)| GroupId::from_raw(*raw))
-        .collect();
+    peer.leads = Some(
+        leads
+            .filter_map(|(raw, _)| GroupId::from_raw(*raw))
+            .collect(),
+    );
     peer.sync_time = Duration::from_micros(probe.sync_micros);
     peer.timer_lateness = probe.late_percent;
     peer.reachable_nodes.clone_from(&probe.reaches);

@@ -117,9 +117,8 @@ pub(crate) async fn run(inner: Arc<Inner>) {
     let mut rest = CHECK_INTERVAL;
     while inner.pause(rest).await {
         rest = CHECK_INTERVAL;
-        let open = inner.open_replicas();
-        let due = |opened: &&Arc<OpenReplica>| erasures(opened) > purged_up_to(&inner, opened);
-        let due: Vec<Arc<OpenReplica>> = open.iter().filter(due).cloned().collect();
+        let mut due = inner.open_replicas();
+        due.retain(|opened| erasures(opened) > purged_up_to(&inner, opened));
         let is_idle = due.is_empty() && !inner.departures.is_purge_requested();
         waits.set(if is_idle { 0.0 } else { 1.0 });
         if is_idle {

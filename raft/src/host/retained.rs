@@ -10,8 +10,9 @@
 //! - The disk is short of space, or the group has no replica on this node any more, and a majority of the group's
 //!   voters answer that they hold everything that the old replica had. The old id does not count.
 //!
-//! If the state of an old replica cannot be read, it is unknown what it had. Then only the first rule deletes it, and
-//! the membership is enough: the group has committed it after everything that the old replica acknowledged as a voter.
+//! If the state of an old replica cannot be read, it is unknown what it had. Then the membership is enough for the
+//! first rule: the group has committed it after everything that the old replica acknowledged as a voter. The second
+//! rule then needs that the group is on other nodes, and that the cluster has removed the old id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -202,8 +203,14 @@ impl Cleanup {
         // A query is expensive for the voters, so it is sent in these cases only.
         let is_elsewhere = opened.is_none() && self.is_elsewhere(group);
         let is_asked_for = is_elsewhere || self.inner.space.is_short();
-        let AppliedState::UpTo(index) = held else {
-            return false;
+        let index = match held {
+            AppliedState::UpTo(index) => index,
+            AppliedState::Unreadable
+                if is_elsewhere && self.inner.is_removed(self.retained.node) =>
+            {
+                0
+            }
+            AppliedState::Unreadable => return false,
         };
         let last = self.asked.get(&group);
         if !is_asked_for || last.is_some_and(|last| last.elapsed() < QUERY_INTERVAL) {

@@ -138,7 +138,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
 /// Checks snapshots whose transfer failed, for as long as the host runs.
 pub(crate) async fn check_suspect_snapshots(inner: Arc<Inner>) {
     while inner.pause(CHECK_INTERVAL).await {
-        for opened in inner.open_replicas() {
+        for opened in inner.replicas_in_turn() {
             let store = &opened.replica.parts.store;
             let Some(snapshot) = store.snapshot().filter(|kept| kept.take_check_request()) else {
                 continue;
@@ -172,7 +172,8 @@ impl Pass {
 
     /// Returns false if the pass was interrupted, mostly because the host stops. So do the methods that read one part.
     async fn run(&mut self) -> bool {
-        for opened in self.inner.open_replicas() {
+        let inner = Arc::clone(&self.inner);
+        for opened in inner.replicas_in_turn() {
             if !self.tablet(&opened).await {
                 return false;
             }
@@ -261,8 +262,8 @@ impl Pass {
                 return false;
             }
             match step.next {
-                Some(next) => cursor = next,
-                None => return true,
+                Some(next) if !self.inner.departures.is_under_way(group) => cursor = next,
+                _ => return true,
             }
         }
     }
@@ -275,6 +276,9 @@ impl Pass {
         snapshot: &Arc<Snapshot>,
     ) -> bool {
         for file in 0..snapshot.manifest().files.len() {
+            if self.inner.departures.is_under_way(group) {
+                break;
+            }
             let checked = Arc::clone(snapshot);
             let checked = blocking(move || checked.check(file)).await;
             let error = match checked {

@@ -68,7 +68,7 @@ fn placement(inner: &Inner) -> Vec<GroupPlacement> {
         .iter()
         .filter(|(_, peer)| peer.is_reachable())
     {
-        leaders.extend(peer.leads.iter().map(|group| (*group, *node)));
+        leaders.extend(peer.leads.iter().flatten().map(|group| (*group, *node)));
     }
     let sorted = |nodes: &[NodeId]| {
         let mut ids: Vec<u64> = nodes.iter().map(|node| node.0).collect();

@@ -105,6 +105,7 @@ impl Departures {
 
 /// Deletes the replicas that have moved away, for as long as the host runs.
 pub(crate) async fn run(inner: Arc<Inner>) {
+    open_orphans(&inner).await;
     while inner.pause(CHECK_INTERVAL).await {
         groups::update_listed(&inner);
         for opened in inner.open_replicas() {
@@ -183,21 +184,12 @@ async fn reopen(inner: &Arc<Inner>, group: GroupId, store: TabletStore) -> io::R
 /// Deletes the log and then the state of a closed replica. It can be repeated after a crash at any point.
 async fn delete(inner: &Arc<Inner>, group: GroupId, departure: Departure) -> io::Result<()> {
     let raw = group.to_raw();
-    // A request or a scrub may still read it. Its files must be closed before a later replica makes the same ones.
-    if inner.state.is_in_use(&inner.folder, raw) {
-        tracing::debug!(%group, "a replica that has moved away is still being read");
+    // At once, because a closed replica purges nothing, and its entries would keep the files that all groups share.
+    remove_log(inner, raw).await?;
+    // A request or a backup may still read it. Its files must be closed before a later replica makes the same ones.
+    if inner.stop.is_cancelled() || inner.state.is_in_use(&inner.folder, raw) {
         return Ok(());
     }
-    let (done, removed) = oneshot::channel();
-    if let Some(log) = &*inner.log.lock() {
-        log.remove_group(raw, Box::new(move |result| drop(done.send(result))));
-    } else {
-        return Ok(());
-    }
-    let Some(removed) = inner.stop.run_until_cancelled(removed).await else {
-        return Ok(());
-    };
-    removed.map_err(io::Error::other)??;
     let (engine, folder) = (inner.state.clone(), inner.folder.clone());
     let remove = move || {
         engine.remove_quarantined(&folder, raw)?;
@@ -212,6 +204,32 @@ async fn delete(inner: &Arc<Inner>, group: GroupId, departure: Departure) -> io:
     metrics::replica_deleted(group);
     tracing::info!(%group, "a replica that has moved away is deleted");
     Ok(())
+}
+
+/// Removes a group's log. Returns when that is durable, or when the host stops.
+async fn remove_log(inner: &Inner, raw: u32) -> io::Result<()> {
+    let (done, removed) = oneshot::channel();
+    match &*inner.log.lock() {
+        Some(log) if !groups::is_unused(&log.group(raw)) => {
+            log.remove_group(raw, Box::new(move |result| drop(done.send(result))));
+        }
+        _ => return Ok(()),
+    }
+    let removed = inner.stop.run_until_cancelled(removed).await;
+    removed.map_or(Ok(()), |removed| removed.map_err(io::Error::other)?)
+}
+
+/// Opens the replicas that a crash left with a state and without a log, just after they were created. They are then
+/// used or deleted like any other.
+async fn open_orphans(inner: &Arc<Inner>) {
+    let stored = inner.state.groups(&inner.folder).unwrap_or_default();
+    for group in stored.into_iter().filter_map(GroupId::from_raw) {
+        if !groups::is_listed(inner, group)
+            && let Err(error) = groups::open(inner, group).await
+        {
+            tracing::warn!(%group, %error, "the state of a replica that is not in use cannot be opened");
+        }
+    }
 }
 
 /// Records that the log's files have no entries of this departure's replica any more.

@@ -87,6 +87,19 @@ async fn a_replica_is_deleted_after_its_last_reader_and_a_crash_and_may_return()
         .await
         .unwrap();
     assert!(has_files(&cluster, SOURCE), "a reader has them open");
+    let log = |cluster: &Cluster| {
+        inner(cluster, SOURCE)
+            .log
+            .lock()
+            .as_ref()
+            .unwrap()
+            .group(shard(0).to_raw())
+    };
+    assert_eq!(
+        log(&cluster).bytes(),
+        0,
+        "the log does not wait for the reader"
+    );
 
     cluster.kill(SOURCE, CrashKeeps::Nothing).await;
     drop(view);
@@ -205,5 +218,17 @@ async fn the_outage_of_a_whole_region_makes_no_node_lost() {
         nodes.filter(|node| node.lost).map(|node| node.id).collect()
     };
     assert_eq!((lost(FIRST), lost(STALE)), (Vec::new(), vec![FIRST.0]));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_state_that_a_crash_left_without_a_log_is_deleted() {
+    let mut cluster = with_a_spare_node(96, None).await;
+    let spare = inner(&cluster, SPARE);
+    drop(spare.state.open(&spare.folder, shard(0).to_raw()).unwrap());
+    cluster.stop(SPARE).await;
+    cluster.start(SPARE).await.unwrap();
+    until_stage(&cluster, SPARE, DepartureStage::Deleted).await;
+    assert!(!has_files(&cluster, SPARE));
     cluster.stop_all().await;
 }
