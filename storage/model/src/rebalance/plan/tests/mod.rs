@@ -2,6 +2,7 @@
 
 mod cases;
 mod properties;
+mod simulation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
