@@ -6,7 +6,7 @@
 
 use super::layout::{Layout, Move};
 
-/// How many more of a node's groups are tried for an emptier taker, once a taker is found.
+/// How many of a node's groups are tried for an improvement that is not necessary.
 const LOOK_AHEAD: usize = 32;
 
 /// What the nodes of a chain pass on.
@@ -49,6 +49,45 @@ pub(super) fn replicas(layout: &mut Layout) {
         layout.nodes[step.from].replicas() >= layout.nodes[step.to].replicas() + 2
     });
     level(layout, &[Cargo::PendingReplicas, Cargo::Replicas]);
+}
+
+/// Saves moves through nodes that both give and take: such a node keeps its replica, and the one on its way to it goes
+/// to the other taker. All counts stay.
+pub(super) fn skip_detours(layout: &mut Layout) {
+    for group in 0..layout.groups.len() {
+        for at in 0..layout.groups[group].holders.len() {
+            for step in shortcut(layout, group, layout.groups[group].holders[at])
+                .into_iter()
+                .flatten()
+            {
+                layout.move_replica(step);
+            }
+        }
+    }
+}
+
+/// The two changes by which `giver` keeps a group that it should give away.
+fn shortcut(layout: &Layout, group: usize, giver: usize) -> Option<[Move; 2]> {
+    let voters = &layout.groups[group].voters;
+    if voters.contains(&giver) {
+        return None;
+    }
+    let mut takers = voters.iter().filter(|node| !layout.holds(**node, group));
+    takers.find_map(|&taker| {
+        let back = Move {
+            group,
+            from: taker,
+            to: giver,
+        };
+        let coming = layout.nodes[giver].coming.iter().rev().take(LOOK_AHEAD);
+        let mut onward = coming.map(|&group| Move {
+            group,
+            from: giver,
+            to: taker,
+        });
+        let onward = onward.find(|step| layout.can_move(*step))?;
+        layout.can_move(back).then_some([back, onward])
+    })
 }
 
 /// Makes the leaderships even.

@@ -127,6 +127,8 @@ fn even_counts(layout: &mut Layout) {
         if layout.edits == before {
             break;
         }
+        // Only after another change, because a swap for load looks like a detour.
+        even::skip_detours(layout);
     }
     leaders::appoint(layout);
     even::leaderships(layout);

@@ -138,6 +138,16 @@ fn an_undrain_cancels_the_moves_that_are_not_made() {
 }
 
 #[test]
+fn a_drain_during_a_join_fills_the_new_node_directly() {
+    let mut region = grown("aaaaaaa", 100);
+    region.join("a");
+    region.replan(Balance::Counts);
+    region.set(4, NodeState::Draining);
+    assert_eq!(region.settle(), 30);
+    region.assert_even();
+}
+
+#[test]
 fn moves_to_a_node_that_is_no_longer_open_are_taken_back() {
     for state in [NodeState::Silent, NodeState::Full, NodeState::Draining] {
         let mut region = Region::founded("aaa", 6);

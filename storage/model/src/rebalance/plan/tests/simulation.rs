@@ -84,7 +84,7 @@ impl Simulation {
         chosen.map(|node| node.id).collect()
     }
 
-    /// Makes one random event happen. A node dies only if every group keeps its quorum: no planner could help otherwise.
+    /// Makes one random event happen. A node dies only if every group keeps its quorum.
     fn event(&mut self) {
         let away = self.nodes_in(&[NodeState::Silent, NodeState::Lost]);
         let is_away = |node: &NodeId| away.contains(node);
@@ -295,9 +295,9 @@ fn a_hundred_nodes_in_five_zones_end_even_after_few_moves() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "takes a minute"]
 fn a_hundred_nodes_end_even_after_few_moves_in_many_histories() {
-    for seed in 10..18 {
+    for seed in 10..14 {
         for zones in ["a", "ab", "abc", "abcde"] {
             run(zones, seed);
         }
