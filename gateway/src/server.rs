@@ -11,7 +11,7 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
@@ -88,7 +88,8 @@ pub(crate) struct App {
     /// Limits how many refused requests are logged.
     pub(crate) refusals: LogLimit,
     pub(crate) started: Instant,
-    /// Whether `/readyz` says `draining`. Everything else continues.
+    /// Whether `/readyz` says `draining`, and HTTP/1 connections close after their next answer. Everything else
+    /// continues.
     pub(crate) drain_announced: AtomicBool,
     /// Cancelled when draining begins: no connections are accepted, watches end, and connections close after their last
     /// answer.
@@ -214,6 +215,10 @@ impl Server {
         headers.insert(REQUEST_ID, id);
         if let Some(elsewhere) = app.alt_svc.get().filter(|_| version < Version::HTTP_3) {
             headers.insert(header::ALT_SVC, elsewhere.clone());
+        }
+        // The client's next request then takes a new connection, which a load balancer gives to another node.
+        if version <= Version::HTTP_11 && app.drain_announced.load(Ordering::Relaxed) {
+            (headers.entry(header::CONNECTION)).or_insert(HeaderValue::from_static("close"));
         }
         headers
             .entry(header::CACHE_CONTROL)

@@ -1,7 +1,8 @@
 //! The signals that end a node.
 //!
 //! After SIGTERM or SIGINT, this node alone ends, so it transfers its leaderships first. After SIGQUIT, all nodes end
-//! together, and none does that. A second signal changes nothing: each step of the shutdown has a time limit.
+//! together, and none does that. A second signal ends `stop.notice`; the other steps of the shutdown keep their time
+//! limits.
 
 use std::io;
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use model::id::RegionId;
@@ -9,7 +10,10 @@ use model::limits::DEFAULT_SHARDS;
 use model::meta::{LOSS_TIMEOUT, NodeRole};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use model::units::Span;
+use model::units::{ByteSize, Span};
+
+/// Shortest silence after which a node is replaced or an edge is removed. A restart must fit into it.
+const MIN_SILENCE: Duration = Duration::from_secs(5);
 
 /// The cluster that the node belongs to, and how it enters it.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -66,6 +70,18 @@ pub struct ClusterConfig {
     /// until then. Default: `11250ms`.
     #[serde(default = "default_failover_after")]
     pub failover_after: Span,
+    /// How long a node may be silent before its replicas are copied to other nodes, at least `5s`. Choose more than a
+    /// restart of its machine takes. Set the same value on all nodes. Default: `10m`.
+    #[serde(default = "default_replace_after")]
+    pub replace_after: Span,
+    /// How long an edge may be silent before it is removed from the cluster, at least `5s`. Set it where edges come and
+    /// go, and the same on all nodes. Default: edges stay until an operator removes them.
+    #[serde(default)]
+    pub remove_edges_after: Option<Span>,
+    /// Bytes that the node receives in a second for all its new replicas together, at least `1MiB`. A lower rate leaves
+    /// more of the disk and the network to clients, and makes moves take longer. Default: `64MiB`.
+    #[serde(default = "default_copy_rate")]
+    pub copy_rate: ByteSize,
 }
 
 /// Another region of a new cluster.
@@ -138,8 +154,8 @@ pub struct Member {
 pub struct Join {
     /// File with the token that `pspd node join-token` printed, with mode `0600`.
     pub token: PathBuf,
-    /// Peer listeners of nodes in the cluster, as `host:port`, at least one. The node tries them in this order; one of
-    /// them must have `ca.key`.
+    /// Peer listeners of nodes in the cluster, as `host:port`, at least one. The node tries every address of each
+    /// in this order, for up to a minute; one of them must have `ca.key`.
     pub seeds: Vec<String>,
     /// Id of a node whose disk is lost and whose place this node takes. That id is removed from the cluster for good.
     /// Default: the node replaces no other.
@@ -154,6 +170,14 @@ const fn default_failover_after() -> Span {
     Span(LOSS_TIMEOUT)
 }
 
+const fn default_replace_after() -> Span {
+    Span(Duration::from_mins(10))
+}
+
+const fn default_copy_rate() -> ByteSize {
+    ByteSize(64 << 20)
+}
+
 const fn default_shards() -> u16 {
     DEFAULT_SHARDS
 }
@@ -166,7 +190,7 @@ impl ClusterConfig {
     }
 
     /// The rules for this section: whether each holds, and the error text if it does not.
-    pub(super) fn rules(&self) -> [(bool, &'static str); 8] {
+    pub(super) fn rules(&self) -> [(bool, &'static str); 11] {
         let ids: BTreeSet<u64> = self.members.iter().map(|member| member.id).collect();
         [
             (
@@ -188,6 +212,18 @@ impl ClusterConfig {
             (
                 self.failover_after.0 >= LOSS_TIMEOUT,
                 "cluster.failover_after is below its minimum of 11250ms: the lease of a silent region could still hold",
+            ),
+            (
+                self.replace_after.0 >= MIN_SILENCE,
+                "cluster.replace_after is below its minimum of 5s",
+            ),
+            (
+                (self.remove_edges_after).is_none_or(|after| after.0 >= MIN_SILENCE),
+                "cluster.remove_edges_after is below its minimum of 5s",
+            ),
+            (
+                self.copy_rate.0 >= 1 << 20,
+                "cluster.copy_rate is below its minimum of 1MiB",
             ),
             (
                 self.role == Role::Store || ids.is_empty(),

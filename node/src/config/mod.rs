@@ -221,6 +221,9 @@ impl Default for LogConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StopLimits {
+    /// For load balancers to notice the shutdown. After SIGTERM, `/readyz` answers 503 and the node hands over its
+    /// leaderships, but it serves all requests until this time is over or a second signal arrives. Default: `0s`.
+    pub notice: Span,
     /// For handing leaderships to other nodes. Default: `3s`.
     pub drain: Span,
     /// For finishing requests in progress. Default: `5s`.
@@ -233,6 +236,7 @@ impl Default for StopLimits {
     fn default() -> Self {
         let seconds = |count| Span(Duration::from_secs(count));
         Self {
+            notice: seconds(0),
             drain: seconds(3),
             grace: seconds(5),
             close: seconds(10),

@@ -1,0 +1,348 @@
+//! Runs one node: joins the crates, and starts and stops their parts in order.
+//!
+//! | step | start | stop |
+//! |---|---|---|
+//! | 1 | metrics and secrets | `/readyz` answers 503 |
+//! | 2 | identity: read, or obtained with a join token | leaderships go and `stop.notice` passes, unless all nodes stop |
+//! | 3 | gateway: probes are answered, clients get 503 | gateway: requests in progress end, new ones are refused |
+//! | 4 | groups, from the map on the local disk | the node's own tasks |
+//! | 5 | service on top of the groups: clients are served | groups, transport, log |
+//! | 6 | the node's own tasks | |
+//!
+//! Each step of a stop has a time limit (`[stop]`), so a stop always ends. A node that cannot write its log or state
+//! ends its process, because it could not make anything durable. In that case the service and the groups end before the
+//! gateway, so that no client waits for them.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use gateway::{Gateway, GatewayConfig, Secrets, TlsConfig};
+use model::id::RegionId;
+use model::time::Clock;
+use raft::error::Fatal;
+use raft::host::Host;
+use raft::log_time::ClusterClock;
+use secrecy::SecretBox;
+use service::{KeyRing, MasterKey, Service, ServiceConfig};
+use tokio::time::{Instant, interval, sleep, timeout};
+
+use crate::admin::Hooks;
+use crate::certificates;
+use crate::clock::{self, SystemClock};
+use crate::cluster_id;
+use crate::config::{Config, SecretFiles};
+use crate::exit::{Exit, OrProblem as _, Problem, chain};
+use crate::host_admin::HostAdmin;
+use crate::join;
+use crate::metrics::Registry;
+use crate::rebuild;
+use crate::retained;
+use crate::secrets::{
+    SecretError, read_api_key, read_key, read_master_keys, run_master_key_command,
+};
+use crate::signals::{Signals, Stop};
+use crate::tasks::{self, Tasks};
+use crate::usage_sink::UsageSink;
+
+mod groups;
+
+/// The file that a node leaves in its data folder when the cluster has removed it. The node never reads it.
+pub(crate) const REMOVED_FILE: &str = "removed";
+
+/// How often the node checks the files of its TLS certificate and of the master keys for changes.
+pub(crate) const RELOAD_INTERVAL: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// Runs a node until a signal stops it or it cannot continue.
+///
+/// # Errors
+/// The reason why the node did not start or could not continue, with its exit code.
+pub async fn run(config: Config) -> Result<(), Problem> {
+    let mut signals =
+        Signals::listen().or_problem(Exit::Failed, || "cannot listen for signals".to_owned())?;
+    let starting = Node::start(&config);
+    let node = tokio::select! {
+        started = starting => started.inspect_err(|problem| tracing::error!(reason = chain(problem), "the node did not start"))?,
+        _ = signals.next() => {
+            tracing::info!("received a signal to stop while starting");
+            return Ok(());
+        }
+    };
+    node.serve(&mut signals, &config).await
+}
+
+fn service_config(config: &Config) -> ServiceConfig {
+    ServiceConfig {
+        auth_max_age: config.keys.auth_max_age.0,
+        region_loss_timeout: config.cluster.failover_after.0,
+        clock_rate: clock::rate(&config.cluster.region_name),
+        ..ServiceConfig::default()
+    }
+}
+
+/// A running node.
+struct Node {
+    hooks: Arc<Hooks>,
+    gateway: Gateway,
+    service: Arc<Service>,
+    host: Arc<Host>,
+    tasks: Tasks,
+}
+
+impl Node {
+    async fn start(config: &Config) -> Result<Self, Problem> {
+        let began = Instant::now();
+        let wall: Arc<dyn Clock> = Arc::new(SystemClock);
+        let registry = Registry::install(&*wall)?;
+        // Requests get the cluster's time, because this node's own clock may be wrong.
+        let clock = ClusterClock::new(&*wall);
+        let hooks = Arc::new(Hooks::new(registry.clone()));
+
+        let secrets = gateway_secrets(config)?;
+        let needs_master_key = join::needs_master_key(config);
+        let keys = if needs_master_key {
+            key_ring(config)?
+        } else {
+            KeyRing::default()
+        };
+        let ring = keys.clone();
+        let region = RegionId::new(config.cluster.region).expect("the configuration is validated");
+        let time = Arc::<ClusterClock>::clone(&clock);
+        let service = Service::new(service_config(config), region, keys, time);
+
+        let sessions = Arc::<Service>::clone(&service);
+        let tenancy = Arc::<Service>::clone(&service);
+        let gateway = Gateway::start(
+            gateway_config(config),
+            secrets,
+            sessions,
+            tenancy,
+            Arc::<ClusterClock>::clone(&clock),
+            Arc::<Hooks>::clone(&hooks),
+        )
+        .await
+        .map_err(gateway_problem)?;
+        service.set_allowances(gateway.allowances());
+        let addresses = gateway.addresses();
+        tracing::info!(http = %addresses.http, admin = %addresses.admin, "gateway listens");
+
+        let host = Arc::new(groups::start_or_rebuild(config, wall, &service).await?);
+        let retained = retained::find(config)?;
+        for (old, replicas) in retained.replicas {
+            host.retain(old, replicas).await;
+        }
+        for (old, log) in retained.logs {
+            host.retain_log(old, log);
+        }
+        host.sync_clock(&clock);
+        let own = Arc::<Service>::clone(&service);
+        hooks.attach(Box::new(HostAdmin::new(Arc::clone(&host), own)));
+
+        let mut tasks = Tasks::default();
+        tasks.start("upkeep", tasks::upkeep(registry));
+        let own = Arc::clone(&host);
+        tasks.start("certificates", certificates::watch(config.clone(), own));
+        let own = Arc::clone(&host);
+        tasks.start("cluster-id", cluster_id::watch(config.clone(), own));
+        if needs_master_key {
+            let from = config.secrets.clone();
+            tasks.start("master-keys", reload_master_keys(from, ring));
+        }
+        let delivering = Arc::clone(&service);
+        tasks.start("deliver", async move {
+            Box::pin(delivering.run_background()).await;
+        });
+        if let Some(sink) = UsageSink::from_config(config, &service)? {
+            tasks.start("sink", sink.run());
+        }
+        tracing::info!(node = %host.node(), took = ?began.elapsed(), "node started");
+        Ok(Self {
+            hooks,
+            gateway,
+            service,
+            host,
+            tasks,
+        })
+    }
+
+    async fn serve(mut self, signals: &mut Signals, config: &Config) -> Result<(), Problem> {
+        let mut fatal = self.host.fatal();
+        let ended: Result<Stop, Problem> = tokio::select! {
+            stop = signals.next() => Ok(stop),
+            task = self.tasks.ended() => Err(Problem::new(Exit::Fatal, format!("the task {task} ended unexpectedly"))),
+            fatal_reason = fatal.wait_for(Option::is_some) => {
+                let reason = fatal_reason.ok().and_then(|reason| reason.clone());
+                if matches!(reason, Some(Fatal::Removed)) {
+                    mark_removed(config);
+                }
+                Err(groups::fatal_problem(reason, config))
+            }
+        };
+        match ended {
+            Ok(stop) => {
+                tracing::info!(?stop, "node stops");
+                self.hooks.stop();
+                if stop == Stop::ThisNode {
+                    self.hand_over(signals, config).await;
+                }
+                self.stop(config).await;
+                Ok(())
+            }
+            Err(problem) => {
+                tracing::error!(reason = chain(&problem), "the node cannot continue");
+                if problem.exit() == Exit::Rebuild && rebuild::is_auto(config) {
+                    rebuild::mark(config, self.host.node(), &chain(&problem))?;
+                }
+                // A node that cannot write cannot transfer its leaderships. The other nodes elect new leaders when it
+                // does not answer.
+                self.hooks.stop();
+                // Ends the requests in progress now, so that clients retry on another node: this one can no longer
+                // answer them.
+                self.service.close();
+                close_groups(&self.host, config).await;
+                self.stop(config).await;
+                Err(problem)
+            }
+        }
+    }
+
+    /// Transfers the leaderships, and serves as before until load balancers have had `stop.notice` to leave this node
+    /// out.
+    async fn hand_over(&self, signals: &mut Signals, config: &Config) {
+        let began = Instant::now();
+        let notice = config.stop.notice.0;
+        if !notice.is_zero() {
+            self.gateway.announce_drain();
+        }
+        let left = self.host.drain(config.stop.drain.0).await;
+        tracing::info!(left, took = ?began.elapsed(), "leaderships handed over");
+        let mut fatal = self.host.fatal();
+        tokio::select! {
+            () = sleep(notice.saturating_sub(began.elapsed())) => {}
+            _ = signals.next() => tracing::info!("a second signal ends the notice"),
+            _ = fatal.wait_for(Option::is_some) => tracing::info!("the groups have ended, which ends the notice"),
+        }
+    }
+
+    async fn stop(self, config: &Config) {
+        let began = Instant::now();
+        self.gateway.drain(config.stop.grace.0).await;
+        self.service.close();
+        self.tasks.end().await;
+        close_groups(&self.host, config).await;
+        tracing::info!(took = ?began.elapsed(), "node stopped");
+    }
+}
+
+/// Tells supervisors and operators that this data folder is of no more use.
+fn mark_removed(config: &Config) {
+    let text =
+        "The cluster has removed this node. It refuses this folder and the node's certificate.\n";
+    if let Err(error) = std::fs::write(config.data.join(REMOVED_FILE), text) {
+        tracing::warn!(%error, "cannot mark the data folder as that of a removed node");
+    }
+}
+
+async fn close_groups(host: &Host, config: &Config) {
+    let closed = timeout(config.stop.close.0, host.stop()).await;
+    if closed.is_err() {
+        tracing::warn!(limit = %config.stop.close, "the groups did not close within the limit");
+    }
+}
+
+fn gateway_problem(error: gateway::StartError) -> Problem {
+    let exit = match &error {
+        // The address may not exist yet, or an earlier process may still use it: another start may help.
+        gateway::StartError::Listen { source, .. }
+            if source.kind() != ErrorKind::PermissionDenied =>
+        {
+            Exit::Fatal
+        }
+        _ => Exit::Config,
+    };
+    Problem::new(exit, "cannot start the gateway").because(error)
+}
+
+pub(crate) fn gateway_secrets(config: &Config) -> Result<Secrets, Problem> {
+    let files = &config.secrets;
+    let failed = || "cannot read a secret".to_owned();
+    let cluster = read_key(&files.cluster_secret).or_problem(Exit::Config, failed)?;
+    let operator = files.operator_key.as_ref().map(|path| read_api_key(path));
+    Ok(Secrets {
+        api_key: read_api_key(&files.api_key).or_problem(Exit::Config, failed)?,
+        operator_key: operator.transpose().or_problem(Exit::Config, failed)?,
+        cluster: SecretBox::new(Box::new(*cluster.expose())),
+    })
+}
+
+fn master_keys(from: &SecretFiles) -> Result<Vec<MasterKey>, SecretError> {
+    let keys = match from.master_key_command.is_empty() {
+        true => read_master_keys(&from.master_key)?,
+        false => run_master_key_command(&from.master_key_command)?,
+    };
+    let keys = keys.into_iter();
+    Ok(keys
+        .map(|(number, key)| MasterKey::new(number, *key.expose()))
+        .collect())
+}
+
+/// Reads the master keys. The oldest one encrypts new keys until the cluster names another one.
+fn key_ring(config: &Config) -> Result<KeyRing, Problem> {
+    if !config.secrets.has_master_key() {
+        let text = "this node joined to store sessions, so it needs the master key";
+        let hint = "set secrets.master_key or secrets.master_key_command";
+        return Err(Problem::new(Exit::Config, text).hint(hint));
+    }
+    let keys = master_keys(&config.secrets).map_err(|error| {
+        let exit = match error {
+            SecretError::Program { .. } => Exit::Unavailable,
+            _ => Exit::Config,
+        };
+        Problem::new(exit, "cannot read the master key").because(error)
+    })?;
+    let mut keys = keys.into_iter();
+    let oldest = keys.next().expect("the list of keys is not empty");
+    Ok(KeyRing::new(oldest, keys.collect()))
+}
+
+/// The task `master-keys` (`tasks.rs`): reads the master keys again every [`RELOAD_INTERVAL`], and adds new ones to
+/// `keys`.
+async fn reload_master_keys(from: SecretFiles, keys: KeyRing) {
+    let mut ticks = interval(RELOAD_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let own = from.clone();
+        match tokio::task::spawn_blocking(move || master_keys(&own)).await {
+            Ok(Ok(read)) => keys.replace_file_keys(read),
+            Ok(Err(error)) => {
+                tracing::error!(%error, "cannot read the master keys again: the present ones stay in use");
+            }
+            Err(error) => tracing::error!(%error, "reading the master keys failed"),
+        }
+    }
+}
+
+fn gateway_config(config: &Config) -> GatewayConfig {
+    let files = &config.secrets;
+    let tls = files.tls_certificate.clone().zip(files.tls_key.clone());
+    GatewayConfig {
+        http: config.listen.http,
+        admin: config.listen.admin,
+        tls: tls.map(|(certificate, key)| TlsConfig {
+            certificate,
+            key,
+            reload_every: RELOAD_INTERVAL,
+        }),
+        public_port: config.advertise.http.as_deref().and_then(port_of),
+        limits: config.gateway.clone(),
+    }
+}
+
+/// The port of a URL, or the default port of its scheme.
+fn port_of(url: &str) -> Option<u16> {
+    let url: http::Uri = url.parse().ok()?;
+    url.port_u16().or_else(|| match url.scheme_str()? {
+        "https" => Some(443),
+        "http" => Some(80),
+        _ => None,
+    })
+}
