@@ -11,7 +11,7 @@ use super::lists::name_key_row;
 use super::source::{Frames, SourceCluster};
 use crate::client::Http;
 use crate::console;
-use crate::exit::Problem;
+use crate::exit::{Exit, Problem};
 
 /// The plans, tenants and keys of a cluster.
 #[derive(Default)]
@@ -50,11 +50,9 @@ impl ClusterTenants {
 
 /// Reads plans, tenants and API keys from a node of each region.
 pub(super) async fn read_tenants(source: &SourceCluster<'_>) -> Result<ClusterTenants, Problem> {
-    let (servers, cluster) = (source.servers, &source.cluster);
+    let cluster = &source.cluster;
     let (mut all, mut known) = (ClusterTenants::default(), BTreeSet::new());
-    let own = cluster.nodes.iter().find(|node| node.id == cluster.node);
-    let server = own.map_or("", |node| &node.admin);
-    for frame in meta_of(servers, server).await? {
+    for frame in meta_of_region(source, cluster.region).await? {
         if let Frame::Tenant(tenant) = &frame {
             all.made_by.insert(tenant.id, tenant.made_by);
             if tenant.erased.is_some() {
@@ -71,12 +69,8 @@ pub(super) async fn read_tenants(source: &SourceCluster<'_>) -> Result<ClusterTe
     }
     // Each region has the API keys of the tenants that may use it.
     let regions = cluster.regions.iter().map(|region| region.region);
-    for region in regions.filter(|region| own.is_none_or(|own| own.region != *region)) {
-        let mut nodes = cluster.nodes.iter().filter(|node| node.region == region);
-        let mut found = None;
-        while let (None, Some(node)) = (&found, nodes.next()) {
-            found = meta_of(servers, &node.admin).await.ok();
-        }
+    for region in regions.filter(|region| *region != cluster.region) {
+        let found = meta_of_region(source, region).await.ok();
         if found.is_none() {
             let text = "region {} does not answer: the backup lacks the API keys and names of tenants that only this region has";
             console::note(&text.replace("{}", &region.to_string()));
@@ -90,6 +84,26 @@ pub(super) async fn read_tenants(source: &SourceCluster<'_>) -> Result<ClusterTe
         }
     }
     Ok(all)
+}
+
+/// [`meta_of`] the first node of a region that serves it. A node may have stopped or left since the command began.
+async fn meta_of_region(source: &SourceCluster<'_>, region: u16) -> Result<Vec<Frame>, Problem> {
+    let cluster = &source.cluster;
+    let mut nodes: Vec<_> = cluster
+        .nodes
+        .iter()
+        .filter(|it| it.region == region)
+        .collect();
+    nodes.sort_by_key(|node| (node.role == "edge", node.id != cluster.node));
+    let mut first = None;
+    for node in nodes {
+        match meta_of(source.servers, &node.admin).await {
+            Ok(frames) => return Ok(frames),
+            Err(problem) => first = first.or(Some(problem)),
+        }
+    }
+    Err(first
+        .unwrap_or_else(|| Problem::new(Exit::Unavailable, format!("region {region} has no node"))))
 }
 
 /// Reads the meta group and the API keys of the region from a node.

@@ -15,7 +15,7 @@ use super::moved_sessions::{MovedSessions, newest, without_older};
 use super::proof::Proof;
 use super::set::{self, BackupSet, FORMAT, Group};
 use super::shard::ShardReader;
-use super::source::SourceCluster;
+use super::source::{SourceCluster, with_retries};
 use super::store::BackupStore;
 use super::verify::list_of;
 use crate::client::Http;
@@ -174,12 +174,15 @@ async fn read_shard<'a>(
     before: Option<&Group>,
     moved_since: Option<u64>,
 ) -> Result<ShardReader<'a>, Problem> {
-    let mut shard = ShardReader::new(place, set, before).await?;
-    if !shard.read(source, status, moved_since).await? {
-        shard = ShardReader::new(place, set, None).await?;
-        shard.read(source, status, moved_since).await?;
-    }
-    Ok(shard)
+    with_retries(|| async {
+        let mut shard = ShardReader::new(place, set, before).await?;
+        if !shard.read(source, status, moved_since).await? {
+            shard = ShardReader::new(place, set, None).await?;
+            shard.read(source, status, moved_since).await?;
+        }
+        Ok(shard)
+    })
+    .await
 }
 
 /// Removes from each list the sessions of which another list has a newer version.

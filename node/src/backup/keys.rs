@@ -14,7 +14,7 @@ use model::id::{SessionId, SessionKey, TenantId};
 use model::status::GroupStatus;
 
 use super::lists::KeyList;
-use super::source::SourceCluster;
+use super::source::{SourceCluster, with_retries};
 use super::store::{BackupStore, ObjectVersion};
 use crate::client::Call;
 use crate::exit::{Exit, Problem};
@@ -144,6 +144,10 @@ pub(super) async fn current_keys(
     source: &SourceCluster<'_>,
     group: &GroupStatus,
 ) -> Result<KeyChanges, Problem> {
+    with_retries(|| read_keys(source, group)).await
+}
+
+async fn read_keys(source: &SourceCluster<'_>, group: &GroupStatus) -> Result<KeyChanges, Problem> {
     // With this time, the node sends no content.
     let path = format!("/admin/v1/backup/{}?since={}", group.group, u64::MAX);
     let mut frames = source.export(group, &Call::new(Method::GET, &path)).await?;

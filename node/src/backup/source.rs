@@ -9,7 +9,13 @@ use model::status::{ClusterStatus, GroupStatus, RegionStatus};
 use reqwest::Response;
 
 use crate::client::{Call, Http, cluster_status};
+use crate::console;
 use crate::exit::{Exit, OrProblem as _, Problem};
+
+/// How often an export is read at most, if it breaks off each time.
+const MAX_READS: usize = 3;
+/// The text of the problem of an export that ends too early.
+const BROKE_OFF: &str = "a node's answer broke off";
 
 /// A cluster, with its status when the command began.
 pub(super) struct SourceCluster<'a> {
@@ -54,17 +60,37 @@ impl<'a> SourceCluster<'a> {
         self.shards().find(|it| it.group == group)
     }
 
-    /// Requests an export from a replica of the shard. The leader is asked last, because it has the most work.
+    /// Requests an export from a replica of the shard. Replicas may have moved since the command began: if none of the
+    /// known ones serves it, the cluster is asked where they are now.
     pub(super) async fn export(
         &self,
         group: &GroupStatus,
         call: &Call<'_>,
     ) -> Result<Frames, Problem> {
-        let mut replicas: Vec<u64> = group.replicas.iter().map(|replica| replica.node).collect();
-        replicas.sort_by_key(|node| group.leader == Some(*node));
+        let failed = match self.export_from(&self.cluster, group, call).await {
+            Err(problem) if problem.exit() == Exit::Unavailable => problem,
+            opened => return opened,
+        };
+        let now = cluster_status(self.servers).await?;
+        match now.groups.iter().find(|it| it.group == group.group) {
+            Some(moved) => self.export_from(&now, moved, call).await,
+            None => Err(failed),
+        }
+    }
+
+    /// Asks the voters first, because a learner may still be copying, and the leader last among them, because it has
+    /// the most work.
+    async fn export_from(
+        &self,
+        cluster: &ClusterStatus,
+        group: &GroupStatus,
+        call: &Call<'_>,
+    ) -> Result<Frames, Problem> {
+        let mut replicas: Vec<_> = group.replicas.iter().collect();
+        replicas.sort_by_key(|it| (it.role != "voter", group.leader == Some(it.node)));
         let mut last = Problem::new(Exit::Unavailable, format!("{} has no replica", group.group));
         for replica in replicas {
-            let node = self.cluster.nodes.iter().find(|node| node.id == replica);
+            let node = cluster.nodes.iter().find(|node| node.id == replica.node);
             let Some(node) = node else { continue };
             match Frames::open(self.servers, &node.admin, call).await {
                 Err(problem) if problem.exit() == Exit::Unavailable => last = problem,
@@ -73,6 +99,24 @@ impl<'a> SourceCluster<'a> {
         }
         Err(last)
     }
+}
+
+/// Repeats a read whose answer broke off, as it does when the replica moves away or its node stops.
+pub(super) async fn with_retries<T, Read>(read: impl Fn() -> Read) -> Result<T, Problem>
+where
+    Read: Future<Output = Result<T, Problem>>,
+{
+    for _ in 1..MAX_READS {
+        match read().await {
+            Err(problem)
+                if problem.exit() == Exit::Unavailable && problem.to_string() == BROKE_OFF =>
+            {
+                console::note(&format!("{BROKE_OFF}: reading again"));
+            }
+            ended => return ended,
+        }
+    }
+    read().await
 }
 
 /// The frames of an export, as they arrive.
@@ -107,7 +151,7 @@ impl Frames {
             if let Some(frame) = frame {
                 return Ok(frame);
             }
-            let broke_off = || Problem::new(Exit::Unavailable, "a node's answer broke off");
+            let broke_off = || Problem::new(Exit::Unavailable, BROKE_OFF);
             let piece = self.response.chunk().await;
             let piece = piece.map_err(|error| broke_off().because(error.without_url()))?;
             let piece = piece.ok_or_else(broke_off)?;
