@@ -50,7 +50,21 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The shard {{ $labels.group }} has {{ $value }} copies in place of three"
-          description: "The loss of one more node may stop its writes. Start the node that is away, or replace it."
+          description: "The loss of one more node may stop its writes. Start the node that is away, or let another one join: after cluster.replace_after, the copy is made anew on a node that has none."
+      - alert: PspdNodeLost
+        expr: max(psp_nodes_lost) > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} nodes have been silent for longer than cluster.replace_after"
+          description: "Their replicas are replaced where other nodes can take them. `pspd cluster status` shows them as lost: start them again, or remove them with `pspd node remove`."
+      - alert: PspdMovesDoNotEnd
+        expr: max(psp_groups_moving) > 0
+        for: 2h
+        labels: { severity: ticket }
+        annotations:
+          summary: "Replicas have been moving for two hours: {{ $value }} groups are left"
+          description: "`pspd cluster status` shows where to, and the log of each group's leader what it waits for. Usual causes are a node that does not answer, a full disk, or more data than cluster.copy_rate moves in this time."
       - alert: PspdSlowWrites
         expr: histogram_quantile(0.99, sum by (le) (rate(psp_service_write_seconds_bucket[10m]))) > 0.25
         for: 10m

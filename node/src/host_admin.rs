@@ -10,16 +10,17 @@ use futures::stream;
 use gateway::ByteStream;
 use model::backup::{ExportRequest, Frame, InvalidFrame};
 use model::id::{GroupId, NodeId, TenantId};
+use model::meta::NodePhase;
 use model::placement;
 use model::service::{Failure, Refused};
 use model::shard::AuditEvent;
 use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
 use model::tenant::service::Tenancy as _;
-use raft::host::{ClusterChangeError, CompactReport, Host, ScrubReport, TokenScope};
+use raft::host::{ClusterChangeError, CompactReport, Host, ScrubReport};
 use service::{Export, Service};
 use tokio::time::{Instant, timeout};
 
-use crate::admin::{AdminApi, AdminError};
+use crate::admin::{AdminApi, AdminError, TokenTerms};
 
 /// For how long after its start a node reports `starting` because it has not learned how old its API keys are. If no
 /// node knows that for so long, another node would serve clients no better.
@@ -121,6 +122,14 @@ impl AdminApi for HostAdmin {
             // The cluster is being created, or this node has not learned of it yet.
             reasons.push("starting".to_owned());
         }
+        if self.host.is_catching_up() {
+            reasons.push("catching-up".to_owned());
+        }
+        match self.host.phase() {
+            Some(NodePhase::Draining | NodePhase::Retiring) => reasons.push("draining".to_owned()),
+            Some(NodePhase::Leaving) => reasons.push("leaving".to_owned()),
+            Some(NodePhase::Active) | None => {}
+        }
         if self.host.is_isolated() {
             reasons.push("alone".to_owned());
         } else if self.host.is_unreachable() {
@@ -152,9 +161,9 @@ impl AdminApi for HostAdmin {
             .collect()
     }
 
-    async fn join_token(&self, valid: Duration, lets_in: TokenScope) -> Result<String, AdminError> {
+    async fn join_token(&self, terms: TokenTerms) -> Result<String, AdminError> {
         self.host
-            .create_join_token(valid, lets_in, 1)
+            .create_join_token(terms.validity, terms.lets_in, terms.uses)
             .await
             .map(|token| token.reveal())
             .map_err(join_error)
@@ -171,6 +180,14 @@ impl AdminApi for HostAdmin {
 
     async fn keep(&self, node: NodeId) -> Result<(), AdminError> {
         self.host.cancel_removal(node).await.map_err(join_error)
+    }
+
+    async fn drain(&self, node: NodeId) -> Result<(), AdminError> {
+        self.host.drain_node(node, false).await.map_err(join_error)
+    }
+
+    async fn undrain(&self, node: NodeId) -> Result<(), AdminError> {
+        self.host.undrain_node(node).await.map_err(join_error)
     }
 
     async fn export(&self, group: &str, request: ExportRequest) -> Result<ByteStream, Failure> {

@@ -20,17 +20,19 @@
 //! - `POST upgrade`: 200 `{"format": n}`. From now on, the cluster writes the newest format that all its nodes read.
 //!   Older programs cannot be used any more.
 //! - `POST join-tokens` with `{"minutes": n}`: 201 `{"token"}`. `role` and `region` (a number) restrict it to such
-//!   nodes.
+//!   nodes. With `uses`, it admits so many nodes instead of one.
 //! - `DELETE nodes/ID`: 200 `{"id", "status": "leaving"}`. The node is gone once its replicas are elsewhere. 400 while
 //!   the remaining nodes have no majority, unless `?force=true`.
+//! - `POST nodes/ID/drain`: 200 `{"id", "status": "draining"}`. The node gives away its leaderships, and its replicas
+//!   where other nodes can take them. `POST nodes/ID/undrain`: 200 `{"id", "status": "active"}`.
 //! - `POST nodes/ID/keep`: 200 `{"id", "status": "active"}`, the removal is canceled. 503 `upgrading` while the
 //!   cluster writes an older format.
 //!
 //! An edge answers 400 to requests that need the master key or that change the cluster: join tokens, regions, nodes and
 //! the format.
 //!
-//! `/readyz` answers 503 only if another node would do better: while the node starts or stops, is isolated, or has
-//! an unhealthy disk or clock. Problems that all nodes share are only in its body.
+//! `/readyz` answers 503 only if another node would do better: while the node starts, catches up, drains, leaves or
+//! stops, is isolated, or has an unhealthy disk or clock. Problems that all nodes share are only in its body.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,18 +43,18 @@ use bytes::Bytes;
 use gateway::{AdminHooks, AdminReply, AdminRequest, ByteStream};
 use http::Method;
 use model::backup::ExportRequest;
-use model::id::{NodeId, RegionId};
+use model::id::NodeId;
 use model::service::Failure;
 use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
-use raft::host::{CompactReport, ScrubReport, TokenScope};
+use raft::host::{CompactReport, ScrubReport};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::config::Role;
 use crate::metrics::Registry;
 
-/// Longest validity of a join token.
-const MAX_TOKEN: Duration = Duration::from_hours(24);
+mod membership;
+
+pub(crate) use membership::TokenTerms;
 
 /// Why an administrative request was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -111,8 +113,8 @@ pub(crate) trait AdminApi: Send + Sync {
     /// Damaged replicas that are being rebuilt from other nodes, each with the damage that was found.
     fn repairs(&self) -> Vec<(String, String)>;
 
-    /// Creates a token with which one new node may join. `lets_in` restricts its role and region.
-    async fn join_token(&self, valid: Duration, lets_in: TokenScope) -> Result<String, AdminError>;
+    /// Creates a token with which new nodes may join.
+    async fn join_token(&self, terms: TokenTerms) -> Result<String, AdminError>;
 
     /// Has the cluster write the newest format that all its nodes read. Returns that format's number.
     async fn upgrade(&self) -> Result<u16, AdminError>;
@@ -122,6 +124,12 @@ pub(crate) trait AdminApi: Send + Sync {
 
     /// Cancels the removal of a node that is not gone yet.
     async fn keep(&self, node: NodeId) -> Result<(), AdminError>;
+
+    /// Has a node give away its leaderships and replicas.
+    async fn drain(&self, node: NodeId) -> Result<(), AdminError>;
+
+    /// Makes a draining node active again.
+    async fn undrain(&self, node: NodeId) -> Result<(), AdminError>;
 
     /// Streams the backup of one group.
     async fn export(&self, group: &str, request: ExportRequest) -> Result<ByteStream, Failure>;
@@ -168,8 +176,8 @@ impl Hooks {
             .get()
             .ok_or_else(|| AdminError::Unavailable("starting".into()))?;
         let node = request.path.strip_prefix("nodes/");
-        if let Some(kept) = node.and_then(|node| node.strip_suffix("/keep")?.parse().ok()) {
-            return keep(&**store, &request.method, kept).await;
+        if let Some((id, change)) = node.and_then(|node| node.split_once('/')) {
+            return membership::change_phase(&**store, &request.method, id, change).await;
         }
         let node = node.map(str::parse::<u64>);
         match (request.path.as_str(), &request.method, node) {
@@ -229,7 +237,9 @@ impl Hooks {
                 json_reply(200, &json!({ "format": store.upgrade().await? }))
             }
             ("upgrade", _, _) => Ok(AdminReply::MethodNotAllowed("POST")),
-            ("join-tokens", &Method::POST, _) => join_token(&**store, &request.body).await,
+            ("join-tokens", &Method::POST, _) => {
+                membership::join_token(&**store, &request.body).await
+            }
             ("join-tokens", _, _) => Ok(AdminReply::MethodNotAllowed("POST")),
             (_, &Method::DELETE, Some(Ok(node))) => {
                 let force = request.query.split('&').any(|it| it == "force=true");
@@ -240,37 +250,6 @@ impl Hooks {
             (_, _, _) => Ok(AdminReply::NotFound),
         }
     }
-}
-
-async fn keep(store: &dyn AdminApi, method: &Method, node: u64) -> Result<AdminReply, AdminError> {
-    if method != Method::POST {
-        return Ok(AdminReply::MethodNotAllowed("POST"));
-    }
-    store.keep(NodeId(node)).await?;
-    json_reply(200, &json!({ "id": node, "status": "active" }))
-}
-
-async fn join_token(store: &dyn AdminApi, body: &[u8]) -> Result<AdminReply, AdminError> {
-    let wanted: JoinTokenRequest = serde_json::from_slice(body).map_err(|_json| {
-        AdminError::Refused(
-            "the body must be {\"minutes\": N}, with an optional role and region".into(),
-        )
-    })?;
-    let valid = Duration::from_mins(wanted.minutes);
-    if valid.is_zero() || valid > MAX_TOKEN {
-        let why = "minutes must be from 1 to 1440";
-        return Err(AdminError::Refused(why.into()));
-    }
-    let region = wanted.region.map(|number| {
-        let why = "region must be a region's number, from 0 to 1023";
-        RegionId::new(number).ok_or_else(|| AdminError::Refused(why.into()))
-    });
-    let lets_in = TokenScope {
-        role: wanted.role.map(Into::into),
-        region: region.transpose()?,
-    };
-    let token = store.join_token(valid, lets_in).await?;
-    json_reply(201, &json!({ "token": token }))
 }
 
 fn starting() -> Failure {
@@ -318,15 +297,6 @@ fn compact_json(report: &CompactReport) -> serde_json::Value {
 #[serde(deny_unknown_fields)]
 struct MasterKeyRequest {
     key: u32,
-}
-
-/// The body of `POST join-tokens`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct JoinTokenRequest {
-    minutes: u64,
-    role: Option<Role>,
-    region: Option<u16>,
 }
 
 #[async_trait]

@@ -79,8 +79,8 @@ impl AdminApi for Fake {
         vec![("meta".to_owned(), "a flipped bit".to_owned())]
     }
 
-    async fn join_token(&self, valid: Duration, lets_in: TokenScope) -> Result<String, AdminError> {
-        Ok(format!("token for {valid:?} {lets_in:?}"))
+    async fn join_token(&self, terms: TokenTerms) -> Result<String, AdminError> {
+        Ok(format!("token for {terms:?}"))
     }
 
     async fn upgrade(&self) -> Result<u16, AdminError> {
@@ -94,6 +94,14 @@ impl AdminApi for Fake {
 
     async fn keep(&self, _: NodeId) -> Result<(), AdminError> {
         Err(AdminError::Upgrading("an older format".into()))
+    }
+
+    async fn drain(&self, _: NodeId) -> Result<(), AdminError> {
+        Ok(())
+    }
+
+    async fn undrain(&self, _: NodeId) -> Result<(), AdminError> {
+        Ok(())
     }
 
     async fn export(&self, _: &str, _: ExportRequest) -> Result<ByteStream, Failure> {
@@ -150,6 +158,11 @@ async fn every_request_of_the_table_has_its_answer() {
         r#"{"minutes":5,"role":"king"}"#,
         r#"{"minutes":5,"region":60000}"#,
         r#"{"minutes":1441}"#,
+        r#"{"minutes":1441,"uses":1}"#,
+        r#"{"minutes":527041,"uses":2}"#,
+        r#"{"minutes":18446744073709551615}"#,
+        r#"{"minutes":5,"uses":0}"#,
+        r#"{"minutes":5,"uses":10001}"#,
         r#"{"minutes":5,"x":1}"#,
     ] {
         assert_eq!(
@@ -190,6 +203,23 @@ async fn every_request_of_the_table_has_its_answer() {
     assert_eq!(ask(&hooks, Method::GET, "other", "").await.0, 404);
     hooks.stop();
     assert_eq!(hooks.unready(), ["stopping"]);
+}
+
+#[tokio::test]
+async fn a_node_is_drained_and_undrained_and_a_token_is_shared() {
+    let hooks = Hooks::new(Registry::install(&SystemClock).unwrap());
+    hooks.attach(Box::new(Fake::default()));
+    for (path, phase) in [("nodes/9/drain", "draining"), ("nodes/9/undrain", "active")] {
+        let expected = json!({"id": 9, "status": phase}).to_string();
+        assert_eq!(ask(&hooks, Method::POST, path, "").await, (200, expected));
+        assert_eq!(ask(&hooks, Method::GET, path, "").await.0, 405);
+    }
+    for path in ["nodes/x/drain", "nodes/9/other"] {
+        assert_eq!(ask(&hooks, Method::POST, path, "").await.0, 404);
+    }
+    let body = r#"{"minutes":527040,"uses":10000}"#;
+    let (status, text) = ask(&hooks, Method::POST, "join-tokens", body).await;
+    assert!(status == 201 && text.contains("uses: 10000"), "{text}");
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ pub(crate) enum ClusterCommand {
     /// Switch the cluster to the newest format of stored data that all its nodes support. This cannot be undone: older
     /// versions of pspd cannot read it. It happens by itself 24 hours after all nodes run a new version.
     Upgrade,
-    /// Show nodes, shards, leaders, terms, log indexes and lag.
+    /// Show nodes, shards, leaders, terms, log indexes, lag and the replicas that move.
     Status {
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
@@ -85,11 +85,14 @@ pub(super) struct NodeArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Print a token with which one new node can join, once.
+    /// Print a token with which one new node can join, or as many as `--uses` says.
     JoinToken {
-        /// How long the token is valid, in minutes.
-        #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=1440))]
+        /// How long the token is valid, in minutes: at most 1440, or 527040 (366 days) with several uses.
+        #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=527_040))]
         minutes: u32,
+        /// How many nodes the token admits, 1 to 10000.
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        uses: u32,
         /// Admit only a node with this role. Without it, the new node names its own role.
         #[arg(long, value_enum)]
         role: Option<Role>,
@@ -132,6 +135,20 @@ pub(crate) enum NodeCommand {
     /// Compact the state of one node after the other, to free the space of overwritten and deleted data. Waits for the
     /// end and prints the result. Scrub first: otherwise a node finds all its damage during the compaction.
     Compact,
+    /// Have a node give away its leaderships, and its replicas where other nodes can take them. It still serves
+    /// clients, but its `/readyz` answers 503. It stays drained over restarts.
+    Drain {
+        /// Id of the node: the column NODE of `pspd cluster status`.
+        id: u64,
+        /// Wait until it has given away all that it can, and show the progress. Without `--timeout`, for an hour.
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Let a drained node hold replicas and lead groups again.
+    Undrain {
+        /// Id of the node.
+        id: u64,
+    },
     /// Remove a node for good. Its replicas move to other nodes, and its id is never used again. Refused while the
     /// remaining nodes have no majority.
     Remove {
@@ -140,6 +157,9 @@ pub(crate) enum NodeCommand {
         /// Remove it even without a majority. The node leaves as soon as enough other nodes answer.
         #[arg(long)]
         force: bool,
+        /// Wait until the node has left, and show the progress. Without `--timeout`, for an hour.
+        #[arg(long)]
+        wait: bool,
     },
     /// Cancel the removal of a node that is not complete yet.
     Keep {

@@ -49,7 +49,7 @@ pub(crate) struct DevCluster {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DevCommand {
-    /// Start, stop, kill or wipe one node of a running `pspd dev`.
+    /// Add a node to a running `pspd dev`, or start, stop, kill or wipe one.
     Node(DevNodeArgs),
     /// Cut or heal the link between two regions. The link must be in `--rtt`.
     Link(DevLinkArgs),
@@ -70,8 +70,9 @@ pub(crate) struct DevLinkArgs {
 pub(crate) struct DevNodeArgs {
     /// What to do with the node.
     pub(crate) verb: dev::Verb,
-    /// Position of the node, from 0: the column DEV NODE of `pspd cluster status`.
-    pub(crate) id: u16,
+    /// Position of the node, from 0: the column DEV NODE of `pspd cluster status`. `add` takes none.
+    #[arg(required_if_eq_any = [("verb", "start"), ("verb", "stop"), ("verb", "kill"), ("verb", "wipe")])]
+    pub(crate) id: Option<u16>,
     /// Folder of the running `pspd dev`.
     #[arg(long, env = "PSP_DATA", default_value = dev::DEFAULT_FOLDER)]
     pub(crate) data: PathBuf,

@@ -14,6 +14,7 @@ pspd dev --nodes 1 --port 9000
 pspd dev --regions eu,us --nodes 1 --rtt eu-us=80
 pspd dev node kill 0
 pspd dev node start 0
+pspd dev node add
 pspd dev link cut eu-us
 pspd session save github state.json
 pspd session save github cookies.txt --name 'GitHub of Ada' --tag ci
@@ -46,11 +47,15 @@ pspd region evacuate us
 pspd region return us
 pspd region serve eu --admin http://10.0.0.1:7400
 pspd node join-token --minutes 10 --role edge
+pspd node join-token --uses 20 --minutes 43200
 pspd node init-ca --cluster example --out ca
 pspd node issue --cluster example --ca ca --id 1 --out node-1
 pspd node scrub
 pspd node compact --timeout 2h
+pspd node drain 3 --wait
+pspd node undrain 3
 pspd node remove 3
+pspd node remove 3 --wait --timeout 30m
 pspd node keep 3
 pspd tenant ls
 pspd tenant show

@@ -29,7 +29,7 @@ use crate::progress::Progress;
 use crate::{check, client, console, process, serve};
 
 pub(crate) use cluster::{ClusterCommand, NodeCommand, RegionCommand};
-pub(crate) use dev::{DevArgs, DevCluster, DevCommand};
+pub(crate) use dev::{DevArgs, DevCluster, DevCommand, DevNodeArgs};
 pub(crate) use target::{Output, Target};
 
 /// PSP Edge: a replicated store for browser sessions, with the Persistent Sessions Protocol as its API.

@@ -1,17 +1,16 @@
-//! `pspd cluster status` and `upgrade`, and `pspd node join-token`, `scrub`, `compact`, `remove` and `keep`. They use
-//! the admin listeners.
+//! `pspd cluster status` and `upgrade`, and `pspd node scrub` and `compact`. They use the admin listeners.
 
 use std::time::Duration;
 
 use http::Method;
 use model::format::Format;
-use model::status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaStatus};
+use model::status::{ClusterStatus, NodeStatus};
 use serde_json::{Value, json};
 
 use super::http::{Call, Http};
 use super::output::{self, print};
 use super::report;
-use super::table::Table;
+use super::status_tables::tables;
 use crate::cli::Output;
 use crate::dev::DevFile;
 use crate::exit::{Exit, OrProblem as _, Problem};
@@ -29,12 +28,8 @@ const COMPACT: &str = "/admin/v1/compact";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// If the node does nothing at so many checks in a row, it has restarted and lost the command.
 const MAX_IDLE: u32 = 40;
-/// Path that makes join tokens.
-const TOKENS: &str = "/admin/v1/join-tokens";
 /// Path that raises the format that the cluster writes.
 const UPGRADE: &str = "/admin/v1/upgrade";
-/// Path of the nodes. The path of one node has its id at the end.
-const NODES: &str = "/admin/v1/nodes";
 
 /// Prints the combined report of all nodes that can be reached.
 pub(super) async fn status(
@@ -70,7 +65,7 @@ fn dev_positions(whole: &ClusterStatus, dev: Option<&DevFile>) -> Vec<Option<u16
 /// Starts a scrub on all nodes that can be reached. Prints a line of JSON for each.
 pub(super) async fn scrub(servers: &Http, output: Option<Output>) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
-    for node in whole.nodes.iter().filter(|node| !node.admin.is_empty()) {
+    for node in present_nodes(&whole) {
         let report = report_of(servers, &node.admin, Method::POST, SCRUB).await?;
         print_report(node.id, report, output)?;
     }
@@ -81,7 +76,7 @@ pub(super) async fn scrub(servers: &Http, output: Option<Output>) -> Result<(), 
 /// of JSON for each.
 pub(super) async fn compact(servers: &Http, output: Option<Output>) -> Result<(), Problem> {
     let whole = cluster_status(servers).await?;
-    for node in whole.nodes.iter().filter(|node| !node.admin.is_empty()) {
+    for node in present_nodes(&whole) {
         progress::say(&format!("compacting node {}", node.id));
         let begun = report_of(servers, &node.admin, Method::POST, COMPACT).await?;
         let mut idle = 0;
@@ -107,6 +102,15 @@ pub(super) async fn compact(servers: &Http, output: Option<Output>) -> Result<()
         print_report(node.id, report, output)?;
     }
     Ok(())
+}
+
+/// The nodes with an admin listener, without the lost ones, which stay listed until they are removed.
+fn present_nodes(whole: &ClusterStatus) -> impl Iterator<Item = &NodeStatus> {
+    for lost in whole.nodes.iter().filter(|node| node.lost) {
+        console::note(&format!("node {} is lost, and is left out", lost.id));
+    }
+    let nodes = whole.nodes.iter();
+    nodes.filter(|node| !node.lost && !node.admin.is_empty())
 }
 
 async fn report_of(
@@ -198,134 +202,6 @@ pub(super) async fn collect_reports(
     Ok((reports, silent))
 }
 
-fn tables(whole: &ClusterStatus, positions: &[Option<u16>]) -> String {
-    let ClusterStatus {
-        cluster,
-        region,
-        shards,
-        format,
-        ..
-    } = whole;
-    let head = format!("cluster {cluster}, region {region}, {shards} shards, format {format}");
-    let mut nodes = node_table(whole);
-    if positions.iter().any(Option::is_some) {
-        let cells = positions
-            .iter()
-            .map(|position| output::cell(&json!(position)));
-        nodes.insert_column(1, "DEV NODE", cells.collect());
-    }
-    format!("{head}\n\n{}\n{}", nodes.text(), group_table(whole).text())
-}
-
-fn node_table(whole: &ClusterStatus) -> Table {
-    let mut nodes = Table::new([
-        "NODE",
-        "ZONE",
-        "PHASE",
-        "REACHABLE",
-        "LEADS",
-        "VERSION",
-        "RTT MS",
-        "HTTP",
-        "ADMIN",
-        "PEER",
-    ]);
-    let dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
-    for node in &whole.nodes {
-        let NodeStatus {
-            id,
-            zone,
-            phase,
-            reachable,
-            leads,
-            version,
-            rtt_micros,
-            ..
-        } = node;
-        let rtt = rtt_micros.map(|micros| format!("{}.{:03}", micros / 1000, micros % 1000));
-        nodes.row([
-            id.to_string(),
-            dash(zone),
-            dash(phase),
-            if *reachable { "yes" } else { "no" }.to_owned(),
-            leads.to_string(),
-            dash(version),
-            rtt.unwrap_or_else(|| "-".to_owned()),
-            dash(&node.http),
-            dash(&node.admin),
-            dash(&node.peer),
-        ]);
-    }
-    nodes
-}
-
-fn group_table(whole: &ClusterStatus) -> Table {
-    let mut groups = Table::new([
-        "GROUP",
-        "LEADER",
-        "TERM",
-        "LAST",
-        "COMMITTED",
-        "APPLIED",
-        "SNAPSHOT",
-        "LOG BYTES",
-        "REPLICAS (LAG)",
-    ]);
-    for group in &whole.groups {
-        groups.row([
-            group.group.clone(),
-            group
-                .leader
-                .map_or_else(|| "none".to_owned(), |node| node.to_string()),
-            group.term.to_string(),
-            group.last_index.to_string(),
-            group.committed_index.to_string(),
-            group.applied_index.to_string(),
-            group.snapshot_index.to_string(),
-            group.log_bytes.to_string(),
-            replicas(group),
-        ]);
-    }
-    groups
-}
-
-fn replicas(group: &GroupStatus) -> String {
-    let one = |replica: &ReplicaStatus| {
-        let lag = replica
-            .lag
-            .map_or_else(|| "?".to_owned(), |lag| lag.to_string());
-        let role = if replica.role == "voter" {
-            ""
-        } else {
-            " learner"
-        };
-        format!("{}({lag}){role}", replica.node)
-    };
-    group.replicas.iter().map(one).collect::<Vec<_>>().join(" ")
-}
-
-/// Prints a token with which one new node can join.
-pub(super) async fn join_token(
-    servers: &Http,
-    body: &Value,
-    output: Option<Output>,
-) -> Result<(), Problem> {
-    let token = make_join_token(servers, body).await?;
-    output::text(&token, &json!({ "token": token }), output)
-}
-
-/// Creates a token with which one new node can join.
-pub(crate) async fn make_join_token(servers: &Http, body: &Value) -> Result<String, Problem> {
-    let call = Call::new(Method::POST, TOKENS).json(body.to_string().into_bytes());
-    let answer: Value = serde_json::from_slice(&servers.call(&call).await?)
-        .or_problem(Exit::Failed, || "the answer is not JSON".to_owned())?;
-    let token = answer
-        .get("token")
-        .and_then(Value::as_str)
-        .map(str::to_owned);
-    token.ok_or_else(|| Problem::new(Exit::Failed, "the answer holds no token"))
-}
-
 /// Raises the cluster's format to the newest one that all nodes can read.
 pub(super) async fn upgrade(servers: &Http, output: Option<Output>) -> Result<(), Problem> {
     let answer = servers
@@ -354,30 +230,6 @@ fn upgraded(answer: &Value) -> Result<String, Problem> {
         return Err(Problem::new(Exit::Refused, text));
     }
     Ok(format!("the cluster writes format {format}"))
-}
-
-/// Removes a node for good.
-pub(super) async fn remove(servers: &Http, id: u64, force: bool) -> Result<(), Problem> {
-    let query = if force { "?force=true" } else { "" };
-    change_node(servers, Method::DELETE, id, query).await
-}
-
-/// Cancels the removal of a node.
-pub(super) async fn keep(servers: &Http, id: u64) -> Result<(), Problem> {
-    let kept = change_node(servers, Method::POST, id, "/keep").await;
-    kept.map_err(|problem| match problem.exit() {
-        Exit::NotFound => Problem::new(
-            Exit::Refused,
-            "the node that was asked runs an older version: upgrade all nodes first",
-        ),
-        _ => problem,
-    })
-}
-
-async fn change_node(servers: &Http, method: Method, id: u64, what: &str) -> Result<(), Problem> {
-    let path = format!("{NODES}/{id}{what}");
-    servers.call(&Call::new(method, &path)).await?;
-    Ok(())
 }
 
 #[test]

@@ -20,19 +20,22 @@ mod context;
 mod file;
 mod http;
 mod master_key;
+mod membership;
+mod node_wait;
 pub(crate) mod output;
 mod profile;
 mod recover;
 mod region;
 mod report;
 mod session;
+mod status_tables;
 mod table;
 mod tenancy;
 mod usage;
 
-pub(crate) use admin::make_join_token;
 pub(crate) use context::Context;
 pub(crate) use http::{Call, Http};
+pub(crate) use membership::make_join_token;
 pub(crate) use profile::run as profile;
 pub(crate) use recover::run as recover;
 pub(crate) use session::run as session;
@@ -120,28 +123,23 @@ pub(crate) async fn node(context: &Context, command: NodeCommand) -> Result<(), 
             minutes,
             role,
             region,
+            uses,
         } => {
-            let mut body = json!({ "minutes": minutes });
-            // Version 0.1.0 refuses unknown members.
-            if let Some(role) = role {
-                body["role"] = json!(role);
-            }
-            if let Some(region) = region {
-                body["region"] = region.into();
-            }
-            admin::join_token(&context.admin()?, &body, output).await
+            let token = membership::TokenRequest {
+                minutes,
+                role,
+                region,
+                uses: Some(uses).filter(|uses| *uses > 1),
+            };
+            membership::join_token(context, &token).await
         }
         NodeCommand::Scrub => admin::scrub(&context.admin()?, output).await,
         NodeCommand::Compact => admin::compact(&context.admin()?, output).await,
-        NodeCommand::Remove { id, force } => {
-            let servers = admin::storage_nodes(context.admin()?).await;
-            admin::remove(&servers, id, force).await?;
-            output::text(&id.to_string(), &json!({ "id": id }), output)
+        NodeCommand::Drain { id, wait } => membership::drain(context, id, wait).await,
+        NodeCommand::Undrain { id } => membership::cancel(context, id, "undrain").await,
+        NodeCommand::Remove { id, force, wait } => {
+            membership::remove(context, id, membership::Removal { force, wait }).await
         }
-        NodeCommand::Keep { id } => {
-            let servers = admin::storage_nodes(context.admin()?).await;
-            admin::keep(&servers, id).await?;
-            output::text(&id.to_string(), &json!({ "id": id }), output)
-        }
+        NodeCommand::Keep { id } => membership::cancel(context, id, "keep").await,
     }
 }

@@ -1,12 +1,12 @@
 //! Merges the reports of all nodes into one. For each group, the report with the highest term counts, and among those
 //! the leader's own.
 
-use model::status::{ClusterStatus, GroupStatus};
+use model::status::{ClusterStatus, GroupPlacement, GroupStatus};
 
 /// The name of the meta group. It is not counted as a group that a node leads.
 const META: &str = "meta";
 
-/// Merges the reports of several nodes. The list of nodes and the region are those of the first report.
+/// Merges the reports of several nodes. The nodes, the placement and the region are those of the first report.
 pub(super) fn merge(reports: Vec<ClusterStatus>) -> ClusterStatus {
     let mut reports = reports.into_iter();
     let mut whole = reports.next().unwrap_or_default();
@@ -24,6 +24,9 @@ pub(super) fn merge(reports: Vec<ClusterStatus>) -> ClusterStatus {
                 node.newest_format = known.newest_format;
             }
         }
+        if whole.placement.is_empty() {
+            whole.placement = report.placement;
+        }
         for group in report.groups {
             let known = whole
                 .groups
@@ -40,11 +43,26 @@ pub(super) fn merge(reports: Vec<ClusterStatus>) -> ClusterStatus {
             }
         }
     }
+    // Each node reports only some groups.
+    let placement = &whole.placement;
+    (whole.groups)
+        .sort_by_cached_key(|group| placement.iter().position(|it| it.group == group.group));
+    let reported = whole.groups.iter().map(|it| (&it.group, it.leader));
+    let leaders: Vec<u64> = reported
+        .chain(unreported(&whole).map(|it| (&it.group, it.leader)))
+        .filter_map(|(group, leader)| leader.filter(|_| group != META))
+        .collect();
     for node in &mut whole.nodes {
-        let led = |group: &&GroupStatus| group.group != META && group.leader == Some(node.id);
-        node.leads = whole.groups.iter().filter(led).map(|_| 1).sum();
+        let led = leaders.iter().filter(|leader| **leader == node.id);
+        node.leads = led.map(|_| 1).sum();
     }
     whole
+}
+
+/// The groups of which no node with a replica has reported.
+pub(super) fn unreported(whole: &ClusterStatus) -> impl Iterator<Item = &GroupPlacement> {
+    let placed = whole.placement.iter();
+    placed.filter(|placed| whole.groups.iter().all(|it| it.group != placed.group))
 }
 
 /// Compares two reports: by term, then whether it is the leader's own, then by the last index.

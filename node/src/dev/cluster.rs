@@ -1,8 +1,8 @@
 //! Creates what a cluster on one machine needs: once the certificate authority, certificates and keys, and at each
 //! start the configuration of each node.
 //!
-//! The id of a node is its position plus one. After a wipe, a node joins and gets a new id, as on a real machine. Its
-//! position stays.
+//! The id of a first node is its position plus one. A node that is added or wiped joins and gets a new id, as on a real
+//! machine. Its position stays.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
@@ -46,7 +46,7 @@ pub(super) fn make(layout: &Layout) -> Result<(), Problem> {
     for node in layout.positions() {
         let folder = layout.identity(node);
         private_folder(&folder)?;
-        if is_wiped(layout, node) || folder.join("node.crt").exists() {
+        if must_join(layout, node) || folder.join("node.crt").exists() {
             continue;
         }
         let validity = Validity { now, days: DAYS };
@@ -101,6 +101,18 @@ pub(super) fn is_wiped(layout: &Layout, node: u16) -> bool {
     layout.node(node).join(WIPED).exists() && !layout.identity(node).join("node.crt").exists()
 }
 
+/// Whether the node was added and has not joined yet.
+pub(super) fn is_new(layout: &Layout, node: u16) -> bool {
+    layout.is_added(node)
+        && !is_wiped(layout, node)
+        && !layout.identity(node).join("node.crt").exists()
+}
+
+/// Whether the node needs a join token to start.
+pub(super) fn must_join(layout: &Layout, node: u16) -> bool {
+    is_wiped(layout, node) || is_new(layout, node)
+}
+
 /// The earlier id of a wiped node.
 fn replaces(layout: &Layout, node: u16) -> Option<u64> {
     fs::read_to_string(layout.node(node).join(WIPED))
@@ -112,7 +124,7 @@ fn replaces(layout: &Layout, node: u16) -> Option<u64> {
 
 /// Removes the disk and the certificate of a node that does not run.
 pub(super) fn wipe(layout: &Layout, node: u16) -> Result<(), Problem> {
-    if is_wiped(layout, node) {
+    if must_join(layout, node) {
         return remove_folder(&layout.data(node));
     }
     let identity = Identity::load(&layout.identity(node), name()?)
@@ -126,14 +138,19 @@ pub(super) fn wipe(layout: &Layout, node: u16) -> Result<(), Problem> {
     .or_problem(Exit::Config, || format!("cannot mark node {node} as wiped"))?;
     remove_if_there(&layout.join_token(node))?;
     remove_folder(&layout.identity(node))?;
+    prepare_join(layout, node)?;
+    remove_folder(&layout.data(node))
+}
+
+/// Creates the identity folder of a node that is to join.
+pub(super) fn prepare_join(layout: &Layout, node: u16) -> Result<(), Problem> {
     private_folder(&layout.identity(node))?;
     // On one machine, every node may admit new ones.
     Authority::load(&layout.secrets(), name()?)
         .and_then(|authority| authority.save(&layout.identity(node)))
         .or_problem(Exit::Config, || {
             format!("cannot prepare node {node} to join")
-        })?;
-    remove_folder(&layout.data(node))
+        })
 }
 
 fn remove_folder(path: &Path) -> Result<(), Problem> {
@@ -237,7 +254,11 @@ pub(super) fn write_config(
         http: format!("http://{}", layout.http(node)),
         admin: format!("http://{}", layout.admin(node)),
     };
-    let others = || layout.positions().filter(|other| *other != node);
+    let others = || {
+        layout
+            .positions()
+            .filter(|other| *other != node && !layout.is_removed(*other))
+    };
     let file = File {
         data: layout.data(node),
         worker_threads: 1,
@@ -265,7 +286,8 @@ pub(super) fn write_config(
             members: if joins {
                 Vec::new()
             } else {
-                layout.positions().map(member).collect()
+                let first = layout.positions().filter(|node| !layout.is_added(*node));
+                first.map(member).collect()
             },
             join: joins.then(|| Join {
                 token: layout.join_token(node),

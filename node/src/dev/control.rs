@@ -36,7 +36,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(600);
 pub(super) struct NodeCommand {
     /// What to do.
     pub(super) verb: Verb,
-    /// The position of the node.
+    /// The position of the node. `add` ignores it.
     pub(super) node: u16,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The file is written in one step when the cluster is ready, and again after each change of a node. It is removed when
 //! the cluster starts and ends. Its mode is 0600, because it has keys. A node that has ended keeps its entry, with the
-//! number of its last process.
+//! number of its last process, unless the cluster has removed it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -27,7 +27,7 @@ pub struct DevFile {
     /// The operator's key, for the admin listeners.
     #[serde(default)]
     pub operator_key: String,
-    /// The nodes, by position.
+    /// The nodes, in the order of their positions.
     pub nodes: Vec<DevFileNode>,
 }
 

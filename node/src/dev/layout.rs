@@ -9,7 +9,8 @@
 //! DIR/node-i/pspd.toml     written anew at each start
 //! DIR/node-i/identity/     the node's certificate and key
 //! DIR/node-i/data/         its disk
-//! DIR/node-i/join-token    exists when the node joins a running cluster, after a wipe
+//! DIR/node-i/join-token    exists when the node joins a running cluster, after a wipe or when it is added
+//! DIR/node-i/added         exists if `pspd dev node add` made the node
 //! DIR/node-i/pspd.log      its log; the previous one is pspd.log.1, when it grew past 16 MiB
 //! ```
 
@@ -27,16 +28,20 @@ use crate::secrets::write_private;
 const ADMIN: u16 = 100;
 /// Difference between a node's port for other nodes and its HTTP port.
 const PEER: u16 = 200;
+/// The file that marks a node as added to the running cluster.
+const ADDED: &str = "added";
 
 /// The paths and ports of a cluster. While it exists, this process holds the lock of the folder.
 #[derive(Debug)]
 pub(super) struct Layout {
     folder: PathBuf,
     plan: ClusterSize,
+    /// The number of nodes that were added after the first ones.
+    added: u16,
     _lock: File,
 }
 
-/// The size of a cluster: nodes, port and regions. It never changes for a folder.
+/// The size of a new cluster: nodes, port and regions. It never changes for a folder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ClusterSize {
     /// The number of nodes in each region.
@@ -75,14 +80,20 @@ impl Layout {
                 .because(errno)
                 .hint("stop it with SIGTERM, or choose another folder with --data")
         })?;
-        let layout = Self {
+        let mut layout = Self {
             folder,
             plan,
+            added: 0,
             _lock: lock,
         };
         layout.check_plan()?;
         layout.remove_runtime_files()?;
-        layout.check_ports()?;
+        while layout.node(layout.count()).join(ADDED).exists() {
+            layout.added += 1;
+        }
+        for node in layout.positions().filter(|node| !layout.is_removed(*node)) {
+            layout.check_ports(node)?;
+        }
         Ok(layout)
     }
 
@@ -125,21 +136,59 @@ impl Layout {
         Ok(())
     }
 
-    /// Checks that all ports are free, so that the user gets a clear error before any node starts.
-    fn check_ports(&self) -> Result<(), Problem> {
-        for node in self.positions() {
-            let (http, admin, peer) = (self.http(node), self.admin(node), self.peer(node));
-            TcpListener::bind(http).map_err(|error| taken(http, error))?;
-            TcpListener::bind(admin).map_err(|error| taken(admin, error))?;
-            UdpSocket::bind(peer).map_err(|error| taken(peer, error))?;
-        }
+    /// Checks that a node's ports are free, so that the user gets a clear error before it starts.
+    fn check_ports(&self, node: u16) -> Result<(), Problem> {
+        let (http, admin, peer) = (self.http(node), self.admin(node), self.peer(node));
+        TcpListener::bind(http).map_err(|error| taken(http, error))?;
+        TcpListener::bind(admin).map_err(|error| taken(admin, error))?;
+        UdpSocket::bind(peer).map_err(|error| taken(peer, error))?;
         Ok(())
     }
 
-    /// The positions of the nodes, from 0.
-    pub(super) fn positions(&self) -> impl Iterator<Item = u16> + use<> {
+    /// Makes the folder of one more node, and returns its position.
+    ///
+    /// # Errors
+    /// If the range of ports is used up, or one of the node's ports is taken.
+    pub(super) fn add(&mut self) -> Result<u16, Problem> {
+        let node = self.count();
+        if node >= ADMIN {
+            let text = format!("a folder has at most {ADMIN} nodes, removed ones included");
+            return Err(Problem::new(Exit::Refused, text));
+        }
+        self.check_ports(node)?;
+        let folder = self.node(node);
+        fs::create_dir_all(&folder)
+            .and_then(|()| write_private(&folder.join(ADDED), b""))
+            .or_problem(Exit::Config, || {
+                format!("cannot create {}", folder.display())
+            })?;
+        self.added += 1;
+        Ok(node)
+    }
+
+    /// The number of nodes that created the cluster. They have the first positions.
+    fn first_count(&self) -> u16 {
         let regions = u16::try_from(self.plan.regions.len()).unwrap_or(u16::MAX);
-        0..self.plan.nodes.saturating_mul(regions.max(1))
+        self.plan.nodes.saturating_mul(regions.max(1))
+    }
+
+    fn count(&self) -> u16 {
+        self.first_count().saturating_add(self.added)
+    }
+
+    /// The positions of the nodes, from 0, removed ones included.
+    pub(super) fn positions(&self) -> impl Iterator<Item = u16> + use<> {
+        0..self.count()
+    }
+
+    /// Whether a node was added to the running cluster.
+    pub(super) fn is_added(&self, node: u16) -> bool {
+        node >= self.first_count()
+    }
+
+    /// Whether a node has learned that the cluster has removed it.
+    pub(super) fn is_removed(&self, node: u16) -> bool {
+        self.data(node).join(crate::serve::REMOVED_FILE).exists()
     }
 
     /// The names of the regions. A single region without a name is `local`.
@@ -150,8 +199,11 @@ impl Layout {
         }
     }
 
-    /// The position of a node's region in the list of regions.
+    /// The position of a node's region in the list of regions. Added nodes are in the first one.
     pub(super) fn region_of(&self, node: u16) -> usize {
+        if self.is_added(node) {
+            return 0;
+        }
         usize::from(node / self.plan.nodes.max(1))
     }
 
@@ -197,7 +249,7 @@ impl Layout {
     }
 
     pub(super) fn node(&self, node: u16) -> PathBuf {
-        self.folder.join(format!("node-{node}"))
+        node_folder(&self.folder, node)
     }
 
     pub(super) fn config(&self, node: u16) -> PathBuf {
@@ -219,6 +271,11 @@ impl Layout {
     pub(super) fn log(&self, node: u16) -> PathBuf {
         self.node(node).join("pspd.log")
     }
+}
+
+/// The folder of a node in the folder of `pspd dev`.
+pub(super) fn node_folder(folder: &Path, node: u16) -> PathBuf {
+    folder.join(format!("node-{node}"))
 }
 
 fn taken(address: SocketAddr, error: std::io::Error) -> Problem {

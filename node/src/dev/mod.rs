@@ -19,6 +19,7 @@
 //!
 //! - No node outlives the supervisor, however the supervisor ends.
 //! - A node that has ended stays down until a command starts it.
+//! - A node that the cluster has removed is not started again, unless it is wiped.
 //! - Only one supervisor uses a folder at a time, and only with the options that the folder was created with.
 
 use std::path::Path;
@@ -26,7 +27,7 @@ use std::path::Path;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::{DevArgs, DevCluster, DevCommand};
+use crate::cli::{DevArgs, DevCluster, DevCommand, DevNodeArgs};
 use crate::console;
 use crate::exit::{Exit, OrProblem as _, Problem};
 
@@ -52,6 +53,8 @@ pub const DEFAULT_FOLDER: &str = ".run/dev";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Verb {
+    /// Let one more node join the first region, and wait until it is ready.
+    Add,
     /// Start a node that has ended, and wait until it is ready.
     Start,
     /// Stop a node as a planned restart does: it hands over its leaderships first.
@@ -76,15 +79,9 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), Problem> {
     match args.command {
         None => run_cluster(args.cluster).await,
         Some(DevCommand::Node(command)) => {
-            let count = DevFile::read(&command.data).map(|dev| dev.nodes.len());
-            if count.is_some_and(|count| usize::from(command.id) >= count) {
-                let text = format!("there is no node {}", command.id);
-                let hint = "the column DEV NODE of `pspd cluster status` has the numbers, from 0";
-                return Err(Problem::new(Exit::NotFound, text).hint(hint));
-            }
             let request = control::NodeCommand {
                 verb: command.verb,
-                node: command.id,
+                node: position(&command)?,
             };
             tell(&command.data, control::Message::Node(request)).await
         }
@@ -94,6 +91,22 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), Problem> {
             tell(&command.data, control::Message::Link { link, cut }).await
         }
     }
+}
+
+/// The position of the node that a command names. For `add`, the supervisor chooses it.
+fn position(command: &DevNodeArgs) -> Result<u16, Problem> {
+    let Some(node) = command.id else { return Ok(0) };
+    if command.verb == Verb::Add {
+        let text = "`pspd dev node add` takes no position: the new node gets the next one";
+        return Err(Problem::new(Exit::Usage, text));
+    }
+    if DevFile::read(&command.data).is_some() && !layout::node_folder(&command.data, node).exists()
+    {
+        let text = format!("there is no node {node}");
+        let hint = "the column DEV NODE of `pspd cluster status` has the numbers, from 0";
+        return Err(Problem::new(Exit::NotFound, text).hint(hint));
+    }
+    Ok(node)
 }
 
 /// Sends a message to the running `pspd dev`, and prints the answer.

@@ -16,7 +16,7 @@ use super::control::{Answer, NodeCommand, Pending};
 pub(super) enum Phase {
     /// No process.
     Down,
-    /// No process yet: a wiped node waits for its join token.
+    /// No process yet: a wiped or added node waits for its join token.
     Joining,
     /// A process that is not ready yet.
     Starting,
@@ -31,7 +31,7 @@ pub(super) enum Phase {
 pub(super) enum Action {
     /// Nothing.
     None,
-    /// Start the node's process. A wiped node gets a join token first.
+    /// Start the node's process. A wiped or added node gets a join token first.
     Start(u16),
     /// Tell the node's process to end as a planned restart does.
     Stop(u16),
@@ -57,12 +57,18 @@ pub(super) struct NodeStates(Vec<NodeState>);
 impl NodeStates {
     /// Creates so many nodes, all of them down.
     pub(super) fn new(count: usize) -> Self {
-        let slot = || NodeState {
+        let mut states = Self(Vec::new());
+        (0..count).for_each(|_| states.add());
+        states
+    }
+
+    /// Adds a node that is down, at the next position.
+    pub(super) fn add(&mut self) {
+        self.0.push(NodeState {
             phase: Phase::Down,
             pid: 0,
             waiting: Vec::new(),
-        };
-        Self((0..count).map(|_| slot()).collect())
+        });
     }
 
     /// Handles a command. It is answered at once if it is refused, else when the node has reached the wanted state.
@@ -77,7 +83,7 @@ impl NodeStates {
         };
         let running = matches!(slot.phase, Phase::Starting | Phase::Ready);
         let refusal = match (request.verb, slot.phase) {
-            (Verb::Start | Verb::Wipe, Phase::Down) => None,
+            (Verb::Add | Verb::Start | Verb::Wipe, Phase::Down) => None,
             (Verb::Stop | Verb::Kill, _) if running => None,
             // A node that hangs while it stops can still be killed.
             (Verb::Kill, Phase::Ending) => None,
@@ -96,7 +102,7 @@ impl NodeStates {
                 slot.waiting.push(reply);
                 Action::Wipe(node)
             }
-            Verb::Start => {
+            Verb::Add | Verb::Start => {
                 slot.phase = Phase::Joining;
                 slot.waiting.push(reply);
                 Action::Start(node)

@@ -111,7 +111,10 @@ impl Readiness {
             let text = "it runs, but the other nodes of its region do not reach it. It becomes ready by itself once they do";
             return Self::WaitsForPeers(text.to_owned());
         }
-        if body.get("ready").and_then(Value::as_bool) != Some(true) {
+        // A node that is drained or leaves does not become ready, but it serves clients.
+        let is_phase = |reason: &String| reason == "draining" || reason == "leaving";
+        let serves = !reasons.is_empty() && reasons.iter().all(is_phase);
+        if !serves && body.get("ready").and_then(Value::as_bool) != Some(true) {
             return Self::NotReady(format!("`/readyz` says: {}", reasons.join(", ")));
         }
         // A single node can be ready while groups have no leader, a cluster cannot.
@@ -157,6 +160,14 @@ mod tests {
         let error = error.unwrap_err();
         assert!(error.contains("no leader of meta"), "{error}");
         assert_eq!(seconds, 300);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_drained_node_has_started_once_it_has_caught_up() {
+        let behind = r#"{"ready": false, "reasons": ["catching-up", "draining"]}"#;
+        let drained = r#"{"ready": false, "reasons": ["draining"]}"#;
+        let found = |second| if second < 3 { behind } else { drained };
+        assert_eq!(wait(Start::Cluster, found).await, (Ok(()), 3));
     }
 
     #[tokio::test(start_paused = true)]

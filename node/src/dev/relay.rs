@@ -168,6 +168,11 @@ impl Relays {
         })
     }
 
+    /// Whether any traffic between regions is relayed.
+    pub(super) fn are_used(&self) -> bool {
+        self.paths.values().any(|paths| !paths.is_empty())
+    }
+
     /// The links, which can be cut and healed.
     pub(super) fn links(&self) -> Links {
         self.links.clone()

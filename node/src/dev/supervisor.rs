@@ -13,6 +13,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::Verb;
 use super::child::{self, Handle};
 use super::cluster;
 use super::control::{Control, Pending};
@@ -34,7 +35,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a command that needs a stopped node waits for the end of a running one. So a script need not wait after a
 /// kill.
 const DEFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a join token for a wiped node is valid, in minutes.
+/// How long a join token for a wiped or added node is valid, in minutes.
 const TOKEN_MINUTES: u32 = 60;
 
 /// An event for the loop.
@@ -49,7 +50,7 @@ enum Event {
     Ready(u16, u32, Result<(), String>),
     /// The time in which a deferred command waits for the end of its node is over.
     DeferTimeout(u16),
-    /// A wiped node has got its join token, or could not get one.
+    /// A wiped or added node has got its join token, or could not get one.
     Token(u16, Result<(), String>),
     /// The tenants of a new cluster were created, or could not be.
     Tenants(Result<(), Problem>),
@@ -117,7 +118,7 @@ impl Supervisor {
                 console::note(&format!(
                     "the disk of node {node} was wiped: `pspd dev node start {node}` lets the node join again"
                 ));
-            } else {
+            } else if !self.layout.is_removed(node) && !cluster::is_new(&self.layout, node) {
                 self.start(node)?;
             }
         }
@@ -189,8 +190,40 @@ impl Supervisor {
     }
 
     fn command(&mut self, pending: Pending) {
-        let action = self.slots.command(pending);
+        let (mut request, reply) = pending;
+        if request.verb == Verb::Add {
+            match self.add() {
+                Ok(node) => request.node = node,
+                // Sending fails if the client is gone.
+                Err(problem) => return drop(reply.send(Err(chain(&problem)))),
+            }
+        }
+        let action = self.slots.command((request, reply));
         self.act(action);
+    }
+
+    /// Prepares a node that is to join, and returns its position. A position whose node failed to join is used again.
+    fn add(&mut self) -> Result<u16, Problem> {
+        if self.booting {
+            return Err(Problem::new(Exit::Unavailable, "the cluster still starts"));
+        }
+        if self.relays.are_used() {
+            let text = "no node can be added with --rtt: the running nodes would reach it without the delay";
+            return Err(Problem::new(Exit::Refused, text));
+        }
+        let is_unused = |node: &u16| {
+            cluster::is_new(&self.layout, *node) && self.slots.phase(*node) == Phase::Down
+        };
+        let node = if let Some(unused) = self.layout.positions().find(is_unused) {
+            unused
+        } else {
+            let node = self.layout.add()?;
+            self.slots.add();
+            self.handles.push(None);
+            node
+        };
+        cluster::prepare_join(&self.layout, node)?;
+        Ok(node)
     }
 
     /// Handles the commands that waited for the end of a node.
@@ -208,7 +241,13 @@ impl Supervisor {
     fn act(&mut self, action: Action) {
         match action {
             Action::None => {}
-            Action::Start(node) if cluster::is_wiped(&self.layout, node) => self.fetch_token(node),
+            Action::Start(node) if self.layout.is_removed(node) => {
+                let text = format!(
+                    "the cluster has removed node {node}: `pspd dev node add` lets another one join"
+                );
+                self.slots.stopped(node, Err(text));
+            }
+            Action::Start(node) if cluster::must_join(&self.layout, node) => self.fetch_token(node),
             Action::Start(node) => {
                 if let Err(problem) = self.start(node) {
                     self.slots.stopped(node, Err(chain(&problem)));
@@ -290,13 +329,16 @@ impl Supervisor {
             |status| status.to_string(),
         );
         let log = self.layout.log(node);
-        if self.booting && !wanted {
+        if self.layout.is_removed(node) {
+            console::note(&format!(
+                "the cluster has removed node {node}, so it has ended"
+            ));
+        } else if self.booting && !wanted {
             let text = format!("node {node} ended while it started ({how})");
             return Err(
                 Problem::new(Exit::Failed, text).hint(format!("its log: {}", log.display()))
             );
-        }
-        if !wanted {
+        } else if !wanted {
             console::note(&format!(
                 "node {node} ended ({how}); it stays down until `pspd dev node start {node}`; its log: {}",
                 log.display()
@@ -333,6 +375,9 @@ impl Supervisor {
                 .layout
                 .positions()
                 .zip(self.slots.pids())
+                .filter(|(id, _)| {
+                    !self.layout.is_removed(*id) && !cluster::is_new(&self.layout, *id)
+                })
                 .map(node)
                 .collect(),
         };

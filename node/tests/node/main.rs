@@ -3,6 +3,7 @@
 //! They are one program, because each would be linked with the whole server. All but `tidy` start clusters, which
 //! `.config/nextest.toml` runs one at a time.
 
+mod admission;
 mod api_of_releases;
 mod backup;
 mod bill;
@@ -16,12 +17,14 @@ mod erase;
 mod failover;
 mod failover_operator;
 mod far;
+mod growth;
 mod histories;
 mod identity;
 mod master_key;
 mod moves;
 mod names;
 mod neighbors;
+mod notice;
 mod recovery;
 mod regions;
 mod removal;

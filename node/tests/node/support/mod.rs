@@ -169,9 +169,26 @@ impl Cluster {
         serde_json::from_slice(&std::fs::read(self.folder().join("dev.json")).unwrap()).unwrap()
     }
 
+    /// The entry in `dev.json` of the node at this position.
+    pub(crate) fn node(&self, position: usize) -> Value {
+        let record = self.record();
+        let mut nodes = record["nodes"].as_array().unwrap().iter();
+        let found = nodes.find(|node| node["id"] == position);
+        found.expect("dev.json lists the node").clone()
+    }
+
+    /// The status and the reasons of a node's `/readyz`. `None` if the node does not answer.
+    pub(crate) async fn readiness(&self, position: usize) -> Option<(reqwest::StatusCode, Value)> {
+        let url = format!("{}/readyz", self.node(position)["admin"].as_str().unwrap());
+        let answer = self.http.get(url).send().await.ok()?;
+        let status = answer.status();
+        let body: Value = answer.json().await.ok()?;
+        Some((status, body["reasons"].clone()))
+    }
+
     /// A node's process.
     pub(crate) fn pid(&self, node: usize) -> u32 {
-        u32::try_from(self.record()["nodes"][node]["pid"].as_u64().unwrap()).unwrap()
+        u32::try_from(self.node(node)["pid"].as_u64().unwrap()).unwrap()
     }
 
     /// Runs `pspd` with these arguments against this cluster.
@@ -227,7 +244,8 @@ impl Cluster {
         path: &str,
     ) -> reqwest::RequestBuilder {
         let record = self.record();
-        let http = record["nodes"][node]["http"].as_str().unwrap();
+        let node = self.node(node);
+        let http = node["http"].as_str().unwrap();
         let url = format!("{http}/api/v2/sessions{path}");
         self.http
             .request(method, url)

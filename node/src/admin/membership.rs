@@ -1,0 +1,101 @@
+//! The requests that let nodes in and change their phase: `join-tokens`, and `nodes/ID/drain`, `undrain` and `keep`.
+
+use std::time::Duration;
+
+use gateway::AdminReply;
+use http::Method;
+use model::id::{NodeId, RegionId};
+use raft::host::TokenScope;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{AdminApi, AdminError, json_reply};
+use crate::config::Role;
+
+/// Longest validity of a join token for one node, in minutes: a day.
+const MAX_MINUTES: u64 = 24 * 60;
+/// Longest validity of a join token for several nodes, in minutes: 366 days.
+const MAX_SHARED_MINUTES: u64 = 366 * MAX_MINUTES;
+/// Most nodes that one join token admits.
+const MAX_USES: u32 = 10_000;
+
+/// What a join token allows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TokenTerms {
+    pub(crate) validity: Duration,
+    /// The role and the region that a node must have.
+    pub(crate) lets_in: TokenScope,
+    /// How many nodes it admits.
+    pub(crate) uses: u32,
+}
+
+/// The body of `POST join-tokens`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct JoinTokenRequest {
+    minutes: u64,
+    role: Option<Role>,
+    region: Option<u16>,
+    uses: Option<u32>,
+}
+
+/// Answers `nodes/ID/CHANGE`.
+pub(super) async fn change_phase(
+    store: &dyn AdminApi,
+    method: &Method,
+    id: &str,
+    change: &str,
+) -> Result<AdminReply, AdminError> {
+    let Ok(node) = id.parse().map(NodeId) else {
+        return Ok(AdminReply::NotFound);
+    };
+    let status = match (change, method) {
+        ("drain", &Method::POST) => store.drain(node).await.map(|()| "draining")?,
+        ("undrain", &Method::POST) => store.undrain(node).await.map(|()| "active")?,
+        ("keep", &Method::POST) => store.keep(node).await.map(|()| "active")?,
+        ("drain" | "undrain" | "keep", _) => return Ok(AdminReply::MethodNotAllowed("POST")),
+        _ => return Ok(AdminReply::NotFound),
+    };
+    json_reply(200, &json!({ "id": node.0, "status": status }))
+}
+
+/// Answers `POST join-tokens`.
+pub(super) async fn join_token(
+    store: &dyn AdminApi,
+    body: &[u8],
+) -> Result<AdminReply, AdminError> {
+    let token = store.join_token(terms(body).map_err(AdminError::Refused)?);
+    json_reply(201, &json!({ "token": token.await? }))
+}
+
+/// Reads and checks a request for a token. The error is the reason of the refusal.
+fn terms(body: &[u8]) -> Result<TokenTerms, String> {
+    let wanted: JoinTokenRequest = serde_json::from_slice(body).map_err(
+        |_json| "the body must be {\"minutes\": N}, with an optional role, region and uses",
+    )?;
+    let uses = wanted.uses.unwrap_or(1);
+    if !(1..=MAX_USES).contains(&uses) {
+        return Err(format!("uses must be from 1 to {MAX_USES}, not {uses}"));
+    }
+    let most = if uses > 1 {
+        MAX_SHARED_MINUTES
+    } else {
+        MAX_MINUTES
+    };
+    if !(1..=most).contains(&wanted.minutes) {
+        return Err(format!(
+            "minutes must be from 1 to {MAX_MINUTES}, or to {MAX_SHARED_MINUTES} for a token with several uses"
+        ));
+    }
+    let region = wanted.region.map(|number| {
+        RegionId::new(number).ok_or("region must be a region's number, from 0 to 1023")
+    });
+    Ok(TokenTerms {
+        validity: Duration::from_mins(wanted.minutes),
+        lets_in: TokenScope {
+            role: wanted.role.map(Into::into),
+            region: region.transpose()?,
+        },
+        uses,
+    })
+}
