@@ -172,7 +172,7 @@ fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
     text.push_str(if changed {
         "\nStart this node with `pspd serve`: it serves alone. Then let new nodes join (`pspd node join-token`).\n"
     } else {
-        "\nNothing was changed. If more nodes survived, run this on each, and continue with the one that has the highest TERM, then the highest LAST.\n\
+        "\nNothing was changed. If more nodes survived, run this on each, and continue with the one that lacks the fewest shards, then has the highest TERM, then the highest LAST.\n\
          Make sure that the other nodes never start again, then add --accept-loss.\n"
     });
     text
