@@ -7,7 +7,7 @@
 //! | I-3 | [`leader_completeness`] | a leader has every entry that was committed before it led |
 //! | I-4 | [`state_machine_safety`] | no two replicas apply different entries at one index |
 //! | I-5 | [`committed_immutable`] | committed entries never change |
-//! | I-6 | [`monotonic`] | terms, commits, purges, applied entries and log time never go back while a node runs |
+//! | I-6 | [`monotonic`] | terms, commits, purges, applied entries and log time never go back while a replica lives |
 //! | I-7 | [`equal_state`] | replicas with the same applied index have the same state |
 //! | I-8 | [`one_shard`] | a session is in one shard |
 //! | I-9 | [`ledger_exact`] | a request is applied at most once, and revisions go up by one |
@@ -53,6 +53,38 @@ pub struct ReplicaView<'a> {
     pub changed: Option<u64>,
     /// A hash of its state. Only some moments have it.
     pub state: Option<StateHash>,
+}
+
+impl ReplicaView<'_> {
+    /// The present life of this replica.
+    #[must_use]
+    pub const fn life(&self) -> Life {
+        Life::of(self.replica, self.node, self.incarnation)
+    }
+}
+
+/// One life of a replica. It ends when its node ends, or deletes the replica because it has moved away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Life {
+    /// The group of the replica.
+    pub group: GroupId,
+    /// Its node.
+    pub node: NodeId,
+    incarnation: u64,
+    departed_at: u64,
+}
+
+impl Life {
+    /// The life of a replica on a node that has started `incarnation` times.
+    #[must_use]
+    pub const fn of(replica: &ReplicaFacts, node: NodeId, incarnation: u64) -> Self {
+        Self {
+            group: replica.group,
+            node,
+            incarnation,
+            departed_at: replica.departed_at,
+        }
+    }
 }
 
 /// All running replicas at one moment.

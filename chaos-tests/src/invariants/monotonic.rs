@@ -4,6 +4,9 @@
 //!
 //! Source: "Monotonic Term/Commit/Applied/Vote" and "State Ordering" in openraft's `tests-turmoil`; R-6 (`raft`), S-4
 //! (`model`). A crash may undo what was not durable, so numbers are compared only between two restarts.
+//!
+//! A replica that returns to a node which has deleted it begins with an empty log and state. Its term and the index of
+//! its departure still never go back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,27 +15,29 @@ use model::id::{GroupId, NodeId};
 use model::time::UnixMillis;
 use raft::host::ReplicaFacts;
 
-use super::{ClusterView, Invariant, Violation};
+use super::{ClusterView, Invariant, Life, Violation};
 
 const ID: &str = "I-6 monotonic";
 /// Time limit for the purge of the log after a snapshot was installed.
 const PURGE_TIMEOUT: Duration = Duration::from_millis(10);
 
-type Numbers = [(&'static str, u64); 5];
+type Numbers<const COUNT: usize> = [(&'static str, u64); COUNT];
 
-/// The newest numbers of each replica since its node's last start.
+/// The newest numbers of each replica in each of its lives.
 #[derive(Debug, Default)]
 pub struct Monotonic {
-    newest: BTreeMap<(GroupId, NodeId, u64), Numbers>,
+    newest: BTreeMap<Life, Numbers<5>>,
+    /// The numbers that outlast a deletion, since the node's last start.
+    lasting: BTreeMap<(GroupId, NodeId, u64), Numbers<2>>,
     /// The time since which the state of a replica is ahead of its log.
-    ahead: BTreeMap<(GroupId, NodeId, u64), Duration>,
+    ahead: BTreeMap<Life, Duration>,
 }
 
 fn index(id: Option<storage::log::LogId>) -> u64 {
     id.map_or(0, |id| id.index)
 }
 
-fn numbers(replica: &ReplicaFacts) -> Numbers {
+fn numbers(replica: &ReplicaFacts) -> Numbers<5> {
     let UnixMillis(log_time) = replica.log_time;
     [
         ("term", replica.vote.map_or(0, |vote| vote.term)),
@@ -48,9 +53,13 @@ impl Invariant for Monotonic {
         for (group, replicas) in &moment.replicas {
             for seen in replicas {
                 let now = numbers(seen.replica);
-                let key = (*group, seen.node, seen.incarnation);
+                let key = seen.life();
+                let lasting = [now[0], ("departure", seen.replica.departed_at)];
+                let process = (*group, seen.node, seen.incarnation);
+                let lasted = self.lasting.insert(process, lasting).unwrap_or_default();
                 let before = self.newest.insert(key, now).unwrap_or_default();
-                let back = before.iter().zip(&now).find(|(old, new)| new.1 < old.1);
+                let mut pairs = before.iter().zip(&now).chain(lasted.iter().zip(&lasting));
+                let back = pairs.find(|(old, new)| new.1 < old.1);
                 if let Some(((_, old), (what, new))) = back {
                     let text = format!(
                         "the {what} of {group} at {} went from {old} to {new}",

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use model::id::{GroupId, NodeId};
+use model::id::GroupId;
 use storage::log::LogId;
 
-use super::{ClusterView, Invariant, Violation};
+use super::{ClusterView, Invariant, Life, Violation};
 
 const ID: &str = "I-4 state machine safety";
 
@@ -16,7 +16,7 @@ const ID: &str = "I-4 state machine safety";
 #[derive(Debug, Default)]
 pub struct StateMachineSafety {
     applied: BTreeMap<(GroupId, u64), (LogId, u64)>,
-    checked: BTreeMap<(GroupId, NodeId, u64), u64>,
+    checked: BTreeMap<Life, u64>,
 }
 
 impl Invariant for StateMachineSafety {
@@ -26,10 +26,7 @@ impl Invariant for StateMachineSafety {
                 let Some(upto) = seen.replica.applied else {
                     continue;
                 };
-                let checked = self
-                    .checked
-                    .entry((*group, seen.node, seen.incarnation))
-                    .or_default();
+                let checked = self.checked.entry(seen.life()).or_default();
                 if *checked >= upto.index {
                     continue;
                 }

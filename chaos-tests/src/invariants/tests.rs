@@ -185,6 +185,25 @@ fn numbers_that_go_back_while_a_node_runs_break_monotony() {
 }
 
 #[test]
+fn a_replica_that_returns_begins_again_with_all_but_its_term() {
+    let at = |terms: &[u64], term, departed_at| {
+        let mut one = replica(1, terms);
+        one.facts.vote = Some(Vote {
+            term,
+            node: 1,
+            committed: false,
+        });
+        one.facts.departed_at = departed_at;
+        one
+    };
+    let after = |later| broken(&[&[at(&[1, 1, 1], 3, 0)], &[later]]);
+    assert_eq!(after(at(&[1], 3, 4)), None);
+    assert_eq!(after(at(&[1], 2, 4)), Some("I-6 monotonic"));
+    assert_eq!(after(at(&[1], 3, 0)), Some("I-6 monotonic"));
+    assert_eq!(after(at(&[2], 3, 4)), Some("I-4 state machine safety"));
+}
+
+#[test]
 fn another_state_after_the_same_entry_breaks_equal_state() {
     let with = |node, hash| {
         let mut one = replica(node, &[1]);

@@ -14,6 +14,7 @@ use crate::invariants::Violation;
 
 use super::decay::DECAY;
 use super::lab::shard;
+use super::moves;
 use super::plan::Style;
 use super::regions;
 use super::world::{Action, World};
@@ -91,6 +92,12 @@ pub(super) enum Fault {
     DamageFile,
     /// All nodes find the same small file damaged.
     DamageFiles,
+    /// An operator drains a node, and undrains it later.
+    Drain,
+    /// A node is down for longer than the cluster waits for it, and returns.
+    LoseNode,
+    /// A node dies while it deletes a replica that has moved away.
+    KillInDeletion,
     /// All nodes of a region are down for a while.
     LoseRegion,
     /// A region is cut off from all others.
@@ -109,11 +116,11 @@ pub(super) enum Fault {
 
 use Fault::{
     AddNode, BackUp, Clock, CopyMachine, CutOffRegion, CutOneWay, CutPair, CutRegions,
-    CutRegionsOneWay, CutSync, DamageFile, DamageFiles, FlippedLogByte, FullDisk, HandOver,
-    Isolate, Kill, KillAfterInstall, KillBeforeStart, KillInRebuild, KillLeader, LateMasterKey,
-    LoneLeader, LoseRegion, LostFile, OldImage, PowerCut, PowerCutAll, PurgeLogs, PurgeLogsAndCut,
-    Readdress, RemoveNode, RemoveWrongNode, Ring, RotateMasterKey, SlowDisk, SlowLinks,
-    StalledDisk, Stop, SyncError, Wipe, WriteError,
+    CutRegionsOneWay, CutSync, DamageFile, DamageFiles, Drain, FlippedLogByte, FullDisk, HandOver,
+    Isolate, Kill, KillAfterInstall, KillBeforeStart, KillInDeletion, KillInRebuild, KillLeader,
+    LateMasterKey, LoneLeader, LoseNode, LoseRegion, LostFile, OldImage, PowerCut, PowerCutAll,
+    PurgeLogs, PurgeLogsAndCut, Readdress, RemoveNode, RemoveWrongNode, Ring, RotateMasterKey,
+    SlowDisk, SlowLinks, StalledDisk, Stop, SyncError, Wipe, WriteError,
 };
 
 #[rustfmt::skip]
@@ -166,6 +173,11 @@ const STEPS: &[Fault] = &[
 #[rustfmt::skip]
 const FILES: &[Fault] = &[DamageFile, DamageFile, DamageFiles, DamageFiles, Kill, PowerCut, KillLeader, PurgeLogs, Isolate, HandOver];
 #[rustfmt::skip]
+const MOVES: &[Fault] = &[
+    Drain, Drain, Drain, Drain, LoseNode, LoseNode, KillInDeletion, KillInDeletion, Kill, KillLeader, PowerCut,
+    PowerCutAll, Isolate, CutOneWay, SlowLinks, StalledDisk, FullDisk, PurgeLogs, Wipe,
+];
+#[rustfmt::skip]
 const REGIONS: &[Fault] = &[
     LoseRegion, LoseRegion, CutOffRegion, CutOffRegion, CutRegions, CutRegionsOneWay, RotateMasterKey, LateMasterKey, BackUp, BackUp,
     Kill, PowerCut,
@@ -184,6 +196,7 @@ const fn faults_of(style: Style) -> &'static [Fault] {
         Style::Members => MEMBERS,
         Style::Steps => STEPS,
         Style::Files => FILES,
+        Style::Moves => MOVES,
         Style::Regions => REGIONS,
     }
 }
@@ -217,6 +230,7 @@ pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) ->
     let names = menus.map(|fault| fault.name());
     let others: &[&str] = match style {
         Some(Style::Regions) => &regions::REQUIRED_EVENTS,
+        Some(Style::Moves) => &moves::REQUIRED_EVENTS,
         _ => &[DECAY],
     };
     names
@@ -254,6 +268,7 @@ impl World {
                 self.await_step(fault);
                 false
             }
+            Drain | LoseNode | KillInDeletion => self.cause_moves(fault),
             DamageFile | DamageFiles => self.damage_files(fault),
             LoseRegion | CutOffRegion | CutRegions | CutRegionsOneWay | RotateMasterKey
             | LateMasterKey | BackUp => self.fault_of_regions(fault),

@@ -2,7 +2,8 @@
 //!
 //! Within ten virtual seconds, every node runs, each group has one leader and a full set of voters, and every shard
 //! takes a write and shows it through every node. If a machine must be rebuilt, this may take longer. After that, all
-//! replicas must reach the same index and the same state, and every session is read once more for the oracle.
+//! moves must end (`moves.rs`), all replicas must reach the same index and the same state, and every session is read
+//! once more for the oracle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +37,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The tenant of the writes that test the recovery. Its bill is not checked.
 const PROBE_TENANT: TenantId = TenantId(2);
 
-fn not_recovered(what: String) -> Violation {
+pub(super) fn not_recovered(what: String) -> Violation {
     Violation {
         id: "the cluster recovers",
         text: what,
@@ -59,6 +60,7 @@ impl World {
             )
         });
         self.end_copies();
+        self.end_moves();
         let nodes = self.nodes();
         for from in &nodes {
             for to in &nodes {
@@ -229,7 +231,7 @@ impl World {
     }
 
     /// The voters of each group, as its leader knows them.
-    fn voters(&self) -> BTreeMap<GroupId, Vec<NodeId>> {
+    pub(super) fn voters(&self) -> BTreeMap<GroupId, Vec<NodeId>> {
         let hosts = self.machines.values().filter_map(|it| it.host());
         let replicas = hosts.flat_map(|host| host.inspect());
         let led = replicas.filter(|replica| replica.ready);
@@ -247,10 +249,10 @@ impl World {
             let voters = self.voters();
             for machine in self.machines.values() {
                 for replica in machine.host().into_iter().flat_map(|host| host.inspect()) {
-                    // A voter that was removed gets no more entries. Only the meta group has a replica on every node.
+                    // A replica that has moved away gets no more entries.
                     let voters = voters.get(&replica.group);
                     let is_one = voters.is_none_or(|voters| voters.contains(&machine.node));
-                    if !is_one && replica.group != GroupId::Meta {
+                    if !is_one && !replica.is_in_service && replica.group != GroupId::Meta {
                         continue;
                     }
                     applied

@@ -114,14 +114,14 @@ impl Members {
 
 impl World {
     /// A running node that takes the requests of operators and new machines.
-    fn any_host(&mut self) -> Option<Arc<Host>> {
+    pub(super) fn any_host(&mut self) -> Option<Arc<Host>> {
         let running = self.running();
         let through = running.choose(&mut self.dice)?;
         self.machines.get(through)?.host().cloned()
     }
 
     /// The cluster maps of the running nodes.
-    fn maps(&self) -> impl Iterator<Item = Arc<MetaState>> {
+    pub(super) fn maps(&self) -> impl Iterator<Item = Arc<MetaState>> {
         let hosts = self.machines.values().filter_map(Machine::host);
         hosts.map(|host| Arc::clone(&host.map().borrow()))
     }

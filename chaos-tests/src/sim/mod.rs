@@ -14,6 +14,7 @@
 //! | `world.rs`, `heal.rs` | all machines; what must hold after they have healed |
 //! | `faults.rs`, `links.rs`, `disk_faults.rs`, `decay.rs`, `files.rs` | the faults |
 //! | `members.rs`, `machine_copies.rs`, `steps.rs` | nodes that join and leave; copied machines; deaths at steps |
+//! | `moves.rs` | drained and lost nodes, and the replicas that move because of them |
 //! | `clients.rs`, `record.rs`, `oracle.rs` | the clients, their operations, and the rules for these |
 //! | `ledger.rs` | compares the bill with the operations |
 //! | `observe.rs` | collects what the invariants check |
@@ -44,6 +45,7 @@ mod links;
 mod machine;
 mod machine_copies;
 mod members;
+mod moves;
 mod observe;
 mod oracle;
 mod panics;
@@ -173,6 +175,7 @@ async fn play(lab: &Arc<Lab>) -> Result<(), Violation> {
         };
         clients.spawn(client.run());
     }
+    world.add_spare_nodes();
     world.schedule(300, Action::Fault);
     let end = Instant::now() + lab.plan.faults;
     world.until(end).await?;
@@ -193,6 +196,7 @@ async fn play(lab: &Arc<Lab>) -> Result<(), Violation> {
         let next = Instant::now() + Duration::from_millis(50);
         world.until(next).await?;
     }
+    world.until_placed().await?;
     heal::last_reads(lab).await?;
     ledger::check(lab).await?;
     world.converge().await?;

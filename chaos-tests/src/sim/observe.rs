@@ -1,7 +1,6 @@
 //! Collects the state of all replicas for the invariants, some fifty times in a virtual second.
 //!
-//! For each replica since its node's last start, it keeps the ids and hashes of the log entries, and reads only those
-//! that have changed.
+//! For each life of a replica, it keeps the ids and hashes of the log entries, and reads only those that have changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,30 +9,29 @@ use raft::host::{InspectedReplica, StateHash};
 use storage::log::LogId;
 use tokio::time::Instant;
 
-use crate::invariants::{self, ClusterView, Invariant, ReplicaView, Violation};
+use crate::invariants::{self, ClusterView, Invariant, Life, ReplicaView, Violation};
 
 use super::machine::Machine;
 
 /// The entries of a log by index, each with its id and a hash of its payload.
 type Entries = BTreeMap<u64, (LogId, u64)>;
-/// A replica since its node's last start: group, node and incarnation.
-type ReplicaKey = (GroupId, NodeId, u64);
 
 /// The invariants of a run, and what they have been shown.
 pub(super) struct Observer {
     began: Instant,
     shards: u16,
     invariants: Vec<Box<dyn Invariant>>,
-    logs: BTreeMap<ReplicaKey, Entries>,
+    logs: BTreeMap<Life, Entries>,
     /// The last applied entry when the state of each replica was last hashed.
-    hashed: BTreeMap<ReplicaKey, Option<LogId>>,
+    hashed: BTreeMap<Life, Option<LogId>>,
     /// The highest committed index that each node is known to have acknowledged.
     acknowledged: BTreeMap<(GroupId, NodeId), u64>,
 }
 
 /// What a replica shows at one moment.
 struct Observation {
-    replica_key: ReplicaKey,
+    life: Life,
+    incarnation: u64,
     replica: InspectedReplica,
     changed: Option<u64>,
     state: Option<StateHash>,
@@ -67,17 +65,18 @@ impl Observer {
                 continue;
             }
             for replica in host.inspect() {
-                let replica_key = (replica.group, machine.node, machine.incarnation);
-                let changed = self.read(replica_key, &replica)?;
+                let life = Life::of(&replica, machine.node, machine.incarnation);
+                let changed = self.read(life, &replica)?;
                 // Hashing damaged state would find the damage, which the node must do itself.
                 let readable = !machine.state.is_damaged(replica.group.to_raw());
-                let state = self.state(replica_key, &replica, states && readable)?;
+                let state = self.state(life, &replica, states && readable)?;
                 for (node, index) in &replica.acknowledged {
                     let known = self.acknowledged.entry((replica.group, *node)).or_default();
                     *known = (*known).max(*index);
                 }
                 looks.push(Observation {
-                    replica_key,
+                    life,
+                    incarnation: machine.incarnation,
                     replica,
                     changed,
                     state,
@@ -90,13 +89,13 @@ impl Observer {
             replicas: BTreeMap::new(),
         };
         for look in &looks {
-            let (group, node, incarnation) = look.replica_key;
-            let Some(entries) = self.logs.get(&look.replica_key) else {
+            let Life { group, node, .. } = look.life;
+            let Some(entries) = self.logs.get(&look.life) else {
                 continue;
             };
             moment.replicas.entry(group).or_default().push(ReplicaView {
                 node,
-                incarnation,
+                incarnation: look.incarnation,
                 replica: &look.replica,
                 entries,
                 changed: look.changed,
@@ -118,7 +117,8 @@ impl Observer {
             let acknowledged = self.acknowledged.get(&(replica.group, machine.node));
             let acknowledged = acknowledged.copied().unwrap_or(0);
             let last = replica.log.last.map_or(0, |id| id.index);
-            if last < acknowledged {
+            // What it had acknowledged before it deleted an earlier replica, the leader has released.
+            if last < acknowledged && acknowledged > replica.departed_at {
                 let (node, group) = (machine.node, replica.group);
                 return Err(Violation {
                     id: "R-4 a disk that lost something is refused",
@@ -132,12 +132,8 @@ impl Observer {
     }
 
     /// Updates the known entries of a log. Returns the first index that is new.
-    fn read(
-        &mut self,
-        replica_key: ReplicaKey,
-        replica: &InspectedReplica,
-    ) -> Result<Option<u64>, Violation> {
-        let known = self.logs.entry(replica_key).or_default();
+    fn read(&mut self, life: Life, replica: &InspectedReplica) -> Result<Option<u64>, Violation> {
+        let known = self.logs.entry(life).or_default();
         let purged = replica.log.purged.map_or(0, |id| id.index);
         if known
             .first_key_value()
@@ -159,7 +155,7 @@ impl Observer {
         }
         let found = replica.entries(from, last + 1).map_err(|error| Violation {
             id: "the log can be read",
-            text: format!("{} of {}: {error}", replica_key.0, replica_key.1),
+            text: format!("{} of {}: {error}", life.group, life.node),
         })?;
         let first = found.first().map(|(id, _)| id.index);
         known.extend(found.into_iter().map(|entry| (entry.0.index, entry)));
@@ -169,17 +165,17 @@ impl Observer {
     /// The hash of a replica's state, if it is `wanted` and the replica has applied entries since the last one.
     fn state(
         &mut self,
-        replica_key: ReplicaKey,
+        life: Life,
         replica: &InspectedReplica,
         wanted: bool,
     ) -> Result<Option<StateHash>, Violation> {
-        if !wanted || self.hashed.get(&replica_key) == Some(&replica.applied) {
+        if !wanted || self.hashed.get(&life) == Some(&replica.applied) {
             return Ok(None);
         }
-        self.hashed.insert(replica_key, replica.applied);
+        self.hashed.insert(life, replica.applied);
         let state = replica.state().map_err(|error| Violation {
             id: "the state can be read",
-            text: format!("{} of {}: {error}", replica_key.0, replica_key.1),
+            text: format!("{} of {}: {error}", life.group, life.node),
         })?;
         Ok(Some(state))
     }

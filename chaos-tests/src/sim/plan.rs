@@ -41,13 +41,15 @@ pub enum Style {
     Steps,
     /// Small files of nodes are damaged.
     Files,
+    /// Nodes are drained, or are down until they count as lost. Replicas move, are deleted, and return.
+    Moves,
     /// Three regions are cut off, lost and return, while sessions move, keys are rotated and backups are taken.
     Regions,
 }
 
 impl Style {
     /// All styles.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Mixed,
         Self::Crashes,
         Self::Links,
@@ -58,6 +60,7 @@ impl Style {
         Self::Members,
         Self::Steps,
         Self::Files,
+        Self::Moves,
         Self::Regions,
     ];
     /// Number of styles, from the first one on, in which a node is replaced only if its disk is lost.
@@ -173,7 +176,7 @@ impl Plan {
                 MONTH_END.minus(before)
             },
         };
-        plan.with_regions()
+        plan.with_moves().with_regions()
     }
 }
 

@@ -24,6 +24,7 @@ use super::faults::Fault;
 use super::lab::{Lab, shard};
 use super::machine::{Machine, address};
 use super::members::{Join, Members, Reason};
+use super::moves::Moves;
 use super::observe::Observer;
 use super::plan::rng;
 
@@ -55,6 +56,8 @@ pub(super) enum Action {
     Join(Join),
     /// The operator removes a node.
     Remove(NodeId, Reason),
+    /// The operator undrains a node.
+    Undrain(NodeId),
     /// Starts the copy of a node's machine.
     StartCopy(NodeId),
     /// Ends the copy.
@@ -94,6 +97,7 @@ pub(super) struct World {
     /// Number of checks of all replicas so far.
     looks: u64,
     pub(super) members: Members,
+    pub(super) moves: Moves,
     /// Additional time until the next fault, in milliseconds.
     pub(super) extra_gap: u64,
     /// The fault that waits for a step.
@@ -123,6 +127,7 @@ impl World {
             scheduled: 0,
             looks: 0,
             members: Members::default(),
+            moves: Moves::default(),
             extra_gap: 0,
             awaited_step: None,
         }
@@ -139,10 +144,17 @@ impl World {
 
     /// Whether the disk of this machine may lose something. In each group, a majority of the voters must keep intact
     /// disks. This must hold for the voters that each replica knows, with and without the nodes that are being removed.
-    /// A voter without a machine counts as lost.
+    /// A voter without a machine counts as lost. A shard of three voters may move to any three machines, so
+    /// beside such a shard only one disk may lose something.
     pub(super) fn may_lose_disk(&self, node: NodeId) -> bool {
         let first = usize::try_from(self.lab.plan.nodes).unwrap_or(0);
-        let most = first.min(self.machines.len()).saturating_sub(1) / 2;
+        let voters = self.voters();
+        let of_shards = voters.iter().filter(|(group, _)| **group != GroupId::Meta);
+        let sizes = of_shards.map(|(_, voters)| voters.len());
+        let most = sizes
+            .fold(first.min(self.machines.len()), usize::min)
+            .saturating_sub(1)
+            / 2;
         let mut hurt: BTreeSet<NodeId> = self.disk_losses.keys().copied().collect();
         hurt.extend(self.machines.keys().filter(|it| self.is_damaged(**it)));
         hurt.insert(node);
@@ -286,6 +298,7 @@ impl World {
             self.ended_nodes()?;
             self.follow_members().await?;
             self.follow_steps();
+            self.follow_moves();
             self.looks += 1;
             self.remember();
             let states = self.looks.is_multiple_of(CHECK_STATES_EVERY);
@@ -364,6 +377,7 @@ impl World {
             Action::Replace(node) => self.replace(node),
             Action::Join(join) => self.join(join),
             Action::Remove(node, reason) => self.remove(node, reason),
+            Action::Undrain(node) => self.undrain(node),
             Action::StartCopy(name) => self.start_copy(name).await,
             Action::EndCopy(name) => self.end_copy(name),
             Action::Kill(node, fault) => self.kill_at_step(node, fault),

@@ -1,5 +1,5 @@
-//! Runs seeds of the simulation: new ones for a minute, those that once found bugs, some with several regions, and some
-//! twice to compare their traces.
+//! Runs seeds of the simulation: new ones for a minute, those that once found bugs, some with several regions, some in
+//! which replicas move, and some twice to compare their traces.
 //!
 //! Each run uses the same seeds, from 1 on. `SEED=n` starts with another seed, `SECONDS=600` runs longer. For
 //! campaigns, there is the program `simulate`.
@@ -23,6 +23,8 @@ const SECONDS: u64 = 60;
 /// Seeds for runs with several regions. There are so many that each fault happens in some of them, even after the code
 /// has changed.
 const REGION_SEEDS: RangeInclusive<u64> = 1..=24;
+/// The same for runs in which replicas move.
+const MOVE_SEEDS: RangeInclusive<u64> = 1..=16;
 /// Events that only one seed in ten or fewer has. Campaigns check them.
 const RARE: [&str; 2] = ["fault LateMasterKey", "lost branch stayed as a conflict"];
 
@@ -104,19 +106,29 @@ found! {
 
 #[test]
 fn runs_with_several_regions_hold() {
+    style_holds(Style::Regions, "regions", REGION_SEEDS);
+}
+
+#[test]
+fn runs_in_which_replicas_move_hold() {
+    style_holds(Style::Moves, "moves", MOVE_SEEDS);
+}
+
+/// Runs seeds of one style, which must pass and together have all its faults. `name` is the style's name in `simulate`.
+fn style_holds(style: Style, name: &str, seeds: RangeInclusive<u64>) {
     let credentials = Credentials::make();
-    let left = Mutex::new(REGION_SEEDS.collect::<Vec<_>>());
+    let left = Mutex::new(seeds.collect::<Vec<_>>());
     let seen: Mutex<BTreeSet<String>> = Mutex::default();
     let work = || loop {
         let Some(seed) = left.lock().pop() else {
             return;
         };
-        let plan = Plan::of_style(seed, Some(Style::Regions));
+        let plan = Plan::of_style(seed, Some(style));
         let outcome = sim::run_plan(&plan, &credentials, MAX_EVENTS);
         let violation = &outcome.violation;
         assert!(
             violation.is_none(),
-            "{}\nseed {seed}: {violation:?}\nrepeat it: cargo run -p chaos-tests --bin simulate -- --seeds {seed} --style regions --trace",
+            "{}\nseed {seed}: {violation:?}\nrepeat it: cargo run -p chaos-tests --bin simulate -- --seeds {seed} --style {name} --trace",
             outcome.tail
         );
         seen.lock().extend(outcome.coverage.into_keys());
@@ -127,7 +139,7 @@ fn runs_with_several_regions_hold() {
     });
     let seen = seen.into_inner();
     // With this number of seeds, every fault is required.
-    let missing = sim::missing_faults(u64::MAX, Some(Style::Regions), |what| {
+    let missing = sim::missing_faults(u64::MAX, Some(style), |what| {
         RARE.contains(&what) || seen.contains(what)
     });
     assert!(missing.is_empty(), "no seed had these faults: {missing:?}");
