@@ -76,6 +76,7 @@ figures: ## Measure the promises at full length, alone on the machine (one to tw
 	cargo test -p node --test node -- --nocapture --ignored bill::
 	cargo test -p chaos-tests --test chaos -- --nocapture idle_connections::
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored a_sick_follower
+	PAIRS=3 cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios::s20_
 	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 neighbors::
 	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 far::
 	@# These miss their aims at times: each is measured also when another fails.

@@ -32,6 +32,24 @@ impl Target {
         self.nodes.iter().map(|node| node.http.clone()).collect()
     }
 
+    /// The same cluster with only the nodes at these positions, which are counted anew.
+    #[must_use]
+    pub fn only(&self, positions: &[usize]) -> Self {
+        let nodes = positions.iter().map(|at| self.nodes[*at].clone());
+        Self {
+            nodes: nodes.collect(),
+            ..self.clone()
+        }
+    }
+
+    /// Sends an operator's request without a body to a path below `/admin/v1`. Returns whether it succeeded.
+    pub async fn operate(&self, position: usize, method: reqwest::Method, path: &str) -> bool {
+        let url = format!("{}/admin/v1/{path}", self.nodes[position].admin);
+        let request = self.http.request(method, url).timeout(ADMIN_TIMEOUT);
+        let answer = request.send().await;
+        answer.is_ok_and(|answer| answer.status().is_success())
+    }
+
     /// A node's view of the cluster, or `None` if it does not answer.
     pub async fn status(&self, position: usize) -> Option<ClusterStatus> {
         let url = format!("{}/admin/v1/cluster", self.nodes.get(position)?.admin);

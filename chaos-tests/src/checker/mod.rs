@@ -8,6 +8,7 @@
 //! | [`expiry`] | no session is served after its expiry, or expires early |
 //! | [`moves`] | a session that moves keeps its revision and raises its epoch |
 //! | [`replicas`] | replicas with the same applied index have the same state |
+//! | [`placement`] | moves end, and leave one set of voters and an even spread |
 //! | [`secrets`] | no planted secret is in a file, a metric or an error |
 //! | [`coverage`] | the run has shown something, which is a verdict of its own |
 //!
@@ -21,6 +22,7 @@ pub mod expiry;
 pub mod ledger;
 pub mod linearizable;
 pub mod moves;
+pub mod placement;
 pub mod register;
 pub mod replicas;
 pub mod secrets;
@@ -35,7 +37,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use model::placement;
 use serde::Serialize;
 
 use crate::history::{Operation, OperationOutcome};
@@ -171,7 +172,7 @@ pub fn longest_gaps(
     let mut by_shard: BTreeMap<String, Vec<&Operation>> = BTreeMap::new();
     for operation in operations.iter().filter(|it| it.action.writes()) {
         if let Ok(id) = operation.session.parse() {
-            let group = placement::birth_group(id, shards).to_string();
+            let group = model::placement::birth_group(id, shards).to_string();
             by_shard.entry(group).or_default().push(operation);
         }
     }

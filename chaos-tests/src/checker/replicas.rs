@@ -98,7 +98,7 @@ pub async fn until_equal(target: &Target, limit: Duration) -> Comparison {
     }
 }
 
-async fn ask(target: &Target, admin: &str) -> Option<StateHashes> {
+pub(super) async fn ask(target: &Target, admin: &str) -> Option<StateHashes> {
     let url = format!("{admin}/admin/v1/hashes");
     let request = target.http.get(url).timeout(ANSWER_TIMEOUT);
     let answer = async { request.send().await.ok()?.json().await.ok() };

@@ -3,7 +3,7 @@
 //! ```text
 //! FOLDER/secrets/           ca.crt, ca.key, master-key, cluster-secret, api-key
 //! FOLDER/node-i/identity/   the node's certificate and key
-//! FOLDER/node-i/join-token  present if the node joins in place of one whose disk is lost
+//! FOLDER/node-i/join-token  present if the node joins
 //! FOLDER/node-i/pspd.toml   its configuration
 //! FOLDER/node-i/pspd.log    its log
 //! FOLDER/disks/             the disk images and their mount points
@@ -33,14 +33,29 @@ const PEER: u16 = 7500;
 pub(super) struct ClusterFiles {
     folder: PathBuf,
     addresses: Vec<Ipv4Addr>,
+    /// Number of nodes, from the first one on, that create the cluster.
+    founders: usize,
+}
+
+/// How a node comes into the cluster.
+#[derive(Clone, Copy, Debug)]
+enum Entry {
+    Founds,
+    Joins { replaces: Option<u64> },
 }
 
 impl ClusterFiles {
-    /// Creates the keys, and a certificate for each node. `now` is in seconds since 1970.
-    pub(super) fn make(folder: &Path, addresses: Vec<Ipv4Addr>, now: u64) -> Result<Self, String> {
+    /// Creates the keys, and a certificate for each founder. `now` is in seconds since 1970.
+    pub(super) fn make(
+        folder: &Path,
+        addresses: Vec<Ipv4Addr>,
+        founders: usize,
+        now: u64,
+    ) -> Result<Self, String> {
         let files = Self {
             folder: folder.to_owned(),
             addresses,
+            founders,
         };
         create_private_folder(&files.secrets())?;
         let failed = |error: &dyn std::error::Error| format!("cannot create keys: {error}");
@@ -53,13 +68,15 @@ impl ClusterFiles {
             .map_err(|error| failed(&error))?;
         for node in 0..files.addresses.len() {
             create_private_folder(&files.identity(node))?;
+        }
+        for node in 0..founders {
             let validity = Validity { now, days: DAYS };
             authority
                 .identity(NodeId(id(node)), validity)
                 .and_then(|identity| identity.save(&files.identity(node)))
                 .and_then(|()| authority.save(&files.identity(node)))
                 .map_err(|error| failed(&error))?;
-            files.write_config(node, None)?;
+            files.write_config(node, Entry::Founds)?;
         }
         Ok(files)
     }
@@ -70,8 +87,13 @@ impl ClusterFiles {
             .map_err(|error| format!("no API key: {error}"))
     }
 
-    /// Removes the identity of a node whose disk is lost, and configures it to join in its own place.
-    pub(super) fn rejoin(&self, node: usize, replaces: u64, token: &str) -> Result<(), String> {
+    /// Removes the identity of a node with an empty disk, and configures it to join, perhaps in place of a node id.
+    pub(super) fn join(
+        &self,
+        node: usize,
+        replaces: Option<u64>,
+        token: &str,
+    ) -> Result<(), String> {
         let failed = |error: &dyn std::error::Error| format!("cannot prepare a join: {error}");
         fs::remove_dir_all(self.identity(node)).map_err(|error| failed(&error))?;
         create_private_folder(&self.identity(node))?;
@@ -80,17 +102,17 @@ impl ClusterFiles {
             .and_then(|authority| authority.save(&self.identity(node)))
             .map_err(|error| failed(&error))?;
         write_private(&self.node(node).join("join-token"), token)?;
-        self.write_config(node, Some(replaces))
+        self.write_config(node, Entry::Joins { replaces })
     }
 
-    fn write_config(&self, node: usize, replaces: Option<u64>) -> Result<(), String> {
+    fn write_config(&self, node: usize, entry: Entry) -> Result<(), String> {
         write_private(
             &self.node(node).join("pspd.toml"),
-            &self.config_text(node, replaces),
+            &self.config_text(node, entry),
         )
     }
 
-    fn config_text(&self, node: usize, replaces: Option<u64>) -> String {
+    fn config_text(&self, node: usize, entry: Entry) -> String {
         let address = self.addresses[node];
         let secret = |name: &str| self.secret(name).display().to_string();
         let mut text = format!(
@@ -103,20 +125,23 @@ impl ClusterFiles {
             secret("cluster-secret"),
             secret("api-key"),
         );
-        let others = (0..self.addresses.len()).filter(|other| *other != node);
-        match replaces {
-            Some(replaces) => {
+        let others = (0..self.founders).filter(|other| *other != node);
+        match entry {
+            Entry::Joins { replaces } => {
                 let seeds: Vec<String> = others
                     .map(|other| format!("\"{}:{PEER}\"", self.addresses[other]))
                     .collect();
                 text += &format!(
-                    "\n[cluster.join]\ntoken = \"{}\"\nseeds = [{}]\nreplaces = {replaces}\n",
+                    "\n[cluster.join]\ntoken = \"{}\"\nseeds = [{}]\n",
                     self.node(node).join("join-token").display(),
                     seeds.join(", "),
                 );
+                if let Some(replaces) = replaces {
+                    text += &format!("replaces = {replaces}\n");
+                }
             }
-            None => {
-                for (member, address) in self.addresses.iter().enumerate() {
+            Entry::Founds => {
+                for (member, address) in self.addresses[..self.founders].iter().enumerate() {
                     text += &format!(
                         "\n[[cluster.members]]\nid = {}\npeer = \"{address}:{PEER}\"\nhttp = \"{}\"\nadmin = \"{}\"\n",
                         id(member),

@@ -57,8 +57,10 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct RigConfig {
     /// The program of the nodes.
     pub binary: PathBuf,
-    /// Number of nodes.
+    /// Number of nodes that create the cluster.
     pub nodes: usize,
+    /// Number of further nodes, at the positions after them. They do not run until [`Rig::join`].
+    pub joiners: usize,
     /// Seed of the switch's random decisions.
     pub seed: u64,
     /// Settings (`key=value`) for every node.
@@ -76,6 +78,7 @@ impl RigConfig {
         Self {
             binary: binary.into(),
             nodes: 3,
+            joiners: 0,
             seed,
             settings: Vec::new(),
             disk_mib: 2048,
@@ -114,14 +117,20 @@ impl Rig {
     fn build(config: &RigConfig) -> Result<Self, String> {
         requirements::check(config.clocks)?;
         let reservation = Reservation::take()?;
-        let network = Network::start(&reservation, config.nodes, config.seed)?;
-        let addresses = (0..config.nodes).map(|i| network.address(i)).collect();
-        let files = ClusterFiles::make(reservation.folder(), addresses, requirements::seconds())?;
-        let disks: Result<Vec<Image>, String> = (0..config.nodes)
+        let count = config.nodes + config.joiners;
+        let network = Network::start(&reservation, count, config.seed)?;
+        let addresses = (0..count).map(|i| network.address(i)).collect();
+        let files = ClusterFiles::make(
+            reservation.folder(),
+            addresses,
+            config.nodes,
+            requirements::seconds(),
+        )?;
+        let disks: Result<Vec<Image>, String> = (0..count)
             .map(|i| Image::create(&files.disks(), &cluster_files::disk(i), config.disk_mib))
             .collect();
         let mut plans = Vec::new();
-        for node in 0..config.nodes {
+        for node in 0..count {
             let clock = files.node(node).join("clock");
             let variables = if config.clocks {
                 std::fs::write(&clock, "+0").map_err(|error| format!("no clock: {error}"))?;
@@ -140,7 +149,11 @@ impl Rig {
         }
         let processes: Result<Vec<_>, String> = plans
             .iter()
-            .map(|plan| Process::start(plan).map(Mutex::new))
+            .enumerate()
+            .map(|(node, plan)| match node < config.nodes {
+                true => Process::start(plan).map(Mutex::new),
+                false => Ok(Mutex::new(Process::not_started(plan))),
+            })
             .collect();
         Ok(Self {
             processes: processes?,
@@ -158,6 +171,13 @@ impl Rig {
     #[must_use]
     pub fn count(&self) -> usize {
         self.plans.len()
+    }
+
+    /// The nodes that have been started at least once.
+    #[must_use]
+    pub fn started(&self) -> Vec<usize> {
+        let has_started = |node: &usize| self.processes[*node].lock().pid().is_some();
+        (0..self.count()).filter(has_started).collect()
     }
 
     /// The folder of the rig. It has the logs, and the disks while they are mounted.
@@ -204,9 +224,15 @@ impl Rig {
     }
 
     /// The process id of a node.
+    ///
+    /// # Panics
+    /// The node has not joined yet.
     #[must_use]
     pub fn pid(&self, node: usize) -> i32 {
-        self.processes[node].lock().pid()
+        self.processes[node]
+            .lock()
+            .pid()
+            .expect("the node was started")
     }
 
     /// The exit status of a node, or `None` while it runs.
@@ -294,11 +320,16 @@ impl Rig {
             .map_err(|error| format!("cannot move the clock: {error}"))
     }
 
-    /// Lets a node with an empty disk join in place of the node id `replaces`, with a token from the node at `sponsor`.
+    /// Lets a node with an empty disk join, perhaps in place of the node id `replaces`. Its token is from `sponsor`.
     ///
     /// # Errors
     /// A sentence, if there is no token.
-    pub async fn rejoin(&self, node: usize, replaces: u64, sponsor: usize) -> Result<(), String> {
+    pub async fn join(
+        &self,
+        node: usize,
+        replaces: Option<u64>,
+        sponsor: usize,
+    ) -> Result<(), String> {
         let url = format!("{}/admin/v1/join-tokens", self.files.admin(sponsor));
         let request_body = serde_json::json!({"minutes": 10});
         let request = self.http.post(url).json(&request_body).send();
@@ -311,7 +342,7 @@ impl Rig {
             .await
             .map_err(failed)?;
         let token = answer["token"].as_str().ok_or("no join token")?;
-        self.files.rejoin(node, replaces, token)?;
+        self.files.join(node, replaces, token)?;
         self.start_node(node);
         Ok(())
     }
@@ -322,7 +353,7 @@ impl Rig {
         (0..self.count())
             .map(|id| Node {
                 id,
-                pid: self.pid(id),
+                pid: self.processes[id].lock().pid().unwrap_or(0),
                 http: self.files.http(id),
                 admin: self.files.admin(id),
             })
@@ -375,13 +406,13 @@ impl Rig {
             .is_ok_and(|answer| answer.status() == 200)
     }
 
-    /// Waits until every node is ready. Returns how long it took.
+    /// Waits until every started node is ready. Returns how long it took.
     ///
     /// # Panics
     /// It takes longer than `limit`.
     pub async fn until_ready(&self, limit: Duration) -> Duration {
         let all = || async {
-            for node in 0..self.count() {
+            for node in self.started() {
                 if !self.is_ready(node).await {
                     return false;
                 }
@@ -397,13 +428,16 @@ impl Rig {
     /// It takes longer than `limit`.
     pub async fn until_balanced(&self, limit: Duration) -> Duration {
         let target = &self.target();
+        let nodes = self.started();
         let spread = || async {
             let leaders = target.leaders().await;
             let led = |node| leaders.values().filter(|leader| **leader == node).count();
             let shards = target.shards().await.unwrap_or(0);
             shards > 0
                 && leaders.len() == usize::from(shards)
-                && (0..self.count()).all(|node| led(node) + 1 > leaders.len() / self.count())
+                && nodes
+                    .iter()
+                    .all(|node| led(*node) + 1 > leaders.len() / nodes.len())
         };
         self.until("the leaders are spread", limit, spread).await
     }

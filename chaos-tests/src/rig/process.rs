@@ -24,15 +24,23 @@ pub(super) struct LaunchConfig {
     pub(super) variables: Vec<(String, OsString)>,
 }
 
-/// A started process, which may have ended.
+/// The process of a node, which may have ended or not be started yet.
 #[derive(Debug)]
 pub(super) struct Process {
-    child: Child,
+    child: Option<Child>,
     /// Name of the namespace, and of the process's control groups.
     namespace: String,
 }
 
 impl Process {
+    /// A node that is not started yet. It counts as one that has ended.
+    pub(super) fn not_started(plan: &LaunchConfig) -> Self {
+        Self {
+            child: None,
+            namespace: plan.namespace.clone(),
+        }
+    }
+
     /// Starts a node.
     pub(super) fn start(plan: &LaunchConfig) -> Result<Self, String> {
         let failed = |error| format!("cannot start a node: {error}");
@@ -63,25 +71,28 @@ impl Process {
             .spawn()
             .map_err(failed)?;
         Ok(Self {
-            child,
+            child: Some(child),
             namespace: plan.namespace.clone(),
         })
     }
 
     /// The process id. `nsenter` and `env` replace themselves by the node, so it is the node's.
-    pub(super) fn pid(&self) -> i32 {
-        i32::try_from(self.child.id()).expect("a process id")
+    pub(super) fn pid(&self) -> Option<i32> {
+        Some(i32::try_from(self.child.as_ref()?.id()).expect("a process id"))
     }
 
     /// The exit status, or `None` while the process runs.
     pub(super) fn ended(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("the node is our child")
+        match &mut self.child {
+            Some(child) => child.try_wait().expect("the node is our child"),
+            None => Some(ExitStatus::default()),
+        }
     }
 
     /// Sends a signal, unless the process has ended.
     pub(super) fn signal(&mut self, signal: Signal) {
         if self.ended().is_none() {
-            let pid = Pid::from_raw(self.pid()).expect("a process id");
+            let pid = self.pid().and_then(Pid::from_raw).expect("a process id");
             // The exit status was not collected yet, so the process id is still valid.
             kill_process(pid, signal).expect("the node is our child");
         }
@@ -94,7 +105,7 @@ impl Process {
         // ignored.
         let freezer = Path::new("/sys/fs/cgroup/freezer").join(&self.namespace);
         drop(std::fs::write(freezer.join("freezer.state"), "THAWED"));
-        drop(self.child.wait());
+        drop(self.child.as_mut().map(Child::wait));
     }
 
     /// Ends the process with SIGTERM, and waits for a clean end.

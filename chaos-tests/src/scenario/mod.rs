@@ -194,6 +194,14 @@ impl Scenario {
         self.loads.push(mix.start(client).await);
     }
 
+    /// From now on, the loads and the checks at the end use the nodes of this target. The sampler keeps its nodes.
+    pub fn use_nodes_of(&mut self, target: Target) {
+        for load in &self.loads {
+            load.use_gateways(target.gateways());
+        }
+        self.target = target;
+    }
+
     /// Waits until `count` more operations have ended.
     ///
     /// # Panics

@@ -21,8 +21,6 @@ use tokio_util::sync::CancellationToken;
 use super::client::{Client, ClientRequest};
 use crate::history::{Action, Operation, OperationOutcome, Shown};
 
-/// Upper bound of operations in progress. When it is reached, the load waits, and the waiting time counts as latency.
-const MAX_IN_PROGRESS: usize = 2000;
 /// The load deletes no session that would leave its shard with fewer sessions than this.
 const MIN_IN_SHARD: usize = 2;
 /// Time from now to the expiry of a session that has one, in milliseconds.
@@ -39,6 +37,8 @@ pub struct Mix {
     pub sessions: usize,
     /// Operations a second.
     pub rate: u32,
+    /// Upper bound of operations in progress. When it is reached, the load waits, and that time counts as latency.
+    pub in_progress: usize,
     /// Approximate size of a normal body, in bytes.
     pub bytes: usize,
     /// Percentage of bodies that have `large` bytes.
@@ -60,6 +60,7 @@ impl Mix {
             clients: 12,
             sessions: 36,
             rate: 250,
+            in_progress: 2000,
             bytes: 400,
             large_percent: 2,
             large: 40_000,
@@ -71,11 +72,12 @@ impl Mix {
     /// Creates the sessions, and then sends operations until it is stopped.
     pub async fn start(self, client: Client) -> RunningLoad {
         let stop = CancellationToken::new();
+        let client = Arc::new(Mutex::new(Arc::new(client)));
         let shared = Arc::new(Shared {
             mix: self,
-            client,
+            client: Arc::clone(&client),
             pool: Mutex::new(SessionPool::default()),
-            room: Arc::new(Semaphore::new(MAX_IN_PROGRESS)),
+            room: Arc::new(Semaphore::new(self.in_progress)),
         });
         let mut first = JoinSet::new();
         let mut random = ChaCha8Rng::seed_from_u64(self.seed);
@@ -93,7 +95,11 @@ impl Mix {
         }
         let mut tasks = JoinSet::new();
         tasks.spawn(shared.run(random, number, stop.clone()));
-        RunningLoad { stop, tasks }
+        RunningLoad {
+            stop,
+            tasks,
+            client,
+        }
     }
 
     /// Draws a creation.
@@ -155,9 +161,16 @@ struct PlannedOperation {
 pub struct RunningLoad {
     stop: CancellationToken,
     tasks: JoinSet<()>,
+    client: Arc<Mutex<Arc<Client>>>,
 }
 
 impl RunningLoad {
+    /// Sends further operations to these gateways.
+    pub fn use_gateways(&self, gateways: Vec<String>) {
+        let mut client = self.client.lock();
+        Arc::make_mut(&mut client).gateways = gateways;
+    }
+
     /// Sends no more operations, and waits for those in progress.
     pub async fn finish(&mut self) {
         self.stop.cancel();
@@ -219,9 +232,10 @@ fn shard_of_id(id: &str) -> Option<u32> {
 
 struct Shared {
     mix: Mix,
-    client: Client,
+    /// The client for new operations.
+    client: Arc<Mutex<Arc<Client>>>,
     pool: Mutex<SessionPool>,
-    /// Limits the operations in progress to [`MAX_IN_PROGRESS`].
+    /// Limits the operations in progress to [`Mix::in_progress`].
     room: Arc<Semaphore>,
 }
 
@@ -290,13 +304,11 @@ impl Shared {
         } else {
             plan.action
         };
+        let client = Arc::clone(&self.client.lock());
         let writes = matches!(action, Action::Create | Action::Put | Action::Renew);
         let expires = (writes && may_end).then(|| {
-            let text = self
-                .client
-                .history
-                .wall_in(Duration::from_millis(plan.ahead));
-            let at = self.client.history.at_wall(&text).unwrap_or(0);
+            let text = client.history.wall_in(Duration::from_millis(plan.ahead));
+            let at = client.history.at_wall(&text).unwrap_or(0);
             (text, at)
         });
         let ends = expires.is_some();
@@ -312,7 +324,7 @@ impl Shared {
             seen: known.and_then(|known| known.seen),
             due,
         };
-        let (operation, token) = self.client.perform(ask).await;
+        let (operation, token) = client.perform(ask).await;
         self.learn(&operation, token, ends);
     }
 

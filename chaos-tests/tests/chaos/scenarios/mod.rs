@@ -5,6 +5,7 @@
 
 #![expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 
+mod move_steps;
 mod play;
 mod rig_itself;
 mod s01_power_cut_of_all_nodes_under_load;
@@ -17,10 +18,12 @@ mod s07_state_flipped;
 mod s08_sync_fails_or_lies;
 mod s09_disk_full;
 mod s10_slow_disk_or_processor;
+mod s11_killed_in_each_step_of_a_move;
 mod s12_wiped_or_old_disk;
 mod s13_wall_clocks_jump;
 mod s14_all_links_lossy;
 mod s15_snapshot_interrupted;
+mod s20_three_nodes_become_five_and_three;
 mod scenario_client;
 
 /// The program of the nodes: the one at the absolute path in `PSPD`, or the one that this package builds.

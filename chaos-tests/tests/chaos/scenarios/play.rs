@@ -8,6 +8,7 @@ use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::workload::Mix;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
+use reqwest::Method;
 
 /// Time limit until a region serves again after all its nodes are back.
 pub(crate) const SERVES_WITHIN: Duration = Duration::from_secs(10);
@@ -33,6 +34,7 @@ impl Play {
         let rig = Rig::start(config).await;
         println!("{name}: rig in {}", rig.folder().display());
         let mut scenario = Scenario::begin_with(name, seed, &rig.target(), rules);
+        scenario.use_nodes_of(rig.target().only(&rig.started()));
         scenario.load(mix).await;
         scenario.until_progress(100).await;
         Self {
@@ -152,13 +154,32 @@ impl Play {
         );
         self.rig.disk(node).wipe().expect("an empty disk");
         let id = u64::try_from(node).expect("few nodes") + 1;
-        let joined = self.rig.rejoin(node, id, sponsor).await;
+        let joined = self.rig.join(node, Some(id), sponsor).await;
         joined.expect("a node can join in its place");
         let ready = || self.rig.is_ready(node);
         let what = "the node has joined under a new id";
         self.rig.until(what, JOIN_TIMEOUT, ready).await;
         let status = self.rig.target().status(node).await.expect("it answers");
         assert_ne!(status.node, id, "node {node} still has its old id");
+    }
+
+    /// Waits until a node that joins is ready. Returns its id.
+    pub(crate) async fn until_joined(&self, node: usize) -> u64 {
+        let ready = || self.rig.is_ready(node);
+        self.rig
+            .until("the node has joined", JOIN_TIMEOUT, ready)
+            .await;
+        self.scenario.note(&format!("node {node} has joined"));
+        let status = self.rig.target().status(node).await;
+        status.expect("it answers").node
+    }
+
+    /// Sends an operator's request to a node, until it succeeds.
+    pub(crate) async fn operate(&self, node: usize, method: Method, path: &str) {
+        let (target, what) = (self.rig.target(), format!("{method} {path}"));
+        let done = || target.operate(node, method.clone(), path);
+        self.rig.until(&what, SERVES_WITHIN, done).await;
+        self.scenario.note(&what);
     }
 
     /// Ends the scenario after all faults are healed: runs all checks and asserts both verdicts.

@@ -10,6 +10,7 @@
 //! | `moves` | sessions move between regions while nodes are killed |
 //! | `upgrade` | 16: nodes change their program while clients use them |
 //! | `readdress` | 18: nodes get new addresses while clients use them |
+//! | `lost_node` | 19: one of four nodes is lost and replaced while another one restarts; then it returns |
 //! | `abuse` | 17: a flood, slow connections, stream resets, decompression bombs |
 //!
 //! `SEED` repeats a run, `ROUNDS` makes it longer, and `CHAOS_RUNS` is the folder for reports.
@@ -18,6 +19,7 @@ mod abuse;
 mod far;
 mod leader_killed;
 mod leader_paused;
+mod lost_node;
 mod moves;
 mod quiet;
 mod readdress;
