@@ -1,7 +1,8 @@
 //! Drained and lost nodes, and the replicas that move because of them: away from a node, which deletes them, and back.
 //!
-//! In the style `moves`, one or two nodes join the three founders, and a node counts as lost after two seconds. In every
-//! style, all moves must end after the faults: each group is at its target, and no node keeps a replica that has left.
+//! In the style `moves`, one or two nodes join the three founders, and a node counts as lost after two seconds. In
+//! every style with one region, all moves must end after the faults: each group is at its target, and no node keeps a
+//! replica that has left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
