@@ -104,6 +104,12 @@ impl AdminApi for HostAdmin {
             .map_err(service_error)
     }
 
+    async fn scale(&self) -> Result<crate::scale::ScaleStatus, AdminError> {
+        let none = "no node of the region decides on scaling now: try again in 10 seconds";
+        let status = crate::scale::status(&self.host).await;
+        status.ok_or_else(|| AdminError::Unavailable(none.to_owned()))
+    }
+
     async fn hashes(&self) -> Option<StateHashes> {
         self.host.hashes().await
     }

@@ -27,6 +27,7 @@ mod process;
 mod progress;
 mod rebuild;
 mod retained;
+mod scale;
 pub mod secrets;
 pub mod serve;
 mod signals;

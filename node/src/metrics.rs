@@ -30,6 +30,9 @@ pub const SINK_NAMES: [&str; 3] = [
     "psp_usage_sink_records_total",
 ];
 
+/// Names of the autoscaler's metrics: the wanted nodes and edges. They are 0 on nodes that do not decide.
+pub const SCALE_NAMES: [&str; 2] = ["psp_scale_desired_nodes", "psp_scale_desired_edges"];
+
 /// Metric for the expiry of certificates, in seconds since 1970. Its label says what the certificate is for.
 pub const CERTIFICATE_EXPIRY: &str = "psp_certificate_expires_seconds";
 
@@ -188,7 +191,7 @@ impl Sample {
 }
 
 /// The number behind a name in `/proc/self/status`, in KiB or as a plain count.
-fn kib(status: &str, name: &str) -> u64 {
+pub(crate) fn kib(status: &str, name: &str) -> u64 {
     status
         .lines()
         .find_map(|line| line.strip_prefix(name))

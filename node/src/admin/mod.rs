@@ -11,6 +11,7 @@
 //!   every session.
 //! - `POST master-key` with `{"key": n}`: 200 with the same. From now on, this master key encrypts the tenants' keys.
 //!   Every node that stores sessions must have it.
+//! - `GET scale`: [`ScaleStatus`], the autoscaler's present decision for this node's region. 503 while there is none.
 //! - `GET hashes`: [`StateHashes`], a hash of each replica's state at its applied index. 503 while another request
 //!   reads the state.
 //! - `GET scrub`: `{"running", "passes", "bytes", "damage", "lastPassEnded", "repairs"}`, what scrubs have found.
@@ -51,6 +52,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::metrics::Registry;
+use crate::scale::ScaleStatus;
 
 mod membership;
 
@@ -91,6 +93,9 @@ pub(crate) trait AdminApi: Send + Sync {
 
     /// Changes the state of a region, as an operator requests.
     async fn change_region(&self, request: RegionRequest) -> Result<(), AdminError>;
+
+    /// The autoscaler's present decision for this node's region.
+    async fn scale(&self) -> Result<ScaleStatus, AdminError>;
 
     /// A hash of each replica on this node. Reads all of its state. `None` while another call does.
     async fn hashes(&self) -> Option<StateHashes>;
@@ -184,7 +189,10 @@ impl Hooks {
             ("cluster", &(Method::GET | Method::HEAD), _) => {
                 json_reply(200, &json!(store.status()))
             }
-            ("cluster", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD")),
+            ("scale", &(Method::GET | Method::HEAD), _) => {
+                json_reply(200, &json!(store.scale().await?))
+            }
+            ("cluster" | "scale", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD")),
             ("regions", &(Method::GET | Method::HEAD), _) => {
                 json_reply(200, &json!(store.region_status().await?))
             }

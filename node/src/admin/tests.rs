@@ -44,6 +44,10 @@ impl AdminApi for Fake {
         Ok(RegionsReport::default())
     }
 
+    async fn scale(&self) -> Result<ScaleStatus, AdminError> {
+        Err(AdminError::Unavailable("no decision".to_owned()))
+    }
+
     async fn hashes(&self) -> Option<StateHashes> {
         (!self.reading).then(|| StateHashes {
             node: 7,

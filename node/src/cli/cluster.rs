@@ -20,6 +20,12 @@ pub(crate) enum ClusterCommand {
     /// Switch the cluster to the newest format of stored data that all its nodes support. This cannot be undone: older
     /// versions of pspd cannot read it. It happens by itself 24 hours after all nodes run a new version.
     Upgrade,
+    /// Show how many nodes and edges the autoscaler wants for a region, why, and the load of each node.
+    Scale {
+        /// The output format.
+        #[arg(short, long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
     /// Show nodes, shards, leaders, terms, log indexes, lag and the replicas that move.
     Status {
         /// The output format.

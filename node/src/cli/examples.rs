@@ -40,6 +40,8 @@ pspd session undelete 00000cd9-f8aa-8ab7-8c3b-e81499f9205b
 pspd session erase @github --wait
 pspd cluster status
 pspd cluster status --admin http://10.0.0.1:7400 -o json
+pspd cluster scale
+pspd cluster scale --admin http://10.0.0.1:7400 -o json
 pspd cluster upgrade
 pspd region status
 pspd region failover us

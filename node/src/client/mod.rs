@@ -27,6 +27,7 @@ mod profile;
 mod recover;
 mod region;
 mod report;
+mod scale;
 mod session;
 mod status_tables;
 mod table;
@@ -67,6 +68,7 @@ pub(crate) async fn cluster(context: &Context, command: ClusterCommand) -> Resul
     let servers = context.admin()?;
     match command {
         ClusterCommand::Status { output } => admin::status(&servers, context.dev(), output).await,
+        ClusterCommand::Scale { output } => scale::status(&servers, output).await,
         ClusterCommand::Upgrade => {
             admin::upgrade(&admin::storage_nodes(servers).await, context.output()).await
         }

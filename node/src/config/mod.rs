@@ -20,11 +20,13 @@ mod cluster;
 mod overlay;
 #[cfg(test)]
 mod page;
+mod scale;
 #[cfg(test)]
 mod tests;
 
 pub use cluster::{ClusterConfig, Join, Member, OtherRegion, Rebuild, Role};
 pub use overlay::Source;
+pub use scale::{KubernetesConfig, ProviderKind, ScaleConfig, Thousandths};
 
 /// Upper bound of `gateway.large_request_timeout`. It keeps `not_after` within the model's bound.
 const MAX_REQUEST: Duration = Duration::from_secs(60);
@@ -60,6 +62,9 @@ pub struct Config {
     /// Export of usage records.
     #[serde(default)]
     pub usage: UsageConfig,
+    /// The autoscaler: see [Scaling](scaling.md). Set the same values on all nodes of a region.
+    #[serde(default)]
+    pub scale: ScaleConfig,
     /// What the node logs.
     #[serde(default)]
     pub log: LogConfig,
@@ -275,6 +280,7 @@ impl Config {
         ]
         .into_iter()
         .chain([&mut secrets.cluster_secret, &mut secrets.api_key])
+        .chain([&mut self.scale.kubernetes.service_account])
         .chain(&mut secrets.operator_key)
         .chain(&mut secrets.usage_sink_token)
         .chain(&mut secrets.tls_certificate)
@@ -334,7 +340,8 @@ impl Config {
                 "storage.scrub_rate is below its minimum of 64KiB, or storage.scrub_every is zero",
             ),
         ];
-        let mut rules = rules.iter().chain(&cluster_rules);
+        let scale_rules = self.scale.rules();
+        let mut rules = rules.iter().chain(&cluster_rules).chain(&scale_rules);
         match rules.find(|(holds, _)| !holds) {
             Some((_, broken)) => Err(Problem::new(
                 Exit::Config,

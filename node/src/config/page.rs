@@ -113,6 +113,7 @@ fn structs() -> BTreeMap<String, Vec<Field>> {
     for file in [
         "src/config/mod.rs",
         "src/config/cluster.rs",
+        "src/config/scale.rs",
         "../gateway/src/config.rs",
     ] {
         let text = std::fs::read_to_string(root.join(file)).expect("a source file");

@@ -138,6 +138,8 @@ impl Node {
         hooks.attach(Box::new(HostAdmin::new(Arc::clone(&host), own)));
 
         let mut tasks = Tasks::default();
+        let scaling = crate::scale::run(config.clone(), Arc::clone(&host), registry.clone());
+        tasks.start("scale", scaling);
         tasks.start("upkeep", tasks::upkeep(registry));
         let own = Arc::clone(&host);
         tasks.start("certificates", certificates::watch(config.clone(), own));

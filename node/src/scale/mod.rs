@@ -1,0 +1,182 @@
+//! The autoscaler: every node measures itself, and the node that leads the region's directory decides and acts.
+//!
+//! | module | job |
+//! |---|---|
+//! | `meter`, `cgroup` | this node's load, and what it may use |
+//! | `survey` | the region as the deciding node sees it, and its faults |
+//! | `decider`, `retirement` | decisions (by `model::scale`), and the steps that follow them |
+//! | `provider`, `exec`, `kubernetes` | what starts and stops nodes |
+//!
+//! Another node may take over at any moment. So a step's state is in the cluster (`NodePhase::Retiring`) or in the
+//! provider, each call can be repeated, and a new decider waits for a pause before it begins a step.
+
+mod cgroup;
+mod decider;
+mod exec;
+mod kubernetes;
+mod meter;
+mod provider;
+mod retirement;
+mod survey;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raft::host::Host;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Interval, MissedTickBehavior, interval};
+
+use crate::config::{Config, ProviderKind, ScaleConfig};
+use crate::metrics::{Registry, SCALE_NAMES};
+use decider::Decider;
+use meter::Meter;
+use survey::Survey;
+
+/// Measurements and decisions in one window, within the bounds of [`ticks`].
+const TICKS_PER_WINDOW: u32 = 6;
+
+/// The answer of `GET /admin/v1/scale`. Fields are only added, never renamed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ScaleStatus {
+    /// The node that decides.
+    pub(crate) decider: u64,
+    /// Its `scale.provider`.
+    pub(crate) provider: ProviderKind,
+    pub(crate) nodes: Verdict,
+    pub(crate) edges: Verdict,
+    /// What each node of the region reports, by its id.
+    #[serde(default)]
+    pub(crate) load: BTreeMap<u64, Load>,
+}
+
+/// The present decision on nodes, or on edges.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Verdict {
+    pub(crate) present: u32,
+    pub(crate) wanted: u32,
+    pub(crate) reason: String,
+}
+
+/// A node's load. Shares are thousandths of what it may use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Load {
+    pub(crate) cpu: u32,
+    pub(crate) memory: u32,
+    /// The part of `memory` that is within `storage.memory`.
+    pub(crate) memory_fixed: u32,
+    pub(crate) disk: u32,
+    /// The part of `disk` that is outside the data folder.
+    pub(crate) disk_fixed: u32,
+    /// Requests of clients a second.
+    pub(crate) requests: u64,
+}
+
+/// What a node publishes to the others, as JSON.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Report {
+    load: Option<Load>,
+    /// Only from the node that decides, and without `load`.
+    status: Option<ScaleStatus>,
+}
+
+/// This node's report.
+struct Publisher {
+    host: Arc<Host>,
+    report: Mutex<Report>,
+}
+
+impl Publisher {
+    fn change(&self, change: impl FnOnce(&mut Report)) {
+        let mut report = self.report.lock();
+        change(&mut report);
+        let json = serde_json::to_vec(&*report).expect("a report is JSON");
+        self.host.publish(json.into());
+    }
+}
+
+/// The task `scale` (`tasks.rs`).
+pub(crate) async fn run(config: Config, host: Arc<Host>, registry: Registry) {
+    let report = Mutex::default();
+    let publisher = Publisher { host, report };
+    // A provider may take minutes, and the node's own load must stay fresh meanwhile.
+    tokio::join!(
+        measure(&config, &publisher, &registry),
+        Box::pin(decide(&config.scale, &publisher))
+    );
+}
+
+/// The present decision of this node's region. `None` while no node that answers has made one.
+pub(crate) async fn status(host: &Host) -> Option<ScaleStatus> {
+    let reports = reports(host).await;
+    let load = loads(&reports);
+    let status = reports.into_values().find_map(|report| report.status)?;
+    Some(ScaleStatus { load, ..status })
+}
+
+fn ticks(config: &ScaleConfig) -> Interval {
+    let period = config.window.0 / TICKS_PER_WINDOW;
+    let mut ticks = interval(period.clamp(Duration::from_millis(500), Duration::from_secs(10)));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+async fn measure(config: &Config, publisher: &Publisher, registry: &Registry) {
+    let (mut meter, mut ticks) = (Meter::new(config), ticks(&config.scale));
+    loop {
+        ticks.tick().await;
+        let load = meter.measure(&publisher.host, registry).await;
+        publisher.change(|report| report.load = load);
+    }
+}
+
+async fn decide(config: &ScaleConfig, publisher: &Publisher) {
+    let (host, mut ticks) = (&*publisher.host, ticks(config));
+    let provider = provider::of(config);
+    let [nodes, edges] = SCALE_NAMES.map(|name| metrics::gauge!(name));
+    let show = |status: Option<ScaleStatus>| {
+        nodes.set(status.as_ref().map_or(0, |it| it.nodes.wanted));
+        edges.set(status.as_ref().map_or(0, |it| it.edges.wanted));
+        publisher.change(|report| report.status = status);
+    };
+    let mut decider = None;
+    loop {
+        ticks.tick().await;
+        let loads = if host.leads_region() {
+            Some(loads(&reports(host).await))
+        } else {
+            None
+        };
+        // Collecting the reports takes up to a second.
+        let Some(loads) = loads.filter(|_| host.leads_region()) else {
+            decider = None;
+            show(None);
+            continue;
+        };
+        let survey = Survey::new(&host.status(), &loads);
+        let decider = decider.get_or_insert_with(|| Decider::new(config));
+        show(Some(decider.decide(&survey)));
+        if let Some(provider) = &provider {
+            decider.act(&survey, &**provider, host).await;
+        }
+    }
+}
+
+async fn reports(host: &Host) -> BTreeMap<u64, Report> {
+    let published = host.published_in_region().await.into_iter();
+    published
+        .filter_map(|(node, json)| Some((node.0, serde_json::from_slice(&json).ok()?)))
+        .collect()
+}
+
+fn loads(reports: &BTreeMap<u64, Report>) -> BTreeMap<u64, Load> {
+    let reports = reports.iter();
+    reports
+        .filter_map(|(node, report)| Some((*node, report.load?)))
+        .collect()
+}
