@@ -29,6 +29,7 @@ mod recovery;
 mod regions;
 mod removal;
 mod residency;
+mod scaling;
 mod shutdown;
 mod tenants;
 mod three_nodes;

@@ -1,0 +1,208 @@
+//! The autoscaler on real processes: it reports its decision, and with the provider `exec` it takes a region from three
+//! nodes to five and back, as the load asks for it.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use futures::future::join_all;
+use node::dev::DevFile;
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::support::{Cluster, until};
+
+/// How long a request may take, with its attempts on other nodes.
+const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+/// Clients that write without a pause during the peak.
+const PEAK_CLIENTS: usize = 4;
+
+/// The operator's program. Its argument is `pspd`, and the link `dev` beside it leads to the folder of `pspd dev`.
+const PROGRAM: &str = r#"
+export PSP_DATA="$(dirname "$0")/dev"
+exec 9<"$0" && flock 9
+echo "$PSP_SCALE_ACTION $PSP_SCALE_WANTED" >> "$0.calls"
+case $PSP_SCALE_ACTION in
+add)
+    while [ "$(grep -c '"pid"' "$PSP_DATA/dev.json")" -lt "$PSP_SCALE_WANTED" ]; do
+        "$1" dev node add || exit 1
+    done ;;
+remove)
+    # It fails for a node that has stopped already.
+    "$1" dev node stop $((PSP_SCALE_NODE_ID - 1)) || true ;;
+esac
+"#;
+
+/// The answer of `GET /admin/v1/scale` on a node, if it has one.
+async fn decision(cluster: &Cluster, position: usize) -> Option<Value> {
+    let admin = cluster.node(position)["admin"].clone();
+    let url = format!("{}/admin/v1/scale", admin.as_str()?);
+    let answer = cluster.http.get(url).send().await.ok()?;
+    answer.error_for_status().ok()?.json().await.ok()
+}
+
+/// Waits until no step is under way, and the region has so many nodes.
+async fn until_nodes(cluster: &Cluster, count: u64) {
+    let mut ticks = interval(Duration::from_millis(500));
+    let (began, mut last) = (Instant::now(), Value::Null);
+    until(&format!("the region has {count} nodes"), async || {
+        ticks.tick().await;
+        let found = decision(cluster, 0).await?;
+        if found["nodes"] != last {
+            last = found["nodes"].clone();
+            eprintln!("{:?}: {last}", began.elapsed());
+        }
+        let is_steady = last["reason"].as_str()?.contains("(target ");
+        (is_steady && last["present"] == count).then_some(())
+    })
+    .await;
+}
+
+/// Creates a session as a client should: after a refused connection or a 503, it tries the next node.
+async fn create(cluster: &Cluster, name: &str, first: usize) -> String {
+    let dev = DevFile::read(cluster.folder()).expect("dev.json");
+    let deadline = Instant::now() + REQUEST_LIMIT;
+    for node in dev.nodes.iter().cycle().skip(first % dev.nodes.len()) {
+        let left = deadline.saturating_duration_since(Instant::now());
+        assert!(!left.is_zero(), "{name}: no node took it in time");
+        let request = (cluster.http)
+            .post(format!("{}/api/v2/sessions", node.http))
+            .bearer_auth(&dev.api_key)
+            .header("idempotency-key", name)
+            .timeout(left);
+        let answer = match request.json(&json!({ "name": name })).send().await {
+            Err(error) if error.is_connect() => continue,
+            other => other.expect("the request is answered"),
+        };
+        let status = answer.status();
+        let body: Value = answer.json().await.expect("JSON");
+        if status != StatusCode::SERVICE_UNAVAILABLE {
+            assert_eq!(status, StatusCode::CREATED, "{name}: {body}");
+            return body["id"].as_str().expect("an id").to_owned();
+        }
+    }
+    unreachable!("dev.json lists a node");
+}
+
+/// A session whose creation was acknowledged.
+struct Written {
+    name: String,
+    id: String,
+    took: Duration,
+}
+
+/// Creates a session in each `period`, on one node after the other, until `stop` is set.
+async fn write(
+    cluster: &Cluster,
+    client: usize,
+    period: Duration,
+    stop: &Cell<bool>,
+) -> Vec<Written> {
+    let (mut written, mut ticks) = (Vec::new(), interval(period));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while !stop.get() {
+        ticks.tick().await;
+        let (name, began) = (format!("{client}-{}", written.len()), Instant::now());
+        let id = create(cluster, &name, client + written.len()).await;
+        let took = began.elapsed();
+        written.push(Written { name, id, took });
+    }
+    written
+}
+
+#[tokio::test]
+async fn without_a_provider_every_node_explains_the_wish_and_nothing_changes() {
+    let settings = [
+        "scale.min_nodes=4",
+        "scale.cores=64",
+        "scale.window=1s",
+        "scale.pause=1s",
+    ];
+    let mut cluster = Cluster::start_with(&settings).await;
+    let wish = json!({"present": 3, "wanted": 4, "reason": "4 is the least (scale.min_nodes)"});
+    until("a request of a client is measured", async || {
+        cluster.create(0, "{}").await;
+        let found = decision(&cluster, 0).await?;
+        (found["load"]["1"]["requests"].as_u64()? > 0).then_some(())
+    })
+    .await;
+    for position in 0..3 {
+        let found = until("the wish is known", async || {
+            let found = decision(&cluster, position).await;
+            found.filter(|it| it["nodes"] == wish)
+        })
+        .await;
+        assert_eq!(found["provider"], "none");
+        assert!(found["load"]["3"]["disk"].as_u64() > Some(0), "{found}");
+    }
+    until("one node has the wish as a metric", async || {
+        let mut values = Vec::new();
+        for position in 0..3 {
+            let admin = cluster.node(position)["admin"].clone();
+            let request = cluster.http.get(format!("{}/metrics", admin.as_str()?));
+            let text = request.send().await.ok()?.text().await.ok()?;
+            let value = text
+                .lines()
+                .find_map(|it| it.strip_prefix("psp_scale_desired_nodes "));
+            values.push(value?.to_owned());
+        }
+        values.sort();
+        (values == ["0", "0", "4"]).then_some(())
+    })
+    .await;
+    until("the command explains it", async || {
+        let printed = cluster.pspd(&["cluster", "scale"]).stdout;
+        let printed = String::from_utf8(printed).ok()?;
+        (printed.contains("4 is the least") && printed.contains("CPU%")).then_some(())
+    })
+    .await;
+    assert!(cluster.stop().await.success());
+}
+
+#[tokio::test]
+#[ignore = "takes more than a minute and compares processor time: make chaos runs it"]
+async fn three_nodes_become_five_under_load_and_three_after_it_and_no_request_fails() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let program = folder.path().join("scale");
+    std::fs::write(&program, PROGRAM).expect("the program is written");
+    let command = json!(["sh", program, env!("CARGO_BIN_EXE_pspd")]);
+    let mut cluster = Cluster::start_with(&[
+        "scale.provider=exec",
+        &format!("scale.command={command}"),
+        "scale.max_nodes=5",
+        "scale.cores=0.25",
+        "scale.window=3s",
+        "scale.pause=4s",
+        "stop.notice=1s",
+    ])
+    .await;
+    std::os::unix::fs::symlink(cluster.folder(), folder.path().join("dev")).expect("a link");
+
+    let (peak_is_over, is_over) = (Cell::new(false), Cell::new(false));
+    let steady = write(&cluster, 0, Duration::from_millis(200), &is_over);
+    let peak = |client| write(&cluster, client, Duration::from_millis(1), &peak_is_over);
+    let day = async {
+        until_nodes(&cluster, 5).await;
+        peak_is_over.set(true);
+        until_nodes(&cluster, 4).await;
+        until_nodes(&cluster, 3).await;
+        is_over.set(true);
+    };
+    let (steady, peak, ()) = tokio::join!(steady, join_all((1..=PEAK_CLIENTS).map(peak)), day);
+
+    let written: Vec<Written> = peak.into_iter().flatten().chain(steady).collect();
+    let slowest = written.iter().map(|it| it.took).max();
+    eprintln!("{} requests, the slowest in {slowest:?}", written.len());
+    let calls = std::fs::read_to_string(folder.path().join("scale.calls")).expect("the calls");
+    // A new decider repeats a call, and the first step may be for one node.
+    let mut calls: Vec<&str> = calls.lines().skip_while(|it| *it == "add 4").collect();
+    calls.dedup();
+    assert_eq!(calls, ["add 5", "remove 4", "remove 3"]);
+    for (number, session) in written.iter().enumerate() {
+        assert_eq!(
+            cluster.read(number % 3, &session.id).await["name"],
+            session.name
+        );
+    }
+    assert!(cluster.stop().await.success());
+}
