@@ -29,6 +29,7 @@ mod recovery;
 mod regions;
 mod removal;
 mod residency;
+#[cfg(test)]
 mod scaling;
 mod shutdown;
 mod tenants;
