@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test compatibility release fmt lint docs chaos soak upgrade mutants figures million bench bench-growth bench-peers
+.PHONY: help run test compatibility release deb deb-test fmt lint docs chaos soak upgrade mutants figures million bench bench-growth bench-peers
 
 # A compiler cache where there is one, for what is compiled from C and C++.
 ifneq ($(shell command -v ccache),)
@@ -40,6 +40,16 @@ compatibility: ## Save a login with each browser tool, restore it with each othe
 release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (about 20 minutes)
 	@.ci/setup build
 	@deploy/build
+
+deb: $(if $(PSPD),,release) ## Build the Debian package, in target/debian (PSPD=path skips the build of the program)
+	@.ci/setup deb
+	@deploy/debian/build $(or $(PSPD),target/guided/pspd)
+
+deb-test: ## Install, run, upgrade and remove a package under systemd in a container, as root (PSPD=path skips the build; PSPD_BEFORE=path is the older program)
+	@.ci/setup $(if $(PSPD),,build) deb deb-test
+	$(if $(PSPD),,cargo build --workspace --all-features --bin pspd)
+	@deploy/debian/build $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd) --fast --output .run/deb/test.deb
+	@deploy/debian/test .run/deb/test.deb
 
 fmt: ## Format the code
 	cargo fmt --all
