@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use model::id::{GroupId, NodeId};
 use model::meta::NodePhase;
+use model::placement::all_groups;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use crate::invariants::{Life, Violation};
 
 use super::faults::Fault;
 use super::heal::not_recovered;
-use super::lab::shard;
+use super::lab::{region, shard};
 use super::machine::Machine;
 use super::plan::{Plan, Style, rng};
 use super::world::{Action, World};
@@ -251,7 +252,7 @@ impl World {
                 return Some(format!("{node} sees a move: {moving:?}"));
             }
             let has: BTreeSet<GroupId> = host.inspect().iter().map(|it| it.group).collect();
-            for group in self.lab.plan.groups() {
+            for group in all_groups(region(), self.lab.plan.shards).chain([GroupId::Meta]) {
                 let Some(voters) = voters.get(&group) else {
                     return Some(format!("{group} has no leader"));
                 };
