@@ -4,9 +4,10 @@
 //! Every move is completed or rolled back. In the end each group has one set of voters, and no other node has files of
 //! it.
 //!
-//! A kill counts for a step only if it certainly fell into it. The step must just have begun, and the kill must follow
-//! the question to the leader within one round trip between nodes: no change of members is committed faster. A deletion
-//! must have removed the replica's folder before the kill, and must not be logged as ended after it.
+//! A kill counts for a step only if it certainly fell into it. Most steps last until the leader's next round, half a
+//! second later, so the kill must come soon after they have begun. In a joint change, it must follow the question to
+//! the leader within one round trip between nodes: the change is not committed faster. A deletion must have removed the
+//! replica's folder before the kill, and must not be logged as ended after it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,10 +29,10 @@ use crate::scenarios::play::{Play, SERVES_WITHIN};
 use crate::scenarios::scenario_client::ScenarioClient;
 
 const NODES: usize = 4;
-/// The round trip between nodes. It makes the joint change long enough for a kill.
-const ROUND_TRIP: Duration = Duration::from_millis(40);
+/// The round trip between nodes. It makes the joint change long enough for a kill, and is short enough for elections.
+const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// Between two questions to the nodes.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const LOOK_INTERVAL: Duration = Duration::from_millis(15);
 /// A step has just begun if an answer of at most this age did not show it.
 const JUST_NOW: Duration = Duration::from_millis(150);
 /// Time limit until the deletion of a dropped replica begins.
@@ -90,7 +91,7 @@ async fn a_move_ends_with_one_set_of_voters_whichever_node_dies_in_whichever_ste
         delay: ROUND_TRIP / 2,
         ..LinkSpec::default()
     };
-    let mut far = Links::between_nodes("nodes are 20 ms apart", NODES, spec);
+    let mut far = Links::between_nodes("nodes are 10 ms apart", NODES, spec);
     play.inject(&mut far);
     kill_in_each_step(&play, ids).await;
     play.heal(&mut far);
@@ -207,14 +208,18 @@ impl Kills<'_> {
         meta_leader: Option<usize>,
         asked: Instant,
     ) -> bool {
+        let is_in_time = |of: &Move| match of.step {
+            Step::JointChange => asked.elapsed() < ROUND_TRIP,
+            _ => asked.elapsed() < JUST_NOW,
+        };
         let found = new
             .iter()
             .find_map(|it| Some((it, self.victim(it, meta_leader)?)));
-        let Some((of, victim)) = found.filter(|_| asked.elapsed() < ROUND_TRIP) else {
+        let Some((of, victim)) = found.filter(|(of, _)| is_in_time(of)) else {
             return false;
         };
         self.play.rig.signal(victim, Signal::KILL);
-        if asked.elapsed() < ROUND_TRIP {
+        if is_in_time(of) {
             self.count(of, victim, meta_leader);
         }
         self.restart(victim).await;
