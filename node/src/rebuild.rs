@@ -40,7 +40,7 @@ use crate::retained::{
 use crate::secrets::write_private;
 
 /// Marker file in the data folder. It says that the present disk must not be used any more, and why.
-const MARKER_FILE: &str = "rebuild";
+pub(crate) const MARKER_FILE: &str = "rebuild";
 /// Folder of the new node's own files until the old ones have moved away.
 const ADMITTED_FOLDER: &str = "admitted";
 /// How often the node asks all known nodes for a new id, and the pause between two rounds.

@@ -113,6 +113,15 @@ pub(super) fn must_join(layout: &Layout, node: u16) -> bool {
     is_wiped(layout, node) || is_new(layout, node)
 }
 
+/// The id in a node's certificate, if it has one and is not about to get another one by a rebuild.
+pub(super) fn present_id(layout: &Layout, node: u16) -> Option<NodeId> {
+    if layout.data(node).join(crate::rebuild::MARKER_FILE).exists() {
+        return None;
+    }
+    let identity = Identity::load(&layout.identity(node), name().ok()?);
+    identity.ok().map(|identity| identity.node())
+}
+
 /// The earlier id of a wiped node.
 fn replaces(layout: &Layout, node: u16) -> Option<u64> {
     fs::read_to_string(layout.node(node).join(WIPED))

@@ -186,7 +186,7 @@ impl Layout {
         node >= self.first_count()
     }
 
-    /// Whether a node has learned that the cluster has removed it.
+    /// Whether the cluster is known to have removed a node.
     pub(super) fn is_removed(&self, node: u16) -> bool {
         self.data(node).join(crate::serve::REMOVED_FILE).exists()
     }

@@ -9,6 +9,7 @@
 //! | [`supervisor`] | starts all nodes, carries out commands, stops all nodes |
 //! | [`node_states`] | the state of each node |
 //! | [`readiness`] | waits until a node is ready, and says what it waits for |
+//! | [`members`] | asks the cluster which nodes belong to it |
 //! | [`control`] | the socket for `pspd dev node ...` |
 //! | [`tenants`] | creates a tenant for each plan |
 //! | [`dev_file`] | `dev.json`, for scripts |
@@ -36,6 +37,7 @@ mod cluster;
 mod control;
 mod dev_file;
 mod layout;
+mod members;
 mod message;
 mod node_states;
 mod readiness;

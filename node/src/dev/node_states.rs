@@ -180,6 +180,11 @@ impl NodeStates {
         self.0.iter().map(|slot| slot.pid)
     }
 
+    /// The newest process number of a node.
+    pub(super) fn pid(&self, node: u16) -> u32 {
+        self.0.get(usize::from(node)).map_or(0, |slot| slot.pid)
+    }
+
     /// Whether every node is either ready or down.
     pub(super) fn all_ready_or_down(&self) -> bool {
         self.0

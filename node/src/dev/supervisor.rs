@@ -19,6 +19,7 @@ use super::cluster;
 use super::control::{Control, Pending};
 use super::dev_file::{DevFile, DevFileNode};
 use super::layout::Layout;
+use super::members::members;
 use super::message;
 use super::node_states::{Action, NodeStates, Phase};
 use super::readiness::{Start, until_ready};
@@ -37,6 +38,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 const DEFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a join token for a wiped or added node is valid, in minutes.
 const TOKEN_MINUTES: u32 = 60;
+/// How often the cluster is asked whether it has removed a node that is down.
+const REMOVAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An event for the loop.
 enum Event {
@@ -52,6 +55,8 @@ enum Event {
     DeferTimeout(u16),
     /// A wiped or added node has got its join token, or could not get one.
     Token(u16, Result<(), String>),
+    /// The cluster was asked about a node that had ended as this process.
+    Checked { node: u16, pid: u32, is_gone: bool },
     /// The tenants of a new cluster were created, or could not be.
     Tenants(Result<(), Problem>),
 }
@@ -65,6 +70,8 @@ struct Supervisor {
     settings: Vec<String>,
     /// The API key of the cluster's own tenant.
     key: SecretString,
+    /// A client with that key, and without servers.
+    http: Http,
     slots: NodeStates,
     /// The running processes, by the positions of their nodes.
     handles: Vec<Option<Handle>>,
@@ -92,8 +99,10 @@ pub(super) async fn run(
             "cannot create the control socket".to_owned()
         })?;
     let count = layout.positions().count();
+    let key = cluster::api_key(&layout)?;
     let mut supervisor = Supervisor {
-        key: cluster::api_key(&layout)?,
+        http: Http::new(Vec::new(), Some(key.clone()))?,
+        key,
         log: log.to_owned(),
         settings,
         slots: NodeStates::new(count),
@@ -164,6 +173,7 @@ impl Supervisor {
                 }
             }
             Event::Ended(node, status) => self.ended(node, status)?,
+            Event::Checked { node, pid, is_gone } => self.checked(node, pid, is_gone)?,
             Event::Tenants(made) => {
                 made?;
                 self.publish()?;
@@ -279,7 +289,7 @@ impl Supervisor {
         let (handle, started) =
             child::start(&self.layout, node, &self.settings).or_problem(Exit::Failed, failed)?;
         self.slots.started(node, handle.pid);
-        let http = self.client()?;
+        let http = self.client();
         let (pid, admin) = (handle.pid, format!("http://{}", self.layout.admin(node)));
         self.handles[usize::from(node)] = Some(handle);
         self.waits
@@ -298,19 +308,16 @@ impl Supervisor {
         Ok(())
     }
 
-    fn client(&self) -> Result<Http, Problem> {
+    fn client(&self) -> Http {
         let admins = self
             .layout
             .positions()
             .map(|node| format!("http://{}", self.layout.admin(node)));
-        Http::new(admins.collect(), Some(self.key.clone()))
+        self.http.clone().with_servers(admins.collect())
     }
 
     fn fetch_token(&mut self, node: u16) {
-        let (http, path) = match self.client() {
-            Ok(http) => (http, self.layout.join_token(node)),
-            Err(problem) => return self.slots.stopped(node, Err(chain(&problem))),
-        };
+        let (http, path) = (self.client(), self.layout.join_token(node));
         self.waits.spawn(async move {
             let token = make_join_token(&http, &json!({ "minutes": TOKEN_MINUTES })).await;
             let written = token.and_then(|token| {
@@ -345,7 +352,34 @@ impl Supervisor {
             ));
         }
         self.publish()?;
+        self.check_removal(node);
         self.resume(node);
+        Ok(())
+    }
+
+    /// Asks the cluster, after a pause, whether it has removed a node that is down.
+    fn check_removal(&mut self, node: u16) {
+        let id = cluster::present_id(&self.layout, node);
+        let Some(id) = id.filter(|_| !self.layout.is_removed(node)) else {
+            return;
+        };
+        let (http, pid) = (self.client(), self.slots.pid(node));
+        self.waits.spawn(async move {
+            sleep(REMOVAL_INTERVAL).await;
+            let is_gone = members(&http).await.is_some_and(|all| !all.contains(&id));
+            Event::Checked { node, pid, is_gone }
+        });
+    }
+
+    fn checked(&mut self, node: u16, pid: u32, is_gone: bool) -> Result<(), Problem> {
+        let is_down = self.slots.phase(node) == Phase::Down && self.slots.pid(node) == pid;
+        if !is_down || cluster::must_join(&self.layout, node) {
+            return Ok(());
+        }
+        if is_gone && crate::serve::mark_removed(&self.layout.data(node)).is_ok() {
+            return self.publish();
+        }
+        self.check_removal(node);
         Ok(())
     }
 

@@ -14,6 +14,7 @@
 //! gateway, so that no client waits for them.
 
 use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 
 use gateway::{Gateway, GatewayConfig, Secrets, TlsConfig};
@@ -169,16 +170,16 @@ impl Node {
     async fn serve(mut self, signals: &mut Signals, config: &Config) -> Result<(), Problem> {
         let mut fatal = self.host.fatal();
         let ended: Result<Stop, Problem> = tokio::select! {
-            stop = signals.next() => Ok(stop),
-            task = self.tasks.ended() => Err(Problem::new(Exit::Fatal, format!("the task {task} ended unexpectedly"))),
-            fatal_reason = fatal.wait_for(Option::is_some) => {
-                let reason = fatal_reason.ok().and_then(|reason| reason.clone());
-                if matches!(reason, Some(Fatal::Removed)) {
-                    mark_removed(config);
-                }
-                Err(groups::fatal_problem(reason, config))
-            }
-        };
+                            stop = signals.next() => Ok(stop),
+                            task = self.tasks.ended() => Err(Problem::new(Exit::Fatal, format!("the task {task} ended unexpectedly"))),
+                            fatal_reason = fatal.wait_for(Option::is_some) => {
+                                let reason = fatal_reason.ok().and_then(|reason| reason.clone());
+                                if matches!(reason, Some(Fatal::Removed)) && let Err(error) = mark_removed(&config.data) {
+                 tracing::warn!(%error, "cannot mark the data folder as that of a removed node");
+        }
+                                Err(groups::fatal_problem(reason, config))
+                            }
+                        };
         match ended {
             Ok(stop) => {
                 tracing::info!(?stop, "node stops");
@@ -236,12 +237,10 @@ impl Node {
 }
 
 /// Tells supervisors and operators that this data folder is of no more use.
-fn mark_removed(config: &Config) {
+pub(crate) fn mark_removed(data: &Path) -> std::io::Result<()> {
     let text =
         "The cluster has removed this node. It refuses this folder and the node's certificate.\n";
-    if let Err(error) = std::fs::write(config.data.join(REMOVED_FILE), text) {
-        tracing::warn!(%error, "cannot mark the data folder as that of a removed node");
-    }
+    std::fs::write(data.join(REMOVED_FILE), text)
 }
 
 async fn close_groups(host: &Host, config: &Config) {

@@ -140,9 +140,12 @@ async fn three_nodes_become_five_and_three_again_and_keep_every_session() {
     drain_and_undrain(&mut cluster, &ids).await;
     until_even(&cluster, 5).await;
 
-    // Each command asks the node that it removes. One of them is a first node.
-    for (id, position) in [("5", 4), ("1", 0)] {
-        let through = admin(&cluster, position);
+    // The first command asks the node that it removes. The second one removes a first node, which is down.
+    for (id, position, asked) in [("5", 4, 4), ("1", 0, 1)] {
+        if asked != position {
+            cluster.dev_node("stop", position);
+        }
+        let through = admin(&cluster, asked);
         let line = [
             "node",
             "remove",
