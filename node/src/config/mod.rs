@@ -227,7 +227,7 @@ impl Default for LogConfig {
 #[serde(deny_unknown_fields, default)]
 pub struct StopLimits {
     /// For load balancers to notice the shutdown. After SIGTERM, `/readyz` answers 503 and the node hands over its
-    /// leaderships, but it serves all requests until this time is over or a second signal arrives. Default: `0s`.
+    /// leaderships, but it serves all requests until this time is over or a second signal arrives. Default: `0ms`.
     pub notice: Span,
     /// For handing leaderships to other nodes. Default: `3s`.
     pub drain: Span,
