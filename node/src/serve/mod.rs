@@ -170,16 +170,16 @@ impl Node {
     async fn serve(mut self, signals: &mut Signals, config: &Config) -> Result<(), Problem> {
         let mut fatal = self.host.fatal();
         let ended: Result<Stop, Problem> = tokio::select! {
-                            stop = signals.next() => Ok(stop),
-                            task = self.tasks.ended() => Err(Problem::new(Exit::Fatal, format!("the task {task} ended unexpectedly"))),
-                            fatal_reason = fatal.wait_for(Option::is_some) => {
-                                let reason = fatal_reason.ok().and_then(|reason| reason.clone());
-                                if matches!(reason, Some(Fatal::Removed)) && let Err(error) = mark_removed(&config.data) {
-                 tracing::warn!(%error, "cannot mark the data folder as that of a removed node");
-        }
-                                Err(groups::fatal_problem(reason, config))
-                            }
-                        };
+            stop = signals.next() => Ok(stop),
+            task = self.tasks.ended() => Err(Problem::new(Exit::Fatal, format!("the task {task} ended unexpectedly"))),
+            fatal_reason = fatal.wait_for(Option::is_some) => {
+                let reason = fatal_reason.ok().and_then(|reason| reason.clone());
+                if matches!(reason, Some(Fatal::Removed)) && let Err(error) = mark_removed(&config.data) {
+                    tracing::warn!(%error, "cannot mark the data folder as that of a removed node");
+                }
+                Err(groups::fatal_problem(reason, config))
+            }
+        };
         match ended {
             Ok(stop) => {
                 tracing::info!(?stop, "node stops");
