@@ -188,8 +188,8 @@ impl ScaleConfig {
                 "scale.pause must be from 1s to 24h, and scale.timeout at least 1s",
             ),
             (
-                self.max_edges == 0 || self.max_edges >= self.min_edges,
-                "scale.min_edges is above scale.max_edges",
+                self.max_edges == 0 || (1..=self.max_edges).contains(&self.min_edges),
+                "scale.min_edges must be from 1 to scale.max_edges: without an edge, no load of edges is measured",
             ),
             (
                 self.edge_requests >= 1,
@@ -263,6 +263,7 @@ mod tests {
             ("window = '0s'", "scale.window"),
             ("pause = '0s'", "scale.pause"),
             ("min_edges = 3\nmax_edges = 2", "scale.min_edges"),
+            ("min_edges = 0\nmax_edges = 2", "scale.min_edges"),
             ("edge_requests = 0", "scale.edge_requests"),
             ("provider = 'exec'", "scale.command"),
             ("provider = 'kubernetes'", "stateful_set"),

@@ -41,6 +41,8 @@ struct Track {
     failures: u32,
     /// The last failure, and until when it keeps the next step waiting.
     backoff: Option<(String, Instant)>,
+    /// Whether the last step was one up. A failed step down does not keep a step up waiting.
+    was_up: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -67,6 +69,7 @@ impl Track {
             order: None,
             failures: 0,
             backoff: None,
+            was_up: false,
         }
     }
 
@@ -126,14 +129,19 @@ impl Track {
     fn due(&self) -> Option<Order> {
         let decision = self.decision.as_ref()?;
         let is_step = decision.wanted != decision.present && decision.cause != Cause::Fault;
-        (is_step && self.recent_failure().is_none()).then(|| Order {
+        let is_up = decision.wanted > decision.present;
+        let may_begin = self.recent_failure().is_none() || is_up && !self.was_up;
+        (is_step && may_begin).then(|| Order {
             wanted: decision.wanted,
-            is_up: decision.wanted > decision.present,
+            is_up,
             at: Instant::now(),
         })
     }
 
     fn ordered(&mut self, order: Order, outcome: Result<(), String>) {
+        if order.is_up != self.was_up {
+            (self.was_up, self.failures, self.backoff) = (order.is_up, 0, None);
+        }
         match outcome {
             Ok(()) => self.order = Some(order),
             Err(reason) => self.fail(reason),
@@ -243,6 +251,7 @@ impl Decider {
             None => self.continue_retirement(survey, provider, cluster).await,
         };
         if let Err(reason) = outcome {
+            self.nodes.was_up = false;
             self.nodes.fail(reason);
         }
     }

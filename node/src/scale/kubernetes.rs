@@ -20,6 +20,11 @@ use crate::exit::chain;
 
 /// Limit of one request, with its answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// For how many pods of lost nodes others are ordered. Without a limit, pods that keep failing would be ordered for
+/// ever.
+const MAX_LOST_PODS: u32 = 2;
+/// A pod is not stopped, and its claim not deleted, by a survey that is older than this.
+const MAX_SURVEY_AGE: Duration = Duration::from_secs(25);
 /// Longest answer that is read.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 /// How much of the API server's message is kept.
@@ -172,6 +177,16 @@ impl Api {
     }
 }
 
+/// Fails if this node has been paused since the survey: another one may have completed the step, and begun new pods.
+fn check_age(survey: &Survey) -> Result<(), String> {
+    match survey.taken {
+        Some(taken) if taken.elapsed() > MAX_SURVEY_AGE => {
+            Err("the region may have changed since the decision".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
 #[async_trait]
 impl Provider for Kubernetes {
     async fn grow(&self, survey: &Survey, wanted: u32) -> Result<(), String> {
@@ -182,7 +197,9 @@ impl Provider for Kubernetes {
         let lost = count(lost.filter(|ordinal| *ordinal < scale.replicas).count());
         let nodes = survey.in_service.iter();
         let outside = count(nodes.filter(|it| self.ordinal(it).is_err()).count());
-        let replicas = wanted.saturating_add(lost).saturating_sub(outside);
+        let replicas = wanted
+            .saturating_add(lost.min(MAX_LOST_PODS))
+            .saturating_sub(outside);
         api.set(&scale, replicas.max(scale.replicas)).await
     }
 
@@ -203,7 +220,9 @@ impl Provider for Kubernetes {
         }
         let api = self.connect().await?;
         let scale = api.scale("statefulsets", set).await?;
+        check_age(survey)?;
         api.set(&scale, ordinal.min(scale.replicas)).await?;
+        check_age(survey)?;
         // Kubernetes keeps the claim until its pod has ended.
         let (namespace, claim) = (&api.namespace, &self.0.volume_claim);
         let path = format!(
@@ -212,11 +231,21 @@ impl Provider for Kubernetes {
         api.send(Method::DELETE, &path, None).await.map(drop)
     }
 
-    async fn set_edges(&self, _survey: &Survey, wanted: u32) -> Result<(), String> {
+    async fn set_edges(&self, survey: &Survey, wanted: u32) -> Result<(), String> {
         let name = self.0.edge_deployment.as_deref();
         let name = name.ok_or("scale.kubernetes.edge_deployment is not set")?;
         let api = self.connect().await?;
-        api.set(&api.scale("deployments", name).await?, wanted)
-            .await
+        let scale = api.scale("deployments", name).await?;
+        // Edges that this node does not reach are not counted, and a step up must not stop them.
+        let is_up = wanted > survey.edges.count;
+        api.set(
+            &scale,
+            if is_up {
+                wanted.max(scale.replicas)
+            } else {
+                wanted
+            },
+        )
+        .await
     }
 }

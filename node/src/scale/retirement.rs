@@ -82,7 +82,7 @@ impl Retirement {
             None if retiring.groups > 0 && (is_broken || is_overdue) => Next::Reinstate,
             None if retiring.groups > 0 => Next::Drain,
             None if is_overdue && answers => Next::Reinstate,
-            None if is_broken && answers => Next::Hold,
+            None if is_broken && !is_overdue => Next::Hold,
             None if is_overdue && self.has_tried => Next::Abandon,
             None => Next::Release,
         }

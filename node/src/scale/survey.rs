@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use model::format::Format;
 use model::scale::{Edges, Nodes, Share, Usage};
 use model::status::{ClusterStatus, GroupPlacement, NodeStatus};
+use tokio::time::Instant;
 
 use super::Load;
 
@@ -13,6 +14,8 @@ use super::Load;
 pub(super) struct Survey {
     /// The node that decides.
     pub(super) decider: u64,
+    /// When the region was like this.
+    pub(super) taken: Option<Instant>,
     /// The region's name.
     pub(super) region: String,
     /// The nodes that store sessions, without `lost` and `retiring`.
@@ -50,12 +53,18 @@ impl Survey {
         let region = status.regions.iter().find(|it| it.region == status.region);
         let mut survey = Self {
             decider: status.node,
+            taken: Some(Instant::now()),
             region: region.map(|it| it.name.clone()).unwrap_or_default(),
             ..Self::default()
         };
         let mut edges = Vec::new();
         for node in status.nodes.iter().filter(|it| it.region == status.region) {
-            let node = node.clone();
+            // A node that has just sent its report is not silent, although its last probe was late.
+            let reachable = node.reachable || loads.contains_key(&node.id);
+            let node = NodeStatus {
+                reachable,
+                ..node.clone()
+            };
             if node.role == "edge" {
                 // Edges that have stopped stay in the cluster until they are removed.
                 edges.extend((node.reachable && node.phase == "active").then_some(node));

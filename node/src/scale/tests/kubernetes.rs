@@ -118,13 +118,42 @@ async fn mock(replicas: u64) -> Mock {
 
 #[tokio::test]
 async fn growing_raises_the_scale_once_and_never_lowers_it() {
-    let (mock, survey) = (mock(3).await, survey(&region(3), 0));
+    let (mock, mut survey) = (mock(3).await, survey(&region(3), 0));
     for wanted in [5, 5, 4] {
         mock.provider.grow(&survey, wanted).await.unwrap();
     }
     assert_eq!(mock.state.lock().replicas, 5);
+    // None of the five edges is counted, because none answers.
+    mock.provider.set_edges(&survey, 2).await.unwrap();
+    assert_eq!(mock.state.lock().changes, [SET]);
+    survey.edges.count = 5;
     mock.provider.set_edges(&survey, 2).await.unwrap();
     assert_eq!(mock.state.lock().changes, [SET, EDGES]);
+}
+
+#[tokio::test]
+async fn pods_that_keep_failing_are_not_ordered_for_ever() {
+    let mut status = region(3);
+    let lost = |id| NodeStatus {
+        reachable: false,
+        lost: true,
+        ..node(id)
+    };
+    status.nodes.extend((4..=6).map(lost));
+    let mock = mock(6).await;
+    mock.provider.grow(&survey(&status, 0), 4).await.unwrap();
+    assert_eq!(mock.state.lock().replicas, 6);
+}
+
+#[tokio::test]
+async fn a_decider_that_was_paused_stops_no_pod() {
+    let (mock, mut survey) = (mock(7).await, survey(&drained(), 0));
+    survey.taken = survey
+        .taken
+        .and_then(|now| now.checked_sub(Duration::from_secs(30)));
+    mock.provider.release(&survey, &node(5)).await.unwrap_err();
+    let state = mock.state.lock();
+    assert_eq!((state.replicas, state.has_claim), (7, true));
 }
 
 #[tokio::test]

@@ -125,3 +125,11 @@ fn replaced_nodes_silent_edges_and_other_regions_are_no_faults_and_do_not_count(
     assert_eq!((survey.edges.count, survey.edges.fault), (0, None));
     assert_eq!((survey.lost.len(), survey.nodes.voters), (1, 3));
 }
+
+#[test]
+fn a_node_that_sends_its_report_is_not_silent() {
+    let mut status = region(3);
+    let loads = (1..=3).map(|id| (id, Load::default())).collect();
+    status.nodes[1].reachable = false;
+    assert_eq!(Survey::new(&status, &loads).failure, None);
+}

@@ -202,3 +202,18 @@ async fn edges_are_scaled_only_if_they_have_a_largest_number() {
         ["edges 1"]
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn failed_steps_down_do_not_keep_a_step_up_waiting() {
+    let mut bench = Bench::failing();
+    bench.run(&drained(), LOW, 910).await;
+    bench.calls.provider_fails = false;
+    assert_eq!(bench.run(&region(5), HIGH, 400).await, ["grow 8"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_drained_node_keeps_its_disk_while_another_one_is_silent() {
+    let mut status = drained();
+    (status.nodes[1].reachable, status.nodes[4].reachable) = (false, false);
+    assert_eq!(Bench::new().run(&status, LOW, 600).await, NONE);
+}
