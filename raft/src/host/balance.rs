@@ -162,16 +162,17 @@ fn unreached(inner: &Inner, node: NodeId, of: &[NodeId]) -> usize {
     others.filter(|other| !reaches(other)).count()
 }
 
-/// Transfers a group's leadership to one of the nodes `to`, if one of them may lead. Returns whether one of them leads
-/// then.
+/// Transfers a group's leadership to one of the nodes `to`. Returns whether one of them leads then.
 pub(crate) async fn transfer_to_any(
     inner: &Inner,
     replica: &Replica,
     to: &BTreeSet<NodeId>,
 ) -> bool {
-    let ready = replica.transfer_targets().into_iter();
-    let ready = ready.filter(|node| to.contains(node));
-    for node in ready.filter(|node| may_lead(inner, *node)) {
+    let mut ready = replica.transfer_targets();
+    ready.retain(|node| to.contains(node));
+    // All of them may be draining. Then one of them must lead until the group has other voters.
+    ready.sort_by_key(|node| !may_lead(inner, *node));
+    for node in ready {
         if transfer_leadership(replica, node).await {
             return true;
         }

@@ -244,6 +244,17 @@ impl Inner {
         GroupTarget::load(&view, group).ok()?
     }
 
+    /// Whether a node's disk is short of space, as far as is known here.
+    pub(crate) fn is_disk_short(&self, node: NodeId) -> bool {
+        if node == self.me {
+            return self.space.is_short();
+        }
+        self.peers
+            .lock()
+            .get(&node)
+            .is_some_and(|peer| peer.is_disk_short)
+    }
+
     /// A node's phase, if it is in the cluster map.
     pub(crate) fn phase(&self, node: NodeId) -> Option<NodePhase> {
         self.map

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::format::Format;
 use model::id::{GroupId, NodeId, ShardId};
 use model::meta::{GroupTarget, MetaCommand, MetaState, NodePhase, NodeRole};
 use model::rebalance::{GroupView, PlacementStep, is_usable, next_steps, step_towards};
@@ -77,9 +78,13 @@ async fn advance(inner: &Arc<Inner>, opened: &OpenReplica, copies: &mut Copies) 
         return;
     };
     if let PlacementStep::AddLearner { node, .. } = step
-        && has_target
+        && inner.format.applied() >= Format::TARGETS
         && !always_has(&inner.map(), group, node)
     {
+        // Only the planner knows which nodes have room.
+        if !has_target {
+            return;
+        }
         // A copy is expensive, so it does not begin on a target that is old.
         let Some(meta) = inner.meta() else { return };
         let deadline = Instant::now() + TARGET_TIMEOUT;

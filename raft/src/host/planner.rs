@@ -132,17 +132,12 @@ fn node_states(
 ) -> BTreeMap<NodeId, NodeState> {
     let answering = placement::recently_answering(inner);
     let waiting = waiting_for_replacement(map, lost, &answering);
-    let peers = inner.peers.lock();
-    let is_full = |node: NodeId| match node == inner.me {
-        true => inner.space.is_short(),
-        false => peers.get(&node).is_some_and(|peer| peer.is_disk_short),
-    };
     let state = |node: NodeId, phase: NodePhase| match phase {
         NodePhase::Leaving => NodeState::Leaving,
         NodePhase::Draining | NodePhase::Retiring => NodeState::Draining,
         NodePhase::Active if lost.contains(&node) && !waiting.contains(&node) => NodeState::Lost,
         NodePhase::Active if !answering.contains(&node) => NodeState::Silent,
-        NodePhase::Active if is_full(node) => NodeState::Full,
+        NodePhase::Active if inner.is_disk_short(node) => NodeState::Full,
         NodePhase::Active => NodeState::Open,
     };
     let stores = map

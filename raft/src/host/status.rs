@@ -35,6 +35,7 @@ pub(crate) fn status(inner: &Arc<Inner>) -> ClusterStatus {
             leads: count(&|group| group.leader == Some(id.0)),
             replicas: count(&|group| group.is_shard() && group.replicas.contains(&id.0)),
             lost: lost.contains(id),
+            disk_short: inner.is_disk_short(*id),
             ..node_status(inner, *id, record)
         }
     };

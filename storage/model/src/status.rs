@@ -40,7 +40,7 @@ pub struct DrainProgress {
     pub leads: usize,
     /// Groups whose vote is still to move to another node.
     pub moving: usize,
-    /// Groups in which it keeps its vote, because every other node that answers has one too.
+    /// Groups in which it keeps its vote, because every other node has one too, is lost, or is short of space.
     pub staying: usize,
 }
 
@@ -63,7 +63,10 @@ impl ClusterStatus {
             .map(|it| it.region);
         let can_move = |group: &GroupPlacement| {
             let can_take = |other: &NodeStatus| {
-                (other.reachable && other.role == "store" && other.phase == "active")
+                (!other.lost
+                    && !other.disk_short
+                    && other.role == "store"
+                    && other.phase == "active")
                     && (Some(other.region) == region || group.group == "meta")
                     && !group.replicas.contains(&other.id)
             };
@@ -255,6 +258,9 @@ pub struct NodeStatus {
     /// Whether it has been silent for longer than `cluster.replace_after`, so that its replicas are replaced.
     #[serde(default)]
     pub lost: bool,
+    /// Whether its disk is short of space, so that it takes no more replicas.
+    #[serde(default)]
+    pub disk_short: bool,
     /// The version of the program that it runs; empty while it is not known.
     #[serde(default)]
     pub version: String,
@@ -329,4 +335,38 @@ pub struct StateHash {
     pub keys: u64,
     /// Why there is no hash.
     pub error: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drain_waits_for_a_node_that_restarts_but_not_for_a_lost_or_full_one() {
+        for (lost, disk_short, is_done) in [
+            (false, false, false),
+            (true, false, true),
+            (false, true, true),
+        ] {
+            let node = |id| NodeStatus {
+                id,
+                role: "store".to_owned(),
+                phase: "active".to_owned(),
+                lost,
+                disk_short,
+                ..NodeStatus::default()
+            };
+            let group = GroupPlacement {
+                replicas: vec![1, 2, 3],
+                target_replicas: vec![1, 2, 3],
+                ..GroupPlacement::default()
+            };
+            let status = ClusterStatus {
+                nodes: (1..=4).map(node).collect(),
+                placement: vec![group],
+                ..ClusterStatus::default()
+            };
+            assert_eq!(status.drain_progress(1).is_done(), is_done);
+        }
+    }
 }

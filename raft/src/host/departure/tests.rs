@@ -232,3 +232,29 @@ async fn a_state_that_a_crash_left_without_a_log_is_deleted() {
     assert!(!has_files(&cluster, SPARE));
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_moves_although_all_its_voters_are_drained() {
+    let mut cluster = with_a_spare_node(97, None).await;
+    for _ in 0..2 {
+        cluster.admit(FIRST, None).await;
+    }
+    let drains = [SOURCE, STALE, FIRST].map(|node| cluster.host(SPARE).drain_node(node, false));
+    futures::future::try_join_all(drains).await.unwrap();
+    for left in (0..3).rev() {
+        let has_moved = |cluster: &Cluster| {
+            let mut placement = cluster.host(SPARE).status().placement.into_iter();
+            placement.all(|group| {
+                group
+                    .replicas
+                    .iter()
+                    .filter(|node| **node < SPARE.0)
+                    .count()
+                    <= left
+            })
+        };
+        cluster.until("one more voter has moved", has_moved).await;
+    }
+    until_whole(&cluster, SPARE).await;
+    cluster.stop_all().await;
+}

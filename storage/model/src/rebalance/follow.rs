@@ -12,8 +12,8 @@ use super::{GroupView, PlacementStep, REPLICAS, may_become, record};
 use crate::id::{GroupId, NodeId};
 use crate::meta::{GroupTarget, MetaState, NodePhase, NodeRecord, NodeRole};
 
-/// Whether a group may follow this target: all its nodes may have the group and stay in the cluster, and they are as
-/// many as the group should have. A target that is not usable is outdated, and the planner will replace it.
+/// Whether a group may follow this target: all its nodes may have the group and stay in the cluster, and it gives up
+/// no replica that the group should have. A target that is not usable is outdated, and the planner will replace it.
 #[must_use]
 pub fn is_usable(meta: &MetaState, group: GroupId, target: &GroupTarget) -> bool {
     let may_hold = |node: &NodeRecord| {
@@ -23,9 +23,10 @@ pub fn is_usable(meta: &MetaState, group: GroupId, target: &GroupTarget) -> bool
         };
         is_near && node.role == NodeRole::Store && node.phase != NodePhase::Leaving
     };
+    let present = meta.replicas.get(&group).map_or(0, Vec::len);
     let holders = meta.nodes.values().filter(|node| may_hold(node));
     let mut voters = target.voters.iter().map(|node| meta.nodes.get(node));
-    target.voters.len() >= holders.take(REPLICAS).count()
+    target.voters.len() >= holders.take(REPLICAS.min(present)).count()
         && voters.all(|node| node.is_some_and(may_hold))
 }
 

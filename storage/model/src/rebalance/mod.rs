@@ -6,8 +6,8 @@
 //! Any step may fail when it is carried out: the next decision starts from the actual state.
 //!
 //! A group with a target goes there (`follow.rs`). The planner sets the targets, for all groups of a region together
-//! (`plan/`). A group without a usable target, as in a cluster that writes an older format, only gets enough voters and
-//! leaves the nodes that leave the cluster.
+//! (`plan/`). A group without a usable target, as in a cluster that writes an older format, only gets enough voters
+//! and leaves the nodes that leave the cluster.
 //!
 //! A mistaken removal of a node loses no quorum: the node stays a voter until enough other nodes answer. `forecast.rs`
 //! tells beforehand whether a node can leave.
