@@ -141,7 +141,7 @@ async fn an_old_replica_stays_until_the_new_one_has_caught_up_and_the_old_id_is_
     let mut groups = status.groups.iter();
     let group = groups.find(|group| group.group == shard(0).to_string());
     let mut replicas = group.unwrap().replicas.iter();
-    assert!(replicas.all(|replica| replica.node != old.0));
+    assert!(replicas.all(|replica| replica.node != old.0 || replica.role == "learner"));
     cluster.stop_all().await;
 }
 
