@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::id::{GroupId, NodeId};
@@ -9,9 +10,11 @@ use model::meta::NodeAddress;
 use storage::db::StateConfig;
 use storage::disk::{CrashKeeps, Disk, SimDisk, SimImage};
 use storage::incarnation::IncarnationCounter;
+use storage::log::{ManualWriter, StepResult};
 use storage::memory::MemoryDisk;
 use storage::state::StateEngine;
 use tokio::runtime::Handle;
+use tokio::time::{sleep, timeout};
 
 use super::{Cluster, Machine, PATIENCE};
 use crate::host::recovery::{RecoveryError, RecoveryReport, recover_on};
@@ -50,6 +53,29 @@ pub(super) fn greet(host_handle: &HostHandle, peer: NodeId) {
     drop(answer);
 }
 
+/// A thread, or on a runtime with one thread a task, so that a test can run in virtual time.
+fn log_writer() -> LogWriter {
+    if !crate::blocking::runs_inline() {
+        return LogWriter::Thread;
+    }
+    LogWriter::Manual(Box::new(|writer| drop(tokio::spawn(write_log(writer)))))
+}
+
+/// Runs a log's writer until the log is closed.
+async fn write_log(mut writer: ManualWriter) {
+    const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+    loop {
+        match writer.run_until_idle() {
+            StepResult::Ended => return,
+            StepResult::Idle(None) => writer.wait_for_work().await,
+            StepResult::Idle(Some(limit)) => drop(timeout(limit, writer.wait_for_work()).await),
+            StepResult::Full | StepResult::Progressed | StepResult::Written => {
+                sleep(RETRY_INTERVAL).await
+            }
+        }
+    }
+}
+
 impl Machine {
     /// What a host stores on: the simulated disks, with the state in RocksDB if there is a folder for it.
     pub(super) fn engines(&self, node: NodeId, rocksdb: Option<&Path>) -> Engines {
@@ -66,7 +92,7 @@ impl Machine {
             own: Arc::new(self.own.clone()),
             state,
             groups,
-            writer: LogWriter::Thread,
+            writer: log_writer(),
         }
     }
 }

@@ -41,9 +41,17 @@ async fn a_write_is_read_on_the_leader_and_on_followers() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// In virtual time: a pause of the machine for longer than an election timeout would cause a second election.
+#[tokio::test(start_paused = true)]
 async fn another_leads_within_700_ms_after_a_kill_and_nothing_is_lost() {
-    let mut cluster = Cluster::started(2, 3, 1).await;
+    for seed in 0..50 {
+        let _seeded = crate::random::seed_rng(seed);
+        kill_the_leader(seed).await;
+    }
+}
+
+async fn kill_the_leader(seed: u64) {
+    let mut cluster = Cluster::started(seed, 3, 1).await;
     let group = shard(0);
     for id in 0..20 {
         cluster.write(group, id, b"before").await;
@@ -63,7 +71,7 @@ async fn another_leads_within_700_ms_after_a_kill_and_nothing_is_lost() {
     let terms: Vec<u64> = others(leader).into_iter().map(term).collect();
     assert!(
         took < Duration::from_millis(700),
-        "took {took:?}, terms {terms:?}"
+        "seed {seed}: took {took:?}, terms {terms:?}"
     );
     cluster.kill(leader, CrashKeeps::Nothing).await;
     cluster.write(group, 100, b"after").await;
