@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test compatibility release deb deb-test fmt lint docs chaos soak upgrade mutants figures million bench bench-growth bench-peers
+.PHONY: help run test compatibility release deb deb-test fmt lint docs chaos soak upgrade mutants figures kubernetes million bench bench-growth bench-peers
 
 # A compiler cache where there is one, for what is compiled from C and C++.
 ifneq ($(shell command -v ccache),)
@@ -72,6 +72,11 @@ upgrade: ## Replace the released program under load, in a region and then in thr
 	released=$$(chaos-tests/released) && \
 	PSPD_BEFORE=$$released MINUTES=$(or $(MINUTES),$$(($(HOURS) * 60))) cargo test --workspace --all-features --test chaos -- \
 		--nocapture --ignored --test-threads=1 scenarios_local::upgrade::
+
+kubernetes: ## Install the Helm chart in a control plane on this machine, as root; evict, upgrade and scale under load (PSPD=path skips the build)
+	@.ci/setup build test chaos
+	$(if $(PSPD),,cargo build --workspace --all-features --bin pspd)
+	@.ci/chart play $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)
 
 mutants: ## Break the product in nineteen ways and show that the tests notice (about an hour)
 	@.ci/setup build chaos

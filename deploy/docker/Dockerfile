@@ -1,25 +1,36 @@
-# Builds with:  docker build -f deploy/docker/Dockerfile -t psp-edge .
-# Runs with:    a configuration at /etc/pspd/pspd.toml, secrets (mode 0600, owner 10001), and a volume at /var/lib/pspd.
+# From the source:          docker build -f deploy/docker/Dockerfile -t psp-edge .
+# With a program of yours:  docker build -f deploy/docker/Dockerfile -t psp-edge --build-context program=FOLDER .
+#                           FOLDER has `pspd`, for example from `make release`, built for Debian 12 or older.
+# Runs with a configuration at /etc/pspd/pspd.toml, secrets that the user 10001 can read, and a volume at /var/lib/pspd.
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.95.0-slim-bookworm AS build
 RUN apt-get update \
- && apt-get install -y --no-install-recommends curl g++ libclang-dev make \
+ && apt-get install -y --no-install-recommends g++ libclang-dev make \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN deploy/build && cp target/guided/pspd /pspd
+RUN cargo build --release --locked --bin pspd
 
-FROM debian:bookworm-slim
+# `--build-context program=FOLDER` takes the place of this stage, and nothing is compiled.
+FROM scratch AS program
+COPY --from=build /src/target/release/pspd /pspd
+
+FROM debian:12.12-slim
+# The scripts of the Helm chart use curl, jq and openssl.
 RUN apt-get update \
- && apt-get install -y --no-install-recommends ca-certificates libstdc++6 \
+ && apt-get install -y --no-install-recommends ca-certificates curl jq libstdc++6 openssl \
  && rm -rf /var/lib/apt/lists/* \
- && useradd --system --uid 10001 --home-dir /var/lib/pspd --create-home pspd
-COPY --from=build /pspd /usr/local/bin/pspd
-USER 10001
+ && groupadd --gid 10001 pspd \
+ && useradd --uid 10001 --gid 10001 --home-dir /var/lib/pspd --shell /usr/sbin/nologin --no-create-home pspd \
+ && install -d -o pspd -g pspd -m 0700 /var/lib/pspd
+COPY --from=program /pspd /usr/local/bin/pspd
+USER 10001:10001
 # RocksDB's threads would each get an arena of the C library and keep it.
 ENV MALLOC_ARENA_MAX=2
+# Load balancers need time to notice a stop. A stop takes up to 28 seconds then: `docker run --stop-timeout 35`.
+ENV PSPD_STOP__NOTICE=10s
 VOLUME /var/lib/pspd
-EXPOSE 7300/tcp 7400/tcp 7500/udp
+EXPOSE 7300/tcp 7300/udp 7400/tcp 7500/udp
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["pspd"]
 CMD ["serve", "--config", "/etc/pspd/pspd.toml"]

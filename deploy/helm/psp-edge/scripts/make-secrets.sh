@@ -1,0 +1,35 @@
+# shellcheck shell=sh disable=SC2154 # follows common.sh in one text
+# Creates the secrets whose names are set. The job may only create: it can neither read nor replace one that exists.
+
+# create NAME FOLDER: a secret with the files of the folder.
+create() {
+    for file in "$2"/*; do
+        jq -n --arg key "${file##*/}" --rawfile value "$file" '{($key): $value}'
+    done | jq -s --arg name "$1" --argjson labels "$LABELS" \
+        '{apiVersion: "v1", kind: "Secret", metadata: {name: $name, labels: $labels}, stringData: add}' >/run/pspd/secret
+    code=$(kubernetes POST "/api/v1/namespaces/$(cat "$account/namespace")/secrets" --output /dev/null \
+        --header 'Content-Type: application/json' --data-binary @/run/pspd/secret --write-out '%{http_code}')
+    case $code in
+        201) say "the secret $1 is created" ;;
+        409) say "the secret $1 exists and is kept" ;;
+        *) fail "cannot create the secret $1: the API of Kubernetes answered $code" ;;
+    esac
+}
+
+random() { openssl rand -hex 32; }
+
+cd /run/pspd || exit
+rm -rf master keys authority
+mkdir master keys
+if [ -n "$MASTER_KEY_SECRET" ]; then
+    random >master/master-key
+    create "$MASTER_KEY_SECRET" master
+fi
+if [ -n "$KEYS_SECRET" ]; then
+    for key in cluster-secret api-key operator-key; do random >keys/$key; done
+    create "$KEYS_SECRET" keys
+fi
+if [ -n "$AUTHORITY_SECRET" ]; then
+    pspd node init-ca --cluster "$CLUSTER_NAME" --out authority >/dev/null
+    create "$AUTHORITY_SECRET" authority
+fi

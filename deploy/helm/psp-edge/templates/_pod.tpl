@@ -1,0 +1,223 @@
+{{/* What the specifications of all pods share. */}}
+{{- define "psp-edge.pod" -}}
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . | quote }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* What all containers share. */}}
+{{- define "psp-edge.container" -}}
+{{- $image := .Values.image -}}
+image: "{{ $image.repository }}{{ with $image.digest }}@{{ . }}{{ else }}:{{ $image.tag | default $.Chart.AppVersion }}{{ end }}"
+imagePullPolicy: {{ $image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* On which machines a pod may run. Takes the values of nodes or edges. */}}
+{{- define "psp-edge.machines" -}}
+nodeSelector: {{- toYaml (merge (dict) (.nodeSelector | default dict) (dict "kubernetes.io/os" "linux")) | nindent 2 }}
+{{- with .tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .priorityClassName }}
+priorityClassName: {{ . | quote }}
+{{- end }}
+{{- end }}
+
+{{- define "psp-edge.jobResources" -}}
+resources:
+  requests: {cpu: 50m, memory: 64Mi}
+  limits: {memory: 128Mi}
+{{- end }}
+
+{{/*
+The number of replicas of a workload that the autoscaler sets: what it has now, so that an upgrade changes nothing.
+Takes root, kind, name, and the number for a new one.
+*/}}
+{{- define "psp-edge.scaledReplicas" -}}
+{{- $present := lookup "apps/v1" .kind .root.Release.Namespace .name -}}
+{{- dig "spec" "replicas" .initial $present | int -}}
+{{- end }}
+
+{{/* The pod of a node or an edge. Takes root and component. */}}
+{{- define "psp-edge.server" -}}
+{{- $root := .root -}}
+{{- $values := $root.Values -}}
+{{- $own := get $values (printf "%ss" .component) -}}
+{{- $name := include "psp-edge.name" $root -}}
+{{- $isNode := eq .component "node" -}}
+{{- $stop := $values.stop -}}
+{{- $scripts := print ($root.Files.Get "scripts/common.sh") ($root.Files.Get (printf "scripts/start-%s.sh" .component)) -}}
+metadata:
+  labels: {{- toYaml (merge (include "psp-edge.selector" . | fromYaml) ($own.podLabels | default dict)) | nindent 4 }}
+  annotations:
+    checksum/config: {{ print (include "psp-edge.config" .) $scripts | sha256sum | quote }}
+    {{- with $own.podAnnotations }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  {{- include "psp-edge.pod" $root | nindent 2 }}
+  {{- include "psp-edge.machines" $own | nindent 2 }}
+  {{- with $own.affinity }}
+  affinity: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  serviceAccountName: {{ include "psp-edge.service" . }}
+  automountServiceAccountToken: {{ and $isNode (or (eq $values.zones.from "node") (eq $values.autoscaling.provider "kubernetes")) }}
+  terminationGracePeriodSeconds: {{ add $stop.noticeSeconds $stop.drainSeconds $stop.graceSeconds $stop.closeSeconds 5 }}
+  topologySpreadConstraints:
+    {{- if ne $values.zones.from "none" }}
+    - topologyKey: {{ $values.zones.label | quote }}
+      maxSkew: 1
+      whenUnsatisfiable: {{ $values.zones.spreadOverZones }}
+      labelSelector:
+        matchLabels: {{- include "psp-edge.selector" . | nindent 10 }}
+    {{- end }}
+    {{- if or (eq $values.zones.from "none") (ne $values.zones.label "kubernetes.io/hostname") }}
+    - topologyKey: kubernetes.io/hostname
+      maxSkew: 1
+      whenUnsatisfiable: {{ $values.zones.spreadOverMachines }}
+      labelSelector:
+        matchLabels: {{- include "psp-edge.selector" . | nindent 10 }}
+    {{- end }}
+  containers:
+    - name: pspd
+      {{- include "psp-edge.container" $root | nindent 6 }}
+      command: [sh, /etc/pspd/chart/start-{{ .component }}.sh]
+      env:
+        - name: POD_IP
+          valueFrom: {fieldRef: {fieldPath: status.podIP}}
+        # The image sets this variable, and a variable wins over the file.
+        - {name: PSPD_STOP__NOTICE, value: "{{ int $stop.noticeSeconds }}s"}
+        # For `kubectl exec POD -- pspd ...`.
+        - {name: PSP_ADMIN, value: "http://localhost:7400"}
+        {{- if $isNode }}
+        - name: POD_NAME
+          valueFrom: {fieldRef: {fieldPath: metadata.name}}
+        - {name: PEERS, value: {{ include "psp-edge.peers" $root | quote }}}
+        - {name: CLUSTER_NAME, value: {{ $values.cluster.name | quote }}}
+        - {name: ZONE_FROM, value: {{ $values.zones.from }}}
+        {{- if eq $values.zones.from "node" }}
+        - {name: ZONE_LABEL, value: {{ $values.zones.label | quote }}}
+        - name: MACHINE
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+        {{- else if eq $values.zones.from "pod" }}
+        - name: POD_ZONE
+          valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ $values.zones.label }}']"}}
+        {{- end }}
+        {{- end }}
+        {{- with $own.extraEnv }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      ports:
+        - {name: http, containerPort: 7300, protocol: TCP}
+        - {name: http3, containerPort: 7300, protocol: UDP}
+        - {name: admin, containerPort: 7400, protocol: TCP}
+        - {name: peer, containerPort: 7500, protocol: UDP}
+      # Five minutes for the script before pspd. pspd itself answers before it has read its log.
+      startupProbe:
+        httpGet: {path: /livez, port: admin}
+        periodSeconds: 1
+        failureThreshold: 300
+      livenessProbe:
+        httpGet: {path: /livez, port: admin}
+        periodSeconds: 10
+        timeoutSeconds: 5
+        failureThreshold: 6
+      readinessProbe:
+        httpGet: {path: /readyz, port: admin}
+        periodSeconds: 2
+        timeoutSeconds: 2
+        failureThreshold: 2
+      resources: {{- toYaml ($own.resources | default dict) | nindent 8 }}
+      volumeMounts:
+        - {name: data, mountPath: /var/lib/pspd}
+        - {name: run, mountPath: /run/pspd}
+        - {name: chart, mountPath: /etc/pspd/chart, readOnly: true}
+        - {name: keys, mountPath: /etc/pspd/keys, readOnly: true}
+        {{- if $isNode }}
+        - {name: master, mountPath: /etc/pspd/master, readOnly: true}
+        - {name: authority, mountPath: /etc/pspd/authority, readOnly: true}
+        {{- else }}
+        - {name: join, mountPath: /etc/pspd/join, readOnly: true}
+        {{- end }}
+        {{- if $values.tlsSecret }}
+        - {name: tls, mountPath: /etc/pspd/tls, readOnly: true}
+        {{- end }}
+        {{- with $own.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  # Mode 288 is 0440: pspd refuses a secret that others may read.
+  volumes:
+    - name: run
+      emptyDir: {medium: Memory, sizeLimit: 4Mi}
+    - name: chart
+      configMap: {name: {{ $name }}}
+    - name: keys
+      secret:
+        secretName: {{ include "psp-edge.keysSecret" $root | quote }}
+        defaultMode: 288
+        items:
+          - {key: cluster-secret, path: cluster-secret}
+          - {key: api-key, path: api-key}
+          {{- if $isNode }}
+          - {key: operator-key, path: operator-key}
+          {{- end }}
+    {{- if $isNode }}
+    - name: master
+      secret: {secretName: {{ include "psp-edge.masterKeySecret" $root | quote }}, defaultMode: 288}
+    - name: authority
+      secret: {secretName: {{ include "psp-edge.authoritySecret" $root | quote }}, defaultMode: 288}
+    {{- else }}
+    - name: data
+      emptyDir: {}
+    - name: join
+      secret: {secretName: {{ $name }}-edge-token, defaultMode: 288}
+    {{- end }}
+    {{- with $values.tlsSecret }}
+    - name: tls
+      secret: {secretName: {{ . | quote }}, defaultMode: 288}
+    {{- end }}
+    {{- with $own.extraVolumes }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+{{- end }}
+
+{{/* The job that renews the edges' join token. */}}
+{{- define "psp-edge.tokenJob" -}}
+{{- $name := include "psp-edge.name" . -}}
+activeDeadlineSeconds: 3600
+ttlSecondsAfterFinished: 86400
+template:
+  metadata:
+    labels: {{- include "psp-edge.selector" (dict "root" . "component" "edge-token") | nindent 6 }}
+  spec:
+    {{- include "psp-edge.pod" . | nindent 4 }}
+    {{- include "psp-edge.machines" .Values.nodes | nindent 4 }}
+    serviceAccountName: {{ $name }}-edge-token
+    restartPolicy: OnFailure
+    containers:
+      - name: renew
+        {{- include "psp-edge.container" . | nindent 8 }}
+        {{- include "psp-edge.jobResources" . | nindent 8 }}
+        command: [sh, /etc/pspd/chart/renew-edge-token.sh]
+        env:
+          - {name: PEERS, value: {{ include "psp-edge.peers" . | quote }}}
+          - {name: TOKEN_SECRET, value: {{ $name }}-edge-token}
+        volumeMounts:
+          - {name: run, mountPath: /run/pspd}
+          - {name: chart, mountPath: /etc/pspd/chart, readOnly: true}
+    volumes:
+      - name: run
+        emptyDir: {medium: Memory, sizeLimit: 4Mi}
+      - name: chart
+        configMap: {name: {{ $name }}}
+{{- end }}

@@ -1,0 +1,24 @@
+{{- if .Values.serviceMonitor.enabled }}
+{{- if and .Values.networkPolicy.enabled (not .Values.networkPolicy.adminFrom) }}
+{{- fail "the network policy would keep Prometheus from the metrics: name its pods in networkPolicy.adminFrom" }}
+{{- end }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata: {{- include "psp-edge.metadata" (dict "root" .) | nindent 2 }}
+    {{- with .Values.serviceMonitor.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchLabels: {{- include "psp-edge.selector" (dict "root" .) | nindent 6 }}
+  endpoints:
+    - port: admin
+      path: /metrics
+      interval: {{ .Values.serviceMonitor.interval }}
+      # The labels that deploy/prometheus/alerts.yml expects.
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: pspd}
+        - {action: replace, targetLabel: region, replacement: {{ .Values.cluster.regionName | quote }}}
+        # A pod keeps its name when its address changes.
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}

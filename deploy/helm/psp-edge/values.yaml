@@ -1,0 +1,130 @@
+# docs/kubernetes.md explains the chart. values.schema.json refuses unknown keys and wrong values.
+
+# Start of every object's name. Default: the release's name, with "-psp-edge" unless it contains that.
+fullnameOverride: ""
+# DNS suffix of the Kubernetes cluster.
+clusterDomain: cluster.local
+
+# The image of deploy/docker/Dockerfile. The pods use its pspd, sh, curl, jq and openssl.
+image:
+  repository: psp-edge
+  tag: "" # Default: the chart's appVersion.
+  digest: "" # If set, it takes the place of the tag.
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # Names of secrets.
+
+# Fixed at the first installation.
+cluster:
+  name: psp-edge # In the certificates.
+  regionName: local
+  shards: 12 # Nodes beyond the number of shards have nothing to lead.
+
+# Names of secrets of your own. A Job makes each one that is not named here, once.
+existingSecrets:
+  masterKey: "" # With `master-key`.
+  keys: "" # With `cluster-secret`, `api-key` and `operator-key`.
+  authority: "" # With `ca.crt` and `ca.key`, from `pspd node init-ca --cluster` and cluster.name.
+
+# A secret with `tls.crt` and `tls.key`. With it, clients use HTTPS and HTTP/3.
+tlsSecret: ""
+
+# The nodes that store sessions: a StatefulSet.
+nodes:
+  replicas: 3 # Not used with autoscaling.provider "kubernetes". Drain a node before you lower this.
+  storage: # Kubernetes allows no change of these after the installation.
+    size: 20Gi
+    className: "" # Default: the cluster's default class.
+  resources:
+    requests: {cpu: "1", memory: 1Gi}
+    limits: {memory: 2Gi}
+  service:
+    type: ClusterIP
+    port: 7300
+    udp: true # For HTTP/3. Some load balancers refuse a service with both TCP and UDP.
+    annotations: {}
+    url: "" # The URL that clients use, if not the service's. Its port is announced for HTTP/3.
+  # Keys of docs/configuration.md, as in {storage: {memory: 512MiB}}.
+  config: {}
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# Gateways without storage: a Deployment. They get neither the master key nor the authority's key.
+edges:
+  enabled: false
+  replicas: 2 # Not used while autoscaling.maxEdges sets the number.
+  removeAfter: 10m # Each start is a new node. The cluster removes an edge that is silent for this long.
+  tokenSchedule: "17 3 * * *" # When a CronJob looks whether the edges' join token needs renewal.
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+    limits: {memory: 1Gi}
+  service:
+    type: ClusterIP
+    port: 7300
+    udp: true
+    annotations: {}
+    url: ""
+  config: {}
+  podAnnotations: {}
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+# See docs/scaling.md. Further keys of [scale] go into nodes.config.scale.
+autoscaling:
+  provider: none # "kubernetes": the region sets its own size. "none": it only reports the size that it wants.
+  minNodes: 3
+  maxNodes: 9
+  minEdges: 1
+  maxEdges: 0 # 0: edges are not scaled.
+
+zones:
+  # Where a pod learns its zone. "node": from its machine's label, which needs a ClusterRole to read nodes.
+  # "pod": from its own label, which Kubernetes 1.35 and later sets. "none": nodes have no zone.
+  from: node
+  label: topology.kubernetes.io/zone
+  # "DoNotSchedule" leaves a pod pending instead of spreading unevenly.
+  spreadOverZones: ScheduleAnyway
+  spreadOverMachines: ScheduleAnyway
+
+# The steps of a stop. The grace period of a pod is their sum and 5 seconds.
+stop:
+  noticeSeconds: 10
+  drainSeconds: 3
+  graceSeconds: 5
+  closeSeconds: 10
+
+disruptionBudget:
+  enabled: true
+
+# Lists of NetworkPolicy peers.
+networkPolicy:
+  enabled: true
+  clientsFrom: [] # Empty: any address.
+  adminFrom: [] # Besides the nodes. Every pod that reaches the admin port can add and remove nodes.
+
+# Needs the Prometheus operator, and Prometheus in networkPolicy.adminFrom.
+serviceMonitor:
+  enabled: false
+  interval: 10s
+  labels: {}
+
+# Of all pods. Containers also drop all capabilities and have a read-only root file system.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}

@@ -1,0 +1,95 @@
+"""The objects that the chart renders, and the values that it refuses."""
+
+import json
+import re
+import tomllib
+
+import kubernetes_validate
+import pytest
+import yaml
+
+from chart import CHART, COMBINATIONS, PROMETHEUS, Json, helm, one, render
+
+
+def leaves(values: Json) -> set[str]:
+    """The paths of all values, down to the third level."""
+    paths = set(values)
+    for key, value in values.items():
+        if isinstance(value, dict) and key != "podSecurityContext":
+            paths |= {f"{key}.{path}" for path in leaves(value) if path.count(".") < 2}
+    return paths
+
+
+def test_the_combinations_set_every_value() -> None:
+    defaults = yaml.safe_load((CHART / "values.yaml").read_text())
+    assert not leaves(defaults).difference(*map(leaves, COMBINATIONS.values()))
+
+
+def test_the_chart_has_the_version_of_the_program() -> None:
+    version = tomllib.loads((CHART.parents[2] / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+    assert chart["version"] == chart["appVersion"] == version
+
+
+@pytest.mark.parametrize("combination", COMBINATIONS)
+def test_helm_finds_nothing_to_warn_of(combination: str) -> None:
+    linted = helm(["lint", "--strict"], COMBINATIONS[combination])
+    assert linted.returncode == 0, linted.stdout
+
+
+@pytest.mark.parametrize("version", ["1.27", "1.37"])
+def test_all_objects_fit_the_schemas_of_kubernetes(version: str) -> None:
+    for text in {json.dumps(it) for combination in COMBINATIONS for it in render(combination)}:
+        rendered = json.loads(text)
+        assert len(rendered["metadata"]["name"]) <= (52 if rendered["kind"] in ("CronJob", "StatefulSet") else 63)
+        # Its schema belongs to the Prometheus operator.
+        if rendered["kind"] != "ServiceMonitor":
+            kubernetes_validate.validate(rendered, version, strict=True)
+
+
+def test_an_edge_gets_only_the_secrets_that_it_needs() -> None:
+    pod = one("edges", "Deployment")["spec"]["template"]["spec"]
+    secrets = {it["secret"]["secretName"]: it["secret"].get("items") for it in pod["volumes"] if "secret" in it}
+    assert secrets.keys() == {"psp-edge-keys", "psp-edge-edge-token"}
+    assert [item["key"] for item in secrets["psp-edge-keys"]] == ["cluster-secret", "api-key"]
+    assert pod["automountServiceAccountToken"] is False
+
+
+def test_the_admin_port_is_open_to_nodes_and_named_peers_only() -> None:
+    rules = one("everything", "NetworkPolicy")["spec"]["ingress"]
+    (admin,) = (rule for rule in rules if any(port["port"] == 7400 for port in rule["ports"]))
+    *own, named = admin["from"]
+    assert [it["podSelector"]["matchLabels"]["app.kubernetes.io/component"] for it in own] == ["node", "edge-token"]
+    assert named == PROMETHEUS
+    for service in (it["spec"] for it in render("everything") if it["kind"] == "Service"):
+        assert service.get("clusterIP") == "None" or all(port["targetPort"] != "admin" for port in service["ports"])
+
+
+def test_the_grace_period_is_longer_than_a_stop() -> None:
+    for combination in COMBINATIONS:
+        stop = tomllib.loads(one(combination, "ConfigMap")["data"]["node.toml"])["stop"]
+        grace = one(combination, "StatefulSet")["spec"]["template"]["spec"]["terminationGracePeriodSeconds"]
+        assert grace > sum(int(limit.removesuffix("s")) for limit in stop.values())
+
+
+def test_a_request_for_processors_is_what_a_node_may_use() -> None:
+    assert tomllib.loads(one("everything", "ConfigMap")["data"]["node.toml"])["scale"]["cores"] == 1.5
+
+
+@pytest.mark.parametrize(
+    ("values", "error"),
+    [
+        ({"replicas": 3}, "replicas"),
+        ({"nodes": {"replicas": 2}}, "nodes.replicas"),
+        ({"cluster": {"name": "Upper"}}, "cluster.name"),
+        ({"autoscaling": {"minNodes": 10}}, "above maxNodes"),
+        ({"edges": {"enabled": True}, "autoscaling": {"minEdges": 3, "maxEdges": 2}}, "above maxEdges"),
+        ({"nodes": {"config": {"stop": {"close": "1h"}}}}, "sets stop"),
+        ({"edges": {"enabled": True, "config": {"secrets": {"master_key": "/m"}}}}, "sets secrets.master_key"),
+        ({"serviceMonitor": {"enabled": True}}, "networkPolicy.adminFrom"),
+    ],
+)
+def test_wrong_values_are_refused_by_name(values: Json, error: str) -> None:
+    rendered = helm(["template", "psp-edge"], values)
+    assert rendered.returncode != 0
+    assert re.search(error, rendered.stderr), rendered.stderr
