@@ -21,8 +21,8 @@ NAME = "psp-edge"
 VALUES: Json = {
     "cluster": {"shards": 6},
     "stop": {"noticeSeconds": 3},
-    "edges": {"enabled": True, "replicas": 1, "removeAfter": "10s", "config": {"worker_threads": 1}},
-    "autoscaling": {"provider": "kubernetes", "minNodes": 3, "maxNodes": 3},
+    "edges": {"enabled": True, "removeAfter": "10s", "config": {"worker_threads": 1}},
+    "autoscaling": {"provider": "kubernetes", "minNodes": 3, "maxNodes": 3, "minEdges": 1, "maxEdges": 1},
     "nodes": {"config": {"worker_threads": 1, "scale": {"window": "5s", "pause": "5s"}}},
 }
 
@@ -147,9 +147,11 @@ class Play:
         assert self.ids().items() < self.five.items()
 
     def an_ordinal_returns_as_a_new_node(self) -> None:
-        """The pod has the name of a node that was removed."""
-        self.helm("upgrade", "autoscaling.minNodes=4", "autoscaling.maxNodes=4", "edges.podAnnotations.round=two")
+        """The pod has the name of a node that was removed. The autoscaler also adds an edge."""
+        sizes = ["autoscaling.minNodes=4", "autoscaling.maxNodes=4", "autoscaling.minEdges=2", "autoscaling.maxEdges=2"]
+        self.helm("upgrade", *sizes, "edges.podAnnotations.round=two")
         self.settle(4)
+        until("two edges are ready", lambda: len(self.machines.endpoints.get(f"{NAME}-edge", [])) == 2)
         assert self.ids()[f"{NAME}-3"] > max(self.five.values())
 
     def a_first_pod_loses_its_volume(self) -> None:
