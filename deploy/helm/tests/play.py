@@ -40,7 +40,7 @@ class Play:
         """Installs or upgrades the release. Settings are not kept for the next upgrade."""
         values = self.folder / "values.json"
         values.write_text(json.dumps(VALUES))
-        wait = ["--wait"] if verb == "install" else []
+        wait = ["--wait", "--timeout=2m"] if verb == "install" else []
         self.api.helm(verb, NAME, CHART, f"--values={values}", *wait, *(f"--set={it}" for it in settings))
 
     def pods(self, component: str = "node") -> dict[str, Json]:
