@@ -9,6 +9,7 @@ import json
 import os
 import sys
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from control_plane import APPS, CORE, NAMESPACE, ApiError, ControlPlane, Json, run, until
@@ -31,17 +32,17 @@ class Play:
     """The scenes, and what they look at."""
 
     def __init__(self, pspd: Path, folder: Path) -> None:
+        self.pspd = pspd
         self.folder = folder
         self.api = ControlPlane(folder / "control-plane")
         self.machines = Machines(self.api, folder / "pods", pspd)
         self.clients: list[Client] = []
 
-    def helm(self, verb: str, *settings: str) -> None:
+    def helm(self, verb: str, *settings: str, flags: Sequence[str] = ()) -> None:
         """Installs or upgrades the release. Settings are not kept for the next upgrade."""
         values = self.folder / "values.json"
         values.write_text(json.dumps(VALUES))
-        wait = ["--wait", "--timeout=2m"] if verb == "install" else []
-        self.api.helm(verb, NAME, CHART, f"--values={values}", *wait, *(f"--set={it}" for it in settings))
+        self.api.helm(verb, NAME, CHART, f"--values={values}", *flags, *(f"--set={it}" for it in settings))
 
     def pods(self, component: str = "node") -> dict[str, Json]:
         """The pods of a component by their names."""
@@ -105,7 +106,7 @@ class Play:
 
     def the_chart_is_installed(self) -> None:
         """Three nodes in three zones and an edge become ready, and the load begins."""
-        self.helm("install")
+        self.helm("install", flags=["--wait", "--timeout=2m"])
         self.settle(3)
         until("each node has its zone", lambda: sorted(node["zone"] for node in self.members()) == ZONES, 30)
         until("the edge is ready", lambda: self.machines.endpoints.get(f"{NAME}-edge"))
@@ -151,6 +152,7 @@ class Play:
         sizes = ["autoscaling.minNodes=4", "autoscaling.maxNodes=4", "autoscaling.minEdges=2", "autoscaling.maxEdges=2"]
         self.helm("upgrade", *sizes, "edges.podAnnotations.round=two")
         self.settle(4)
+        self.fourth_joined = time.monotonic()
         until("two edges are ready", lambda: len(self.machines.endpoints.get(f"{NAME}-edge", [])) == 2)
         assert self.ids()[f"{NAME}-3"] > max(self.five.values())
 
@@ -165,6 +167,32 @@ class Play:
         self.api.call("DELETE", f"{CORE}/pods/{NAME}-0")
         self.settle(4)
         assert self.ids() == ids
+
+    def an_operator_shrinks_and_grows_by_hand(self) -> None:
+        """As docs/kubernetes.md says, but the claim is forgotten. The pod returns as a new node all the same."""
+
+        def resize(count: int) -> None:
+            sizes = [f"nodes.replicas={count}", "edges.replicas=2", "edges.podAnnotations.round=two"]
+            self.helm("upgrade", "autoscaling.provider=none", *sizes, flags=["--force-conflicts"])
+
+        def pspd_node(verb: str) -> None:
+            admin = f"--admin=http://{self.pods()[f'{NAME}-0']['status']['podIP']}:7400"
+            run(self.pspd, "node", verb, str(ids[f"{NAME}-3"]), "--wait", "--timeout=2m", admin)
+
+        ids = self.ids()
+        resize(4)
+        self.settle(4)
+        pspd_node("drain")
+        resize(3)
+        until("the drained pod is gone", lambda: len(self.pods()) == 3)
+        pspd_node("remove")
+        self.settle(3)
+        assert f"data-{NAME}-3" in self.claims()
+        # A pod does not take a node for removed that joined less than a minute ago.
+        time.sleep(max(0, self.fourth_joined + 65 - time.monotonic()))
+        resize(4)
+        self.settle(4)
+        assert self.ids()[f"{NAME}-3"] > max(ids.values())
 
     def every_write_is_read_back(self) -> None:
         """Also, no upgrade has changed a secret."""
@@ -190,6 +218,7 @@ class Play:
             self.a_rollout_lowers_the_maximum_to_three,
             self.an_ordinal_returns_as_a_new_node,
             self.a_first_pod_loses_its_volume,
+            self.an_operator_shrinks_and_grows_by_hand,
             self.every_write_is_read_back,
         ):
             began = time.monotonic()
