@@ -159,8 +159,12 @@ impl Inner {
         let (Ok(links), Ok(map)) = (self.links(), self.read_meta(MetaState::load)) else {
             return false;
         };
+        let own = self.keys.name_of(self.keys.current());
+        // Only an edge has no key at all. A new one may learn of the master key before it learns of its own role.
+        if own.is_none() {
+            return false;
+        }
         let Some(wanted) = map.master_key else {
-            let own = self.keys.name_of(self.keys.current());
             if let Some((own, meta)) = own.zip(links.directory.meta())
                 && map.is_bootstrapped()
             {
