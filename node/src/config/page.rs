@@ -118,7 +118,9 @@ fn structs() -> BTreeMap<String, Vec<Field>> {
     ] {
         let text = std::fs::read_to_string(root.join(file)).expect("a source file");
         for item in syn::parse_file(&text).expect("Rust").items {
-            if let Item::Struct(item) = item {
+            if let Item::Struct(item) = item
+                && matches!(item.fields, Fields::Named(_))
+            {
                 all.insert(item.ident.to_string(), fields_of(&item));
             }
         }

@@ -276,9 +276,15 @@ impl Decider {
                 Ok(())
             }
             Next::Drain | Next::Hold | Next::Release | Next::AwaitStop => Ok(()),
-            Next::Remove => cluster.dismiss(node).await,
+            Next::Remove | Next::Abandon if retirement.is_dismissed => Ok(()),
+            Next::Remove => {
+                cluster.dismiss(node).await?;
+                retirement.is_dismissed = true;
+                Ok(())
+            }
             Next::Abandon => {
                 cluster.dismiss(node).await?;
+                retirement.is_dismissed = true;
                 Err(format!(
                     "node {node} is removed, but the provider has not released it: delete its machine and its disk"
                 ))

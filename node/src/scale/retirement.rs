@@ -56,6 +56,8 @@ pub(super) struct Retirement {
     /// Whether the provider was asked to stop it, and when that succeeded.
     pub(super) has_tried: bool,
     pub(super) released_at: Option<Instant>,
+    /// Whether the cluster has accepted its removal. This node's copy of the map shows that a little later.
+    pub(super) is_dismissed: bool,
 }
 
 impl Retirement {
@@ -66,6 +68,7 @@ impl Retirement {
             progress_at: Instant::now(),
             has_tried: false,
             released_at: None,
+            is_dismissed: false,
         }
     }
 

@@ -14,8 +14,8 @@ use crate::support::{Cluster, until};
 
 /// How long a request may take, with its attempts on other nodes.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
-/// Clients that write without a pause during the peak.
-const PEAK_CLIENTS: usize = 4;
+/// Clients that each write up to 100 times a second during the peak.
+const PEAK_CLIENTS: usize = 8;
 
 /// The operator's program. Its argument is `pspd`, and the link `dev` beside it leads to the folder of `pspd dev`.
 const PROGRAM: &str = r#"
@@ -170,7 +170,8 @@ async fn three_nodes_become_five_under_load_and_three_after_it_and_no_request_fa
         "scale.provider=exec",
         &format!("scale.command={command}"),
         "scale.max_nodes=5",
-        "scale.cores=0.25",
+        // An idle node of a test's build uses about 0.03 processors.
+        "scale.cores=0.15",
         "scale.window=3s",
         "scale.pause=4s",
         "stop.notice=1s",
@@ -180,7 +181,7 @@ async fn three_nodes_become_five_under_load_and_three_after_it_and_no_request_fa
 
     let (peak_is_over, is_over) = (Cell::new(false), Cell::new(false));
     let steady = write(&cluster, 0, Duration::from_millis(200), &is_over);
-    let peak = |client| write(&cluster, client, Duration::from_millis(1), &peak_is_over);
+    let peak = |client| write(&cluster, client, Duration::from_millis(10), &peak_is_over);
     let day = async {
         until_nodes(&cluster, 5).await;
         peak_is_over.set(true);
@@ -198,6 +199,8 @@ async fn three_nodes_become_five_under_load_and_three_after_it_and_no_request_fa
     let mut calls: Vec<&str> = calls.lines().skip_while(|it| *it == "add 4").collect();
     calls.dedup();
     assert_eq!(calls, ["add 5", "remove 4", "remove 3"]);
+    // Reading everything back is another peak, which must start no node.
+    std::fs::write(&program, "").expect("the program is emptied");
     for (number, session) in written.iter().enumerate() {
         assert_eq!(
             cluster.read(number % 3, &session.id).await["name"],

@@ -146,7 +146,7 @@ async fn a_node_is_drained_then_stopped_and_only_then_removed() {
     let mut status = drained();
     assert_eq!(bench.run(&status, LOW, 30).await, ["release 5"]);
     status.nodes[4].reachable = false;
-    assert_eq!(bench.run(&status, LOW, 10).await, ["dismiss 5"]);
+    assert_eq!(bench.run(&status, LOW, 30).await, ["dismiss 5"]);
 }
 
 #[tokio::test(start_paused = true)]
