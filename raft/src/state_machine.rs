@@ -318,6 +318,8 @@ impl StateMachine {
         if self.parts.group == GroupId::Meta {
             let state = MetaState::load(&SharedView(tablet.view()))
                 .map_err(|error| self.record_failure(&error.into()))?;
+            // An entry that only sets targets stores no log time, so a replica that is opened again would not know it.
+            effects.log_time = state.log_time;
             self.progress.meta.send_replace(Arc::new(state));
         }
         self.progress.set(self.applied, effects.log_time);
