@@ -91,6 +91,7 @@ figures: ## Measure the promises at full length, alone on the machine (one to tw
 	cargo test -p node --test node -- --nocapture --ignored bill::
 	cargo test -p chaos-tests --test chaos -- --nocapture idle_connections::
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored a_sick_follower
+	cargo test -p model --lib -- --nocapture --ignored rebalance::plan::
 	PAIRS=3 cargo test -p chaos-tests --test chaos -- --nocapture --ignored scenarios::s20_
 	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 neighbors::
 	cargo test -p node --test node -- --nocapture --ignored --test-threads=1 far::
