@@ -15,6 +15,7 @@ use storage::memory::MemoryDisk;
 use storage::state::StateEngine;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
+use tokio_util::task::TaskTracker;
 
 use super::{Cluster, Machine, PATIENCE};
 use crate::host::recovery::{RecoveryError, RecoveryReport, recover_on};
@@ -54,11 +55,11 @@ pub(super) fn greet(host_handle: &HostHandle, peer: NodeId) {
 }
 
 /// A thread, or on a runtime with one thread a task, so that a test can run in virtual time.
-fn log_writer() -> LogWriter {
+fn log_writer(tasks: TaskTracker) -> LogWriter {
     if !crate::blocking::runs_inline() {
         return LogWriter::Thread;
     }
-    LogWriter::Manual(Box::new(|writer| drop(tokio::spawn(write_log(writer)))))
+    LogWriter::Manual(Box::new(move |writer| drop(tasks.spawn(write_log(writer)))))
 }
 
 /// Runs a log's writer until the log is closed.
@@ -70,7 +71,7 @@ async fn write_log(mut writer: ManualWriter) {
             StepResult::Idle(None) => writer.wait_for_work().await,
             StepResult::Idle(Some(limit)) => drop(timeout(limit, writer.wait_for_work()).await),
             StepResult::Full | StepResult::Progressed | StepResult::Written => {
-                sleep(RETRY_INTERVAL).await
+                sleep(RETRY_INTERVAL).await;
             }
         }
     }
@@ -92,7 +93,7 @@ impl Machine {
             own: Arc::new(self.own.clone()),
             state,
             groups,
-            writer: log_writer(),
+            writer: log_writer(self.tasks.clone()),
         }
     }
 }

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use storage::disk::{CrashKeeps, Disk, SimDisk};
 use storage::memory::MemoryDisk;
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 
 pub use crate::entries::apply_stored;
 pub use faults::DiskImage;
@@ -98,6 +99,7 @@ struct Machine {
     state: MemoryDisk,
     clock: Arc<TestClock>,
     host: Option<Host>,
+    tasks: TaskTracker,
 }
 
 /// A cluster of one region.
@@ -177,6 +179,7 @@ impl Cluster {
             state: MemoryDisk::default(),
             clock: TestClock::new(),
             host: None,
+            tasks: TaskTracker::new(),
         };
         self.machines.insert(node, machine);
     }

@@ -227,6 +227,10 @@ pub struct MasterKeyStatus {
 
 /// A node, as another node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "these facts are independent of each other"
+)]
 pub struct NodeStatus {
     /// Its id.
     pub id: u64,
