@@ -3,6 +3,9 @@
 //!
 //! Any node that stores sessions may declare a loss. The declaration names the last renewal that the node saw, and the
 //! meta group refuses it if the lease was renewed since.
+//!
+//! While the meta group has no quorum, no region can renew its lease, and silence says nothing. So no loss is declared
+//! then, or before all regions have had time to renew afterwards.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,7 +14,9 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use metrics::gauge;
 use model::id::RegionId;
-use model::meta::{MetaCommand, MetaOutcome, MetaState, RegionCommand};
+use model::meta::{
+    LOSS_TIMEOUT, MetaCommand, MetaOutcome, MetaState, RENEW_INTERVAL, RegionCommand,
+};
 use model::service::Refused;
 use model::status::{RegionAction, RegionRequest};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -25,6 +30,47 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Shortest time between two declarations that the same region is lost.
 const DECLARE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// If no region's lease was renewed for this long, the meta group counts as out of service. It is longer than an
+/// election, and ends before a region that renewed until the outage began counts as silent.
+const OUTAGE_AFTER: Duration = RENEW_INTERVAL.saturating_mul(3);
+
+/// How long regions have to renew their leases after an outage of the meta group, with the shortest timeout for a loss.
+const TIME_AFTER_OUTAGE: Duration = RENEW_INTERVAL.saturating_mul(2);
+
+/// Whether the meta group renews leases, as far as this node sees.
+struct MetaService {
+    /// The renewals of all regions, and when this node first saw that number.
+    last_renewal: (u64, Instant),
+    /// When the meta group last counted as out of service.
+    last_outage: Option<Instant>,
+    /// How long regions have to renew their leases after that.
+    grace: Duration,
+}
+
+impl MetaService {
+    /// `patience`: a region without a renewal for this long counts as lost.
+    fn new(patience: Duration) -> Self {
+        Self {
+            grace: TIME_AFTER_OUTAGE + patience.saturating_sub(LOSS_TIMEOUT),
+            last_renewal: (0, Instant::now()),
+            last_outage: None,
+        }
+    }
+
+    /// Whether a living region would have renewed its lease lately. `renewals` counts those of all regions so far.
+    fn has_been_renewing(&mut self, renewals: u64) -> bool {
+        let now = Instant::now();
+        if now - self.last_renewal.1 >= OUTAGE_AFTER {
+            self.last_outage = Some(now);
+        }
+        if renewals != self.last_renewal.0 {
+            self.last_renewal = (renewals, now);
+        }
+        self.last_outage
+            .is_none_or(|outage| now - outage >= self.grace)
+    }
+}
 
 /// How often the leases of other regions were renewed, and since when there was no renewal.
 pub(super) struct Renewals {
@@ -103,6 +149,7 @@ impl Inner {
     /// Updates this node's copy of all regions' states, and declares regions lost that do not renew their leases.
     async fn watch_region_states(&self) {
         let mut renewals = Renewals::new(self.failover.clock_rate, self.config.region_loss_timeout);
+        let mut meta_service = MetaService::new(self.config.region_loss_timeout);
         let mut before = self.meta_state();
         // One declaration at a time for each region: without a leader of the meta group, each waits as long as any
         // change.
@@ -127,8 +174,13 @@ impl Inner {
             };
             let silent = self.silent_regions(&map, &before, &mut renewals);
             *self.failover.meta_state.write() = Arc::clone(&map);
+            let of_regions = map.regions.keys().map(|it| map.region_state(*it).renewals);
+            let is_renewing = meta_service.has_been_renewing(of_regions.sum());
             before = map;
-            if self.is_edge() {
+            if self.is_edge() || !is_renewing {
+                // A declaration that waits for a quorum would race with the first renewals after the outage.
+                declarations.clear();
+                declared.clear();
                 continue;
             }
             for (region, seen) in silent {
@@ -226,6 +278,27 @@ impl Inner {
         match self.meta()?.change(MetaCommand::Region(command)).await? {
             MetaOutcome::Refused(why) => Err(Refused::Invalid(why).into()),
             _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_longer_timeout_for_a_loss_gives_regions_more_time_after_an_outage() {
+        for (patience, grace) in [(LOSS_TIMEOUT, 4), (Duration::from_mins(1), 53)] {
+            let mut meta_service = MetaService::new(patience);
+            advance(Duration::from_secs(70)).await;
+            let mut seconds = 0;
+            while !meta_service.has_been_renewing(1 + seconds) {
+                advance(Duration::from_secs(1)).await;
+                seconds += 1;
+            }
+            assert_eq!(seconds, grace);
         }
     }
 }

@@ -10,7 +10,7 @@ use model::status::RegionAction;
 use model::tenant::replication::{FailoverMode, ReplicationMode};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::{Clients, document_named, replication, until};
+use super::{Clients, document_named, replication, until, until_passed};
 use crate::testing::{AP, EU, US};
 
 const LINKS: [(RegionId, RegionId); 3] = [(EU, US), (EU, AP), (US, AP)];
@@ -80,5 +80,51 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
             users.write(*region, *leased, 2).await.ok()
         })
         .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_outage_of_the_meta_group_only_the_dead_region_is_lost() {
+    for (dead, outage) in [(EU, 13_000), (US, 17_300), (AP, 21_700), (US, 26_100)] {
+        let (users, _) = Clients::new(
+            replication(ReplicationMode::GeoSync, FailoverMode::Automatic),
+            &[],
+        )
+        .await;
+        let session = users.create(dead).await;
+        let living: Vec<_> = [EU, US, AP].into_iter().filter(|it| *it != dead).collect();
+        users.regions.kill(dead);
+        users.regions.cut(living[0], living[1]);
+        until_passed(Duration::from_millis(outage)).await;
+        users.regions.heal(living[0], living[1]);
+        for _ in 0..800 {
+            for region in &living {
+                let state = users.regions.region_state(*region);
+                assert_ne!(state, "lost", "{region:?}, after {outage} ms");
+            }
+            until_passed(Duration::from_millis(10)).await;
+        }
+        assert_eq!(users.regions.region_state(dead), "lost");
+        until("it is written again", async || {
+            users.write(living[0], session, 2).await.ok()
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_declaration_that_began_in_an_outage_of_the_meta_group_ends_with_it() {
+    let settings = replication(ReplicationMode::Geo, FailoverMode::Automatic);
+    let (users, _) = Clients::new(settings, &[]).await;
+    users.create(AP).await;
+    users.regions.cut(EU, AP);
+    users.regions.cut(US, AP);
+    until_passed(Duration::from_secs(7)).await;
+    users.regions.kill(US);
+    until_passed(Duration::from_secs(8)).await;
+    users.regions.heal(EU, AP);
+    for _ in 0..800 {
+        assert_ne!(users.regions.region_state(AP), "lost");
+        until_passed(Duration::from_millis(10)).await;
     }
 }
