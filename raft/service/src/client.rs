@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use model::id::{GroupId, NodeId, SessionKey, Version};
 use model::limits::MAX_NOT_AFTER;
-use model::service::{Failure, Refused, WriteOp, WriteReply, WriteRequest, permit};
+use model::service::{Failure, NameState, Refused, WriteOp, WriteReply, WriteRequest, permit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
@@ -75,6 +75,17 @@ pub(super) const fn body_bytes(op: &WriteOp) -> usize {
         | WriteOp::Patch(body) => body.0.len(),
         WriteOp::Clean | WriteOp::Delete => 0,
     }
+}
+
+/// Whether a write that would change something is refused because its session does not exist.
+fn says_ended(error: &TryError, name: Option<&NameCheck>) -> bool {
+    let is_gone = matches!(
+        error,
+        TryError::Refused(
+            Refused::NotFound | Refused::OutdatedBinding(NameState::Ended | NameState::Missing)
+        )
+    );
+    is_gone && !name.is_some_and(NameCheck::only_inspects)
 }
 
 impl Inner {
@@ -143,6 +154,11 @@ impl Inner {
             if self.is_redirected(request.session, &error, &mut lookup) && Instant::now() < deadline
             {
                 continue;
+            }
+            // The session may have taken an earlier try, moved, and been deleted. Its birth region then remembers no
+            // request, and answers as if the write had come too late.
+            if uncertain && says_ended(&error, name) && self.has_other_regions() {
+                return Err(Failure::Unknown);
             }
             let again = error.may_retry()
                 || uncertain

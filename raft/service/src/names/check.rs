@@ -59,6 +59,11 @@ impl NameCheck {
         matches!(self.action, NameAction::Save(_))
     }
 
+    /// Whether the write changes nothing, whatever the session's state is.
+    pub(crate) const fn only_inspects(&self) -> bool {
+        matches!(self.action, NameAction::Inspect)
+    }
+
     /// Whether the write may build on a version with these sections, without a look at the applied state.
     pub(crate) fn permits_pipelining(&self, version: Version, sections: &Sections) -> bool {
         let (NameAction::Use(name) | NameAction::Save(name)) = &self.action else {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use model::id::{RegionId, SessionId};
 use model::meta::TenantChange;
-use model::service::{Sessions as _, WriteOp};
+use model::service::{Failure, Sessions as _, WriteOp};
 use model::state::Key;
 use model::tenant::replication::{FailoverMode, ReplicationMode};
 use model::tenant::service::Tenancy as _;
@@ -179,4 +179,33 @@ async fn a_region_that_was_away_learns_of_an_erasure_that_followed_a_deletion() 
         })
         .await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_whose_answer_was_lost_is_not_refused_after_its_session_has_moved_and_ended() {
+    let (users, _) = Clients::new(
+        replication(ReplicationMode::None, FailoverMode::Manual),
+        &[],
+    )
+    .await;
+    let session = users.create(EU).await;
+    let meanwhile = async {
+        until("the write has arrived", async || {
+            (users.name(EU, session).await? == "7").then_some(())
+        })
+        .await;
+        users.regions.cut(EU, AP);
+        users.regions.cut(US, AP);
+        users.relocate(session, [EU, US, AP]).await;
+        let deletion = users.request(session, WriteOp::Delete);
+        users.regions.service(US).write(deletion).await.unwrap();
+        until_passed(Duration::from_secs(2)).await;
+        users.regions.heal(EU, AP);
+        users.regions.heal(US, AP);
+    };
+    let (written, ()) = tokio::join!(users.write(AP, session, 7), meanwhile);
+    assert!(
+        matches!(written, Ok(()) | Err(Failure::Unknown)),
+        "{written:?}"
+    );
 }

@@ -118,3 +118,33 @@ async fn a_session_that_is_undeleted_while_the_ledger_region_is_lost_has_no_name
     assert!(is_server_error(&users.save(AP, "github").await));
     assert_eq!(users.until_saved(US, "github").await, new);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_save_whose_answer_was_lost_does_not_bring_back_a_session_that_has_moved_and_ended() {
+    let settings = replication(ReplicationMode::None, FailoverMode::Manual);
+    let users = Clients::new(settings, &[]).await.0;
+    let session = users.until_saved(EU, "github").await;
+    users.until_saved(AP, "github").await;
+    users.write(EU, session, 1).await.unwrap();
+    let meanwhile = async {
+        until("the save has arrived", async || {
+            (users.name(EU, session).await? == "github").then_some(())
+        })
+        .await;
+        users.regions.cut(EU, AP);
+        users.regions.cut(US, AP);
+        let service = users.regions.service(EU);
+        let moved = service.relocate(users.tenant, session, US, REQUEST);
+        moved.await.unwrap();
+        users.delete(US, session).await;
+        until_passed(Duration::from_secs(2)).await;
+        users.regions.heal(EU, AP);
+        users.regions.heal(US, AP);
+    };
+    let (saved, ()) = tokio::join!(users.save(AP, "github"), meanwhile);
+    let saved = saved.map(|reply| reply.session);
+    assert!(
+        saved == Ok(session) || saved == Err(Failure::Unknown),
+        "{saved:?}"
+    );
+}
