@@ -14,7 +14,8 @@
 //! Disk or processor must be slow for [`UNHEALTHY_AFTER`] to make a node unhealthy, and fast for [`HEALTHY_AFTER`] to
 //! make it healthy again. An unhealthy node gives up its leaderships and gets none (`balance.rs`), as long as another
 //! node is healthy: nodes report this in their probes. If all are unhealthy, they keep their leaderships, because a
-//! transfer would not help.
+//! transfer would not help. A slow processor may come from the load of the whole region, so it has rules of its own
+//! (`relief.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -27,6 +28,7 @@ use storage::log::{LogEngine, LogStats};
 use tokio::time::{Instant, sleep_until};
 
 use super::inner::Inner;
+use super::relief::Relief;
 use crate::metrics;
 
 /// A log write and sync that takes so long on average is slow. From half of it on, the disk counts as fast again.
@@ -37,7 +39,7 @@ const SLOW_SYNC_BESIDE_FAST_PEERS: Duration = Duration::from_millis(40);
 const PEER_FACTOR: u32 = 4;
 /// If a timer is late for this part of the time, in percent, the process lacks processor time. From half of it on, the
 /// processor counts as fast again.
-const LATE_PERCENT: u32 = 40;
+pub(super) const LATE_PERCENT: u32 = 40;
 /// The same if the peers' timers are late for less than a [`PEER_FACTOR`]th of it.
 const LATE_PERCENT_BESIDE_FAST_PEERS: u32 = 20;
 /// For how long disk or processor must be slow until the node is unhealthy.
@@ -61,8 +63,10 @@ const USED_WHILE_SUSPENDED: u32 = 50;
 pub(crate) struct Health {
     /// Whether the disk is too slow to lead.
     disk: AtomicBool,
-    /// Whether the processor is too slow to lead.
+    /// Whether the processor is too slow.
     cpu: AtomicBool,
+    /// Whether this node gives up its leaderships because of that.
+    is_relieved: AtomicBool,
     /// Whether this node lacks the master key that the cluster uses.
     no_key: AtomicBool,
     /// How long a write and sync of the log took lately, in microseconds; zero while nothing was written.
@@ -82,7 +86,7 @@ impl Health {
         if self.slow_disk() {
             reasons.push("slow-disk");
         }
-        if self.cpu.load(Ordering::Acquire) {
+        if self.is_relieved.load(Ordering::Acquire) {
             reasons.push("slow-cpu");
         }
         if self.no_key.load(Ordering::Acquire) {
@@ -92,7 +96,7 @@ impl Health {
     }
 
     pub(crate) fn is_unhealthy(&self) -> bool {
-        let flags = [&self.cpu, &self.no_key];
+        let flags = [&self.is_relieved, &self.no_key];
         self.slow_disk() || flags.iter().any(|flag| flag.load(Ordering::Acquire))
     }
 
@@ -276,7 +280,7 @@ pub(crate) async fn watch_disk(inner: Arc<Inner>) {
 /// Watches the processor, for as long as the host runs.
 pub(crate) async fn watch_processor(inner: Arc<Inner>) {
     let shown = metrics::unhealthy("cpu");
-    let mut debounced = DebouncedHealth::new();
+    let (mut debounced, mut relief) = (DebouncedHealth::new(), Relief::default());
     let (mut began, mut late) = (Instant::now(), Duration::ZERO);
     loop {
         let due = Instant::now() + TIMER_INTERVAL;
@@ -312,6 +316,9 @@ pub(crate) async fn watch_processor(inner: Arc<Inner>) {
         );
         let is_unhealthy = debounced.after(speed, now);
         set(&inner.health.cpu, &shown, is_unhealthy, "cpu");
+        let others = inner.others_in_region();
+        let is_relieved = relief.after(is_unhealthy, speed == Speed::Slow, others, now);
+        (inner.health.is_relieved).store(is_relieved, Ordering::Release);
         (began, late) = (now, Duration::ZERO);
     }
 }

@@ -22,9 +22,10 @@ use super::address::Addresses;
 use super::compact::Compactor;
 use super::config::{AttachedService, FirstNodes, Tuning};
 use super::departure::Departures;
-use super::health::Health;
+use super::health::{Health, LATE_PERCENT};
 use super::hello::Program;
 use super::purge_erased::ErasurePurger;
+use super::relief::Others;
 use super::repair::Repairs;
 use super::retained::RetainedData;
 use super::round_trips::RoundTrips;
@@ -319,13 +320,28 @@ impl Inner {
             .collect()
     }
 
-    /// For which part of the time timers are late on the reachable peers that know it, in percent.
+    /// For which part of the time timers are late on the reachable peers that know it, in percent. Other regions have
+    /// other loads, so they are left out.
     pub(crate) fn peer_timer_lateness(&self) -> Vec<u32> {
         let reachable_stores = self.reachable_stores().into_iter();
         reachable_stores
+            .filter(|(node, _)| self.is_in_own_region(*node))
             .map(|(_, peer)| peer.timer_lateness)
             .filter(|late| *late != 0)
             .collect()
+    }
+
+    /// Counts the reachable peers of this node's region that store sessions.
+    pub(crate) fn others_in_region(&self) -> Others {
+        let mut others = Others::default();
+        for (node, peer) in self.reachable_stores() {
+            if self.is_in_own_region(node) {
+                others.all += 1;
+                others.not_leading += usize::from(peer.draining);
+                others.slow += usize::from(peer.timer_lateness >= LATE_PERCENT);
+            }
+        }
+        others
     }
 
     /// Ends the node. Only the first reason counts.

@@ -14,7 +14,7 @@
 //! | `relay.rs` | calls that are relayed, because this node does not reach their target |
 //! | `maintenance.rs` | maintenance every second: sweeps, snapshots, purges, flushes, the cluster map |
 //! | `balance.rs` | which node leads which group; draining |
-//! | `health.rs`, `space.rs` | whether disk and processor are fast enough to lead; the disk's reserve |
+//! | `health.rs`, `relief.rs`, `space.rs` | whether disk and processor are fast enough to lead; the disk's reserve |
 //! | `repair.rs` | damaged replicas, which are rebuilt from other nodes |
 //! | `retained.rs`, `retained_log.rs` | replicas and logs of the ids that this node had before a rebuild |
 //! | `planner.rs`, `load.rs`, `silence.rs` | where each group should be; what groups cost; which nodes are lost |
@@ -68,6 +68,7 @@ mod purge_erased;
 pub mod recovery;
 mod relay;
 mod release;
+mod relief;
 mod removal;
 mod repair;
 mod retained;
