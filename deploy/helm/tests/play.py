@@ -141,6 +141,13 @@ class Play:
 
     def a_rollout_lowers_the_maximum_to_three(self) -> None:
         """The upgrade itself leaves five replicas. The autoscaler removes two nodes and their volumes."""
+        try:
+            self.helm("upgrade", "autoscaling.provider=none", flags=["--force-conflicts"])
+        except RuntimeError as error:
+            refusal = str(error)
+        else:
+            refusal = "the upgrade has stopped two nodes at once"
+        assert "nodes.replicas is 3, but 5 nodes run" in refusal, refusal
         self.helm("upgrade", "edges.podAnnotations.round=two")
         assert self.api.call("GET", f"{APPS}/statefulsets/{NAME}")["spec"]["replicas"] == 5
         self.settle(3)

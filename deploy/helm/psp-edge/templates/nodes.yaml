@@ -7,6 +7,10 @@ spec:
   {{- if eq .Values.autoscaling.provider "kubernetes" }}
   replicas: {{ include "psp-edge.scaledReplicas" (dict "root" . "kind" "StatefulSet" "name" $name "initial" .Values.autoscaling.minNodes) }}
   {{- else }}
+  {{- $present := include "psp-edge.scaledReplicas" (dict "root" . "kind" "StatefulSet" "name" $name "initial" 0) | int }}
+  {{- if gt $present (add1 .Values.nodes.replicas) }}
+  {{- fail (printf "nodes.replicas is %d, but %d nodes run, and any two may be the majority of a shard: set it to %d, then drain and remove one node at a time" (int .Values.nodes.replicas) $present $present) }}
+  {{- end }}
   replicas: {{ int .Values.nodes.replicas }}
   {{- end }}
   serviceName: {{ $name }}-peers
