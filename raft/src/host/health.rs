@@ -137,7 +137,7 @@ impl Health {
 
 /// How fast disk or processor are at one check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Speed {
+pub(super) enum Speed {
     Slow,
     /// Neither slow nor fast: the node's health does not change.
     Between,
@@ -317,7 +317,7 @@ pub(crate) async fn watch_processor(inner: Arc<Inner>) {
         let is_unhealthy = debounced.after(speed, now);
         set(&inner.health.cpu, &shown, is_unhealthy, "cpu");
         let others = inner.others_in_region();
-        let is_relieved = relief.after(is_unhealthy, speed == Speed::Slow, others, now);
+        let is_relieved = relief.after(is_unhealthy, speed, others, now);
         (inner.health.is_relieved).store(is_relieved, Ordering::Release);
         (began, late) = (now, Duration::ZERO);
     }

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::health::Speed;
+
 /// After other nodes have taken their leaderships back, so much time passes until this node's load has settled.
 const SETTLE_TIME: Duration = Duration::from_secs(8);
 
@@ -32,11 +34,11 @@ pub(super) struct Relief {
 
 impl Relief {
     /// Takes the result of a check, and returns whether the node gives up its leaderships. `is_unhealthy` lasts for some
-    /// time after the processor has recovered; `is_slow` is the last measurement.
+    /// time after the processor has recovered; `speed` is the last measurement.
     pub(super) fn after(
         &mut self,
         is_unhealthy: bool,
-        is_slow: bool,
+        speed: Speed,
         others: Others,
         now: Instant,
     ) -> bool {
@@ -45,7 +47,7 @@ impl Relief {
         }
         let is_needed = self.needed_at.is_some_and(|at| now - at < SETTLE_TIME);
         let others_have_time = others.slow * 2 < others.all;
-        let begins = is_slow && others_have_time && !is_needed;
+        let begins = speed == Speed::Slow && others_have_time && !is_needed;
         self.is_relieved = is_unhealthy && (self.is_relieved || begins);
         self.is_relieved
     }
@@ -53,6 +55,7 @@ impl Relief {
 
 #[cfg(test)]
 mod tests {
+    use super::Speed::{Fast, Slow};
     use super::*;
 
     const fn others(all: usize, not_leading: usize, slow: usize) -> Others {
@@ -65,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_slow_node_gives_up_its_leaderships_only_if_most_others_can_take_them() {
-        let gives_up = |others| Relief::default().after(true, true, others, Instant::now());
+        let gives_up = |others| Relief::default().after(true, Slow, others, Instant::now());
         assert!(gives_up(others(2, 0, 0)));
         assert!(gives_up(others(1, 0, 0)), "the third node is dead");
         assert!(!gives_up(others(0, 0, 0)), "it is alone");
@@ -78,22 +81,18 @@ mod tests {
     #[test]
     fn a_node_that_gave_them_up_takes_them_back_when_it_is_healthy() {
         let (mut relief, now) = (Relief::default(), Instant::now());
-        assert!(relief.after(true, true, others(2, 0, 0), now));
-        assert!(
-            relief.after(true, false, others(2, 0, 2), now),
-            "it is idle"
-        );
-        assert!(!relief.after(false, false, others(2, 0, 2), now));
+        assert!(relief.after(true, Slow, others(2, 0, 0), now));
+        assert!(relief.after(true, Fast, others(2, 0, 2), now), "it is idle");
+        assert!(!relief.after(false, Fast, others(2, 0, 2), now));
     }
 
     #[test]
     fn a_node_that_was_slow_from_the_load_of_another_keeps_its_leaderships_when_that_one_is_back() {
         let (mut relief, began) = (Relief::default(), Instant::now());
-        assert!(!relief.after(true, true, others(2, 1, 0), began));
-        let mut check =
-            |is_slow, after| relief.after(true, is_slow, others(2, 0, 0), began + after);
-        assert!(!check(true, SETTLE_TIME / 2), "it still leads too much");
-        assert!(!check(false, SETTLE_TIME), "its own share is not too much");
-        assert!(check(true, SETTLE_TIME * 2), "it is slow by itself");
+        assert!(!relief.after(true, Slow, others(2, 1, 0), began));
+        let mut check = |speed, after| relief.after(true, speed, others(2, 0, 0), began + after);
+        assert!(!check(Slow, SETTLE_TIME / 2), "it still leads too much");
+        assert!(!check(Fast, SETTLE_TIME), "its own share is not too much");
+        assert!(check(Slow, SETTLE_TIME * 2), "it is slow by itself");
     }
 }
