@@ -5,8 +5,6 @@ use std::time::Duration;
 /// Limits and timeouts of one node's session service.
 #[derive(Clone, Debug)]
 pub struct ServiceConfig {
-    /// Requests of clients in progress. Further ones are refused at once.
-    pub max_requests: usize,
     /// Bytes of the bodies of clients' requests in progress.
     pub max_request_bytes: usize,
     /// Requests of other nodes in progress. Further ones are refused at once.
@@ -46,7 +44,6 @@ impl Default for ServiceConfig {
     fn default() -> Self {
         const MIB: usize = 1024 * 1024;
         Self {
-            max_requests: 4096,
             max_request_bytes: 256 * MIB,
             max_peer_requests: 4096,
             max_peer_bytes: 256 * MIB,

@@ -15,9 +15,10 @@ use model::limits::{MAX_CHUNK_BYTES, MAX_CHUNKS, MAX_INLINE_BYTES};
 use model::shard::{Body, Content, TenantKeys};
 use model::state::{Key, StateError, StateRead};
 
-use crate::keys::{KEY_BYTES, KeyRing, SESSION_KEY_ID, SealingKey, Secret, random};
+use crate::keys::{KeyRing, SESSION_KEY_ID, SealingKey};
 use crate::pack::{self, Coding, Packed};
 use crate::seal::{self, Kind, OVERHEAD_BYTES, Owner, SealError};
+use crate::secret::{KEY_BYTES, Secret, random};
 
 /// The key id in a chunk's envelope. The key itself is in the manifest.
 const CHUNK_KEY_ID: u32 = 0;

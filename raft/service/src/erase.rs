@@ -1,83 +1,77 @@
 //! Erases sessions, reports how far an erasure is (its receipt), and restores deleted sessions.
 //!
 //! A session is erased in every region that its tenant may ever have used. The first region that takes the erasure
-//! sends it to the others, until all have it (`redirects.rs`). A whole tenant is erased in the meta group, and the
-//! leaders of all shards follow (`rotate.rs`).
+//! sends it to the others, until all have it (`moves/redirects.rs`). A whole tenant is erased in the meta group, and the
+//! leaders of all shards follow (`key_rotation/`).
 //!
 //! A receipt is never stored. Each time, the shards are asked for the number of the erasure, and all nodes of their
 //! regions whether their disks are rid of everything up to it (`purge_erased.rs`). A node that does not answer counts
 //! as not confirmed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use bincode::{Decode, Encode};
 use futures::future::join_all;
 use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::placement;
 use model::service::{Receipt, Refused};
-use model::shard::{Command, Erase, Location, Outcome, Rejection};
+use model::shard::{self, Command, Erase, Outcome, Rejection};
 use model::tenant::Policy;
 use tokio::time::Instant;
 
-use crate::Inner;
+use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
-use crate::route::Links;
-use crate::wire::{NodeRequest, Query, QueryReply};
+use crate::homes::{ALL_REGIONS_TIMEOUT, Homes};
+use crate::local_node::LocalNode;
+use crate::names::Names;
+use crate::proposer::Proposer;
+use crate::regions::Regions;
+use crate::router::Router;
+use crate::router::query::{GroupQuery, NodeRequest, Queried};
+use crate::tenant_keys::erasure_of_names;
 
 /// Timeout for one region, before the next one is tried.
-const REGION_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for asking all regions at once. An erasure is answered after it, even if a region does not have it yet.
-const ALL_REGIONS_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const REGION_TIMEOUT: Duration = Duration::from_secs(3);
 
-const fn region_of(group: GroupId) -> Option<RegionId> {
+pub(crate) const fn region_of(group: GroupId) -> Option<RegionId> {
     match group {
         GroupId::Shard(region, _) => Some(region),
         GroupId::Meta => None,
     }
 }
 
-impl Inner {
-    /// The groups that may store something of a session, this region's first.
-    pub(super) fn groups_for_session(
-        &self,
-        links: &Links,
-        SessionKey { tenant, session }: SessionKey,
-    ) -> Result<Vec<GroupId>, TryError> {
-        let residency = self.residency(links, tenant)?;
-        let reaches = |region| residency.as_ref().is_none_or(|it| it.may_have_data(region));
-        let regions = links.directory.regions().into_iter();
-        let regions = regions.filter(|(region, _)| reaches(*region));
-        let mut regions: Vec<RegionId> = regions.map(|(region, _)| region).collect();
-        regions.sort_by_key(|region| *region != self.region);
-        let groups = regions.into_iter();
-        groups
-            .map(|region| Self::group_in_region(links, session, region))
-            .collect()
-    }
+/// Erases and undeletes sessions.
+pub(crate) struct Erasures {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    regions: Arc<Regions>,
+    homes: Arc<Homes>,
+    proposer: Arc<Proposer>,
+    names: Arc<Names>,
+}
 
-    /// See [`model::service::Sessions::is_known`].
-    pub(super) async fn knows(
-        &self,
-        SessionKey { tenant, session }: SessionKey,
-    ) -> Result<bool, TryError> {
-        let groups = self.groups_for_session(&self.links()?, SessionKey { tenant, session })?;
-        let until = Instant::now() + ALL_REGIONS_TIMEOUT;
-        let query =
-            |group: &GroupId| self.query_group(*group, Query::Location(tenant, session), until);
-        let queried = join_all(groups.iter().map(query)).await;
-        let unknown = |queried| matches!(queried, Ok(QueryReply::Location(Location::Unknown)));
-        // A region that does not answer may know the session.
-        Ok(!queried.into_iter().all(unknown))
+impl Erasures {
+    pub(crate) fn new(core: &Core, names: &Arc<Names>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            homes: Arc::clone(&core.homes),
+            proposer: Arc::clone(&core.proposer),
+            names: Arc::clone(names),
+        }
     }
 
     /// See [`model::service::Sessions::erase`].
-    pub(super) async fn erase(
+    pub(crate) async fn erase(
         &self,
         key: SessionKey,
         deadline: Instant,
     ) -> Result<Receipt, TryError> {
-        let mut groups = self.groups_for_session(&self.links()?, key)?;
+        let mut groups = self.regions.groups_for_session(&self.node.links()?, key)?;
         let erase = |notify_regions| {
             let session = key.session;
             Command::Erase(
@@ -95,6 +89,7 @@ impl Inner {
         for (place, group) in groups.iter().enumerate() {
             let until = deadline.min(Instant::now() + REGION_TIMEOUT);
             end = self
+                .proposer
                 .propose_accepted(*group, erase(notify_regions), until)
                 .await;
             if end.is_ok() {
@@ -106,68 +101,43 @@ impl Inner {
         let until = Instant::now() + ALL_REGIONS_TIMEOUT;
         let others = groups.iter();
         // A region that does not answer now gets the erasure later.
-        join_all(others.map(|group| self.propose_accepted(*group, erase(false), until))).await;
+        join_all(others.map(|group| self.proposer.propose_accepted(*group, erase(false), until)))
+            .await;
         Ok(self
             .receipt(key.tenant, Some(key.session))
             .await?
             .unwrap_or_default())
     }
 
-    /// Sends the erasure of a session to the other regions. `silent`: regions that have not answered in this round.
-    pub(super) async fn send_erasure(
-        &self,
-        key: SessionKey,
-        silent: &mut BTreeSet<RegionId>,
-    ) -> Result<(), TryError> {
-        let session = key.session;
-        let erase = Erase::Session {
-            session,
-            notify_regions: false,
-        };
-        let mut end = Ok(());
-        for group in self.groups_for_session(&self.links()?, key)? {
-            let region = region_of(group).filter(|region| *region != self.region);
-            let Some(region) = region else { continue };
-            if silent.contains(&region) {
-                end = Err(TryError::NotReady(NotReadyReason::Unreachable));
-                continue;
-            }
-            let command = Command::Erase(key.tenant, erase);
-            if let Err(error) = self
-                .propose_accepted(group, command, Instant::now() + REGION_TIMEOUT)
-                .await
-            {
-                silent.insert(region);
-                end = Err(error);
-            }
-        }
-        end?;
-        self.finish_redirect(key, true).await
-    }
-
     /// The receipt for the erasure of a session, or of a whole tenant. `None` if nothing was erased. It first
     /// removes the bindings of names that an erased session still has.
-    pub(super) async fn receipt(
+    pub(crate) async fn receipt(
         &self,
         tenant: TenantId,
         session: Option<SessionId>,
     ) -> Result<Option<Receipt>, TryError> {
-        let links = self.links()?;
+        let links = self.node.links()?;
         let groups = match session {
-            Some(session) => self.groups_for_session(&links, SessionKey { tenant, session })?,
+            Some(session) => self
+                .regions
+                .groups_for_session(&links, SessionKey { tenant, session })?,
             None => {
-                let mut groups = self.shards_of(&links, tenant)?;
-                if self.read_meta(Format::load)? >= Format::SEALED_NAMES {
+                let mut groups = self.regions.shards_of(&links, tenant)?;
+                if self.node.read_meta(Format::load)? >= Format::SEALED_NAMES {
                     // The directory may have the tenant's name key.
-                    groups.push(placement::directory_group(self.ledger_region_of(tenant)?));
+                    groups.push(placement::directory_group(
+                        self.regions.ledger_region_of(tenant)?,
+                    ));
                 }
                 groups
             }
         };
         let until = Instant::now() + ALL_REGIONS_TIMEOUT;
         let queries = groups.iter();
-        let queries =
-            queries.map(|group| self.query_group(*group, Query::Erasure(tenant, session), until));
+        let queries = queries.map(|group| {
+            self.router
+                .query(*group, ErasureQuery { tenant, session }, until)
+        });
         let queried = join_all(queries).await;
         let (mut regions, mut silent) = (BTreeSet::new(), None);
         let mut erased: BTreeMap<RegionId, Vec<(GroupId, u64)>> = BTreeMap::new();
@@ -176,7 +146,7 @@ impl Inner {
                 continue;
             };
             match queried {
-                Ok(QueryReply::Erasure(Some(number))) => {
+                Ok(Some(number)) => {
                     erased.entry(region).or_default().push((group, number));
                 }
                 queried => {
@@ -192,7 +162,7 @@ impl Inner {
         if let Some(session) = session {
             let until = Instant::now() + ALL_REGIONS_TIMEOUT;
             let key = SessionKey { tenant, session };
-            for (group, number) in self.erase_bindings(key, until).await? {
+            for (group, number) in self.names.erase_bindings(key, until).await? {
                 match (region_of(group), number) {
                     (Some(region), Ok(number)) => {
                         erased.entry(region).or_default().push((group, number));
@@ -205,7 +175,7 @@ impl Inner {
             let nodes = links.directory.nodes_of(region).into_iter();
             nodes.map(move |node| (node, groups.clone()))
         });
-        let asked = asked.map(|(node, groups)| self.unless_purged(&links, node, groups));
+        let asked = asked.map(|(node, groups)| self.unless_purged(node, groups));
         let nodes = join_all(asked).await.into_iter().flatten().collect();
         Ok(Some(Receipt {
             regions: regions.into_iter().collect(),
@@ -214,24 +184,16 @@ impl Inner {
     }
 
     /// Returns the node if its disk may still have what was erased, or if it does not answer.
-    async fn unless_purged(
-        &self,
-        links: &Links,
-        node: NodeId,
-        erasures: Vec<(GroupId, u64)>,
-    ) -> Option<NodeId> {
+    async fn unless_purged(&self, node: NodeId, erasures: Vec<(GroupId, u64)>) -> Option<NodeId> {
         let count = u32::try_from(erasures.len()).unwrap_or(u32::MAX);
-        let ask = NodeRequest::PurgedErasures(erasures);
-        let gone = match node == links.directory.me() {
-            true => self.handle_node_request(&ask).await,
-            false => self.request_node(node, ask).await,
-        };
+        let ask = PurgedErasures(erasures);
+        let gone = self.router.request_any_node(&*self.node, node, &ask).await;
         (gone != Ok(count)).then_some(node)
     }
 
     /// See [`model::service::Sessions::undelete`]. Asks all regions: the session ended in its last home, and its birth
     /// region may have dropped the pointer to it. Also returns whether the session was back already.
-    pub(super) async fn undelete(
+    pub(crate) async fn undelete(
         &self,
         key: SessionKey,
         policy: Policy,
@@ -244,14 +206,14 @@ impl Inner {
             policy,
         };
         let mut end = TryError::from(Refused::NotFound);
-        for group in self.groups_for_session(&self.links()?, key)? {
+        for group in self.regions.groups_for_session(&self.node.links()?, key)? {
             let until = deadline.min(Instant::now() + REGION_TIMEOUT);
-            match self.propose_to_group(group, &command, until).await {
+            match self.proposer.propose_to_group(group, &command, until).await {
                 Ok(Outcome::Written {
                     version, replayed, ..
                 }) => {
                     if let Some(region) = region_of(group) {
-                        self.home_cache.learn(session, region, version.epoch);
+                        self.homes.home_cache.learn(session, region, version.epoch);
                     }
                     return Ok((version, replayed));
                 }
@@ -264,5 +226,46 @@ impl Inner {
             }
         }
         Err(end)
+    }
+}
+
+/// The number of the erasure of a session, or of a whole tenant. `None` if nothing was erased.
+#[derive(Encode, Decode)]
+pub(crate) struct ErasureQuery {
+    pub(crate) tenant: TenantId,
+    pub(crate) session: Option<SessionId>,
+}
+
+impl GroupQuery for ErasureQuery {
+    const NUMBER: u8 = 12;
+    const ANSWER_NUMBER: u8 = 11;
+    type Answer = Option<u64>;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        if self.session.is_none() && at.group.id() == placement::directory_group(node.region) {
+            return Ok(erasure_of_names(&at.view, self.tenant)?);
+        }
+        Ok(shard::erasure(&at.view, self.tenant, self.session)?)
+    }
+}
+
+/// Answers how many of these erasures have left the node's disk completely.
+#[derive(Encode, Decode)]
+pub(crate) struct PurgedErasures(pub(crate) Vec<(GroupId, u64)>);
+
+impl NodeRequest for PurgedErasures {
+    const NUMBER: u8 = 6;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode) -> Result<u32, TryError> {
+        let directory = node.links()?.directory;
+        let is_gone = |(group, number): &&(GroupId, u64)| {
+            directory
+                .purged_erasures(*group)
+                .is_none_or(|done| done >= *number)
+        };
+        let gone = self.0.iter().filter(is_gone).count();
+        Ok(u32::try_from(gone).unwrap_or(u32::MAX))
     }
 }

@@ -1,7 +1,7 @@
 //! How one try of a request fails, and whether another try may follow.
 //!
 //! [`TryError`] also travels between nodes. The node that answers the client turns it into a [`Failure`]. For a write,
-//! only `client` does this: only there it is known whether an earlier try of the same request may have been applied.
+//! only `writes.rs` does this: only there it is known whether an earlier try of the same request may have been applied.
 
 use std::time::Duration;
 
@@ -206,6 +206,15 @@ impl From<ContentError> for TryError {
             "stored content cannot be read"
         );
         Self::Damaged
+    }
+}
+
+/// Converts the error of an entry that only advances log time. It changes no session, so a read need not know whether
+/// it was applied.
+pub(crate) fn from_tick_error(error: ProposeError) -> TryError {
+    match error {
+        ProposeError::Unknown => TryError::NotReady(NotReadyReason::NoQuorum),
+        error => error.into(),
     }
 }
 

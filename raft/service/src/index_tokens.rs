@@ -11,7 +11,8 @@ use model::shard::{INDEX_KEY_ID, IndexToken, NameToken, TenantKeys};
 use model::state::{Key, StateRead};
 
 use crate::content::ContentError;
-use crate::keys::{KeyRing, SealingKey, Secret};
+use crate::keys::{KeyRing, SealingKey};
+use crate::secret::Secret;
 
 /// The kind of a text, as the first byte of the hashed input. So a name never finds a tag.
 const NAME: u8 = 1;

@@ -8,78 +8,30 @@
 //!
 //! Keys are wrapped with AES-256-GCM. A wrapped key is bound to its owner, and names the key that wrapped it. Older
 //! master keys stay in memory until the process ends, even if they have left their file, because something may still be
-//! wrapped by them (`rotate.rs`). Keys are wiped when they are dropped, and print as `***`. Opened keys of tenants stay
+//! wrapped by them (`key_rotation/`). Keys are wiped when they are dropped, and print as `***`. Opened keys of tenants stay
 //! in memory for [`OPENED_KEY_TTL`] at most.
 
 use std::collections::{BTreeSet, HashMap};
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_lc_rs::rand::{SecureRandom, SystemRandom};
-use aws_lc_rs::{aead, hkdf};
+use aws_lc_rs::hkdf;
 use bytes::Bytes;
 use model::meta::MasterKeyId;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
-use zeroize::{Zeroize, Zeroizing};
+use zeroize::Zeroizing;
 
 use crate::metrics;
 use crate::seal::{self, Kind, Owner, SealError};
+use crate::secret::{KEY_BYTES, Secret};
 
-/// Length of every key in bytes.
-pub const KEY_BYTES: usize = 32;
 /// How long opened keys of tenants stay in memory.
 const OPENED_KEY_TTL: Duration = Duration::from_mins(1);
 /// How many opened keys stay in memory, at most.
 const MAX_OPENED_KEYS: usize = 10_000;
 /// Missing master keys that have their own label in the metrics.
 const MAX_MISSING_KEYS: usize = 16;
-
-/// Fills a buffer from the system's random generator.
-pub(super) fn random<const N: usize>() -> [u8; N] {
-    let mut bytes = [0; N];
-    SystemRandom::new()
-        .fill(&mut bytes)
-        .expect("the system's random generator works");
-    bytes
-}
-
-/// Thirty-two secret bytes.
-#[derive(Clone)]
-pub(super) struct Secret([u8; KEY_BYTES]);
-
-impl Secret {
-    pub(super) const fn new(bytes: [u8; KEY_BYTES]) -> Self {
-        Self(bytes)
-    }
-
-    pub(super) fn random() -> Self {
-        Self(random())
-    }
-
-    pub(super) const fn bytes(&self) -> &[u8; KEY_BYTES] {
-        &self.0
-    }
-
-    pub(super) fn cipher(&self) -> aead::LessSafeKey {
-        let key = aead::UnboundKey::new(&aead::AES_256_GCM, &self.0)
-            .expect("AES-256 takes keys of 32 bytes");
-        aead::LessSafeKey::new(key)
-    }
-}
-
-impl Drop for Secret {
-    fn drop(&mut self) {
-        self.0.zeroize();
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("***")
-    }
-}
 
 /// A key that wraps the keys of tenants.
 #[derive(Clone, Debug)]

@@ -1,76 +1,101 @@
 //! The replicated session service: implements [`model::service::Sessions`] on the Raft groups of all nodes.
 //!
-//! It reaches groups and nodes only through the traits of [`raft::shard`]. Each file states its own guarantees:
+//! It reaches groups and nodes only through the traits of [`raft::shard`].
 //!
-//! | file | content |
+//! The service is made of parts. Each owns its state, and holds the parts that it calls. A module uses only those above
+//! it in these tables. `core_parts.rs` and `parts.rs` put them together.
+//!
+//! | module | content |
 //! |---|---|
-//! | `sessions.rs` | the calls of the gateway |
-//! | `client.rs` | a client's write: sent to the leader's node, retried under one request id until it has an outcome |
-//! | `leader.rs`, `change.rs` | the write on the leader's node: read, modify, seal |
-//! | `propose.rs`, `clean_report.rs` | proposing the change, and its outcome; the report of a `clean` |
-//! | `chunks.rs`, `large.rs` | chunks of large documents, and the extra time for changing one |
-//! | `queue.rs` | a short queue for each session |
-//! | `read.rs`, `acknowledged.rs` | linearizable and local reads; which writes clients may see |
-//! | `list/`, `index_tokens.rs` | lists over all shards, and the index that finds names and tags |
-//! | `names/` | sessions by name |
-//! | `watch/` | the changes of a session, in order |
-//! | `content.rs`, `pack.rs`, `seal.rs` | compression, encryption, chunks |
-//! | `keys.rs`, `wrap.rs`, `rotate.rs`, `rewrap.rs` | keys, and their rotation |
-//! | `backup/` | export of a group for a backup, and restore |
-//! | `stored_bytes.rs` | limits for the bytes that a tenant stores |
-//! | `erase.rs` | erasures and their receipts; undeletion |
-//! | `cache.rs`, `view.rs`, `worker_threads.rs` | decrypted documents, and threads for large ones |
-//! | `group_client.rs` | commands and queries for any group |
-//! | `tenancy/` | tenants, API keys, usage, and its way to the ledgers |
-//! | `home_cache.rs`, `moves.rs`, `redirects.rs`, `follow_user.rs` | sessions that live outside their birth region, how and why they move |
-//! | `replication/` | geo-replication |
-//! | `failover/` | the loss of a region, and its return |
-//! | `region_choice.rs`, `residency.rs`, `session_counts.rs` | near and permitted regions; the number of sessions in each region |
-//! | `route.rs`, `wire/`, `inbound.rs` | calls between nodes |
-//! | `error.rs`, `metrics.rs`, `config.rs` | failed tries, metrics, settings |
+//! | `secret.rs`, `pack.rs`, `seal.rs`, `keys.rs`, `wrap.rs`, `content.rs` | compression, encryption, keys, chunks |
+//! | `error.rs`, `deadline.rs`, `metrics.rs`, `config.rs` | failed tries, deadlines, metrics, settings |
+//! | `view.rs`, `cache.rs`, `index_tokens.rs`, `tenant_keys.rs` | a group's state, decrypted documents, the search index, tenants' keys |
+//! | `admission.rs`, `queue.rs`, `worker_threads.rs` | limits of requests, a queue for each session, threads for large work |
+//! | `wire/`, `links.rs` | messages between nodes, and the way to them |
+//!
+//! | part | module | what it does |
+//! |---|---|---|
+//! | `LocalNode` | `local_node.rs` | has settings, keys, clock and own replicas; `background.rs` and `retry.rs` say when work runs on it |
+//! | `Router` | `router/` | sends a request or a typed query to a node that has the group |
+//! | `Regions` | `regions.rs` | knows the states of regions, and which a tenant may use |
+//! | `Homes` | `homes.rs` | finds sessions that live outside their birth region |
+//! | `Leases` | `leases/` | decides whether this node may serve what another region could take over |
+//! | `Replication` | `replication/` | knows what other regions have, and so which writes may be acknowledged |
+//! | `Successors` | `successors.rs` | knows which region serves the sessions of a lost one |
+//! | `Documents` | `documents.rs` | opens stored documents |
+//! | `SessionSizes` | `session_sizes.rs` | gives requests for large sessions more time |
+//! | `StorageLimits` | `storage_limits.rs` | limits the bytes that a tenant stores |
+//! | `Activations` | `activations.rs` | records a session's first read in a month |
+//! | `AccessLog` | `access_log.rs` | notes from which regions a session is used |
+//! | `Proposer` | `proposer/` | has any group apply a command |
+//! | `ShardWriter` | `shard_writer/` | a write on the leader's node: read, modify, seal, propose |
+//! | `Writes` | `writes.rs` | a client's write: sent to the leader's node, retried until it has an outcome |
+//! | `Reads` | `reads/` | linearizable and local reads, older versions |
+//! | `Lists` | `list/` | lists over all shards |
+//! | `Watches` | `watch/` | the changes of a session, in order |
+//! | `Names` | `names/` | sessions by name |
+//! | `Erasures` | `erase.rs` | erasures and their receipts; undeletion |
+//! | `Moves` | `moves/` | moves sessions between regions |
+//! | `Feed`, `Backfill` | `feed/`, `backfill.rs` | sends changes to other regions; gives existing sessions copies |
+//! | `Failover`, `Conflicts` | `failover/` | the loss of a region, and its return |
+//! | `ResidencyEnforcer` | `residency.rs` | keeps tenants' data in their regions |
+//! | `KeyRotation` | `key_rotation/` | replaces master keys and tenants' keys |
+//! | `Authenticator`, `SealedNames`, `Tenants`, `ApiKeys`, `Usage` | `tenancy/` | tenants, API keys, usage |
+//! | `Backups` | `backup/` | exports a group, and restores it |
+//!
+//! Calls come in through `sessions.rs` from the gateway, and through `inbound/` from other nodes. `session_counts.rs`
+//! reports on the regions to operators.
 //!
 //! No body, name or key of a session is ever logged. Everything that is stored or proposed is sealed.
 
-mod acknowledged;
+mod access_log;
+mod activations;
+mod admission;
+mod backfill;
+mod background;
 mod backup;
 mod cache;
-mod change;
-mod chunks;
-mod clean_report;
-mod client;
 mod config;
 mod content;
+mod core_parts;
+mod deadline;
+mod documents;
 mod erase;
 mod error;
 mod failover;
-mod follow_user;
-mod group_client;
-mod home_cache;
+mod feed;
+mod homes;
 mod inbound;
 mod index_tokens;
+mod key_rotation;
 mod keys;
-mod large;
-mod leader;
+mod leases;
+mod links;
 mod list;
+mod local_node;
 mod metrics;
 mod moves;
 mod names;
 mod pack;
-mod propose;
+mod parts;
+mod proposer;
 mod queue;
-mod read;
-mod redirects;
-mod region_choice;
+mod reads;
+mod regions;
 mod replication;
 mod residency;
-mod rewrap;
-mod rotate;
-mod route;
+mod retry;
+mod router;
 mod seal;
+mod secret;
 mod session_counts;
+mod session_sizes;
 mod sessions;
-mod stored_bytes;
+mod shard_writer;
+mod storage_limits;
+mod successors;
 mod tenancy;
+mod tenant_keys;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -80,14 +105,15 @@ mod watch;
 mod wire;
 mod worker_threads;
 mod wrap;
+mod writes;
 
 pub use backup::Export;
 pub use config::ServiceConfig;
-pub use keys::{KEY_BYTES, KeyRing, MasterKey};
+pub use keys::{KeyRing, MasterKey};
+pub use secret::KEY_BYTES;
 pub use tenancy::UnsentLedger;
 
-use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -97,61 +123,17 @@ use model::shard::{Event, EventKind, LedgerRecord};
 use model::status::{MasterKeyStatus, RegionRequest, RegionsReport};
 use model::tenant::service::HeldCalls;
 use model::time::Clock;
-use parking_lot::RwLock;
-use tokio::sync::{Notify, Semaphore};
-use tokio_util::sync::CancellationToken;
 
+use crate::links::Links;
+use crate::local_node::LocalNode;
+use crate::parts::Parts;
 use raft::shard::{EventSink, Peers, ServiceHandler, Topology};
-use tenancy::{Identities, PendingActivations, RemoteKeyCache};
-
-/// Concurrent polls for watches whose sessions have no replica on this node.
-const MAX_POLLS: usize = 64;
-
-struct Inner {
-    config: ServiceConfig,
-    region: RegionId,
-    keys: Arc<KeyRing>,
-    clock: Arc<dyn Clock>,
-    links: RwLock<Option<route::Links>>,
-    leader_hints: RwLock<HashMap<GroupId, NodeId>>,
-    home_cache: home_cache::HomeCache,
-    names: names::NameCache,
-    redirects: redirects::Redirects,
-    access_tracker: follow_user::AccessTracker,
-    replication: replication::ReplicationState,
-    failover: failover::Failover,
-    region_order: region_choice::RegionOrder,
-    client_admission: client::Admission,
-    peer_admission: client::Admission,
-    queues: Arc<queue::SessionQueues>,
-    uploads: Arc<chunks::Uploads>,
-    large_sessions: large::LargeSessions,
-    cache: cache::Cache,
-    worker_threads: worker_threads::WorkerThreads,
-    hub: watch::Hub,
-    watchers: Arc<Semaphore>,
-    polls: Semaphore,
-    metrics: metrics::Metrics,
-    identities: Identities,
-    remote_keys: RemoteKeyCache,
-    /// The regions that a tenant may use have changed.
-    residency_changed: Notify,
-    /// Groups that this node leads have work to do on keys.
-    keys_changed: Notify,
-    checked_shards: rewrap::CheckedShards,
-    /// Sessions that must still be recorded as active in this month.
-    active: PendingActivations,
-    /// The gateway's granted calls of tenants with a daily limit.
-    allowances: OnceLock<Arc<dyn HeldCalls>>,
-    stored_bytes: stored_bytes::StoredBytes,
-    closed: CancellationToken,
-}
 
 /// The session service of one node. It is created before the groups are opened, because they report their commits to it
 /// ([`EventSink`]), and attached when they are open ([`Service::attach`]). Before that, and when it is closed, requests
 /// get "unavailable".
 pub struct Service {
-    inner: Arc<Inner>,
+    parts: Parts,
 }
 
 impl Service {
@@ -163,77 +145,40 @@ impl Service {
         keys: KeyRing,
         clock: Arc<dyn Clock>,
     ) -> Arc<Self> {
-        let metrics = metrics::Metrics::new();
-        let watchers = config.max_watchers.min(Semaphore::MAX_PERMITS);
-        let inner = Inner {
-            region,
-            keys: Arc::new(keys),
-            clock,
-            links: RwLock::default(),
-            leader_hints: RwLock::default(),
-            home_cache: home_cache::HomeCache::default(),
-            names: names::NameCache::default(),
-            redirects: redirects::Redirects::default(),
-            access_tracker: follow_user::AccessTracker::default(),
-            replication: replication::ReplicationState::default(),
-            failover: failover::Failover::new(config.clock_rate),
-            region_order: region_choice::RegionOrder::default(),
-            client_admission: client::Admission::new(config.max_requests, config.max_request_bytes),
-            peer_admission: client::Admission::new(config.max_peer_requests, config.max_peer_bytes),
-            queues: queue::SessionQueues::new(config.max_waiters),
-            uploads: Arc::default(),
-            large_sessions: large::LargeSessions::default(),
-            cache: cache::Cache::new(config.cache_bytes, metrics.cache_bytes.clone()),
-            worker_threads: worker_threads::WorkerThreads::new(config.max_large_jobs),
-            hub: watch::Hub::new(config.history_bytes, config.watcher_queue),
-            watchers: Arc::new(Semaphore::new(watchers)),
-            polls: Semaphore::new(MAX_POLLS),
-            metrics,
-            identities: Identities::default(),
-            remote_keys: RemoteKeyCache::default(),
-            residency_changed: Notify::new(),
-            keys_changed: Notify::new(),
-            checked_shards: rewrap::CheckedShards::default(),
-            active: PendingActivations::default(),
-            allowances: OnceLock::new(),
-            stored_bytes: stored_bytes::StoredBytes::default(),
-            closed: CancellationToken::new(),
-            config,
-        };
-        Arc::new(Self {
-            inner: Arc::new(inner),
-        })
+        let parts = Parts::new(LocalNode::new(config, region, keys, clock));
+        Arc::new(Self { parts })
     }
 
     /// Starts to serve. The service keeps both arguments until it is closed.
     pub fn attach(&self, directory: Arc<dyn Topology>, peers: Arc<dyn Peers>) {
-        *self.inner.links.write() = Some(route::Links { directory, peers });
+        self.parts.core.node.attach(Links { directory, peers });
     }
 
     /// Sets the holder of the daily calls that this node may serve. Other nodes may ask it for unused ones.
     pub fn set_allowances(&self, holder: Arc<dyn HeldCalls>) {
-        self.inner.allowances.get_or_init(|| holder);
+        self.parts.usage.allowances.get_or_init(|| holder);
     }
 
     /// Runs all background work until the service is closed: usage, moves, geo-replication, failover, and keys.
     pub async fn run_background(&self) {
         tokio::join!(
-            self.inner.deliver_usage(),
-            self.inner.deliver_denials(),
-            self.inner.finish_moves(),
-            self.inner.follow_users(),
-            self.inner.enforce_residency(),
-            self.inner.send_changes(),
-            self.inner.query_replica_ages(),
-            self.inner.watch_regions(),
-            self.inner.maintain_lease(),
-            self.inner.take_over(),
-            self.inner.rejoin(),
-            self.inner.deliver_conflicts(),
-            self.inner.maintain_keys(),
-            self.inner.maintain_stored_bytes(),
-            self.inner.remove_unused_bindings(),
-            self.inner.drop_failed_chunks()
+            self.parts.usage.deliver_usage(),
+            self.parts.api_keys.deliver_denials(),
+            self.parts.moves.finish_moves(),
+            self.parts.moves.follow_users(),
+            self.parts.residency.enforce_residency(),
+            self.parts.feed.send_changes(),
+            self.parts.feed.record_degraded_writes(),
+            self.parts.reads.query_replica_ages(),
+            self.parts.failover.watch_regions(),
+            self.parts.core.leases.maintain_lease(),
+            self.parts.failover.take_over(),
+            self.parts.failover.rejoin(),
+            self.parts.conflicts.deliver_conflicts(),
+            self.parts.key_rotation.maintain_keys(),
+            self.parts.core.storage_limits.maintain_stored_bytes(),
+            self.parts.names.remove_unused_bindings(),
+            self.parts.shard_writer.drop_failed_chunks()
         );
     }
 
@@ -242,7 +187,7 @@ impl Service {
     /// # Errors
     /// If the node starts or stops, or its state cannot be read.
     pub fn unsent_ledgers(&self, after: Option<TenantId>) -> Result<Vec<UnsentLedger>, Failure> {
-        let unsent = self.inner.unsent_ledgers(after);
+        let unsent = self.parts.usage.unsent_ledgers(after);
         unsent.map_err(|error| error.into_failure(false))
     }
 
@@ -255,7 +200,7 @@ impl Service {
         unsent: &UnsentLedger,
         most: usize,
     ) -> Result<Vec<LedgerRecord>, Failure> {
-        let records = self.inner.unsent_records(unsent, most);
+        let records = self.parts.usage.unsent_records(unsent, most);
         records.map_err(|error| error.into_failure(false))
     }
 
@@ -264,7 +209,7 @@ impl Service {
     /// # Errors
     /// If the log did not take the note. The records are then sent again.
     pub async fn confirm_sent(&self, tenant: TenantId, number: u64) -> Result<(), Failure> {
-        let sent = self.inner.confirm_sent(tenant, number).await;
+        let sent = self.parts.usage.confirm_sent(tenant, number).await;
         sent.map_err(|error| error.into_failure(false))
     }
 
@@ -273,7 +218,7 @@ impl Service {
     /// # Errors
     /// If the node starts or stops, or its state cannot be read.
     pub async fn homes(&self) -> Result<RegionsReport, Failure> {
-        let counts = self.inner.session_counts().await;
+        let counts = self.parts.session_counts().await;
         counts.map_err(|error| error.into_failure(false))
     }
 
@@ -282,7 +227,7 @@ impl Service {
     /// # Errors
     /// If a node does not confirm the key, a newer one is in use, or the meta group refuses. Always on an edge.
     pub async fn use_master_key(&self, key: u32) -> Result<(), Failure> {
-        let used = self.inner.use_master_key(key).await;
+        let used = self.parts.key_rotation.use_master_key(key).await;
         used.map_err(|error| error.into_failure(false))
     }
 
@@ -291,7 +236,7 @@ impl Service {
     /// # Errors
     /// If the node starts or stops, or its state cannot be read. Always on an edge.
     pub async fn master_key(&self) -> Result<MasterKeyStatus, Failure> {
-        let status = self.inner.master_key().await;
+        let status = self.parts.key_rotation.master_key().await;
         status.map_err(|error| error.into_failure(false))
     }
 
@@ -300,23 +245,22 @@ impl Service {
     /// # Errors
     /// If there is no such region, or if the meta group refuses the change.
     pub async fn change_region(&self, request: RegionRequest) -> Result<(), Failure> {
-        let changed = self.inner.handle_region_request(&request).await;
+        let changed = self.parts.failover.handle_region_request(&request).await;
         changed.map_err(|error| error.into_failure(false))
     }
 
     /// Ends all watches, clears the cache of decrypted documents, detaches from the groups, and refuses further
     /// requests. Requests in progress end by themselves.
     pub fn close(&self) {
-        self.inner.closed.cancel();
-        *self.inner.links.write() = None;
-        self.inner.cache.clear();
+        self.parts.core.node.close();
+        self.parts.core.documents.cache.clear();
     }
 }
 
 #[async_trait]
 impl ServiceHandler for Service {
     async fn handle(&self, from: NodeId, group: GroupId, body: Bytes) -> Bytes {
-        self.inner.handle(from, group, &body).await
+        self.parts.handle(from, group, &body).await
     }
 }
 
@@ -325,16 +269,18 @@ impl EventSink for Service {
         // A deleted session must not stay in memory as plaintext.
         let gone = events.iter().filter(|it| it.kind == EventKind::Deleted);
         gone.for_each(|it| {
-            self.inner
+            self.parts
+                .core
+                .documents
                 .cache
                 .remove(&SessionKey::new(it.tenant, it.session));
         });
-        self.inner.hub.committed(group, events);
+        self.parts.watches.hub.committed(group, events);
     }
 
     fn snapshot_installed(&self, group: GroupId) {
         // No event says which of the group's sessions are deleted.
-        self.inner.cache.clear();
-        self.inner.hub.replaced(group);
+        self.parts.core.documents.cache.clear();
+        self.parts.watches.hub.replaced(group);
     }
 }

@@ -8,24 +8,30 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bincode::{Decode, Encode};
 use futures::future::join_all;
-use model::codec;
 use model::id::{SessionId, TenantId};
 use model::meta::tenants;
-use model::placement;
 use model::shard::{Command, KeyCommand, Record};
 use model::state::{Key, StateError, StateRead as _};
 use model::tenant::{ApiKey, Plans, Tenant};
+use model::{codec, placement};
 use tokio::time::Instant;
 
-use crate::Inner;
+use crate::backfill::Backfill;
+use crate::background::{Job, Turn};
+use crate::core_parts::Core;
 use crate::error::TryError;
-use crate::moves::MoveRequest;
+use crate::local_node::LocalNode;
+use crate::moves::Moves;
+use crate::proposer::Proposer;
+use crate::regions::Regions;
+use crate::replication::Replication;
+use crate::router::query::NodeRequest;
 use crate::view::View;
+use crate::wire::payloads::MoveRequest;
 use raft::shard::ShardGroup;
 
-/// Time between two checks if no change of a tenant's regions is announced. This node may have missed an announcement.
-const CHECK_INTERVAL: Duration = Duration::from_mins(5);
 /// Time until the next check if something could not be done.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Tenants that are read at a time.
@@ -35,23 +41,40 @@ const MAX_MOVES: usize = 16;
 /// Timeout for one move, or for one change of keys.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Inner {
+/// Keeps the data of tenants in the regions that they may use.
+pub(crate) struct ResidencyEnforcer {
+    node: Arc<LocalNode>,
+    regions: Arc<Regions>,
+    replication: Arc<Replication>,
+    proposer: Arc<Proposer>,
+    moves: Arc<Moves>,
+    backfill: Arc<Backfill>,
+}
+
+impl ResidencyEnforcer {
+    pub(crate) fn new(core: &Core, moves: &Arc<Moves>, backfill: &Arc<Backfill>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            regions: Arc::clone(&core.regions),
+            replication: Arc::clone(&core.replication),
+            proposer: Arc::clone(&core.proposer),
+            moves: Arc::clone(moves),
+            backfill: Arc::clone(backfill),
+        }
+    }
+
     /// Keeps the data of tenants in the regions that they may use, until the service is closed.
-    pub(super) async fn enforce_residency(&self) {
-        let mut pause = CHECK_INTERVAL;
-        loop {
-            tokio::select! {
-                biased;
-                () = self.closed.cancelled() => return,
-                () = self.residency_changed.notified() => self.clear_tenant_replication(),
-                () = tokio::time::sleep(pause) => {}
+    pub(crate) async fn enforce_residency(&self) {
+        let mut rounds = Job::EnforceResidency.rounds(&self.node);
+        while let Some(turn) = rounds.next_or(self.node.residency_changed.notified()).await {
+            if turn != Turn::Round {
+                self.replication.clear_tenant_replication();
             }
-            pause = CHECK_INTERVAL;
-            if self.has_other_regions()
+            if self.node.has_other_regions()
                 && let Err(error) = self.residency_round().await
             {
                 tracing::debug!(%error, "the sessions of some tenants are not yet where they should be");
-                pause = RETRY_INTERVAL;
+                rounds.set_pause(RETRY_INTERVAL);
             }
         }
     }
@@ -59,24 +82,26 @@ impl Inner {
     async fn residency_round(&self) -> Result<(), TryError> {
         let (mut after, mut end) = (None, Ok(()));
         loop {
-            let page = self.read_meta(|view| tenants::tenants_after(view, after, PAGE))?;
+            let page = self
+                .node
+                .read_meta(|view| tenants::tenants_after(view, after, PAGE))?;
             let Some(last) = page.last() else {
-                return end.and(self.drop_old_copies().await);
+                return end.and(self.backfill.drop_old_copies().await);
             };
             after = Some(last.id);
             let must_leave = |tenant: &&Tenant| {
                 let residency = &tenant.residency;
-                residency.may_have_data(self.region) && !residency.allows(self.region)
+                residency.may_have_data(self.node.region) && !residency.allows(self.node.region)
             };
             for tenant in &page {
-                end = end.and(self.backfill_tenant(tenant).await);
+                end = end.and(self.backfill.backfill_tenant(tenant).await);
             }
             for tenant in page.iter().filter(must_leave) {
                 end = end.and(self.clear(tenant).await);
                 // The sessions that have just left may still have copies here.
-                end = end.and(self.backfill_tenant(tenant).await);
+                end = end.and(self.backfill.backfill_tenant(tenant).await);
             }
-            if self.region_state(self.region).evacuated {
+            if self.regions.region_state(self.node.region).evacuated {
                 for tenant in &page {
                     end = end.and(self.evacuate(tenant).await);
                 }
@@ -88,25 +113,26 @@ impl Inner {
     /// Removes a tenant's data from the groups that this node leads.
     async fn clear(&self, tenant: &Tenant) -> Result<(), TryError> {
         // Since this round began, the tenant may have been allowed here again, and may have new keys.
-        self.meta()?.barrier(STEP_TIMEOUT).await?;
-        let now = self.read_meta(|view| tenants::load(view, tenant.id))?;
-        if now.is_none_or(|now| now.residency.allows(self.region)) {
+        self.node.meta()?.barrier(STEP_TIMEOUT).await?;
+        let now = self.node.read_meta(|view| tenants::load(view, tenant.id))?;
+        if now.is_none_or(|now| now.residency.allows(self.node.region)) {
             return Ok(());
         }
-        let links = self.links()?;
+        let links = self.node.links()?;
         let (region, shards) = links.directory.region();
-        let directory = self.directory()?;
+        let directory = self.node.directory()?;
         // One command deletes a thousand keys.
         while directory.is_leader()
             && !ApiKey::hashes_of(&View::of(&directory)?, tenant.id, 1)?.is_empty()
         {
             let forget = Command::ApiKey(KeyCommand::RemoveAll { tenant: tenant.id });
-            self.propose_accepted(
-                placement::directory_group(region),
-                forget,
-                Instant::now() + STEP_TIMEOUT,
-            )
-            .await?;
+            self.proposer
+                .propose_accepted(
+                    placement::directory_group(region),
+                    forget,
+                    Instant::now() + STEP_TIMEOUT,
+                )
+                .await?;
         }
         let mut end = Ok(());
         for group in placement::shard_groups(region, shards) {
@@ -119,12 +145,12 @@ impl Inner {
 
     /// Moves a tenant's sessions to other regions. If their number is limited, they stay where they are counted.
     async fn evacuate(&self, tenant: &Tenant) -> Result<(), TryError> {
-        let plans = self.read_meta(Plans::load)?;
+        let plans = self.node.read_meta(Plans::load)?;
         if tenant.limits(&plans).live_sessions.is_some() {
             return Ok(());
         }
         let mut end = Ok(());
-        for group in self.led_shards()? {
+        for group in self.node.led_shards()? {
             end = end.and(self.clear_shard(tenant, &group).await);
         }
         end
@@ -136,8 +162,10 @@ impl Inner {
         tenant: &Tenant,
         group: &Arc<dyn ShardGroup>,
     ) -> Result<(), TryError> {
-        let to = self.nearest(&|region| region != self.region && tenant.residency.allows(region));
-        if to == self.region {
+        let to = self
+            .regions
+            .nearest(&|region| region != self.node.region && tenant.residency.allows(region));
+        if to == self.node.region {
             return Ok(());
         }
         let (mut after, mut end) = (None, Ok(()));
@@ -149,7 +177,8 @@ impl Inner {
                     session,
                     to,
                 };
-                self.relocate(relocation, Instant::now() + STEP_TIMEOUT)
+                self.moves
+                    .relocate(relocation, Instant::now() + STEP_TIMEOUT)
                     .await
             }));
             if let Some(error) = moved.await.into_iter().find_map(Result::err) {
@@ -190,4 +219,18 @@ fn sessions_living_here(
         }
     }
     Ok((found, last))
+}
+
+/// Tells the node that the regions that a tenant may use have changed.
+#[derive(Encode, Decode)]
+pub(crate) struct ResidencyChanged;
+
+impl NodeRequest for ResidencyChanged {
+    const NUMBER: u8 = 4;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode) -> Result<u32, TryError> {
+        node.residency_changed.notify_one();
+        Ok(0)
+    }
 }

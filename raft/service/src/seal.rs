@@ -18,8 +18,8 @@ use aws_lc_rs::aead::{Aad, NONCE_LEN, Nonce};
 use bytes::Bytes;
 use model::id::{ChunkId, SessionId, TenantId};
 
-use super::pack::{Coding, Packed, unpack};
-use crate::keys::{Secret, random};
+use crate::pack::{Coding, Packed, unpack};
+use crate::secret::{Secret, random};
 
 const FORMAT: u8 = 1;
 const AES_256_GCM: u8 = 1;

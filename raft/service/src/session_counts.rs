@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::codec;
 use model::id::{RegionId, SessionKey};
 use model::meta::tenants;
-use model::placement;
 use model::shard::Record;
 use model::state::{Key, StateError, StateRead as _};
 use model::status::{RegionHealth, RegionsReport};
+use model::{codec, placement};
 
-use crate::Inner;
 use crate::error::TryError;
+use crate::parts::Parts;
 use crate::view::View;
 use raft::shard::ShardGroup;
 
@@ -30,10 +29,10 @@ struct SessionCounts {
     left: BTreeMap<RegionId, u64>,
 }
 
-impl Inner {
+impl Parts {
     /// See [`crate::Service::homes`].
-    pub(super) async fn session_counts(&self) -> Result<RegionsReport, TryError> {
-        let links = self.links()?;
+    pub(crate) async fn session_counts(&self) -> Result<RegionsReport, TryError> {
+        let links = self.core.node.links()?;
         let (region, shards) = links.directory.region();
         let (mut all, mut led) = (SessionCounts::default(), 0);
         for group in placement::shard_groups(region, shards) {
@@ -43,6 +42,8 @@ impl Inner {
             };
             led += 1;
             let counted = self
+                .core
+                .node
                 .worker_threads
                 .run(LARGE_WORK, move || count(&local, region));
             let counted = counted.await??;
@@ -80,14 +81,17 @@ impl Inner {
                 .collect()
         };
         let mut conflicts = BTreeMap::new();
-        let waiting = self.failover.conflicts.lock().clone();
+        let waiting = self.conflicts.waiting.lock().clone();
         for (tenant, count) in waiting {
-            let known = self.read_meta(|view| tenants::load(view, tenant))?;
+            let known = self
+                .core
+                .node
+                .read_meta(|view| tenants::load(view, tenant))?;
             let name = known.map_or_else(|| tenant.0.to_string(), |it| it.name);
             conflicts.insert(name, count);
         }
-        let lease = self.lease_age();
-        let following = self.replication_lag()?.into_iter();
+        let lease = self.core.leases.lease_age();
+        let following = self.feed.replication_lag()?.into_iter();
         let following = following.map(|(region, it)| (name(region), it)).collect();
         Ok(RegionsReport {
             region: name(region),

@@ -13,32 +13,34 @@ use model::service::{
 use model::shard::Revision;
 use model::tenant::Policy;
 
-use crate::{Inner, Service, moves};
+use crate::Service;
+use crate::deadline::deadline_in;
+use crate::wire::payloads::MoveRequest;
 
 #[async_trait]
 impl Sessions for Service {
     fn own_region(&self) -> RegionId {
-        self.inner.region
+        self.parts.core.node.region
     }
 
     fn regions(&self) -> Vec<RegionId> {
-        let links = self.inner.links();
+        let links = self.parts.core.node.links();
         let known = links.map(|links| links.directory.regions());
-        let known = known.unwrap_or_else(|_starting| vec![(self.inner.region, 0)]);
+        let known = known.unwrap_or_else(|_starting| vec![(self.parts.core.node.region, 0)]);
         known.into_iter().map(|(region, _)| region).collect()
     }
 
     fn nearest(&self, among: &dyn Fn(RegionId) -> bool) -> RegionId {
-        self.inner.nearest(among)
+        self.parts.core.regions.nearest(among)
     }
 
     fn successor(&self, region: RegionId, tenant: TenantId) -> Option<RegionId> {
-        let successor = self.inner.successor_of(region, tenant);
+        let successor = self.parts.core.successors.successor_of(region, tenant);
         successor.unwrap_or(Some(region))
     }
 
     fn gateways(&self) -> Vec<GatewayInfo> {
-        let links = self.inner.links();
+        let links = self.parts.core.node.links();
         links.map_or_else(|_starting| Vec::new(), |links| links.directory.gateways())
     }
 
@@ -47,11 +49,11 @@ impl Sessions for Service {
     }
 
     async fn write(&self, request: WriteRequest) -> Result<WriteReply, Failure> {
-        self.inner.write(request, None).await
+        self.parts.writes.write(request, None).await
     }
 
     async fn read(&self, request: ReadRequest) -> Result<ReadReply, Failure> {
-        self.inner.read(&request).await
+        self.parts.reads.read(&request).await
     }
 
     async fn revisions(
@@ -60,7 +62,8 @@ impl Sessions for Service {
         session: SessionId,
         timeout: Duration,
     ) -> Result<Vec<(Version, Revision)>, Failure> {
-        self.inner
+        self.parts
+            .reads
             .revisions(SessionKey { tenant, session }, timeout)
             .await
     }
@@ -72,18 +75,24 @@ impl Sessions for Service {
         to: RegionId,
         timeout: Duration,
     ) -> Result<Version, Failure> {
-        let request = moves::MoveRequest {
+        let request = MoveRequest {
             tenant,
             session,
             to,
         };
-        self.inner
-            .relocate(request, Inner::deadline_in(timeout))
+        self.parts
+            .moves
+            .relocate(request, deadline_in(timeout))
             .await
     }
 
     async fn is_known(&self, tenant: TenantId, session: SessionId) -> Result<bool, Failure> {
-        let known = self.inner.knows(SessionKey { tenant, session }).await;
+        let known = self
+            .parts
+            .core
+            .homes
+            .knows(SessionKey { tenant, session })
+            .await;
         known.map_err(|error| error.into_failure(false))
     }
 
@@ -94,8 +103,9 @@ impl Sessions for Service {
         timeout: Duration,
     ) -> Result<Receipt, Failure> {
         let erased = self
-            .inner
-            .erase(SessionKey { tenant, session }, Inner::deadline_in(timeout));
+            .parts
+            .erasures
+            .erase(SessionKey { tenant, session }, deadline_in(timeout));
         erased.await.map_err(|error| error.into_failure(false))
     }
 
@@ -104,7 +114,7 @@ impl Sessions for Service {
         tenant: TenantId,
         session: SessionId,
     ) -> Result<Option<Receipt>, Failure> {
-        let receipt = self.inner.receipt(tenant, Some(session)).await;
+        let receipt = self.parts.erasures.receipt(tenant, Some(session)).await;
         receipt.map_err(|error| error.into_failure(false))
     }
 
@@ -115,15 +125,15 @@ impl Sessions for Service {
         policy: Policy,
         timeout: Duration,
     ) -> Result<Version, Failure> {
-        let deadline = Inner::deadline_in(timeout);
+        let deadline = deadline_in(timeout);
         let key = SessionKey { tenant, session };
-        let undeleted = self.inner.undelete(key, policy, deadline).await;
+        let undeleted = self.parts.erasures.undelete(key, policy, deadline).await;
         let (version, was_back) = undeleted.map_err(|error| error.into_failure(false))?;
         // The session is back, so a failure from here on is an unknown outcome. A repeated request decides on the name.
         let renamed = if was_back {
-            self.inner.reconcile_name(key, deadline).await
+            self.parts.names.reconcile_name(key, deadline).await
         } else {
-            self.inner.reconcile_undeleted(key, deadline).await
+            self.parts.names.reconcile_undeleted(key, deadline).await
         };
         Ok(renamed
             .map_err(|_undecided| Failure::Unknown)?
@@ -136,9 +146,10 @@ impl Sessions for Service {
         session: SessionId,
         timeout: Duration,
     ) -> Result<Vec<ConflictSummary>, Failure> {
-        let deadline = Inner::deadline_in(timeout);
+        let deadline = deadline_in(timeout);
         let found = self
-            .inner
+            .parts
+            .conflicts
             .conflicts(SessionKey { tenant, session }, deadline);
         found.await.map_err(|error| error.into_failure(false))
     }
@@ -148,7 +159,10 @@ impl Sessions for Service {
         tenant: TenantId,
         timeout: Duration,
     ) -> Result<Vec<(SessionId, u32)>, Failure> {
-        let found = self.inner.conflicting(tenant, Inner::deadline_in(timeout));
+        let found = self
+            .parts
+            .conflicts
+            .conflicting(tenant, deadline_in(timeout));
         found.await.map_err(|error| error.into_failure(false))
     }
 
@@ -159,19 +173,36 @@ impl Sessions for Service {
         policy: Policy,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let deadline = Inner::deadline_in(timeout);
+        let deadline = deadline_in(timeout);
         if !choice.take_lost {
-            let chosen = self.inner.choose(key, choice, policy, deadline).await;
+            let chosen = self
+                .parts
+                .conflicts
+                .choose(key, choice, policy, deadline)
+                .await;
             return chosen.map_err(|error| error.into_failure(false));
         }
-        let name = self.inner.current_name(key, deadline).await?;
-        let chosen = self.inner.choose(key, choice, policy, deadline).await;
+        let name = self.parts.names.current_name(key, deadline).await?;
+        let chosen = self
+            .parts
+            .conflicts
+            .choose(key, choice, policy, deadline)
+            .await;
         chosen.map_err(|error| error.into_failure(false))?;
         // The lost content may bring a name, or lack one that was given since. The choice cannot be repeated, so it
         // counts whatever becomes of the name.
-        let mut named = self.inner.reconcile_name(key, deadline).await.map(drop);
+        let mut named = self
+            .parts
+            .names
+            .reconcile_name(key, deadline)
+            .await
+            .map(drop);
         if let Some(name) = name {
-            named = self.inner.give_name(key, &name, policy, deadline).await;
+            named = self
+                .parts
+                .names
+                .give_name(key, &name, policy, deadline)
+                .await;
         }
         if let Err(error) = named {
             tracing::warn!(%error, "the name of a session was not bound again after a conflict");
@@ -180,7 +211,7 @@ impl Sessions for Service {
     }
 
     async fn list(&self, request: ListRequest) -> Result<ListReply, Failure> {
-        self.inner.list(&request).await
+        self.parts.lists.list(&request).await
     }
 
     async fn watch(
@@ -189,11 +220,11 @@ impl Sessions for Service {
         session: SessionId,
         from: Option<Version>,
     ) -> Result<Watch, Failure> {
-        self.inner.watch(tenant, session, from).await
+        self.parts.watches.watch(tenant, session, from).await
     }
 
     fn leaderless(&self) -> Vec<GroupId> {
-        let Ok(links) = self.inner.links() else {
+        let Ok(links) = self.parts.core.node.links() else {
             return Vec::new();
         };
         let (region, shards) = links.directory.region();

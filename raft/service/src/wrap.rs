@@ -5,8 +5,9 @@ use model::codec::Blob;
 use model::id::{SessionKey, TenantId};
 use model::shard::TenantKeys;
 
-use crate::keys::{KeyRing, SealingKey, Secret, open_secret};
+use crate::keys::{KeyRing, SealingKey, open_secret};
 use crate::seal::{self, Kind, Owner, SealError};
+use crate::secret::Secret;
 
 /// Whether a session's wrapped key has the form that shards store: wrapped by its tenant's key.
 pub(super) fn is_stored_form(form: &Bytes) -> bool {

@@ -21,12 +21,12 @@ use model::tenant::{ApiKey, Plans};
 use model::time::UnixMillis;
 use tokio::time::{Instant, sleep_until};
 
-use super::STEP_TIMEOUT;
+use super::{Backups, STEP_TIMEOUT};
+use crate::Service;
 use crate::content::ContentError;
 use crate::error::{NotReadyReason, TryError};
 use crate::keys::KeyRing;
 use crate::view::View;
-use crate::{Inner, Service};
 
 /// About how many bytes a piece has.
 const PIECE_BYTES: usize = 1 << 20;
@@ -43,7 +43,7 @@ const WORK_BYTES: usize = usize::MAX;
 
 /// A group's content, piece by piece.
 pub struct Export {
-    inner: Arc<Inner>,
+    backups: Arc<Backups>,
     view: View,
     request: ExportRequest,
     next: Next,
@@ -77,13 +77,13 @@ impl Service {
     /// # Errors
     /// If this node has no replica of the group, or cannot bring it up to date.
     pub async fn export(&self, group: GroupId, request: ExportRequest) -> Result<Export, Failure> {
-        let export = self.inner.export(group).await;
+        let export = self.parts.backups.export(group).await;
         let (view, mut next) = export.map_err(|error| error.into_failure(false))?;
         if request.only.is_some() && matches!(next, Next::Sessions(_)) {
             next = Next::Selected(0);
         }
         Ok(Export {
-            inner: Arc::clone(&self.inner),
+            backups: Arc::clone(&self.parts.backups),
             view,
             request,
             next,
@@ -108,18 +108,18 @@ impl Export {
             // `pspd` before version 0.3.0 never sets `since`, and cannot read the keys of names.
             Next::Tenants(after) => {
                 let with_names = self.request.since.is_some();
-                self.inner.tenants_after(&self.view, after, with_names)
+                self.backups.tenants_after(&self.view, after, with_names)
             }
             Next::Sessions(from) => {
                 let reader = self.reader();
                 let read = move || reader.sessions_from(from);
-                let read = self.inner.worker_threads.run(WORK_BYTES, read).await;
+                let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
                 read.and_then(|piece| Ok(piece?))
             }
             Next::Selected(from) => {
                 let (reader, all) = (self.reader(), self.request.only.clone());
                 let read = move || reader.only(&all.unwrap_or_default(), from);
-                let read = self.inner.worker_threads.run(WORK_BYTES, read).await;
+                let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
                 read.and_then(|piece| Ok(piece?))
             }
         };
@@ -136,7 +136,7 @@ impl Export {
     fn reader(&self) -> Reader {
         Reader {
             view: self.view.clone(),
-            ring: Arc::clone(&self.inner.keys),
+            ring: Arc::clone(&self.backups.node.keys),
             since: self.request.since,
             moved_since: self.request.moved_since,
             tenant: None,
@@ -144,17 +144,17 @@ impl Export {
     }
 }
 
-impl Inner {
+impl Backups {
     async fn export(&self, group: GroupId) -> Result<(View, Next), TryError> {
         if group == GroupId::Meta {
-            let meta = self.meta()?;
+            let meta = self.node.meta()?;
             meta.barrier(STEP_TIMEOUT).await?;
-            self.directory()?.barrier(STEP_TIMEOUT).await?;
+            self.node.directory()?.barrier(STEP_TIMEOUT).await?;
             let view = meta.view();
             let view = view.map_err(|_closed| TryError::NotReady(NotReadyReason::Stale))?;
             return Ok((view.into(), Next::Tenants(None)));
         }
-        let local = self.links()?.directory.local_replica(group);
+        let local = self.node.links()?.directory.local_replica(group);
         let local = local.ok_or(TryError::NotReady(NotReadyReason::Unreachable))?;
         local.barrier(STEP_TIMEOUT).await?;
         let view = View::of(&local)?;
@@ -177,20 +177,20 @@ impl Inner {
             Some(last) => Next::Tenants(Some(last.id)),
             None => Next::Over,
         };
-        let directory = View::of(&self.directory()?)?;
+        let directory = View::of(&self.node.directory()?)?;
         for tenant in page {
             let id = tenant.id;
             Frame::Tenant(Box::new(tenant.clone())).write(&mut bytes);
             let names = TenantKeys::load(&directory, id)?.keys.pop();
             if let Some((_, form)) = names.filter(|_| with_names && tenant.erased.is_none()) {
                 // A key that does not open is exported as it is: the failure shows when the key is needed.
-                let newer = self.keys.rewrap_tenant_key(id, &form.0).ok().flatten();
+                let newer = self.node.keys.rewrap_tenant_key(id, &form.0).ok().flatten();
                 Frame::NameKey(id, newer.unwrap_or(form)).write(&mut bytes);
             }
             for (_, hash) in ApiKey::hashes_of(&directory, id, MAX_ALL_KEYS)? {
                 let key = ApiKey::load(&directory, hash)?;
                 let key = key.filter(|key| {
-                    let is_valid = key.is_valid(self.clock.now());
+                    let is_valid = key.is_valid(self.node.clock.now());
                     tenant.erased.is_none() && is_valid && tenant.role_of(key).is_some()
                 });
                 if let Some(key) = key {

@@ -9,6 +9,7 @@ mod export;
 pub use export::Export;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -24,9 +25,16 @@ use model::shard::{
 };
 use tokio::time::Instant;
 
+use crate::Service;
 use crate::content::{ContentError, open_summary};
+use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
-use crate::{Inner, Service};
+use crate::links::group_in_region;
+use crate::local_node::LocalNode;
+use crate::names::Names;
+use crate::proposer::Proposer;
+use crate::regions::Regions;
+use crate::tenancy::keys::ApiKeys;
 
 /// Sessions, or chunks of bodies, that are restored at a time.
 const CONCURRENT_COMMANDS: usize = 256;
@@ -45,9 +53,9 @@ impl Service {
         hash: &[u8; 32],
         key: Option<u32>,
     ) -> Result<(u32, [u8; 32]), Failure> {
-        let must_store = self.inner.refuse_on_edge();
+        let must_store = self.parts.core.node.refuse_on_edge();
         must_store.map_err(|error| error.into_failure(false))?;
-        let proof = self.inner.keys.authenticate(hash, key);
+        let proof = self.parts.core.node.keys.authenticate(hash, key);
         proof.ok_or_else(|| Refused::NotFound.into())
     }
 
@@ -57,12 +65,31 @@ impl Service {
     /// # Errors
     /// See [`Failure`]. The same frames may be restored again.
     pub async fn restore(&self, frames: Vec<Frame>) -> Result<u64, Failure> {
-        let restored = self.inner.restore(frames).await;
+        let restored = self.parts.backups.restore(frames).await;
         restored.map_err(|error| error.into_failure(false))
     }
 }
 
-impl Inner {
+/// Exports groups, and restores what was exported.
+pub(crate) struct Backups {
+    node: Arc<LocalNode>,
+    regions: Arc<Regions>,
+    proposer: Arc<Proposer>,
+    names: Arc<Names>,
+    api_keys: Arc<ApiKeys>,
+}
+
+impl Backups {
+    pub(crate) fn new(core: &Core, names: &Arc<Names>, api_keys: &Arc<ApiKeys>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            regions: Arc::clone(&core.regions),
+            proposer: Arc::clone(&core.proposer),
+            names: Arc::clone(names),
+            api_keys: Arc::clone(api_keys),
+        }
+    }
+
     async fn restore(&self, frames: Vec<Frame>) -> Result<u64, TryError> {
         let (mut pieces, mut sessions, mut named) = (Vec::new(), Vec::new(), Vec::new());
         for frame in frames {
@@ -80,7 +107,7 @@ impl Inner {
                     if self.may_have_name(key, &arrival)? {
                         named.push(key);
                     }
-                    arrival.prepare_restore(self.clock.now());
+                    arrival.prepare_restore(self.node.clock.now());
                     let home = session.birth_region();
                     let restore = Command::Restore(tenant, session, home, arrival);
                     sessions.push((session, restore));
@@ -95,7 +122,8 @@ impl Inner {
                 }
                 Frame::ApiKey(hash, key) => {
                     // Older formats do not have `KeyCommand::Restore`.
-                    let counts_apart = self.read_meta(Format::load)? >= Format::SESSION_KEY_COUNTS;
+                    let counts_apart =
+                        self.node.read_meta(Format::load)? >= Format::SESSION_KEY_COUNTS;
                     let command = match counts_apart {
                         true => KeyCommand::Restore { hash, key },
                         false => KeyCommand::Make { hash, key },
@@ -122,6 +150,7 @@ impl Inner {
     fn may_have_name(&self, key: SessionKey, arrival: &SessionTransfer) -> Result<bool, TryError> {
         // A key in transport form needs none of the tenant's keys.
         let opened = self
+            .node
             .keys
             .open_session_key(&TenantKeys::default(), key, &arrival.key.0);
         let summary = opened
@@ -130,7 +159,7 @@ impl Inner {
         match summary.map(|summary| summary.unique_name) {
             None => Ok(true),
             Some(None) => Ok(false),
-            Some(Some(_)) => self.needs_format(Format::SESSION_NAMES).map(|()| true),
+            Some(Some(_)) => self.node.needs_format(Format::SESSION_NAMES).map(|()| true),
         }
     }
 
@@ -139,6 +168,7 @@ impl Inner {
         let each = stream::iter(sessions).map(Ok);
         each.try_for_each_concurrent(CONCURRENT_COMMANDS, |key| async move {
             match self
+                .names
                 .reconcile_name(key, Instant::now() + STEP_TIMEOUT)
                 .await
             {
@@ -161,9 +191,10 @@ impl Inner {
         if tenants.is_empty() {
             return Ok(());
         }
-        self.meta()?.barrier(STEP_TIMEOUT).await?;
+        self.node.meta()?.barrier(STEP_TIMEOUT).await?;
         for tenant in tenants {
             if self
+                .node
                 .read_meta(|view| tenants::load(view, tenant))?
                 .is_none()
             {
@@ -178,11 +209,12 @@ impl Inner {
         let put = commands.into_iter().map(|(session, command)| async move {
             let home = session.birth_region();
             let group =
-                Self::group_in_region(&self.links()?, session, home).map_err(|_unknown| {
+                group_in_region(&self.node.links()?, session, home).map_err(|_unknown| {
                     let why = format!("this cluster has no region {}", home.get());
                     TryError::from(Refused::Invalid(why))
                 })?;
             match self
+                .proposer
                 .propose_to_group(group, &command, Instant::now() + STEP_TIMEOUT)
                 .await?
             {
@@ -199,8 +231,13 @@ impl Inner {
     }
 
     async fn restore_meta(&self, command: TenantCommand) -> Result<(), TryError> {
-        self.needs_format(command.format())?;
-        match self.meta()?.change(MetaCommand::Tenants(command)).await? {
+        self.node.needs_format(command.format())?;
+        match self
+            .node
+            .meta()?
+            .change(MetaCommand::Tenants(command))
+            .await?
+        {
             MetaOutcome::Refused(why) => Err(Refused::Invalid(why).into()),
             _ => Ok(()),
         }
@@ -208,20 +245,20 @@ impl Inner {
 
     /// Gives a restored tenant the key for its names, unless it has one.
     async fn restore_name_key(&self, tenant: TenantId, form: &Blob) -> Result<(), TryError> {
-        let form = self.keys.always_rewrap_tenant_key(tenant, &form.0);
+        let form = self.node.keys.always_rewrap_tenant_key(tenant, &form.0);
         let next = TenantKeyStep::Next(1, form.map_err(ContentError::from)?);
-        self.meta()?.barrier(STEP_TIMEOUT).await?;
-        let record = self.read_meta(|view| tenants::load(view, tenant))?;
+        self.node.meta()?.barrier(STEP_TIMEOUT).await?;
+        let record = self.node.read_meta(|view| tenants::load(view, tenant))?;
         if record.is_none_or(|record| record.erased.is_some()) {
             // The key of an erased tenant must not enter a log again.
             return Ok(());
         }
-        let group = placement::directory_group(self.ledger_region_of(tenant)?);
+        let group = placement::directory_group(self.regions.ledger_region_of(tenant)?);
         let (next, until) = (
             Command::TenantKey(tenant, next),
             Instant::now() + STEP_TIMEOUT,
         );
-        match self.propose_to_group(group, &next, until).await? {
+        match self.proposer.propose_to_group(group, &next, until).await? {
             // The tenant was erased since.
             Outcome::Done { .. } | Outcome::Rejected(Rejection::Erased) => Ok(()),
             _ => Err(TryError::Unknown),
@@ -229,12 +266,12 @@ impl Inner {
     }
 
     async fn restore_api_key(&self, make: KeyCommand) -> Result<(), TryError> {
-        self.meta()?.barrier(STEP_TIMEOUT).await?;
-        let regions = self.regions_of_keys(make.tenant())?;
+        self.node.meta()?.barrier(STEP_TIMEOUT).await?;
+        let regions = self.regions.regions_of_keys(make.tenant())?;
         let command = Command::ApiKey(make);
         for region in regions {
             let until = Instant::now() + STEP_TIMEOUT;
-            self.change_key_in(region, &command, until).await?;
+            self.api_keys.change_key_in(region, &command, until).await?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bincode::{Decode, Encode};
 use futures::future::{join_all, try_join_all};
 use futures::stream::{self, StreamExt as _};
 use metrics::gauge;
@@ -20,18 +21,25 @@ use model::shard::{
 };
 use model::state::{Key, StateRead as _};
 use model::tenant::Policy;
-use tokio::time::{Instant, sleep};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use crate::Inner;
+use crate::background::Job;
 use crate::content::ContentError;
+use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
-use crate::home_cache::LookupState;
+use crate::homes::{Homes, LocationQuery, LookupState};
+use crate::links::group_in_region;
+use crate::local_node::LocalNode;
+use crate::proposer::Proposer;
+use crate::regions::Regions;
+use crate::replication::Replication;
+use crate::router::Router;
+use crate::router::query::{GroupQuery, Queried};
+use crate::successors::Successors;
 use crate::view::View;
-use crate::wire::{Query, QueryReply};
 use raft::shard::ShardGroup;
 
-/// Between two rounds that deliver conflicts to other regions.
-const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a group has to say where a session lives, or which conflicts it has.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two warnings about conflicts that cannot be delivered.
@@ -62,20 +70,39 @@ fn remote_home(record: Option<&Record>) -> Option<RegionId> {
     }
 }
 
-impl Inner {
+/// Delivers and resolves the versions that were lost with a region.
+pub(crate) struct Conflicts {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    regions: Arc<Regions>,
+    homes: Arc<Homes>,
+    replication: Arc<Replication>,
+    successors: Arc<Successors>,
+    proposer: Arc<Proposer>,
+    /// For each tenant, the number of conflicts that wait for a choice in the shards that this node leads.
+    pub(crate) waiting: Mutex<BTreeMap<TenantId, u64>>,
+}
+
+impl Conflicts {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            homes: Arc::clone(&core.homes),
+            replication: Arc::clone(&core.replication),
+            successors: Arc::clone(&core.successors),
+            proposer: Arc::clone(&core.proposer),
+            waiting: Mutex::default(),
+        }
+    }
+
     /// Delivers conflicts to the regions in which their sessions live, until the service is closed.
     pub(crate) async fn deliver_conflicts(&self) {
         // When a conflict that cannot be delivered was last logged.
         let mut named: Option<Instant> = None;
-        loop {
-            tokio::select! {
-                biased;
-                () = self.closed.cancelled() => return,
-                () = sleep(ROUND_INTERVAL) => {}
-            }
-            if !self.has_other_regions() {
-                continue;
-            }
+        let mut rounds = Job::DeliverConflicts.rounds(&self.node);
+        while rounds.next().await {
             match self.deliver_conflicts_once().await {
                 Ok((waiting, stuck)) => {
                     if let Some((SessionKey { tenant, session }, error)) = stuck
@@ -87,7 +114,7 @@ impl Inner {
                     let all = waiting.values().sum::<u64>();
                     gauge!("psp_conflicts_waiting")
                         .set(f64::from(u32::try_from(all).unwrap_or(u32::MAX)));
-                    *self.failover.conflicts.lock() = waiting;
+                    *self.waiting.lock() = waiting;
                 }
                 Err(error) => {
                     tracing::debug!(%error, "some conflicts are not delivered yet: they are tried again");
@@ -102,7 +129,7 @@ impl Inner {
         &self,
     ) -> Result<(BTreeMap<TenantId, u64>, Option<(SessionKey, TryError)>), TryError> {
         let (mut waiting, mut stuck) = (BTreeMap::new(), None);
-        for group in self.led_shards()? {
+        for group in self.node.led_shards()? {
             let mut next = Some((TenantId(0), SessionId::FIRST, FIRST));
             while let Some(from) = next {
                 let view = View::of(&group)?;
@@ -154,11 +181,11 @@ impl Inner {
         version: Version,
         conflict: Conflict,
     ) -> Result<(), TryError> {
-        let there = Self::group_in_region(&self.links()?, session_key.session, home)?;
+        let there = group_in_region(&self.node.links()?, session_key.session, home)?;
         let key = match view.get(&Key::WrappedKey(session_key.tenant, session_key.session))? {
             Some(form) => {
                 let keys = TenantKeys::load(view, session_key.tenant)?;
-                let key = self.keys.wrap_for_transport(&keys, session_key, &form);
+                let key = self.node.keys.wrap_for_transport(&keys, session_key, &form);
                 key.map_err(ContentError::from)?
             }
             None => Blob::default(),
@@ -173,11 +200,16 @@ impl Inner {
         let command = Command::Replicate(ReplicationStep::Failover(Box::new(step)));
         let deadline = Instant::now() + DELIVERY_TIMEOUT;
         loop {
-            match self.propose_to_group(there, &command, deadline).await? {
+            match self
+                .proposer
+                .propose_to_group(there, &command, deadline)
+                .await?
+            {
                 Outcome::Done { .. } => break,
                 Outcome::Rejected(Rejection::ChunksMissing(_)) => {
                     let chunks = body.as_ref().map_or(&[][..], Body::chunks);
-                    self.send_missing_chunks(view, there, session_key.tenant, chunks, deadline)
+                    self.proposer
+                        .send_missing_chunks(view, there, session_key.tenant, chunks, deadline)
                         .await?;
                 }
                 Outcome::Rejected(Rejection::Invalid(why)) => {
@@ -187,7 +219,8 @@ impl Inner {
             }
         }
         let delivered = FailoverStep::ConflictSent(session_key, version);
-        self.propose_replication_step(group, ReplicationStep::Failover(Box::new(delivered)))
+        self.proposer
+            .propose_replication_step(group, ReplicationStep::Failover(Box::new(delivered)))
             .await
     }
 
@@ -195,16 +228,20 @@ impl Inner {
     async fn home_group(&self, key: SessionKey, deadline: Instant) -> Result<GroupId, TryError> {
         let mut lookup = LookupState::default();
         for _ in 0..MAX_HOPS {
-            let group = self.group_of(&self.links()?, key.session)?;
-            let query = Query::Location(key.tenant, key.session);
+            let group = self.homes.group_of(&self.node.links()?, key.session)?;
+            let query = LocationQuery(key);
             let until = deadline.min(Instant::now() + QUERY_TIMEOUT);
-            match self.query_group(group, query, until).await {
-                Ok(QueryReply::Location(Location::Moved(away))) => {
-                    if !self.home_cache.learn(key.session, away.home, away.epoch) {
-                        return Self::group_in_region(&self.links()?, key.session, away.home);
+            match self.router.query(group, query, until).await {
+                Ok(Location::Moved(away)) => {
+                    if !self
+                        .homes
+                        .home_cache
+                        .learn(key.session, away.home, away.epoch)
+                    {
+                        return group_in_region(&self.node.links()?, key.session, away.home);
                     }
                 }
-                Ok(QueryReply::Location(Location::Deleted(_) | Location::Unknown)) => {
+                Ok(Location::Deleted(_) | Location::Unknown) => {
                     return self.group_with_conflicts(key, group, deadline).await;
                 }
                 Ok(_) => return Ok(group),
@@ -212,7 +249,7 @@ impl Inner {
                     let GroupId::Shard(silent, _) = group else {
                         return Err(error);
                     };
-                    if !self.search(key, silent, &mut lookup).await {
+                    if !self.homes.search(key, silent, &mut lookup).await {
                         return Err(error);
                     }
                 }
@@ -230,19 +267,19 @@ impl Inner {
         asked: GroupId,
         deadline: Instant,
     ) -> Result<GroupId, TryError> {
-        let map = self.meta_state();
+        let map = self.regions.meta_state();
         let serves = |it: &GroupId| match it {
             GroupId::Shard(region, _) => map.region_state(*region).lost.is_none(),
             GroupId::Meta => true,
         };
-        let groups = self.groups_for_session(&self.links()?, key)?.into_iter();
+        let groups = self
+            .regions
+            .groups_for_session(&self.node.links()?, key)?
+            .into_iter();
         let until = deadline.min(Instant::now() + QUERY_TIMEOUT);
         let queries = groups.filter(serves).map(async |group| {
-            let query = Query::Conflicts(key.tenant, key.session);
-            match self.query_group(group, query, until).await? {
-                QueryReply::Conflicts(found) => Ok((!found.is_empty()).then_some(group)),
-                _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-            }
+            let found = self.router.query(group, ConflictsQuery(key), until).await?;
+            Ok::<_, TryError>((!found.is_empty()).then_some(group))
         });
         let (mut found, mut end) = (None, Ok(asked));
         for queried in join_all(queries).await {
@@ -261,11 +298,9 @@ impl Inner {
         deadline: Instant,
     ) -> Result<Vec<ConflictSummary>, TryError> {
         let group = self.home_group(key, deadline).await?;
-        let query = Query::Conflicts(key.tenant, key.session);
-        match self.query_group(group, query, deadline).await? {
-            QueryReply::Conflicts(found) => Ok(found),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
+        self.router
+            .query(group, ConflictsQuery(key), deadline)
+            .await
     }
 
     /// See [`model::service::Sessions::sessions_with_conflicts`].
@@ -274,16 +309,15 @@ impl Inner {
         tenant: TenantId,
         deadline: Instant,
     ) -> Result<Vec<(SessionId, u32)>, TryError> {
-        let shards = self.serving_shards(&self.links()?, tenant)?;
+        let shards = self
+            .successors
+            .serving_shards(&self.node.links()?, tenant)?;
         let queries = shards.into_iter();
         let queries =
-            queries.map(|shard| self.query_group(shard, Query::Conflicting(tenant), deadline));
+            queries.map(|shard| self.router.query(shard, ConflictingQuery(tenant), deadline));
         // A conflict that is not delivered yet may be in two regions.
         let mut all = BTreeMap::new();
-        for queried in try_join_all(queries).await? {
-            let QueryReply::Conflicting(found) = queried else {
-                return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
-            };
+        for found in try_join_all(queries).await? {
             for (session, count) in found {
                 let most = all.entry(session).or_insert(count);
                 *most = count.max(*most);
@@ -304,7 +338,7 @@ impl Inner {
         let GroupId::Shard(home, _) = group else {
             return Err(TryError::NotReady(NotReadyReason::Stale));
         };
-        policy.replication_kind = self.replication_kind(key.tenant)?;
+        policy.replication_kind = self.replication.replication_kind(key.tenant)?;
         let choose = FailoverStep::ResolveConflict {
             session_key: key,
             version: choice.version,
@@ -314,7 +348,11 @@ impl Inner {
             policy,
         };
         let command = Command::Replicate(ReplicationStep::Failover(Box::new(choose)));
-        match self.propose_to_group(group, &command, deadline).await? {
+        match self
+            .proposer
+            .propose_to_group(group, &command, deadline)
+            .await?
+        {
             Outcome::Done { .. } => Ok(()),
             Outcome::Rejected(Rejection::NotFound) => Err(Refused::NoRevision.into()),
             Outcome::Rejected(Rejection::VersionMismatch { current }) => {
@@ -341,4 +379,34 @@ pub(crate) fn conflict_summaries(
         }
     });
     Ok(rows.collect())
+}
+
+/// A session's conflicts.
+#[derive(Encode, Decode)]
+pub(crate) struct ConflictsQuery(pub(crate) SessionKey);
+
+impl GroupQuery for ConflictsQuery {
+    const NUMBER: u8 = 18;
+    const ANSWER_NUMBER: u8 = 16;
+    type Answer = Vec<ConflictSummary>;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        conflict_summaries(&at.view, self.0)
+    }
+}
+
+/// A tenant's sessions that have conflicts, each with their number.
+#[derive(Encode, Decode)]
+pub(crate) struct ConflictingQuery(pub(crate) TenantId);
+
+impl GroupQuery for ConflictingQuery {
+    const NUMBER: u8 = 20;
+    const ANSWER_NUMBER: u8 = 17;
+    type Answer = Vec<(SessionId, u32)>;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        Ok(shard::sessions_with_conflicts(&at.view, self.0, MAX_LIST)?)
+    }
 }

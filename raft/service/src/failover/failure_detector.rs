@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::{FuturesUnordered, StreamExt as _};
+use futures::stream::FuturesUnordered;
 use metrics::gauge;
 use model::id::RegionId;
 use model::meta::{
@@ -19,14 +19,12 @@ use model::meta::{
 };
 use model::service::Refused;
 use model::status::{RegionAction, RegionRequest};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::Instant;
 
-use crate::Inner;
+use super::Failover;
+use crate::background::{Job, Turn, next_ended};
 use crate::error::TryError;
-use crate::failover::ClockRate;
-
-/// Time between two checks of all regions' states, and of this node's own service.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+use crate::leases::ClockRate;
 
 /// Shortest time between two declarations that the same region is lost.
 const DECLARE_INTERVAL: Duration = Duration::from_secs(1);
@@ -123,7 +121,7 @@ impl Renewals {
     }
 }
 
-impl Inner {
+impl Failover {
     /// Watches the state of all regions, and whether this node serves its own without a break, until the service is
     /// closed.
     pub(crate) async fn watch_regions(&self) {
@@ -134,50 +132,36 @@ impl Inner {
     /// [`LEASE_DURATION`](model::meta::LEASE_DURATION) only, so this loop does nothing else that may wait for the meta
     /// group.
     async fn watch_continuity(&self) {
-        loop {
-            tokio::select! {
-                biased;
-                () = self.closed.cancelled() => return,
-                () = sleep(CHECK_INTERVAL) => {}
-            }
-            if self.has_other_regions() {
-                self.maintain_continuity().await;
-            }
+        let mut rounds = Job::WatchContinuity.rounds(&self.node);
+        while rounds.next().await {
+            self.leases.maintain_continuity().await;
         }
     }
 
     /// Updates this node's copy of all regions' states, and declares regions lost that do not renew their leases.
     async fn watch_region_states(&self) {
-        let mut renewals = Renewals::new(self.failover.clock_rate, self.config.region_loss_timeout);
-        let mut meta_service = MetaService::new(self.config.region_loss_timeout);
-        let mut before = self.meta_state();
+        let mut renewals =
+            Renewals::new(self.leases.clock_rate, self.node.config.region_loss_timeout);
+        let mut meta_service = MetaService::new(self.node.config.region_loss_timeout);
+        let mut before = self.regions.meta_state();
         // One declaration at a time for each region: without a leader of the meta group, each waits as long as any
         // change.
         let (mut declared, mut declarations) = (BTreeSet::new(), FuturesUnordered::new());
-        let mut ticks = interval(CHECK_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                biased;
-                () = self.closed.cancelled() => return,
-                Some(region) = declarations.next(), if !declarations.is_empty() => {
-                    declared.remove(&region);
-                    continue;
-                }
-                _ = ticks.tick() => {}
-            }
-            if !self.has_other_regions() {
+        let mut rounds = Job::WatchRegions.rounds(&self.node);
+        while let Some(turn) = rounds.next_or(next_ended(&mut declarations)).await {
+            if let Turn::Event(region) = turn {
+                declared.remove(&region);
                 continue;
             }
-            let Ok(map) = self.read_meta(MetaState::load).map(Arc::new) else {
+            let Ok(map) = self.node.read_meta(MetaState::load).map(Arc::new) else {
                 continue;
             };
             let silent = self.silent_regions(&map, &before, &mut renewals);
-            *self.failover.meta_state.write() = Arc::clone(&map);
+            self.regions.set_meta_state(Arc::clone(&map));
             let of_regions = map.regions.keys().map(|it| map.region_state(*it).renewals);
             let is_renewing = meta_service.has_been_renewing(of_regions.sum());
             before = map;
-            if self.is_edge() || !is_renewing {
+            if self.node.is_edge() || !is_renewing {
                 // A declaration that waits for a quorum would race with the first renewals after the outage.
                 declarations.clear();
                 declared.clear();
@@ -205,15 +189,15 @@ impl Inner {
             if before.is_lost(*region) != standing.lost.is_some() {
                 let (region, lost) = (region.get(), standing.lost.is_some());
                 tracing::warn!(region, lost, "the state of a region has changed");
-                self.clear_tenant_replication();
+                self.replication.clear_tenant_replication();
             }
             if before.region_state(*region).evacuated != standing.evacuated {
-                self.residency_changed.notify_one();
+                self.node.residency_changed.notify_one();
             }
             let label = region.get().to_string();
             gauge!("psp_region_lost", "lost" => label)
                 .set(f64::from(u8::from(standing.lost.is_some())));
-            if *region == self.region || !map.uses_leases || standing.lost.is_some() {
+            if *region == self.node.region || !map.uses_leases || standing.lost.is_some() {
                 renewals.last_renewals.remove(region);
                 continue;
             }
@@ -242,7 +226,7 @@ impl Inner {
         &self,
         request: &RegionRequest,
     ) -> Result<(), TryError> {
-        let map = self.read_meta(MetaState::load)?;
+        let map = self.node.read_meta(MetaState::load)?;
         let mut regions = map.regions.iter();
         let named = regions.find(|(_, record)| record.name == request.region);
         let unknown = || {
@@ -261,7 +245,7 @@ impl Inner {
             },
             RegionAction::Evacuate => RegionCommand::Evacuate(region, true),
             RegionAction::Return => RegionCommand::Evacuate(region, false),
-            RegionAction::Serve if region == self.region => return self.serve_again(),
+            RegionAction::Serve if region == self.node.region => return self.leases.serve_again(),
             RegionAction::Serve => {
                 let why = format!(
                     "only a node of region `{}` can do this: send the request to one of its nodes",
@@ -274,8 +258,13 @@ impl Inner {
     }
 
     /// Changes the state of a region.
-    pub(crate) async fn change_region(&self, command: RegionCommand) -> Result<(), TryError> {
-        match self.meta()?.change(MetaCommand::Region(command)).await? {
+    pub(super) async fn change_region(&self, command: RegionCommand) -> Result<(), TryError> {
+        match self
+            .node
+            .meta()?
+            .change(MetaCommand::Region(command))
+            .await?
+        {
             MetaOutcome::Refused(why) => Err(Refused::Invalid(why).into()),
             _ => Ok(()),
         }

@@ -18,29 +18,24 @@ use model::placement;
 use model::shard::FeedProgress;
 use tokio::time::{Instant, sleep};
 
-use crate::Inner;
-use crate::error::{NotReadyReason, TryError};
+use super::Failover;
+use crate::background::Job;
+use crate::deadline::time_left;
+use crate::error::TryError;
 use crate::view::View;
-use crate::wire::{Query, QueryReply};
 use raft::shard::ShardGroup;
 
-/// Time between two checks whether this region is lost.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long another region has to report its takeover.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Between two checks whether a shard has received what another region took over.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a shard waits for changes before it asks again.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl Inner {
+impl Failover {
     /// Brings this region back whenever it was lost, until the service is closed.
     pub(crate) async fn rejoin(&self) {
-        loop {
-            tokio::select! {
-                biased;
-                () = self.closed.cancelled() => return,
-                () = sleep(CHECK_INTERVAL) => {}
-            }
-            let standing = self.meta_state().region_state(self.region);
+        let mut rounds = Job::Rejoin.rounds(&self.node);
+        while rounds.next().await {
+            let standing = self.regions.meta_state().region_state(self.node.region);
             if let Some(lost) = &standing.lost
                 && let Err(error) = self.try_rejoin(standing.losses, lost).await
             {
@@ -52,7 +47,7 @@ impl Inner {
     /// Lets each shard that this node leads catch up, and then records in the meta group that the shard has returned.
     /// `loss` is the number of the loss among those of this region.
     async fn try_rejoin(&self, loss: u32, lost: &Loss) -> Result<(), TryError> {
-        for group in self.led_shards()? {
+        for group in self.node.led_shards()? {
             let GroupId::Shard(region, shard) = group.id() else {
                 continue;
             };
@@ -81,14 +76,14 @@ impl Inner {
         let GroupId::Shard(own, shard) = group.id() else {
             return Ok(());
         };
-        let map = self.meta_state();
+        let map = self.regions.meta_state();
         // If a successor of this region was lost later, another region has taken over from that one in turn.
         let lost: Vec<_> = map
             .region_states
             .iter()
             .filter(|it| it.1.lost.is_some())
             .collect();
-        let links = self.links()?;
+        let links = self.node.links()?;
         let shards = links.directory.region().1;
         let others = links.directory.regions().into_iter();
         let others = others.filter(|(region, _)| {
@@ -105,7 +100,10 @@ impl Inner {
                     // A region that was lost at that time does not complete a takeover for this region's loss.
                     let had_no_part = **from == own && own_loss.lost_before.contains(&region);
                     let loss = if had_no_part { 0 } else { standing.losses };
-                    upto = self.last_change_after_takeover(there, **from, loss).await?;
+                    upto = self
+                        .successors
+                        .last_change_after_takeover(there, **from, loss)
+                        .await?;
                 }
                 Self::until_received(group, region, other, |it| it.complete_upto >= upto).await?;
             }
@@ -114,7 +112,7 @@ impl Inner {
     }
 
     /// Waits until a shard has received enough of another shard's feed.
-    pub(super) async fn until_received(
+    pub(crate) async fn until_received(
         group: &Arc<dyn ShardGroup>,
         region: RegionId,
         shard: ShardId,
@@ -122,28 +120,9 @@ impl Inner {
     ) -> Result<(), TryError> {
         let until = Instant::now() + CATCH_UP_TIMEOUT;
         while !is_enough(FeedProgress::load(&View::of(group)?, region, shard)?) {
-            Self::time_left(until)?;
-            sleep(CHECK_INTERVAL / 10).await;
+            time_left(until)?;
+            sleep(CHECK_INTERVAL).await;
         }
         Ok(())
-    }
-
-    /// The number of the last change in the feed of the shard `there`, once that shard has completed its takeover from
-    /// the lost region `own`. Fails before. With a `loss` of 0, it need not have taken anything over.
-    pub(super) async fn last_change_after_takeover(
-        &self,
-        there: GroupId,
-        own: RegionId,
-        loss: u32,
-    ) -> Result<u64, TryError> {
-        let query = Query::TakenOver(own);
-        match self
-            .query_group(there, query, Instant::now() + QUERY_TIMEOUT)
-            .await?
-        {
-            QueryReply::TakenOver(taken, changes) if taken.loss >= loss => Ok(changes),
-            QueryReply::TakenOver(..) => Err(TryError::NotReady(NotReadyReason::Moving)),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
     }
 }

@@ -16,18 +16,18 @@ use model::shard::{
     self, Command, FailoverStep, Location, MoveStep, Moved, Record, ReplicationStep,
     SessionTransfer, TakeoverState,
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
-use super::is_taken_over_after;
-use crate::Inner;
+use super::Failover;
+use crate::backfill::read_page;
+use crate::background::Job;
 use crate::error::{NotReadyReason, TryError};
-use crate::replication::read_page;
+use crate::homes::LocationQuery;
+use crate::links::group_in_region;
+use crate::successors::is_taken_over_after;
 use crate::view::View;
-use crate::wire::{Query, QueryReply};
 use raft::shard::ShardGroup;
 
-/// Time between two checks for regions that are lost or back.
-const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a region has to say where a session lives.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// For how long a region that has returned may report its conflicts. Until then, the tombstones that they need are
@@ -77,22 +77,22 @@ const fn relative_location(queried: Location, arrived: Version) -> Location {
     }
 }
 
-impl Inner {
+impl Failover {
     /// Takes over the sessions of lost regions, until the service is closed.
     pub(crate) async fn take_over(&self) {
         // Since when this node has known that a region is lost, or is back.
         let mut known_since: BTreeMap<(RegionId, u32, bool), Instant> = BTreeMap::new();
-        loop {
-            tokio::select! {
-                biased;
-                () = self.closed.cancelled() => return,
-                () = sleep(ROUND_INTERVAL) => {}
-            }
-            let map = self.meta_state();
-            for (region, standing) in map.region_states.iter().filter(|it| *it.0 != self.region) {
+        let mut rounds = Job::TakeOver.rounds(&self.node);
+        while rounds.next().await {
+            let map = self.regions.meta_state();
+            for (region, standing) in map
+                .region_states
+                .iter()
+                .filter(|it| *it.0 != self.node.region)
+            {
                 let known = known_since.entry((*region, standing.losses, standing.lost.is_some()));
                 let known = *known.or_insert_with(Instant::now);
-                let known = self.failover.clock_rate.elapsed_since(known);
+                let known = self.leases.clock_rate.elapsed_since(known);
                 let end = match &standing.lost {
                     Some(lost) => {
                         // An operator's declaration does not wait until the region's lease has ended everywhere. So
@@ -121,11 +121,12 @@ impl Inner {
 
     /// Records in the shards that this node leads that a region is back.
     async fn record_return(&self, region: RegionId, loss: u32) -> Result<(), TryError> {
-        for group in self.led_shards()? {
+        for group in self.node.led_shards()? {
             let taken = TakeoverState::load(&View::of(&group)?, region)?;
             if taken.is_away && taken.loss <= loss {
                 let back = FailoverStep::RegionReturned(region, loss);
-                self.propose_replication_step(&group, ReplicationStep::Failover(Box::new(back)))
+                self.proposer
+                    .propose_replication_step(&group, ReplicationStep::Failover(Box::new(back)))
                     .await?;
             }
         }
@@ -134,7 +135,7 @@ impl Inner {
 
     /// Takes over from a lost region in all shards that this node leads.
     async fn take_over_from(&self, lost_region: &LostRegion<'_>) -> Result<(), TryError> {
-        let (led, mut end) = (self.led_shards()?, Ok(()));
+        let (led, mut end) = (self.node.led_shards()?, Ok(()));
         let caught_up = timeout(
             CATCH_UP_TIMEOUT,
             self.catch_up_with_others(&led, lost_region),
@@ -164,10 +165,10 @@ impl Inner {
         led: &[Arc<dyn ShardGroup>],
         lost_region: &LostRegion<'_>,
     ) -> Result<(), TryError> {
-        let links = self.links()?;
+        let links = self.node.links()?;
         let (own, shards) = links.directory.region();
         let others = links.directory.regions().into_iter();
-        let others = others.filter(|(region, _)| *region != own && !self.is_lost(*region));
+        let others = others.filter(|(region, _)| *region != own && !self.regions.is_lost(*region));
         let others: Vec<_> = others.collect();
         let mut waits = Vec::new();
         for group in led {
@@ -196,6 +197,7 @@ impl Inner {
     ) -> Result<(), TryError> {
         let there = GroupId::Shard(from.0, from.1);
         let upto = self
+            .successors
             .last_change_after_takeover(there, lost_region.region, 0)
             .await?;
         Self::until_received(group, from.0, from.1, |it| it.received_upto >= upto).await
@@ -215,22 +217,27 @@ impl Inner {
             for (key, record) in records {
                 if let Record::Replica(copied) = record
                     && copied.pointer.home == lost_region.region
-                    && self.is_taken_over_from(lost_region.region, copied.live.feed_position)
+                    && self
+                        .regions
+                        .is_taken_over_from(lost_region.region, copied.live.feed_position)
                     && self.wants_takeover(lost_region, key.tenant)?
-                    && self.successor(lost_region, key.tenant)? == Some(self.region)
+                    && self.successor(lost_region, key.tenant)? == Some(self.node.region)
                 {
                     sessions.push(key);
                 }
             }
             if !sessions.is_empty() {
                 count += sessions.len();
-                let promote = lost_region.promote(self.region, sessions);
-                self.propose_replication_step(group, promote).await?;
+                let promote = lost_region.promote(self.node.region, sessions);
+                self.proposer
+                    .propose_replication_step(group, promote)
+                    .await?;
             }
         }
         self.resolve_staged(group, lost_region).await?;
         let done = FailoverStep::TakeoverCompleted(lost_region.region, lost_region.standing.losses);
-        self.propose_replication_step(group, ReplicationStep::Failover(Box::new(done)))
+        self.proposer
+            .propose_replication_step(group, ReplicationStep::Failover(Box::new(done)))
             .await?;
         let region = lost_region.region.get();
         tracing::info!(group = %group.id(), region, count, "the shard has taken over sessions of a lost region");
@@ -245,7 +252,7 @@ impl Inner {
     ) -> Result<bool, TryError> {
         Ok(is_taken_over_after(
             lost_region.lost,
-            self.replication_kind(tenant)?,
+            self.replication.replication_kind(tenant)?,
         ))
     }
 
@@ -255,7 +262,7 @@ impl Inner {
         lost_region: &LostRegion<'_>,
         tenant: TenantId,
     ) -> Result<Option<RegionId>, TryError> {
-        let residency = self.residency_of(tenant)?;
+        let residency = self.replication.residency_of(tenant)?;
         Ok(residency.and_then(|it| {
             lost_region
                 .lost
@@ -273,7 +280,9 @@ impl Inner {
         let mut end = Ok(());
         for (tenant, session, arrival) in arrivals {
             if arrival.from == lost_region.region
-                && self.is_taken_over_from(lost_region.region, arrival.live.feed_position)
+                && self
+                    .regions
+                    .is_taken_over_from(lost_region.region, arrival.live.feed_position)
                 && self.wants_takeover(lost_region, tenant)?
             {
                 let settled = self.resolve_session(
@@ -301,31 +310,31 @@ impl Inner {
         // After the takeover, nothing more is taken over: the session waits until its region returns.
         let taken = TakeoverState::load(&View::of(group)?, lost_region.region)?;
         let is_over = taken.loss >= lost_region.standing.losses;
-        let alone = lost_region.promote(self.region, vec![key]);
-        if successor == self.region {
+        let alone = lost_region.promote(self.node.region, vec![key]);
+        if successor == self.node.region {
             return match is_over {
                 true => Ok(()),
-                false => self.propose_replication_step(group, alone).await,
+                false => self.proposer.propose_replication_step(group, alone).await,
             };
         }
         let epoch = arrival.moving.epoch;
-        let there = Self::group_in_region(&self.links()?, key.session, successor)?;
-        let query = Query::Location(key.tenant, key.session);
+        let there = group_in_region(&self.node.links()?, key.session, successor)?;
+        let query = LocationQuery(key);
         let queried = self
-            .query_group(there, query, Instant::now() + QUERY_TIMEOUT)
+            .router
+            .query(there, query, Instant::now() + QUERY_TIMEOUT)
             .await?;
-        let QueryReply::Location(queried) = queried else {
-            return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
-        };
+
         let step = match relative_location(queried, arrival.live.version) {
             // The successor knows of the move, so the old region had committed it.
-            Location::Moved(away) if (away.home, away.epoch) == (self.region, epoch) => {
+            Location::Moved(away) if (away.home, away.epoch) == (self.node.region, epoch) => {
                 MoveStep::Activate(epoch)
             }
             // The successor still names the lost region. If its takeover is complete, the staged session waits until
             // that region returns. Otherwise this fails, and is tried again.
             Location::Moved(away) if away.home == lost_region.region => {
                 return self
+                    .successors
                     .last_change_after_takeover(
                         there,
                         lost_region.region,
@@ -348,10 +357,11 @@ impl Inner {
             Location::Deleted(_) => MoveStep::Discard(epoch),
             Location::Unknown if is_over => return Ok(()),
             // No other region has the session.
-            Location::Unknown => return self.propose_replication_step(group, alone).await,
+            Location::Unknown => return self.proposer.propose_replication_step(group, alone).await,
         };
         let step = Command::Move(key.tenant, key.session, step);
-        self.propose_accepted(group.id(), step, Instant::now() + QUERY_TIMEOUT)
+        self.proposer
+            .propose_accepted(group.id(), step, Instant::now() + QUERY_TIMEOUT)
             .await
     }
 
@@ -368,7 +378,8 @@ impl Inner {
             epoch,
             location: there,
         };
-        self.propose_replication_step(group, ReplicationStep::Failover(Box::new(forgo)))
+        self.proposer
+            .propose_replication_step(group, ReplicationStep::Failover(Box::new(forgo)))
             .await
     }
 }

@@ -8,18 +8,21 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bincode::{Decode, Encode};
 use futures::future::try_join_all;
-use model::id::{GroupId, SessionId};
+use model::id::{GroupId, SessionId, TenantId};
 use model::limits::MAX_LIST;
 use model::service::{Cursor, ListReply, ListRequest};
 use tokio::time::Instant;
 
 use super::moved::{PageDraft, part_of};
-use super::{Counted, PartRequest, Row, listed};
-use crate::Inner;
-use crate::error::{NotReadyReason, TryError};
-use crate::route::Links;
-use crate::wire::{Query, QueryReply};
+use super::{Counted, Lists, listed};
+use crate::deadline::time_left;
+use crate::error::TryError;
+use crate::links::{Links, group_in_region};
+use crate::local_node::LocalNode;
+use crate::router::query::{GroupQuery, LARGE_QUERY, Queried};
+use crate::wire::payloads::{PartRequest, Row};
 
 /// Rows that a shard is asked for first, if another shard has most of the next sessions.
 const FIRST_ROWS: usize = 16;
@@ -51,7 +54,7 @@ impl Source {
 
 /// A merge that is under way.
 struct Merge<'a> {
-    inner: &'a Inner,
+    lists: &'a Lists,
     links: &'a Links,
     request: &'a ListRequest,
     deadline: Instant,
@@ -62,7 +65,7 @@ struct Merge<'a> {
 
 impl<'a> Merge<'a> {
     fn new(
-        inner: &'a Inner,
+        lists: &'a Lists,
         links: &'a Links,
         request: &'a ListRequest,
         counted: Vec<(GroupId, Counted)>,
@@ -80,12 +83,12 @@ impl<'a> Merge<'a> {
             is_over: counted.live == 0,
         };
         Self {
-            inner,
+            lists,
             links,
             request,
             deadline,
             sources: counted.into_iter().map(source).collect(),
-            scan: inner.config.max_list_records,
+            scan: lists.node.config.max_list_records,
         }
     }
 
@@ -146,11 +149,7 @@ impl<'a> Merge<'a> {
             let part = PartRequest {
                 limit: source.batch.min(wanted),
                 scan: source.records.min(self.scan),
-                ..part_of(
-                    self.request,
-                    source.read_to,
-                    Inner::time_left(self.deadline)?,
-                )
+                ..part_of(self.request, source.read_to, time_left(self.deadline)?)
             };
             source.batch = source.batch.saturating_mul(4);
             source.records = source.records.saturating_mul(4);
@@ -158,7 +157,7 @@ impl<'a> Merge<'a> {
         }
         let parts = asked.iter().map(|(at, part)| {
             let source = &self.sources[*at];
-            self.inner.part(
+            self.lists.part(
                 self.links,
                 source.group,
                 source.counted,
@@ -180,7 +179,7 @@ impl<'a> Merge<'a> {
     /// The shard that probably has most of the sessions after an id, because they were born there.
     fn birth_group(&self, after: Option<SessionId>) -> Option<GroupId> {
         match after {
-            Some(after) => Inner::group_in_region(self.links, after, after.birth_region()).ok(),
+            Some(after) => group_in_region(self.links, after, after.birth_region()).ok(),
             None => self.sources.first().map(|source| source.group),
         }
     }
@@ -197,7 +196,7 @@ impl<'a> Merge<'a> {
     }
 }
 
-impl Inner {
+impl Lists {
     /// A page of a tenant's sessions in these shards.
     pub(super) async fn merged_page(
         &self,
@@ -300,13 +299,40 @@ impl Inner {
         count: usize,
         deadline: Instant,
     ) -> Result<Vec<(Vec<SessionId>, Option<SessionId>)>, TryError> {
-        let queries = groups.iter().copied().map(|group| async move {
-            let query = Query::Ids(request.tenant, after, count);
-            match self.query_group(group, query, deadline).await? {
-                QueryReply::Ids(ids, read_to) => Ok((ids, read_to)),
-                _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-            }
+        let tenant = request.tenant;
+        let queries = groups.iter().map(|group| {
+            self.router.query(
+                *group,
+                IdsQuery {
+                    tenant,
+                    after,
+                    count,
+                },
+                deadline,
+            )
         });
         try_join_all(queries).await
+    }
+}
+
+/// About `count` ids of a tenant's sessions after one, of those that live in the shard or are staged there. Also answers
+/// the last id up to which the shard was searched: `None` if there are no more. Since format 10.
+#[derive(Encode, Decode)]
+pub(crate) struct IdsQuery {
+    pub(crate) tenant: TenantId,
+    pub(crate) after: Option<SessionId>,
+    pub(crate) count: usize,
+}
+
+impl GroupQuery for IdsQuery {
+    const NUMBER: u8 = 24;
+    const ANSWER_NUMBER: u8 = 21;
+    type Answer = (Vec<SessionId>, Option<SessionId>);
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let (tenant, after, count, view) = (self.tenant, self.after, self.count, at.view);
+        let read = move || super::ids(&view, tenant, after, count);
+        Ok(node.worker_threads.run(LARGE_QUERY, read).await??)
     }
 }

@@ -1,7 +1,7 @@
 //! Lists a page of a tenant's sessions.
 //!
 //! First, every shard is brought up to date and counted, all at the same time. In one region, the shards are then read
-//! in order until the page is full ([`Inner::page`]). Over several regions, their parts are merged in order of the
+//! in order until the page is full ([`Lists::page`]). Over several regions, their parts are merged in order of the
 //! sessions' ids (`merge.rs`), because sessions move between regions while they are listed (`moved.rs`).
 //!
 //! The records that are read and the bytes of one shard's part are limited. At a limit, the page ends early and names
@@ -9,56 +9,40 @@
 //!
 //! A list does not show one point in time. Each shard's part does.
 
-mod merge;
+pub(crate) mod merge;
 mod moved;
 mod scan;
 
 pub(super) use scan::ids;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use bincode::{Decode, Encode};
 use futures::future::try_join_all;
-use model::document::Summary;
 use model::format::Format;
-use model::id::{GroupId, NodeId, SessionId, TenantId, Version};
+use model::id::{GroupId, SessionId, TenantId};
 use model::limits::MAX_LIST;
 use model::service::{Cursor, Failure, ListReply, ListRequest, ListedSession};
 use model::shard::{self, IndexToken, ShardHead};
-use model::time::UnixMillis;
 use tokio::time::Instant;
 
-use crate::Inner;
-use crate::client::busy_failure;
+use crate::core_parts::Core;
+use crate::deadline::{deadline_in, time_left};
 use crate::error::{NotReadyReason, TryError};
 use crate::index_tokens::IndexTokenizer;
-use crate::route::{Links, RemoteCallError, Target, retry_pause};
+use crate::leases::Leases;
+use crate::links::{Links, group_in_region};
+use crate::local_node::LocalNode;
+use crate::regions::Regions;
+use crate::replication::Replication;
+use crate::router::Router;
+use crate::successors::Successors;
 use crate::view::View;
+use crate::wire::payloads::{Part, PartRequest, Row};
 use crate::wire::{Reply, Request};
 use raft::shard::ShardGroup;
 
 /// A record that is scanned counts as this many bytes in the size of a job for the worker threads.
 const BYTES_OF_WORK_PER_RECORD: usize = 4096;
-
-/// A request for one shard's part of a page.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(super) struct PartRequest {
-    pub(super) tenant: TenantId,
-    /// The part begins after this session.
-    pub(super) after: Option<SessionId>,
-    /// Matching sessions to skip.
-    pub(super) skip: usize,
-    /// Most rows to return.
-    pub(super) limit: usize,
-    pub(super) tag: Option<String>,
-    pub(super) name: Option<String>,
-    /// The requester can see only sessions with this tag.
-    pub(super) scope: Option<String>,
-    /// Most records to read.
-    pub(super) scan: usize,
-    pub(super) timeout: Duration,
-}
 
 impl PartRequest {
     const fn is_filtered(&self) -> bool {
@@ -71,34 +55,6 @@ impl PartRequest {
         let tags = self.tag.iter().chain(&self.scope);
         name.chain(tags.map(|tag| tokenizer.of_tag(tag))).next()
     }
-}
-
-/// A session in a part.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(super) struct Row {
-    pub(super) session: SessionId,
-    pub(super) version: Version,
-    pub(super) created: UnixMillis,
-    pub(super) updated: UnixMillis,
-    pub(super) expires: Option<UnixMillis>,
-    pub(super) expired: bool,
-    /// Length of the document before compression.
-    pub(super) bytes: u64,
-    pub(super) summary: Summary,
-}
-
-/// One shard's part of a page.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub(super) struct Part {
-    pub(super) rows: Vec<Row>,
-    /// Matching sessions that were skipped.
-    pub(super) skipped: usize,
-    /// Records that were read.
-    pub(super) scanned: usize,
-    /// The last session whose record was read.
-    pub(super) last: Option<SessionId>,
-    /// Whether the shard has more sessions after that one.
-    pub(super) more: bool,
 }
 
 /// How many live sessions a tenant has in a group. `is_local` if the replica on this node was brought up to date for
@@ -126,32 +82,50 @@ const fn cursor(group: GroupId, last: Option<SessionId>) -> Option<Cursor> {
     }
 }
 
-impl Inner {
+/// Lists a tenant's sessions.
+pub(crate) struct Lists {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    regions: Arc<Regions>,
+    leases: Arc<Leases>,
+    replication: Arc<Replication>,
+    successors: Arc<Successors>,
+}
+
+impl Lists {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            leases: Arc::clone(&core.leases),
+            replication: Arc::clone(&core.replication),
+            successors: Arc::clone(&core.successors),
+        }
+    }
+
     /// See [`model::service::Sessions::list`].
-    pub(super) async fn list(&self, request: &ListRequest) -> Result<ListReply, Failure> {
-        let Some(_admitted) = self.client_admission.admit(0) else {
-            self.metrics.refused_busy.increment(1);
-            return Err(busy_failure());
-        };
+    pub(crate) async fn list(&self, request: &ListRequest) -> Result<ListReply, Failure> {
         let begun = Instant::now();
-        let deadline = Self::deadline_in(request.timeout);
+        let deadline = deadline_in(request.timeout);
         let page = self.page(request, deadline).await;
-        self.metrics.list_seconds.record(begun.elapsed());
+        self.node.metrics.list_seconds.record(begun.elapsed());
         page.map_err(|error| error.into_failure(false))
     }
 
     async fn page(&self, request: &ListRequest, deadline: Instant) -> Result<ListReply, TryError> {
-        let links = self.links()?;
-        let all = self.shards_of(&links, request.tenant)?;
-        self.until_taken_over(&links, request.tenant, deadline)
+        let links = self.node.links()?;
+        let all = self.regions.shards_of(&links, request.tenant)?;
+        self.successors
+            .until_taken_over(&links, request.tenant, deadline)
             .await?;
-        let groups = self.serving_shards(&links, request.tenant)?;
+        let groups = self.successors.serving_shards(&links, request.tenant)?;
         let counts = groups
             .iter()
             .map(|group| self.count(&links, *group, request.tenant, deadline));
         let counts = try_join_all(counts).await?;
         // Since this format, every node answers the queries that a merge needs.
-        if has_several_regions(&all) && self.read_meta(Format::load)? >= Format::DROP_CHUNKS {
+        if has_several_regions(&all) && self.node.read_meta(Format::load)? >= Format::DROP_CHUNKS {
             let counted = groups.into_iter().zip(counts).collect();
             return self.merged_page(&links, request, counted, deadline).await;
         }
@@ -169,7 +143,7 @@ impl Inner {
         deadline: Instant,
     ) -> Result<ListReply, TryError> {
         let filtered = request.tag.is_some() || request.name.is_some() || request.scope.is_some();
-        let begin = |after: Cursor| Self::group_in_region(links, after.session, after.region);
+        let begin = |after: Cursor| group_in_region(links, after.session, after.region);
         let first = request.after.map(begin);
         let first = first.transpose()?;
         let mut page = ListReply {
@@ -185,7 +159,7 @@ impl Inner {
         }
         let mut last = request.after;
         let mut skip = request.offset;
-        let mut scan = self.config.max_list_records;
+        let mut scan = self.node.config.max_list_records;
         let limit = request.limit.min(MAX_LIST);
         // The region that the cursor names may be lost by now. Its sessions then live in other regions.
         let from = groups.partition_point(|group| Some(*group) < first);
@@ -207,7 +181,7 @@ impl Inner {
                 scope: request.scope.clone(),
                 // Skipped sessions are not opened, so they do not count towards the limit.
                 scan: scan + if filtered { 0 } else { skip.min(live) },
-                timeout: Self::time_left(deadline)?,
+                timeout: time_left(deadline)?,
             };
             let part = self.part(links, *group, *counted, part, deadline).await?;
             skip -= part.skipped;
@@ -248,7 +222,11 @@ impl Inner {
             }
         }
         let request = |timeout| Request::Count(tenant, timeout);
-        match self.ask_replicas(links, group, request, deadline).await? {
+        match self
+            .router
+            .ask_replicas(links, group, request, deadline)
+            .await?
+        {
             Reply::Counted(live) => Ok(Counted {
                 live,
                 is_local: false,
@@ -258,13 +236,13 @@ impl Inner {
     }
 
     /// Brings a local replica up to date, and counts the tenant's live sessions in it.
-    pub(super) async fn count_here(
+    pub(crate) async fn count_here(
         &self,
         group: &Arc<dyn ShardGroup>,
         tenant: TenantId,
         deadline: Instant,
     ) -> Result<u64, TryError> {
-        let timeout = Self::time_left(deadline)?.min(self.config.barrier_timeout);
+        let timeout = time_left(deadline)?.min(self.node.config.barrier_timeout);
         group.barrier(timeout).await?;
         Ok(shard::live_sessions(&View::of(group)?, tenant)?)
     }
@@ -293,14 +271,18 @@ impl Inner {
                 ..request.clone()
             })
         };
-        match self.ask_replicas(links, group, asked, deadline).await? {
+        match self
+            .router
+            .ask_replicas(links, group, asked, deadline)
+            .await?
+        {
             Reply::Listed(part) => Ok(part),
             _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
         }
     }
 
     /// A part from the replica on this node. The caller has brought the replica up to date.
-    pub(super) async fn part_here(
+    pub(crate) async fn part_here(
         &self,
         group: &Arc<dyn ShardGroup>,
         request: PartRequest,
@@ -311,7 +293,7 @@ impl Inner {
 
     /// The same for sessions that have come from other regions lately. Also returns the ids of sessions that are staged
     /// here, or have left again.
-    pub(super) async fn list_arrived_here(
+    pub(crate) async fn list_arrived_here(
         &self,
         group: &Arc<dyn ShardGroup>,
         request: PartRequest,
@@ -332,9 +314,9 @@ impl Inner {
         let now = group.log_time().max(ShardHead::load(&view)?.log_time);
         let live = shard::live_sessions(&view, request.tenant)?;
         let records = usize::try_from(live).unwrap_or(usize::MAX);
-        let keys = Arc::clone(&self.keys);
-        let (tenant, deadline) = (request.tenant, Self::deadline_in(request.timeout));
-        let notes = self.last_acknowledged(group, tenant)?;
+        let keys = Arc::clone(&self.node.keys);
+        let (tenant, deadline) = (request.tenant, deadline_in(request.timeout));
+        let notes = self.replication.last_acknowledged(group, tenant)?;
         let job = move || {
             let reader = scan::Reader {
                 view: &view,
@@ -346,52 +328,14 @@ impl Inner {
             reader.scan(among)
         };
         let work = records.saturating_mul(BYTES_OF_WORK_PER_RECORD);
-        let scanned = self.worker_threads.run(work, job).await??;
-        self.until_all_acknowledged(group, tenant, &scanned.changes, deadline)
+        let scanned = self.node.worker_threads.run(work, job).await??;
+        self.replication
+            .until_all_acknowledged(group, tenant, &scanned.changes, deadline)
             .await?;
         for change in &scanned.shown_acknowledged {
-            self.may_serve(group.id(), Some(*change))?;
+            self.leases.may_serve(group.id(), Some(*change))?;
         }
         Ok(scanned)
-    }
-
-    /// Asks nodes that have a replica, one after another, until the deadline.
-    pub(super) async fn ask_replicas(
-        &self,
-        links: &Links,
-        group: GroupId,
-        request: impl Fn(Duration) -> Request,
-        deadline: Instant,
-    ) -> Result<Reply, TryError> {
-        let mut avoid: Vec<NodeId> = Vec::new();
-        loop {
-            let node = match self.leader(links, group, &mut avoid)? {
-                Target::Node(node) => node,
-                Target::Local(_) => self.any_other(links, group, &mut avoid)?,
-            };
-            let until = self.try_deadline(deadline, 0);
-            let request = request(Self::time_left(until)?);
-            let error = match self.ask(links, node, group, request, until).await {
-                Ok(reply) => {
-                    if !avoid.is_empty() {
-                        // So that the next request does not try the others again.
-                        self.learn_leader(group, Some(node));
-                    }
-                    return Ok(reply);
-                }
-                Err(RemoteCallError::Failed(error)) if !error.may_retry() => return Err(error),
-                Err(error) => error.into_read_error(),
-            };
-            if let TryError::NotLeader(leader) = error {
-                self.learn_leader(group, leader);
-            }
-            avoid.push(node);
-            let pause = retry_pause();
-            if Instant::now() + pause >= deadline {
-                return Err(error);
-            }
-            tokio::time::sleep(pause).await;
-        }
     }
 }
 

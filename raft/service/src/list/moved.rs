@@ -2,7 +2,7 @@
 //!
 //! Such a session left its old shard before that one was read, for a shard that had been read already. The new shard
 //! knows the session: it is staged there, or was activated there within
-//! [`ARRIVAL_RETENTION`](crate::redirects::ARRIVAL_RETENTION). Each shard is asked for these sessions after all parts
+//! [`ARRIVAL_RETENTION`](crate::moves::redirects::ARRIVAL_RETENTION). Each shard is asked for these sessions after all parts
 //! were read. A session that is not activated, or has left again, is looked for until it is found or has ended.
 
 use std::collections::BTreeMap;
@@ -10,17 +10,19 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use model::id::{GroupId, RegionId, SessionId};
+use model::id::{GroupId, RegionId, SessionId, SessionKey};
 use model::limits::MAX_LIST;
 use model::service::ListRequest;
 use model::shard::Location;
 use tokio::time::{Instant, sleep};
 
-use super::{Part, PartRequest, Row};
-use crate::Inner;
+use super::Lists;
+use crate::deadline::time_left;
 use crate::error::{NotReadyReason, TryError};
-use crate::route::Links;
-use crate::wire::{Query, QueryReply, Reply, Request};
+use crate::homes::LocationQuery;
+use crate::links::{Links, group_in_region};
+use crate::wire::payloads::{Part, PartRequest, Row};
+use crate::wire::{Reply, Request};
 
 /// Sessions that are looked for at a time.
 const CONCURRENT_SEARCHES: usize = 32;
@@ -53,7 +55,7 @@ impl PageDraft {
     }
 }
 
-impl Inner {
+impl Lists {
     /// Adds the sessions to a page that it lacks because they moved meanwhile.
     pub(super) async fn add_moved(
         &self,
@@ -70,7 +72,7 @@ impl Inner {
             let part = PartRequest {
                 limit: most,
                 scan: MAX_RECENT,
-                ..part_of(request, after, Self::time_left(deadline)?)
+                ..part_of(request, after, time_left(deadline)?)
             };
             let arrived = self.arrived_in(links, group, part, deadline).await?;
             Ok::<_, TryError>((group, arrived))
@@ -112,7 +114,7 @@ impl Inner {
         deadline: Instant,
     ) -> Result<(Part, Vec<SessionId>), TryError> {
         if let Some(local) = links.directory.local_replica(group) {
-            let timeout = Self::time_left(deadline)?.min(self.config.barrier_timeout);
+            let timeout = time_left(deadline)?.min(self.node.config.barrier_timeout);
             let here = async {
                 local.barrier(timeout).await?;
                 self.list_arrived_here(&local, part.clone()).await
@@ -128,7 +130,11 @@ impl Inner {
                 ..part.clone()
             })
         };
-        match self.ask_replicas(links, group, asked, deadline).await? {
+        match self
+            .router
+            .ask_replicas(links, group, asked, deadline)
+            .await?
+        {
             Reply::ListedArrived(part, moving) => Ok((part, moving)),
             _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
         }
@@ -144,7 +150,7 @@ impl Inner {
         deadline: Instant,
     ) -> Result<Option<Row>, TryError> {
         loop {
-            let group = Self::group_in_region(links, session, region)?;
+            let group = group_in_region(links, session, region)?;
             match self.location_of(request, session, group, deadline).await? {
                 Location::Here(epoch, _) => {
                     let row = self.row_of(links, request, session, group, deadline);
@@ -162,7 +168,7 @@ impl Inner {
                 Location::Unknown if region == session.birth_region() => return Ok(None),
                 Location::Unknown => region = session.birth_region(),
             }
-            Self::time_left(deadline)?;
+            time_left(deadline)?;
             sleep(QUERY_INTERVAL).await;
         }
     }
@@ -174,11 +180,8 @@ impl Inner {
         group: GroupId,
         deadline: Instant,
     ) -> Result<Location, TryError> {
-        let query = Query::Location(request.tenant, session);
-        match self.query_group(group, query, deadline).await? {
-            QueryReply::Location(known) => Ok(known),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
+        let key = SessionKey::new(request.tenant, session);
+        self.router.query(group, LocationQuery(key), deadline).await
     }
 
     /// A session's row, if the session lives in this shard and matches the request.
@@ -193,7 +196,7 @@ impl Inner {
         let part = PartRequest {
             limit: 1,
             scan: 1,
-            ..part_of(request, session.previous(), Self::time_left(deadline)?)
+            ..part_of(request, session.previous(), time_left(deadline)?)
         };
         let counted = match links.directory.local_replica(group) {
             Some(local) => self.count_here(&local, request.tenant, deadline).await.ok(),

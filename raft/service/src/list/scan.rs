@@ -9,11 +9,11 @@ use model::shard::{self, IndexToken, Live, Record};
 use model::state::{Key, StateError, StateRead};
 use model::time::UnixMillis;
 
-use super::{Part, PartRequest, Row};
 use crate::content::{self, ContentError};
 use crate::index_tokens::IndexTokenizer;
 use crate::keys::KeyRing;
-use crate::replication::AcknowledgedVersion;
+use crate::replication::last_acknowledged::AcknowledgedVersion;
+use crate::wire::payloads::{Part, PartRequest, Row};
 
 /// About the most bytes of summaries in one part. One more row may exceed it.
 const MAX_PART_BYTES: usize = 4 * 1024 * 1024;

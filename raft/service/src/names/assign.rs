@@ -16,12 +16,12 @@ use model::tenant::{Plans, Policy};
 use model::time::UnixMillis;
 use tokio::time::Instant;
 
-use super::bindings::Swap;
-use super::check::{NameAction, NameCheck};
-use crate::Inner;
+use super::Names;
 use crate::error::{NotReadyReason, TryError};
-use crate::keys::random;
+use crate::secret::random;
 use crate::view::View;
+use crate::wire::name_check::{NameAction, NameCheck};
+use crate::wire::payloads::Swap;
 
 /// A binding that says nothing of a session: it is closed, and knows no epoch.
 pub(super) const fn unbound(session: SessionId) -> NameBinding {
@@ -41,7 +41,7 @@ pub(super) fn nothing_changed(failure: Failure) -> Failure {
     }
 }
 
-impl Inner {
+impl Names {
     /// See [`model::service::NamedSessions::give_name`].
     pub(crate) async fn give_name(
         &self,
@@ -50,7 +50,7 @@ impl Inner {
         policy: Policy,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let format = self.needs_format(Format::SESSION_NAMES);
+        let format = self.node.needs_format(Format::SESSION_NAMES);
         format.map_err(|error| error.into_failure(false))?;
         let mut binding = unbound(key.session);
         let mut state = self.inspect(key.tenant, &binding, deadline).await?;
@@ -65,7 +65,7 @@ impl Inner {
                 }
                 NameState::Unnamed(epoch) => {
                     binding.epoch = epoch;
-                    binding.open_until = self.clock.now().plus(NAME_CLAIM_TTL);
+                    binding.open_until = self.node.clock.now().plus(NAME_CLAIM_TTL);
                     false
                 }
                 NameState::Pending | NameState::Ended | NameState::Missing => {
@@ -83,7 +83,7 @@ impl Inner {
                 ..self.empty_write(key, deadline)
             };
             let check = NameCheck::new(NameAction::Give(name.clone()), &binding);
-            match self.write(request, Some(&check)).await {
+            match self.writes.write(request, Some(&check)).await {
                 Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
                 end => return end.map(drop),
             }
@@ -125,7 +125,7 @@ impl Inner {
 
     /// The state of a session, whatever names are bound to it. In a format without names, none has one.
     async fn state_of(&self, key: SessionKey, deadline: Instant) -> Result<NameState, Failure> {
-        match self.needs_format(Format::SESSION_NAMES) {
+        match self.node.needs_format(Format::SESSION_NAMES) {
             Ok(()) => {
                 self.inspect(key.tenant, &unbound(key.session), deadline)
                     .await
@@ -154,7 +154,7 @@ impl Inner {
                 ..self.empty_write(key, deadline)
             };
             let check = NameCheck::new(NameAction::Remove(name), &binding);
-            match self.write(request, Some(&check)).await {
+            match self.writes.write(request, Some(&check)).await {
                 Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
                 end => return end.map(|reply| Some(reply.version)),
             }
@@ -204,7 +204,7 @@ impl Inner {
             tenant: key.tenant,
             session: key.session,
             request: RequestId(random()),
-            not_after: self.clock.now().plus(time),
+            not_after: self.node.clock.now().plus(time),
             op: WriteOp::Put(Blob(Bytes::from_static(b"{}"))),
             if_match: None,
             idempotency: None,
@@ -217,7 +217,7 @@ impl Inner {
     /// The settings for a change of one of a tenant's sessions that no client has asked for.
     fn policy_of(&self, tenant: TenantId) -> Result<Policy, TryError> {
         let query = |view: &View| Ok((tenants::load(view, tenant)?, Plans::load(view)?));
-        let (record, plans) = self.read_meta(query)?;
+        let (record, plans) = self.node.read_meta(query)?;
         Ok(record.map_or_else(Policy::default, |record| Policy {
             version: record.version,
             retention: record.retention(&plans),

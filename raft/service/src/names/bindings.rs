@@ -4,51 +4,39 @@
 
 use std::sync::Arc;
 
-use bincode::{Decode, Encode};
 use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId, TenantId};
 use model::name::SessionName;
 use model::placement;
 use model::service::{Failure, Refused};
 use model::shard::{Command, NameBinding, NameStep, Outcome};
-use raft::shard::ShardGroup;
 use tokio::time::Instant;
 
-use crate::Inner;
+use super::Names;
+use crate::deadline::time_left;
 use crate::error::{NotReadyReason, TryError};
 use crate::index_tokens::IndexTokenizer;
-use crate::route::{Target, retry_pause};
+use crate::retry::retry_after;
+use crate::router::Target;
+use crate::tenant_keys::tenant_keys;
 use crate::view::View;
+use crate::wire::payloads::{BindingRequest, Swap};
 use crate::wire::{Reply, Request};
+use raft::shard::ShardGroup;
 
-/// A request for the binding of a name. The answer is the binding after the request.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct BindingRequest {
-    tenant: TenantId,
-    name: SessionName,
-    swap: Option<Swap>,
-}
-
-/// Replaces a binding, if it is the expected one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub(super) struct Swap {
-    pub(super) expected: Option<NameBinding>,
-    pub(super) new: NameBinding,
-}
-
-impl Inner {
+impl Names {
     /// The region that keeps a tenant's bindings, and the number of its shards.
     pub(super) fn binding_region(&self, tenant: TenantId) -> Result<(RegionId, u16), TryError> {
-        let ledger_region = self.ledger_region_of(tenant)?;
-        let mut regions = self.links()?.directory.regions().into_iter();
+        let ledger_region = self.regions.ledger_region_of(tenant)?;
+        let mut regions = self.node.links()?.directory.regions().into_iter();
         let found = regions.find(|(region, _)| *region == ledger_region);
         found.ok_or(TryError::NotReady(NotReadyReason::Stale))
     }
 
     /// Whether the region that keeps a tenant's bindings is declared lost.
     pub(super) fn are_bindings_lost(&self, tenant: TenantId) -> bool {
-        let region = self.ledger_region_of(tenant);
-        region.is_ok_and(|region| self.is_lost(region))
+        let region = self.regions.ledger_region_of(tenant);
+        region.is_ok_and(|region| self.regions.is_lost(region))
     }
 
     /// The binding of a name, after the swap if there is one. A swap changes no session, so a failure is never
@@ -74,23 +62,19 @@ impl Inner {
         request: &BindingRequest,
         deadline: Instant,
     ) -> Result<Option<NameBinding>, TryError> {
-        self.needs_format(Format::SESSION_NAMES)?;
+        self.node.needs_format(Format::SESSION_NAMES)?;
         let (region, shards) = self.binding_region(request.tenant)?;
         let group = placement::name_group(request.tenant, &request.name, region, shards);
         let mut avoid = Vec::new();
         loop {
-            if self.is_lost(region) {
+            if self.regions.is_lost(region) {
                 return Err(TryError::NotReady(NotReadyReason::NamesLost));
             }
             let error = match self.try_binding(group, request, deadline, &mut avoid).await {
                 Ok(binding) => return Ok(binding),
                 Err(error) => error,
             };
-            let pause = retry_pause();
-            if !error.may_retry() || !self.is_attached() || Instant::now() + pause >= deadline {
-                return Err(error);
-            }
-            tokio::time::sleep(pause).await;
+            retry_after(&self.node, error, deadline).await?;
         }
     }
 
@@ -101,14 +85,16 @@ impl Inner {
         deadline: Instant,
         avoid: &mut Vec<NodeId>,
     ) -> Result<Option<NameBinding>, TryError> {
-        let links = self.links()?;
-        let until = self.try_deadline(deadline, 0);
-        let node = match self.leader(&links, group, avoid)? {
+        let links = self.node.links()?;
+        let until = self.node.try_deadline(deadline, 0);
+        let node = match self.router.leader(&links, group, avoid)? {
             Target::Local(local) => return self.binding_here(&local, request, until).await,
             Target::Node(node) => node,
         };
-        let request = Request::Binding(request.clone(), Self::time_left(until)?);
-        let asked = self.ask_leader(&links, node, group, request, until, avoid);
+        let request = Request::Binding(request.clone(), time_left(until)?);
+        let asked = self
+            .router
+            .ask_leader(&links, node, group, request, until, avoid);
         match asked.await? {
             Reply::Binding(binding) => Ok(binding),
             _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
@@ -125,11 +111,12 @@ impl Inner {
         let tenant = request.tenant;
         if request.swap.is_some() {
             // Creates the key for tokens, if the tenant has none in this shard yet.
-            self.tenant_keys(group, tenant, until).await?;
+            tenant_keys(&self.node.keys, group, tenant, until).await?;
         }
-        let timeout = Self::time_left(until)?.min(self.config.barrier_timeout);
+        let timeout = time_left(until)?.min(self.node.config.barrier_timeout);
         group.barrier(timeout).await?;
-        let Some(tokenizer) = IndexTokenizer::load(&View::of(group)?, &self.keys, tenant)? else {
+        let Some(tokenizer) = IndexTokenizer::load(&View::of(group)?, &self.node.keys, tenant)?
+        else {
             return Ok(None);
         };
         let token = tokenizer.of_unique_name(&request.name);

@@ -5,27 +5,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bincode::{Decode, Encode};
 use futures::future::join_all;
 use model::format::Format;
 use model::id::{GroupId, SessionKey, TenantId};
 use model::placement;
 use model::shard::{self, Command, NameErasure, NameStep, NameToken};
-use raft::shard::ShardGroup;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use crate::Inner;
-use crate::error::{NotReadyReason, TryError};
-use crate::rotate::{PAGE_SIZE, STEP_TIMEOUT};
+use super::Names;
+use crate::background::Job;
+use crate::error::TryError;
+use crate::local_node::LocalNode;
+use crate::router::query::{GroupQuery, Queried};
 use crate::view::View;
-use crate::wire::{Query, QueryReply};
+use raft::shard::ShardGroup;
 
-/// Time from a node's start to its first search for unused bindings, and between two searches.
-const FIRST_SEARCH_DELAY: Duration = Duration::from_hours(1);
-const SEARCH_INTERVAL: Duration = Duration::from_hours(24);
 /// A binding is left alone for this long after it has closed. No write that it permitted takes that long.
 const MIN_AGE: Duration = Duration::from_mins(10);
 
-impl Inner {
+/// Bindings that are read at a time.
+const PAGE_SIZE: usize = 512;
+/// Timeout for the removal of one binding.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Names {
     /// Removes the bindings to an erased session. Returns the groups that had any, each with the number of its erasure,
     /// and those that did not answer, each with the error.
     pub(crate) async fn erase_bindings(
@@ -33,7 +37,7 @@ impl Inner {
         key: SessionKey,
         until: Instant,
     ) -> Result<Vec<(GroupId, Result<u64, TryError>)>, TryError> {
-        if self.read_meta(Format::load)? < Format::SESSION_NAMES {
+        if self.node.read_meta(Format::load)? < Format::SESSION_NAMES {
             return Ok(Vec::new());
         }
         // The erased session no longer says which name it had, so all shards are asked.
@@ -52,15 +56,17 @@ impl Inner {
         until: Instant,
     ) -> Result<Option<u64>, TryError> {
         loop {
-            let query = Query::NameErasure(key);
-            match self.query_group(group, query, until).await? {
-                QueryReply::NameErasure(NameErasure::Unbound) => return Ok(None),
-                QueryReply::NameErasure(NameErasure::Erased(number)) => return Ok(Some(number)),
-                QueryReply::NameErasure(NameErasure::Bound) => {
+            match self
+                .router
+                .query(group, NameErasureQuery(key), until)
+                .await?
+            {
+                NameErasure::Unbound => return Ok(None),
+                NameErasure::Erased(number) => return Ok(Some(number)),
+                NameErasure::Bound => {
                     let erase = Command::Name(key.tenant, NameStep::Erase(key.session));
-                    self.propose_accepted(group, erase, until).await?;
+                    self.proposer.propose_accepted(group, erase, until).await?;
                 }
-                _ => return Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
             }
         }
     }
@@ -68,17 +74,16 @@ impl Inner {
     /// Removes unused bindings from the shards that this node leads, until the service is closed.
     pub(crate) async fn remove_unused_bindings(&self) {
         let searches = async {
-            sleep(FIRST_SEARCH_DELAY).await;
-            loop {
-                for group in self.led_shards().unwrap_or_default() {
+            let mut rounds = Job::RemoveUnusedBindings.rounds(&self.node);
+            while rounds.next().await {
+                for group in self.node.led_shards().unwrap_or_default() {
                     if let Err(error) = self.remove_unused_bindings_of(&group).await {
                         tracing::info!(%error, "some unused bindings of names were not removed yet");
                     }
                 }
-                sleep(SEARCH_INTERVAL).await;
             }
         };
-        self.closed.run_until_cancelled(searches).await;
+        self.node.closed.run_until_cancelled(searches).await;
     }
 
     /// Asks for one session at a time, so that clients do not notice.
@@ -91,8 +96,13 @@ impl Inner {
             let mut page = shard::name_bindings(&View::of(group)?, from.0, from.1, PAGE_SIZE + 1)?;
             let next = page.split_off(page.len().min(PAGE_SIZE)).pop();
             for (tenant, token, binding) in page {
-                let is_old = binding.open_until.plus(MIN_AGE) < self.clock.now();
-                if is_old && !self.knows(SessionKey::new(tenant, binding.session)).await? {
+                let is_old = binding.open_until.plus(MIN_AGE) < self.node.clock.now();
+                if is_old
+                    && !self
+                        .homes
+                        .knows(SessionKey::new(tenant, binding.session))
+                        .await?
+                {
                     let removal = NameStep::Swap {
                         token,
                         expected: Some(binding),
@@ -108,5 +118,20 @@ impl Inner {
             };
             from = (tenant, token);
         }
+    }
+}
+
+/// How far the bindings of names to a session are erased. Since format 11.
+#[derive(Encode, Decode)]
+pub(crate) struct NameErasureQuery(pub(crate) SessionKey);
+
+impl GroupQuery for NameErasureQuery {
+    const NUMBER: u8 = 25;
+    const ANSWER_NUMBER: u8 = 22;
+    type Answer = NameErasure;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        Ok(NameErasure::of(&at.view, self.0)?)
     }
 }

@@ -11,16 +11,16 @@ use model::service::{Failure, NameState, Refused};
 use model::shard::{Location, NameBinding, Predecessor};
 use tokio::time::Instant;
 
+use super::Names;
 use super::assign::nothing_changed;
-use super::bindings::Swap;
-use crate::Inner;
-use crate::home_cache::SEARCH_TIMEOUT;
-use crate::keys::random;
-use crate::wire::{Query, QueryReply};
+use crate::deadline::time_left;
+use crate::homes::{LocationQuery, SEARCH_TIMEOUT};
+use crate::secret::random;
+use crate::wire::payloads::Swap;
 
 /// The state of one request's lookup.
 pub(super) struct NameLookup<'a> {
-    inner: &'a Inner,
+    names: &'a Names,
     tenant: TenantId,
     name: &'a SessionName,
     deadline: Instant,
@@ -32,14 +32,14 @@ pub(super) struct NameLookup<'a> {
 
 impl<'a> NameLookup<'a> {
     pub(super) const fn new(
-        inner: &'a Inner,
+        names: &'a Names,
         tenant: TenantId,
         name: &'a SessionName,
         birth: Option<SessionId>,
         deadline: Instant,
     ) -> Self {
         Self {
-            inner,
+            names,
             tenant,
             name,
             deadline,
@@ -55,7 +55,7 @@ impl<'a> NameLookup<'a> {
 
     /// The first binding to try.
     pub(super) async fn first(&mut self) -> Result<NameBinding, Failure> {
-        if let Some(cached) = self.inner.names.get(self.tenant, self.name)
+        if let Some(cached) = self.names.name_cache.get(self.tenant, self.name)
             && !self.has_ended_in_lost_region(&cached).await
         {
             self.is_cached = true;
@@ -78,7 +78,7 @@ impl<'a> NameLookup<'a> {
         tried: NameBinding,
         state: &NameState,
     ) -> Result<NameBinding, Failure> {
-        Inner::time_left(self.deadline).map_err(|late| late.into_failure(false))?;
+        time_left(self.deadline).map_err(|late| late.into_failure(false))?;
         // The session has the name in a later epoch: it has moved, was taken over, or has come back.
         let renewed = match state {
             NameState::Named(name, epoch) if name == self.name => Some(NameBinding {
@@ -94,7 +94,7 @@ impl<'a> NameLookup<'a> {
         let swap = match (renewed, state) {
             (Some(new), _) => Some(Swap { expected, new }),
             (None, NameState::Pending) => None,
-            (None, _) => self.claim(expected, self.inner.predecessor(&tried, state)),
+            (None, _) => self.claim(expected, self.names.predecessor(&tried, state)),
         };
         self.stored(Some(swap.ok_or(Refused::NotFound)?)).await
     }
@@ -102,34 +102,36 @@ impl<'a> NameLookup<'a> {
     /// Notes that the binding's session has the name.
     pub(super) fn succeeded(&self, binding: NameBinding) {
         // While the bindings are lost, a request may use an epoch that no stored binding confirms. That is not cached.
-        let cached = self.inner.names.get(self.tenant, self.name);
+        let cached = self.names.name_cache.get(self.tenant, self.name);
         if !self.is_cached || cached == Some(binding) {
-            self.inner.names.insert(self.tenant, self.name, binding);
+            self.names
+                .name_cache
+                .insert(self.tenant, self.name, binding);
         }
     }
 
     async fn leave_cache(&mut self, renewed: Option<NameBinding>) -> Result<NameBinding, Failure> {
         let Some(renewed) = renewed else {
-            self.inner.names.remove(self.tenant, self.name);
+            self.names.name_cache.remove(self.tenant, self.name);
             self.is_cached = false;
             return self.stored(self.claim(None, None)).await;
         };
-        if self.inner.are_bindings_lost(self.tenant) {
+        if self.names.are_bindings_lost(self.tenant) {
             // No name is bound anew during the loss, so the session's own name counts.
             return Ok(renewed);
         }
         let stored = self
-            .inner
+            .names
             .binding(self.tenant, self.name, None, self.deadline);
         let stored = stored.await?;
-        self.inner.names.remove(self.tenant, self.name);
+        self.names.name_cache.remove(self.tenant, self.name);
         self.is_cached = false;
         if let Some(stored) = stored.filter(|stored| stored.session == renewed.session) {
             return Ok(stored);
         }
         // The session has come back, and its name may have been bound to another one meanwhile.
         let key = SessionKey::new(self.tenant, renewed.session);
-        let reconciled = self.inner.reconcile_name(key, self.deadline).await;
+        let reconciled = self.names.reconcile_name(key, self.deadline).await;
         reconciled.map_err(nothing_changed)?;
         self.stored(self.claim(None, None)).await
     }
@@ -140,7 +142,7 @@ impl<'a> NameLookup<'a> {
         let new = NameBinding {
             session: SessionId::new(birth.birth_region(), birth.slot(), random()),
             epoch: Version::FIRST.epoch,
-            open_until: self.inner.clock.now().plus(NAME_CLAIM_TTL),
+            open_until: self.names.node.clock.now().plus(NAME_CLAIM_TTL),
             previous,
         };
         Some(Swap { expected, new })
@@ -150,11 +152,11 @@ impl<'a> NameLookup<'a> {
     async fn stored(&self, mut swap: Option<Swap>) -> Result<NameBinding, Failure> {
         loop {
             let stored = self
-                .inner
+                .names
                 .binding(self.tenant, self.name, swap, self.deadline);
             let next = match stored.await? {
                 Some(binding) if self.has_ended_in_lost_region(&binding).await => {
-                    let previous = self.inner.predecessor(&binding, &NameState::Ended);
+                    let previous = self.names.predecessor(&binding, &NameState::Ended);
                     self.claim(Some(binding), previous)
                 }
                 Some(binding) => return Ok(binding),
@@ -169,24 +171,26 @@ impl<'a> NameLookup<'a> {
     /// Whether a binding's session would be asked in a lost region, and the other regions have only its tombstone, of
     /// the binding's epoch or a later one. Without this, the name would stay unusable until that region returns.
     async fn has_ended_in_lost_region(&self, binding: &NameBinding) -> bool {
-        let (inner, session) = (self.inner, binding.session);
-        if !inner.is_home_lost(session) {
+        let (names, session) = (self.names, binding.session);
+        if !names.homes.is_home_lost(session) {
             return false;
         }
         let key = SessionKey::new(self.tenant, session);
-        let groups = inner
+        let groups = names
+            .node
             .links()
-            .and_then(|links| inner.groups_for_session(&links, key));
+            .and_then(|links| names.regions.groups_for_session(&links, key));
         let mut groups = groups.unwrap_or_default();
-        groups
-            .retain(|group| !matches!(group, GroupId::Shard(region, _) if inner.is_lost(*region)));
+        groups.retain(
+            |group| !matches!(group, GroupId::Shard(region, _) if names.regions.is_lost(*region)),
+        );
         let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
-        let query = |group| inner.query_group(group, Query::Location(key.tenant, session), until);
+        let query = |group| names.router.query(group, LocationQuery(key), until);
         let mut has_ended = false;
         for reply in join_all(groups.into_iter().map(query)).await {
             match reply {
-                Ok(QueryReply::Location(Location::Here(..))) => return false,
-                Ok(QueryReply::Location(Location::Deleted(version))) => {
+                Ok(Location::Here(..)) => return false,
+                Ok(Location::Deleted(version)) => {
                     has_ended |= version.is_none_or(|version| version.epoch >= binding.epoch);
                 }
                 _ => {}
@@ -196,7 +200,7 @@ impl<'a> NameLookup<'a> {
     }
 }
 
-impl Inner {
+impl Names {
     /// The predecessor for a binding that replaces `old`, whose session is in this state. A session that never had the
     /// name does not count.
     pub(super) fn predecessor(&self, old: &NameBinding, state: &NameState) -> Option<Predecessor> {
@@ -205,7 +209,7 @@ impl Inner {
         }
         Some(Predecessor {
             session: old.session,
-            replaced: self.clock.now(),
+            replaced: self.node.clock.now(),
         })
     }
 }

@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `bindings.rs` | reads and swaps the binding of a name, in the tenant's ledger region |
 //! | `cache.rs` | the bindings that this node has used |
-//! | `check.rs` | on a session's leader: whether the session is what a binding says |
 //! | `lookup.rs` | one request's way from a name to its session |
 //! | `requests.rs` | writes and reads by name |
 //! | `assign.rs` | names for existing sessions, and for sessions that come back |
@@ -14,17 +13,15 @@
 //! was bound to it. A binding is replaced only when its session can never again have the name in that epoch.
 
 mod assign;
-mod bindings;
+pub(crate) mod bindings;
 mod cache;
-mod check;
-mod cleanup;
+pub(crate) mod cleanup;
 mod lookup;
 mod requests;
 
-pub(crate) use bindings::BindingRequest;
 pub(crate) use cache::NameCache;
-pub(crate) use check::NameCheck;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -33,16 +30,25 @@ use model::name::SessionName;
 use model::service::{Failure, NamedRead, NamedSessions, NamedWrite, ReadReply, WriteReply};
 use model::tenant::Policy;
 
-use crate::{Inner, Service};
+use crate::Service;
+use crate::core_parts::Core;
+use crate::deadline::deadline_in;
+use crate::homes::Homes;
+use crate::local_node::LocalNode;
+use crate::proposer::Proposer;
+use crate::reads::Reads;
+use crate::regions::Regions;
+use crate::router::Router;
+use crate::writes::Writes;
 
 #[async_trait]
 impl NamedSessions for Service {
     async fn write_named(&self, write: NamedWrite) -> Result<WriteReply, Failure> {
-        self.inner.write_named(write).await
+        self.parts.names.write_named(write).await
     }
 
     async fn read_named(&self, read: NamedRead) -> Result<(SessionId, ReadReply), Failure> {
-        self.inner.read_named(read).await
+        self.parts.names.read_named(read).await
     }
 
     async fn resolve(
@@ -51,8 +57,8 @@ impl NamedSessions for Service {
         name: &SessionName,
         timeout: Duration,
     ) -> Result<SessionId, Failure> {
-        let deadline = Inner::deadline_in(timeout);
-        self.inner.resolve(tenant, name, deadline).await
+        let deadline = deadline_in(timeout);
+        self.parts.names.resolve(tenant, name, deadline).await
     }
 
     async fn give_name(
@@ -62,7 +68,37 @@ impl NamedSessions for Service {
         policy: Policy,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let deadline = Inner::deadline_in(timeout);
-        self.inner.give_name(key, name, policy, deadline).await
+        let deadline = deadline_in(timeout);
+        self.parts
+            .names
+            .give_name(key, name, policy, deadline)
+            .await
+    }
+}
+
+/// Finds sessions by name, and binds names to them.
+pub(crate) struct Names {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    regions: Arc<Regions>,
+    homes: Arc<Homes>,
+    proposer: Arc<Proposer>,
+    writes: Arc<Writes>,
+    reads: Arc<Reads>,
+    pub(crate) name_cache: NameCache,
+}
+
+impl Names {
+    pub(crate) fn new(core: &Core, writes: &Arc<Writes>, reads: &Arc<Reads>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            homes: Arc::clone(&core.homes),
+            proposer: Arc::clone(&core.proposer),
+            writes: Arc::clone(writes),
+            reads: Arc::clone(reads),
+            name_cache: NameCache::default(),
+        }
     }
 }

@@ -11,10 +11,11 @@ use model::service::{
 use model::shard::{NameBinding, Predecessor};
 use tokio::time::Instant;
 
+use super::Names;
 use super::assign::{nothing_changed, unbound};
-use super::check::{NameAction, NameCheck};
 use super::lookup::NameLookup;
-use crate::Inner;
+use crate::deadline::deadline_in;
+use crate::wire::name_check::{NameAction, NameCheck};
 
 /// The versions that belong to one session.
 fn versions_of(
@@ -30,7 +31,7 @@ fn confirms(state: &NameState, name: &SessionName, binding: &NameBinding) -> boo
     matches!(state, NameState::Named(own, epoch) if own == name && *epoch == binding.epoch)
 }
 
-impl Inner {
+impl Names {
     /// See [`model::service::NamedSessions::write_named`].
     pub(super) async fn write_named(&self, write: NamedWrite) -> Result<WriteReply, Failure> {
         let NamedWrite { name, request, .. } = &write;
@@ -41,7 +42,7 @@ impl Inner {
         } else {
             (NameAction::Use(name.clone()), None)
         };
-        let deadline = Self::deadline_in(request.not_after.since(self.clock.now()));
+        let deadline = deadline_in(request.not_after.since(self.node.clock.now()));
         let mut lookup = NameLookup::new(self, request.tenant, name, birth, deadline);
         let mut binding = lookup.first().await?;
         let mut tried = None;
@@ -61,7 +62,7 @@ impl Inner {
                 versions.extend(versions_of(&write.if_match, binding.session));
             }
             let check = NameCheck::new(action.clone(), &binding);
-            let state = match self.write(request, Some(&check)).await {
+            let state = match self.writes.write(request, Some(&check)).await {
                 Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
                 end => {
                     if end.as_ref().is_ok_and(|reply| !reply.replayed) {
@@ -82,14 +83,14 @@ impl Inner {
         previous: Predecessor,
         write: &NamedWrite,
     ) -> Result<Option<WriteReply>, Failure> {
-        let is_recent = self.clock.now() <= previous.replaced.plus(IDEMPOTENCY_TTL);
+        let is_recent = self.node.clock.now() <= previous.replaced.plus(IDEMPOTENCY_TTL);
         let previous = previous.session;
         let is_visible = write.only.is_none_or(|only| only == previous);
         if write.request.idempotency.is_none() || !is_recent || !is_visible {
             return Ok(None);
         }
         // A lost region cannot answer. Only a deletion does such harm when it is repeated that it must wait.
-        if write.request.op != WriteOp::Delete && self.is_home_lost(previous) {
+        if write.request.op != WriteOp::Delete && self.homes.is_home_lost(previous) {
             return Ok(None);
         }
         let op = match write.request.op {
@@ -103,7 +104,7 @@ impl Inner {
             ..write.request.clone()
         };
         let check = NameCheck::new(NameAction::Inspect, &unbound(previous));
-        match self.write(request, Some(&check)).await {
+        match self.writes.write(request, Some(&check)).await {
             Err(Failure::Refused(Refused::OutdatedBinding(_))) => Ok(None),
             end => end.map(Some),
         }
@@ -115,7 +116,7 @@ impl Inner {
         read: NamedRead,
     ) -> Result<(SessionId, ReadReply), Failure> {
         let NamedRead { name, request, .. } = &read;
-        let deadline = Self::deadline_in(request.timeout);
+        let deadline = deadline_in(request.timeout);
         let mut lookup = NameLookup::new(self, request.tenant, name, None, deadline);
         let mut binding = lookup.first().await?;
         loop {
@@ -132,7 +133,7 @@ impl Inner {
             };
             let known = versions_of(&read.known, session);
             request.known_versions.extend(known);
-            let reply = self.read(&request).await;
+            let reply = self.reads.read(&request).await;
             let shows_name = match &reply {
                 Ok(ReadReply::Found { stored, .. }) => {
                     stored.version.epoch == binding.epoch
@@ -198,7 +199,7 @@ impl Inner {
     ) -> Result<NameState, Failure> {
         let request = self.empty_write(SessionKey::new(tenant, binding.session), deadline);
         let check = NameCheck::new(NameAction::Inspect, binding);
-        match self.write(request, Some(&check)).await {
+        match self.writes.write(request, Some(&check)).await {
             Err(Failure::Refused(Refused::OutdatedBinding(state))) => Ok(state),
             // No region has such an id.
             Err(Failure::Refused(Refused::NotFound)) => Ok(NameState::Missing),

@@ -18,15 +18,15 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+use super::Replication;
 use super::held_back::HeldBack;
-use super::parts::{feed_position, lives_here};
-use crate::Inner;
+use super::position::{feed_position, lives_here};
 use crate::error::{NotReadyReason, TryError};
 use crate::view::View;
 use raft::shard::ShardGroup;
 
 /// A session, its version, and its position in the feed.
-pub(super) type FeedEntry = (SessionKey, Version, u64);
+pub(crate) type FeedEntry = (SessionKey, Version, u64);
 
 /// A successor that lacks a write for this long does not answer: it is silent.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -73,14 +73,14 @@ struct Waiter {
 
 /// What a region has of a shard.
 #[derive(Default)]
-pub(super) struct AckTracker {
+pub(crate) struct AckTracker {
     state: Mutex<State>,
     /// Notified when a request begins to wait.
-    pub(super) wake: Notify,
+    pub(crate) wake: Notify,
     /// The region did not answer in time, and has taken nothing since.
     pub(super) silent: AtomicBool,
     /// Sessions that the region lacks although it answers.
-    pub(super) held_back: HeldBack,
+    pub(crate) held_back: HeldBack,
 }
 
 enum AckState {
@@ -94,7 +94,7 @@ enum AckState {
 
 impl AckTracker {
     /// A stream begins after this position. Waiting requests ask again.
-    pub(super) fn begin_stream(&self, upto: u64) {
+    pub(crate) fn begin_stream(&self, upto: u64) {
         self.held_back.clear();
         let mut state = self.state.lock();
         (state.upto, state.parts) = (upto, BTreeMap::new());
@@ -106,12 +106,12 @@ impl AckTracker {
     }
 
     /// A part up to this position is under way.
-    pub(super) fn part_started(&self, upto: u64) {
+    pub(crate) fn part_started(&self, upto: u64) {
         self.state.lock().parts.insert(upto, false);
     }
 
     /// These sessions are under way in an expedited part. Further requests for them only wait.
-    pub(super) fn expedited_started(&self, sessions: &[FeedEntry]) {
+    pub(crate) fn expedited_started(&self, sessions: &[FeedEntry]) {
         let known = sessions.iter().map(|(key, version, _)| (*key, *version));
         self.state.lock().expedited.extend(known);
     }
@@ -129,7 +129,7 @@ impl AckTracker {
 
     /// The region has these sessions as they were at these positions. `upto` is the end of their part; `None` for an
     /// expedited one.
-    pub(super) fn acknowledge(&self, upto: Option<u64>, sessions: &[FeedEntry]) {
+    pub(crate) fn acknowledge(&self, upto: Option<u64>, sessions: &[FeedEntry]) {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         if let Some(there) = upto.and_then(|upto| state.parts.get_mut(&upto)) {
@@ -170,14 +170,14 @@ impl AckTracker {
     }
 
     /// Whether the region got a session's change at this position out of order. The sender then skips it.
-    pub(super) fn has_out_of_order(&self, key: SessionKey, number: u64) -> bool {
+    pub(crate) fn has_out_of_order(&self, key: SessionKey, number: u64) -> bool {
         let state = self.state.lock();
         let known = state.out_of_order.get(&key);
         known.is_some_and(|(_, there)| *there == number)
     }
 
     /// The region had all changes at this time, except those that are held back.
-    pub(super) fn set_complete_at(&self, then: Instant) {
+    pub(crate) fn set_complete_at(&self, then: Instant) {
         self.silent.store(false, Ordering::Relaxed);
         if self.held_back.is_empty() {
             self.state.lock().complete_at = Some(then);
@@ -186,7 +186,7 @@ impl AckTracker {
 
     /// The region cannot take this session now. Ends the waiting of all requests for its tenant, so that they ask
     /// again.
-    pub(super) fn hold_back(&self, key: SessionKey, number: u64) {
+    pub(crate) fn hold_back(&self, key: SessionKey, number: u64) {
         self.held_back.add(key.tenant, (number, key.session));
         let mut state = self.state.lock();
         state
@@ -195,7 +195,7 @@ impl AckTracker {
     }
 
     /// How long the region has lacked something, if the feed's last change has this number.
-    pub(super) fn lag(&self, last: u64) -> Duration {
+    pub(crate) fn lag(&self, last: u64) -> Duration {
         let upto = self.complete_upto();
         let mut state = self.state.lock();
         // The time counts from now for a region that has not reported yet.
@@ -207,7 +207,7 @@ impl AckTracker {
     }
 
     /// The region has all changes up to here, except those that are held back.
-    pub(super) fn upto(&self) -> u64 {
+    pub(crate) fn upto(&self) -> u64 {
         self.state.lock().upto
     }
 
@@ -218,11 +218,11 @@ impl AckTracker {
     }
 
     /// The region has all changes up to here: a new stream may continue from there.
-    pub(super) fn complete_upto(&self) -> u64 {
+    pub(crate) fn complete_upto(&self) -> u64 {
         self.held_back.before_first(self.upto())
     }
 
-    pub(super) fn has_waiters(&self) -> bool {
+    pub(crate) fn has_waiters(&self) -> bool {
         let state = self.state.lock();
         let mut all = state.waiting.values().flatten();
         all.any(|it| !it.done.is_closed())
@@ -230,7 +230,7 @@ impl AckTracker {
 
     /// The first session that a request waits for, of those with positions in the feed after `after` and up to `upto`.
     /// Each is returned once.
-    pub(super) fn next_urgent(&self, after: u64, upto: u64) -> Option<SessionKey> {
+    pub(crate) fn next_urgent(&self, after: u64, upto: u64) -> Option<SessionKey> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         loop {
@@ -286,7 +286,7 @@ impl AckTracker {
     }
 }
 
-impl Inner {
+impl Replication {
     /// Waits until a session may be acknowledged or shown as this replica has it. With `geo-sync`, the successor must
     /// have this version, too. In any case, this region must still be allowed to serve the session. This node must lead
     /// the session's shard.
@@ -296,7 +296,7 @@ impl Inner {
         key: SessionKey,
         deadline: Instant,
     ) -> Result<(), TryError> {
-        if !self.has_other_regions() {
+        if !self.node.has_other_regions() {
             return Ok(());
         }
         let Some((change, version)) = feed_position(group, key)? else {
@@ -306,17 +306,14 @@ impl Inner {
         if settings.mode == ReplicationMode::GeoSync
             && !self.successor_has(group, key, deadline).await?
         {
-            self.metrics.copies_degraded.increment(1);
+            self.node.metrics.copies_degraded.increment(1);
             if settings.when_silent == SilentSuccessor::Stop {
                 return Err(TryError::NotReady(NotReadyReason::SuccessorBehind));
             }
-            self.replication
-                .degraded
-                .lock()
-                .insert((group.id(), key.tenant));
+            self.degraded.lock().insert((group.id(), key.tenant));
         }
-        self.replication.last_acknowledged.drop_before(key, version);
-        self.may_serve(group.id(), Some(change))
+        self.last_acknowledged.drop_before(key, version);
+        self.leases.may_serve(group.id(), Some(change))
     }
 
     /// Waits until the successor knows that a session has moved away, if the successor may take over by itself.
@@ -340,7 +337,7 @@ impl Inner {
         // The successor is the session's new home region, so it knows.
         let knows = self.tenant_replication(key.tenant)?.successor == Some(away.home);
         match knows || self.successor_has(group, key, deadline).await? {
-            true => self.may_serve(group.id(), away.change),
+            true => self.leases.may_serve(group.id(), away.change),
             false => Err(TryError::NotReady(NotReadyReason::SuccessorBehind)),
         }
     }
@@ -359,7 +356,7 @@ impl Inner {
         let Some((mut change, version)) = feed_position(group, key)? else {
             return Ok(true);
         };
-        let sent = self.replication.ack_tracker((group.id(), to));
+        let sent = self.ack_tracker((group.id(), to));
         let is_held_back = |number| -> Result<bool, TryError> {
             Ok(sent.held_back.lacks(key.tenant, number) && lives_here(group, key)?)
         };

@@ -7,7 +7,7 @@ use model::id::{RegionId, TenantId};
 use model::shard::{FeedPosition, ShardHead};
 use model::tenant::replication::ReplicationMode;
 
-use crate::Inner;
+use super::Replication;
 use crate::error::{NotReadyReason, TryError};
 use crate::view::View;
 use raft::shard::ShardGroup;
@@ -15,7 +15,7 @@ use raft::shard::ShardGroup;
 /// Most changes that the successor may lack when a session begins to move.
 const MAX_MOVE_LAG: u64 = 1000;
 
-impl Inner {
+impl Replication {
     /// Refuses a move while the successor is behind: no region would serve the session until the successor knows of the
     /// move.
     pub(crate) fn check_may_move(
@@ -30,7 +30,7 @@ impl Inner {
         }
         let successor = self.tenant_replication(tenant)?.successor;
         let successor = successor.ok_or(TryError::NotReady(NotReadyReason::SuccessorBehind))?;
-        let sent = self.replication.ack_tracker((group.id(), successor));
+        let sent = self.ack_tracker((group.id(), successor));
         let last = ShardHead::load(&View::of(group)?)?.changes;
         let is_near = last.saturating_sub(sent.upto()) <= MAX_MOVE_LAG
             && !sent.silent.load(Ordering::Relaxed);
@@ -47,16 +47,16 @@ impl Inner {
         group: &Arc<dyn ShardGroup>,
         tenant: TenantId,
     ) -> Result<(), TryError> {
-        if !self.has_other_regions() {
+        if !self.node.has_other_regions() {
             return Ok(());
         }
         let settings = self.tenant_replication(tenant)?;
         let is_silent = settings.successor.is_none_or(|to| {
-            let sent = self.replication.ack_tracker((group.id(), to));
+            let sent = self.ack_tracker((group.id(), to));
             sent.silent.load(Ordering::Relaxed) || sent.held_back.may_lack(tenant)
         });
         if settings.requires_successor() && is_silent {
-            self.metrics.copies_degraded.increment(1);
+            self.node.metrics.copies_degraded.increment(1);
             return Err(TryError::NotReady(NotReadyReason::SuccessorBehind));
         }
         Ok(())
@@ -65,7 +65,7 @@ impl Inner {
     /// Whether only the leader can decide if a session may be shown, because only the leader tracks what the successor
     /// has.
     pub(crate) fn must_ask_leader(&self, tenant: TenantId) -> Result<bool, TryError> {
-        Ok(self.has_other_regions()
+        Ok(self.node.has_other_regions()
             && self.tenant_replication(tenant)?.mode == ReplicationMode::GeoSync)
     }
 }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Between two tries whether the master key is there.
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Tenants that are tried at a time.
 const MAX_TENANTS_PER_ATTEMPT: usize = 32;
 /// Most tenants that are remembered one by one. Sessions of further tenants are sent and refused each time.
@@ -50,11 +50,11 @@ impl State {
 
 /// What one region lacks of one shard because a master key is missing.
 #[derive(Default)]
-pub(super) struct HeldBack(Mutex<State>);
+pub(crate) struct HeldBack(Mutex<State>);
 
 impl HeldBack {
     /// Records that a session was not delivered.
-    pub(super) fn add(&self, tenant: TenantId, (number, session): HeldSession) {
+    pub(crate) fn add(&self, tenant: TenantId, (number, session): HeldSession) {
         let mut state = self.0.lock();
         state.first = Some(state.first.map_or(number, |first| first.min(number)));
         state.tried.get_or_insert_with(|| (Instant::now(), None));
@@ -75,39 +75,39 @@ impl HeldBack {
     }
 
     /// Clears everything, because a stream begins or this node does not lead any more.
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         *self.0.lock() = State::default();
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.lock().first.is_none()
     }
 
     /// Whether sessions of this tenant are not sent until one that is tried arrives.
-    pub(super) fn is_paused(&self, tenant: TenantId) -> bool {
+    pub(crate) fn is_paused(&self, tenant: TenantId) -> bool {
         self.0.lock().tenants.contains_key(&tenant)
     }
 
     /// Whether the region may lack a session of this tenant.
-    pub(super) fn may_lack(&self, tenant: TenantId) -> bool {
+    pub(crate) fn may_lack(&self, tenant: TenantId) -> bool {
         self.0.lock().first_of(tenant).is_some()
     }
 
     /// Whether the region may lack this tenant's change at a position in the feed.
-    pub(super) fn lacks(&self, tenant: TenantId, number: u64) -> bool {
+    pub(crate) fn lacks(&self, tenant: TenantId, number: u64) -> bool {
         let first = self.0.lock().first_of(tenant);
         first.is_some_and(|first| first <= number)
     }
 
     /// Up to where the region has all changes, if everything up to `upto` was sent.
-    pub(super) fn before_first(&self, upto: u64) -> u64 {
+    pub(crate) fn before_first(&self, upto: u64) -> u64 {
         let first = self.0.lock().first;
         first.map_or(upto, |first| upto.min(first.saturating_sub(1)))
     }
 
     /// The sessions to try now: one of each tenant, in turn. Each comes with the first position that the region lacks
     /// of its tenant.
-    pub(super) fn due_for_retry(&self) -> Vec<(TenantId, HeldSession)> {
+    pub(crate) fn due_for_retry(&self) -> Vec<(TenantId, HeldSession)> {
         let mut state = self.0.lock();
         let Some((_, last)) = state.tried.filter(|(at, _)| at.elapsed() >= RETRY_INTERVAL) else {
             return Vec::new();

@@ -18,8 +18,7 @@ use model::shard::{FeedPosition, Live, Record, RememberedRequests};
 use model::tenant::replication::{ReplicationMode, SilentSuccessor};
 use parking_lot::Mutex;
 
-use super::TenantReplication;
-use crate::Inner;
+use super::{Replication, TenantReplication};
 use crate::error::TryError;
 use crate::view::View;
 use raft::shard::ShardGroup;
@@ -118,7 +117,7 @@ fn version_of(record: Option<&Record>) -> Option<Version> {
     }
 }
 
-impl Inner {
+impl Replication {
     /// Notes the version that clients have seen of a session, before this node proposes a write to it. `is_new` if the
     /// write creates the session.
     pub(crate) fn note_acknowledged(
@@ -127,7 +126,9 @@ impl Inner {
         key: SessionKey,
         is_new: bool,
     ) -> Result<(), TryError> {
-        if !self.has_other_regions() || !self.tenant_replication(key.tenant)?.requires_successor() {
+        if !self.node.has_other_regions()
+            || !self.tenant_replication(key.tenant)?.requires_successor()
+        {
             return Ok(());
         }
         let leadership = (group.id(), group.term());
@@ -147,13 +148,12 @@ impl Inner {
             // An earlier note, if there is one, still has the version that clients have seen.
             None | Some(_) => return Ok(()),
         };
-        self.replication
-            .last_acknowledged
+        self.last_acknowledged
             .add(key, AcknowledgedVersion { leadership, live });
         // An earlier write may have been applied and acknowledged since the record was read.
         let now = Record::load(&View::of(group)?, key.tenant, key.session)?;
         if let Some(now) = version_of(now.as_ref()).filter(|now| Some(*now) != version) {
-            self.replication.last_acknowledged.drop_before(key, now);
+            self.last_acknowledged.drop_before(key, now);
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ impl Inner {
         };
         let successor = self.tenant_replication(key.tenant)?.successor;
         Ok(successor.is_some_and(|to| {
-            let ack_tracker = self.replication.ack_tracker((group.id(), to));
+            let ack_tracker = self.ack_tracker((group.id(), to));
             ack_tracker.has_all(key.tenant, number) || ack_tracker.has_out_of_order(key, number)
         }))
     }
@@ -183,14 +183,13 @@ impl Inner {
         tenant: TenantId,
     ) -> Result<HashMap<SessionId, AcknowledgedVersion>, TryError> {
         let mut found = HashMap::new();
-        if !self.has_other_regions()
+        if !self.node.has_other_regions()
             || !group.is_leader()
             || !self.tenant_replication(tenant)?.requires_successor()
         {
             return Ok(found);
         }
         let notes = self
-            .replication
             .last_acknowledged
             .of_tenant(tenant, group.id(), group.term());
         let view = View::of(group)?;
@@ -202,7 +201,7 @@ impl Inner {
                 // The successor has the newest version by now. This list shows it, so no later list may show an older
                 // one.
                 Some(newest) if self.is_acknowledged(group, key, position)? => {
-                    self.replication.last_acknowledged.drop_before(key, newest);
+                    self.last_acknowledged.drop_before(key, newest);
                 }
                 _ => drop(found.insert(session, note)),
             }

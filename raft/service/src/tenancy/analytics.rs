@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use bincode::{Decode, Encode};
 use model::codec;
 use model::id::{SessionId, SessionKey, TenantId};
-use model::shard::Record;
+use model::shard::{Record, ShardHead};
 use model::state::{Key, StateError, StateRead as _};
 use model::tenant::analytics::SessionAnalytics;
 use model::time::UnixMillis;
 
-use crate::Inner;
 use crate::content::{self, ContentError};
 use crate::error::TryError;
 use crate::keys::KeyRing;
+use crate::local_node::LocalNode;
+use crate::router::query::{GroupQuery, Queried};
 use crate::view::View;
 
 /// Records that are read at a time.
@@ -22,17 +24,20 @@ const MAX_SESSIONS: u64 = 100_000;
 /// Size of the job for the worker threads: large enough to keep it off the threads that serve requests.
 const WORK_BYTES: usize = 1 << 20;
 
-impl Inner {
-    /// Statistics of a tenant's sessions in a view of one shard. `now` is the shard's log time.
-    pub(crate) async fn analytics_here(
-        &self,
-        view: View,
-        tenant: TenantId,
-        now: UnixMillis,
-    ) -> Result<SessionAnalytics, TryError> {
-        let keys = Arc::clone(&self.keys);
+/// Statistics of a tenant's sessions in one shard.
+#[derive(Encode, Decode)]
+pub(crate) struct AnalyticsQuery(pub(crate) TenantId);
+
+impl GroupQuery for AnalyticsQuery {
+    const NUMBER: u8 = 6;
+    type Answer = SessionAnalytics;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let now = at.group.log_time().max(ShardHead::load(&at.view)?.log_time);
+        let (keys, tenant, view) = (Arc::clone(&node.keys), self.0, at.view);
         let analyze = move || analyze(&view, &keys, tenant, now);
-        Ok(self.worker_threads.run(WORK_BYTES, analyze).await??)
+        Ok(node.worker_threads.run(WORK_BYTES, analyze).await??)
     }
 }
 

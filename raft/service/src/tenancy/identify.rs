@@ -12,17 +12,19 @@ use std::time::Duration;
 
 use model::id::{RegionId, TenantId};
 use model::meta::tenants;
-use model::placement;
-use model::state::StateError;
 use model::tenant::service::{Access, KeyLookup};
 use model::tenant::{ApiKey, KeyHash, KeyId, Plans, Retention, Role};
+use model::time::UnixMillis;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
-use crate::Inner;
+use super::remote_keys::RemoteKeyCache;
+use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
+use crate::local_node::LocalNode;
+use crate::regions::Regions;
+use crate::router::Router;
 use crate::view::View;
-use raft::shard::ShardGroup;
 
 /// How long a key's permissions are cached.
 const CACHE_TTL: Duration = Duration::from_millis(100);
@@ -158,22 +160,24 @@ impl Identities {
     }
 }
 
-impl Inner {
-    /// The replica of the region's directory on this node.
-    pub(crate) fn directory(&self) -> Result<Arc<dyn ShardGroup>, TryError> {
-        let local = self
-            .links()?
-            .directory
-            .local_replica(placement::directory_group(self.region));
-        local.ok_or(TryError::NotReady(NotReadyReason::Starting))
-    }
+/// Finds what an API key permits.
+pub(crate) struct Authenticator {
+    pub(super) node: Arc<LocalNode>,
+    pub(super) router: Arc<Router>,
+    pub(super) regions: Arc<Regions>,
+    pub(super) identities: Identities,
+    pub(super) remote_keys: RemoteKeyCache,
+}
 
-    /// Reads this node's copy of the directory's state.
-    pub(super) fn read_directory<T>(
-        &self,
-        query: impl FnOnce(&View) -> Result<T, StateError>,
-    ) -> Result<T, TryError> {
-        Ok(query(&View::of(&self.directory()?)?)?)
+impl Authenticator {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            identities: Identities::default(),
+            remote_keys: RemoteKeyCache::default(),
+        }
     }
 
     /// See [`model::tenant::service::Tenancy::identify`].
@@ -193,7 +197,9 @@ impl Inner {
                 }
             }
         };
-        let over = access.expires.is_some_and(|end| end <= self.clock.now());
+        let over = access
+            .expires
+            .is_some_and(|end| end <= self.node.clock.now());
         if over || self.identities.is_denied(hash) {
             return KeyLookup::Unknown;
         }
@@ -208,7 +214,7 @@ impl Inner {
         }
         let begun = self.identities.generation();
         let query = |view: &View| Ok((tenants::load(view, TenantId::DEFAULT)?, Plans::load(view)?));
-        let Ok((Some(tenant), plans)) = self.read_meta(query) else {
+        let Ok((Some(tenant), plans)) = self.node.read_meta(query) else {
             return Retention::NONE;
         };
         let access = Access {
@@ -222,13 +228,13 @@ impl Inner {
     }
 
     fn directory_age(&self) -> Result<Option<Duration>, TryError> {
-        let staleness = self.directory()?.staleness();
+        let staleness = self.node.directory()?.staleness();
         Ok(self.identities.directory.age(staleness))
     }
 
     /// See [`model::tenant::service::Tenancy::copy_age`].
     pub(super) fn metadata_age(&self) -> Option<Duration> {
-        let staleness = self.meta().ok().and_then(|meta| meta.staleness());
+        let staleness = self.node.meta().ok().and_then(|meta| meta.staleness());
         let meta = self.identities.meta.age(staleness);
         let directory = self.directory_age().ok().flatten();
         Some(meta?.max(directory?))
@@ -241,11 +247,11 @@ impl Inner {
 
     fn look_up(&self, hash: &KeyHash) -> Result<Option<Arc<Access>>, TryError> {
         let age = self.directory_age()?;
-        if age.is_none_or(|age| age > self.config.auth_max_age) {
+        if age.is_none_or(|age| age > self.node.config.auth_max_age) {
             return Err(TryError::NotReady(NotReadyReason::Stale));
         }
-        let key = self.read_directory(|view| ApiKey::load(view, *hash))?;
-        let Some(key) = key.filter(|key| key.is_valid(self.clock.now())) else {
+        let key = self.node.read_directory(|view| ApiKey::load(view, *hash))?;
+        let Some(key) = key.filter(|key| key.is_valid(self.node.clock.now())) else {
             return Ok(None);
         };
         let access = self.access_of(key)?;
@@ -253,7 +259,7 @@ impl Inner {
         // removed.
         let is_here = |access: &Arc<Access>| {
             let residency = access.residency.as_ref();
-            residency.is_none_or(|it| it.allows(self.region))
+            residency.is_none_or(|it| it.allows(self.node.region))
         };
         Ok(access.filter(is_here))
     }
@@ -261,8 +267,15 @@ impl Inner {
     /// What a valid key permits, by this node's copy of tenants and plans.
     pub(super) fn access_of(&self, key: ApiKey) -> Result<Option<Arc<Access>>, TryError> {
         let query = |view: &View| Ok((tenants::load(view, key.tenant)?, Plans::load(view)?));
-        let (tenant, plans) = self.read_meta(query)?;
+        let (tenant, plans) = self.node.read_meta(query)?;
         let access = tenant.and_then(|tenant| Access::of(key, &tenant, &plans));
         Ok(access.map(Arc::new))
+    }
+
+    /// Whether a key's own record shows its end, so that no node has to remember its denial.
+    pub(super) fn has_ended(&self, hash: KeyHash, now: UnixMillis) -> Result<bool, TryError> {
+        let key = self.node.read_directory(|view| ApiKey::load(view, hash))?;
+        // If the key is not known here yet, its record will arrive.
+        Ok(key.is_some_and(|key| !key.is_valid(now)))
     }
 }

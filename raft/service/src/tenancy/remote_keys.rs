@@ -12,6 +12,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use bincode::{Decode, Encode};
 use futures::future::join_all;
 use model::id::{RegionId, TenantId};
 use model::placement;
@@ -22,10 +23,11 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use crate::Inner;
+use super::identify::Authenticator;
 use crate::error::{NotReadyReason, TryError};
+use crate::local_node::LocalNode;
+use crate::router::query::{GroupQuery, Queried};
 use crate::view::View;
-use crate::wire::{Query, QueryReply};
 
 /// A cached record is refreshed after this time.
 const REFRESH_AFTER: Duration = Duration::from_secs(2);
@@ -148,21 +150,21 @@ impl RemoteKeyCache {
     }
 }
 
-impl Inner {
+impl Authenticator {
     /// See [`model::tenant::service::Tenancy::identify_in`].
     pub(super) async fn identify_in(&self, region: RegionId, hash: &KeyHash) -> KeyLookup {
-        let is_there = self.links().is_ok_and(|links| {
+        let is_there = self.node.links().is_ok_and(|links| {
             let mut regions = links.directory.regions().into_iter();
             regions.any(|(there, _)| there == region)
         });
         // A record here that shows the key's end is right: another region may have missed it.
-        let is_over = self.has_ended(*hash, self.clock.now());
-        if region == self.region || !is_there || is_over.unwrap_or(false) {
+        let is_over = self.has_ended(*hash, self.node.clock.now());
+        if region == self.node.region || !is_there || is_over.unwrap_or(false) {
             return KeyLookup::Unknown;
         }
         let begun = self.identities.generation();
         let access = match self.remote_key(region, *hash).await {
-            Ok(Some(key)) if key.is_valid(self.clock.now()) => self.access_of(key),
+            Ok(Some(key)) if key.is_valid(self.node.clock.now()) => self.access_of(key),
             Ok(_) => return KeyLookup::Unknown,
             Err(error) => Err(error),
         };
@@ -196,10 +198,10 @@ impl Inner {
         if let Some(region) = region {
             return self.identify_in(region, &hash).await;
         }
-        let is_here = self.read_directory(|view| ApiKey::load(view, hash));
-        match (is_here, self.ledger_region_of(tenant)) {
+        let is_here = self.node.read_directory(|view| ApiKey::load(view, hash));
+        match (is_here, self.regions.ledger_region_of(tenant)) {
             // The tenant could not use this region yet when the key was created.
-            (Ok(None), Ok(ledger_region)) if ledger_region != self.region => {
+            (Ok(None), Ok(ledger_region)) if ledger_region != self.node.region => {
                 self.identify_in(ledger_region, &hash).await
             }
             _ => self.identify(&hash),
@@ -213,12 +215,14 @@ impl Inner {
         tenant: TenantId,
         id: KeyId,
     ) -> Result<Option<KeyHash>, TryError> {
-        let own = self.read_directory(|view| ApiKey::hash_of(view, tenant, id))?;
+        let own = self
+            .node
+            .read_directory(|view| ApiKey::hash_of(view, tenant, id))?;
         if own.is_some() {
             return Ok(own);
         }
-        let regions = self.regions_of_keys(tenant)?.into_iter();
-        let asked = regions.map(|region| self.query_keys(region, Query::ApiKeys(tenant)));
+        let regions = self.regions.regions_of_keys(tenant)?.into_iter();
+        let asked = regions.map(|region| self.query_keys(region, ApiKeysQuery(tenant)));
         let mut end = Ok(None);
         for keys in join_all(asked).await {
             match keys {
@@ -240,7 +244,7 @@ impl Inner {
         region: RegionId,
         hash: KeyHash,
     ) -> Result<Option<ApiKey>, TryError> {
-        let max_age = self.config.auth_max_age;
+        let max_age = self.node.config.auth_max_age;
         match self.remote_keys.find(&hash, max_age) {
             Found::Fresh(key) => Ok(key),
             Found::Stale(key) => match timeout(REFRESH_TIMEOUT, self.query_key(region, hash)).await
@@ -266,13 +270,13 @@ impl Inner {
     /// Asks the region that the key names, and the others if that one does not answer.
     async fn query_key(&self, region: RegionId, hash: KeyHash) -> Result<Option<ApiKey>, TryError> {
         let asked = Instant::now();
-        let mut keys = match self.query_keys(region, Query::ApiKey(hash)).await {
+        let mut keys = match self.query_keys(region, ApiKeyQuery(hash)).await {
             Ok(keys) => keys,
             Err(error) => {
-                let regions = self.links()?.directory.regions().into_iter();
+                let regions = self.node.links()?.directory.regions().into_iter();
                 let others = regions.map(|(other, _)| other);
-                let others = others.filter(|other| *other != region && *other != self.region);
-                let answers = others.map(|other| self.query_keys(other, Query::ApiKey(hash)));
+                let others = others.filter(|other| *other != region && *other != self.node.region);
+                let answers = others.map(|other| self.query_keys(other, ApiKeyQuery(hash)));
                 let keys = join_all(answers).await.into_iter().flatten().flatten();
                 let keys: Vec<_> = keys.collect();
                 // The others may lack the key because only the region that does not answer has it.
@@ -285,7 +289,7 @@ impl Inner {
         // A revoked record comes first: one region may have missed the revocation.
         keys.sort_by_key(|(_, key)| key.revoked.is_none());
         let key = keys.into_iter().map(|(_, key)| key).next();
-        let key = key.filter(|key| key.is_valid(self.clock.now()));
+        let key = key.filter(|key| key.is_valid(self.node.clock.now()));
         Ok(self.remote_keys.store_answer(hash, key, asked))
     }
 
@@ -293,38 +297,21 @@ impl Inner {
     async fn query_keys(
         &self,
         region: RegionId,
-        query: Query,
+        query: impl GroupQuery<Answer = Vec<(KeyHash, ApiKey)>, Part = LocalNode>,
     ) -> Result<Vec<(KeyHash, ApiKey)>, TryError> {
         let group = placement::directory_group(region);
-        match self
-            .query_group(group, query, Instant::now() + QUERY_TIMEOUT)
-            .await?
-        {
-            QueryReply::ApiKeys(keys) => Ok(keys),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
-    }
-
-    /// The tenant's ledger region: its directory has all of the tenant's keys.
-    pub(crate) fn ledger_region_of(&self, tenant: TenantId) -> Result<RegionId, TryError> {
-        let residency = self.residency(&self.links()?, tenant)?;
-        Ok(residency.map_or(self.region, |it| it.ledger_region))
-    }
-
-    /// Whether this region's directory has the tenant's keys, or at least those that were made since the tenant may use
-    /// the region.
-    pub(super) fn stores_keys_of(&self, tenant: TenantId) -> Result<bool, TryError> {
-        let residency = self.residency(&self.links()?, tenant)?;
-        Ok(residency.is_none_or(|it| it.allows(self.region)))
+        self.router
+            .query(group, query, Instant::now() + QUERY_TIMEOUT)
+            .await
     }
 
     /// All of a tenant's keys. If the region that has them all does not answer, those that are known here.
     pub(super) async fn keys(&self, tenant: TenantId) -> Result<Vec<(KeyHash, ApiKey)>, TryError> {
-        let own = || self.read_directory(|view| api_keys_of(view, tenant));
-        match self.ledger_region_of(tenant)? {
-            ledger_region if ledger_region == self.region => own(),
-            ledger_region => match self.query_keys(ledger_region, Query::ApiKeys(tenant)).await {
-                Err(_) if self.stores_keys_of(tenant)? => own(),
+        let own = || self.node.read_directory(|view| api_keys_of(view, tenant));
+        match self.regions.ledger_region_of(tenant)? {
+            ledger_region if ledger_region == self.node.region => own(),
+            ledger_region => match self.query_keys(ledger_region, ApiKeysQuery(tenant)).await {
+                Err(_) if self.regions.stores_keys_of(tenant)? => own(),
                 keys => keys,
             },
         }
@@ -337,7 +324,7 @@ impl Inner {
         hash: KeyHash,
     ) -> Result<ApiKey, TryError> {
         let keys = self
-            .query_keys(self.ledger_region_of(tenant)?, Query::ApiKey(hash))
+            .query_keys(self.regions.ledger_region_of(tenant)?, ApiKeyQuery(hash))
             .await?;
         let key = keys.into_iter().map(|(_, key)| key).next();
         // The key is made, but that region may not have it yet.
@@ -350,8 +337,8 @@ impl Inner {
         tenant: TenantId,
         hash: KeyHash,
     ) -> Result<ApiKey, TryError> {
-        let own = self.read_directory(|view| ApiKey::load(view, hash))?;
-        match own.filter(|_| self.stores_keys_of(tenant).unwrap_or(false)) {
+        let own = self.node.read_directory(|view| ApiKey::load(view, hash))?;
+        match own.filter(|_| self.regions.stores_keys_of(tenant).unwrap_or(false)) {
             Some(key) => Ok(key),
             None => self.key_in_ledger_region(tenant, hash).await,
         }
@@ -368,6 +355,36 @@ pub(crate) fn api_keys_of(
         keys.extend(ApiKey::load(view, hash)?.map(|key| (hash, key)));
     }
     Ok(keys)
+}
+
+/// An API key, by its hash. The answer has one key or none.
+#[derive(Encode, Decode)]
+pub(crate) struct ApiKeyQuery(pub(crate) KeyHash);
+
+impl GroupQuery for ApiKeyQuery {
+    const NUMBER: u8 = 9;
+    type Answer = Vec<(KeyHash, ApiKey)>;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let key = ApiKey::load(&at.view, self.0)?;
+        Ok(key.into_iter().map(|key| (self.0, key)).collect())
+    }
+}
+
+/// A tenant's API keys.
+#[derive(Encode, Decode)]
+pub(crate) struct ApiKeysQuery(pub(crate) TenantId);
+
+impl GroupQuery for ApiKeysQuery {
+    const NUMBER: u8 = 10;
+    const ANSWER_NUMBER: u8 = 9;
+    type Answer = Vec<(KeyHash, ApiKey)>;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        Ok(api_keys_of(&at.view, self.0)?)
+    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use model::state::StateError;
 use tokio::time::Instant;
 
 use super::CHANGE_TIMEOUT;
-use crate::Inner;
+use super::usage::Usage;
 use crate::error::TryError;
 use crate::view::View;
 
@@ -32,13 +32,13 @@ pub struct UnsentLedger {
     pub last: u64,
 }
 
-impl Inner {
+impl Usage {
     /// See [`crate::Service::unsent_ledgers`].
     pub(crate) fn unsent_ledgers(
         &self,
         after: Option<TenantId>,
     ) -> Result<Vec<UnsentLedger>, TryError> {
-        let links = self.links()?;
+        let links = self.node.links()?;
         let (region, shards) = links.directory.region();
         let mut found = Vec::new();
         for group in placement::shard_groups(region, shards) {
@@ -61,8 +61,8 @@ impl Inner {
         unsent: &UnsentLedger,
         most: usize,
     ) -> Result<Vec<LedgerRecord>, TryError> {
-        let links = self.links()?;
-        let ledger = self.ledger_of(&links, unsent.tenant)?;
+        let links = self.node.links()?;
+        let ledger = self.regions.ledger_of(&links, unsent.tenant)?;
         let local = links.directory.local_replica(ledger);
         let local = local.filter(|local| local.is_leader());
         let local = local.ok_or(TryError::NotLeader(None))?;
@@ -77,9 +77,10 @@ impl Inner {
 
     /// See [`crate::Service::confirm_sent`].
     pub(crate) async fn confirm_sent(&self, tenant: TenantId, number: u64) -> Result<(), TryError> {
-        let ledger = self.ledger_of(&self.links()?, tenant)?;
+        let ledger = self.regions.ledger_of(&self.node.links()?, tenant)?;
         let command = Command::SinkAcknowledged { tenant, number };
-        self.propose_accepted(ledger, command, Instant::now() + CHANGE_TIMEOUT)
+        self.proposer
+            .propose_accepted(ledger, command, Instant::now() + CHANGE_TIMEOUT)
             .await
     }
 }

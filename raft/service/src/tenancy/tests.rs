@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::testing::{AP, EU, FakeRegion, FakeRegions, Fault, US};
-use crate::{Service, ServiceConfig, keys};
+use crate::{Service, ServiceConfig, secret};
 
 fn config() -> ServiceConfig {
     ServiceConfig {
@@ -49,8 +49,8 @@ async fn tenant(region: &FakeRegion, name: &str, plan: &str) -> TenantId {
 fn new_key(tenant: TenantId) -> NewKey {
     NewKey {
         tenant,
-        id: KeyId(keys::random()),
-        hash: KeyHash(keys::random()),
+        id: KeyId(secret::random()),
+        hash: KeyHash(secret::random()),
         name: "a key".to_owned(),
         role: Role::Member,
         member: None,
@@ -73,7 +73,7 @@ fn write(region: &FakeRegion, tenant: TenantId, session: SessionId, op: WriteOp)
     WriteRequest {
         tenant,
         session,
-        request: RequestId(keys::random()),
+        request: RequestId(secret::random()),
         not_after: region.clock.now().plus(Duration::from_secs(20)),
         op,
         if_match: None,
@@ -85,9 +85,9 @@ fn write(region: &FakeRegion, tenant: TenantId, session: SessionId, op: WriteOp)
 }
 
 async fn create(region: &FakeRegion, node: u64, tenant: TenantId) -> SessionId {
-    let bytes: [u8; 2] = keys::random();
+    let bytes: [u8; 2] = secret::random();
     let slot = Slot::wrapping(u16::from_be_bytes(bytes));
-    let session = SessionId::new(region.region(), slot, keys::random());
+    let session = SessionId::new(region.region(), slot, secret::random());
     let op = WriteOp::Create(model::codec::Blob::default());
     let request = write(region, tenant, session, op);
     region.service(node).write(request).await.unwrap();
@@ -169,7 +169,14 @@ async fn a_key_is_refused_everywhere_while_no_log_takes_its_revocation_and_for_g
     region.kill(2);
     until(region.service(1), || !knows(&region, 3, &new.hash)).await;
     assert!(
-        region.service(1).inner.identities.denied().is_empty() || !knows(&region, 1, &new.hash)
+        region
+            .service(1)
+            .parts
+            .authenticator
+            .identities
+            .denied()
+            .is_empty()
+            || !knows(&region, 1, &new.hash)
     );
 }
 
@@ -185,7 +192,7 @@ async fn a_node_that_is_cut_off_for_too_long_accepts_no_key() {
     region.service(1).make_key(new.clone()).await.unwrap();
     let directory = region.group_by_id(placement::directory_group(region.region()));
     directory.lag(NodeId(2), true);
-    region.service(2).inner.identities.clear();
+    region.service(2).parts.authenticator.identities.clear();
     assert!(matches!(
         region.service(2).identify(&new.hash),
         KeyLookup::Stale
@@ -242,7 +249,7 @@ async fn a_limit_of_live_sessions_is_exact_for_concurrent_creates_through_all_no
     for number in 0..60_u64 {
         let region = Arc::clone(&region);
         tasks.spawn(async move {
-            let session = SessionId::new(region.region(), slot_of(tenant), keys::random());
+            let session = SessionId::new(region.region(), slot_of(tenant), secret::random());
             let op = WriteOp::Create(model::codec::Blob::default());
             let mut request = write(&region, tenant, session, op);
             request.policy = Policy {
@@ -362,7 +369,7 @@ async fn a_tagged_key_sees_and_makes_only_what_has_its_tag() {
     let region = region();
     let tenant = tenant(&region, "acme", "payg").await;
     let blob = |text: &'static str| model::codec::Blob(bytes::Bytes::from_static(text.as_bytes()));
-    let session = || SessionId::new(region.region(), Slot::wrapping(5), keys::random());
+    let session = || SessionId::new(region.region(), Slot::wrapping(5), secret::random());
     let scoped = |session, op| WriteRequest {
         tag: Some("prod".to_owned()),
         ..write(&region, tenant, session, op)
@@ -457,7 +464,7 @@ async fn when_a_days_calls_are_given_out_other_nodes_give_up_their_allowance() {
 async fn the_operators_audit_log_is_one_for_all_regions() {
     let regions = FakeRegions::new([1.0; 3]);
     let act = AuditEvent {
-        id: keys::random(),
+        id: secret::random(),
         actor: "the operator".to_owned(),
         action: "plan.put".to_owned(),
         target: "gold".to_owned(),

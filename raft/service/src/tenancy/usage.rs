@@ -4,7 +4,9 @@
 //! shows all usage that was acknowledged before.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
+use bincode::{Decode, Encode};
 use futures::future::{join_all, try_join_all};
 use model::calendar::{Day, Month};
 use model::format::Format;
@@ -16,23 +18,61 @@ use model::shard::{
     LedgerRecord, MonthTotal, Outcome, Rejection, Report,
 };
 use model::tenant::analytics::SessionAnalytics;
-use model::tenant::service::{CallGrant, DayUsage};
+use model::tenant::service::{CallGrant, DayUsage, HeldCalls};
 use tokio::time::Instant;
 
 use super::CHANGE_TIMEOUT;
-use crate::Inner;
-use crate::error::{NotReadyReason, TryError};
-use crate::wire::{NodeRequest, Query, QueryReply};
+use super::analytics::AnalyticsQuery;
+use super::identify::Authenticator;
+use super::usage_queries::{
+    AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, MonthQuery,
+    RecordsQuery, UnbookedQuery,
+};
+use crate::activations::Activations;
+use crate::core_parts::Core;
+use crate::error::TryError;
+use crate::homes::Homes;
+use crate::local_node::LocalNode;
+use crate::proposer::Proposer;
+use crate::regions::Regions;
+use crate::router::Router;
+use crate::router::query::NodeRequest;
 
 /// Most records in one answer.
 const MAX_RECORDS: usize = 1000;
 
-impl Inner {
+/// Books and reads tenants' usage and audit logs.
+pub(crate) struct Usage {
+    pub(super) node: Arc<LocalNode>,
+    pub(super) router: Arc<Router>,
+    pub(super) regions: Arc<Regions>,
+    pub(super) homes: Arc<Homes>,
+    pub(super) activations: Arc<Activations>,
+    pub(super) proposer: Arc<Proposer>,
+    pub(super) authenticator: Arc<Authenticator>,
+    /// The gateway's granted calls of tenants with a daily limit.
+    pub(crate) allowances: OnceLock<Arc<dyn HeldCalls>>,
+}
+
+impl Usage {
+    pub(crate) fn new(core: &Core, authenticator: &Arc<Authenticator>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            homes: Arc::clone(&core.homes),
+            activations: Arc::clone(&core.activations),
+            proposer: Arc::clone(&core.proposer),
+            authenticator: Arc::clone(authenticator),
+            allowances: OnceLock::new(),
+        }
+    }
+
     /// The group of a tenant's ledger, and the groups that have its sessions.
     fn ledger_and_shards(&self, tenant: TenantId) -> Result<(GroupId, Vec<GroupId>), TryError> {
-        let links = self.links()?;
-        let ledger = self.ledger_of(&links, tenant)?;
-        Ok((ledger, self.shards_of(&links, tenant)?))
+        let links = self.node.links()?;
+        let ledger = self.regions.ledger_of(&links, tenant)?;
+        Ok((ledger, self.regions.shards_of(&links, tenant)?))
     }
 
     /// Brings everything unbooked of a tenant into its ledger, and returns the ledger's group.
@@ -52,10 +92,10 @@ impl Inner {
         deadline: Instant,
     ) -> Result<(), TryError> {
         loop {
-            let query = Query::Unbooked(tenant);
-            let QueryReply::Unbooked(rows) = self.query_group(shard, query, deadline).await? else {
-                return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
-            };
+            let rows = self
+                .router
+                .query(shard, UnbookedQuery(tenant), deadline)
+                .await?;
             let last = rows.len() < MAX_BOOKED_ACTIVATIONS;
             self.book(shard, rows, deadline).await?;
             if last {
@@ -71,13 +111,9 @@ impl Inner {
     ) -> Result<MonthTotal, TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let ledger = self.book_all(tenant, deadline).await?;
-        match self
-            .query_group(ledger, Query::Month(tenant, month), deadline)
-            .await?
-        {
-            QueryReply::Month(total) => Ok(total),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
+        self.router
+            .query(ledger, MonthQuery { tenant, month }, deadline)
+            .await
     }
 
     pub(super) async fn records(
@@ -88,11 +124,18 @@ impl Inner {
     ) -> Result<(Vec<LedgerRecord>, LedgerHead), TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let ledger = self.book_all(tenant, deadline).await?;
-        let query = Query::Records(tenant, after, limit.min(MAX_RECORDS));
-        match self.query_group(ledger, query, deadline).await? {
-            QueryReply::Records(records, head) => Ok((records, head)),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
+        let limit = limit.min(MAX_RECORDS);
+        self.router
+            .query(
+                ledger,
+                RecordsQuery {
+                    tenant,
+                    after,
+                    limit,
+                },
+                deadline,
+            )
+            .await
     }
 
     /// See [`model::tenant::service::Tenancy::daily_figures`].
@@ -104,16 +147,11 @@ impl Inner {
     ) -> Result<Vec<DayUsage>, TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let (_, shards) = self.ledger_and_shards(tenant)?;
-        let queries = shards
-            .into_iter()
-            .map(|shard| self.query_group(shard, Query::Days(tenant, (from, to)), deadline));
-        let mut of_shards = Vec::new();
-        for queried in try_join_all(queries).await? {
-            let QueryReply::Days(days) = queried else {
-                return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
-            };
-            of_shards.push(days);
-        }
+        let queries = shards.into_iter().map(|shard| {
+            self.router
+                .query(shard, DaysQuery { tenant, from, to }, deadline)
+        });
+        let of_shards = try_join_all(queries).await?;
         Ok(sum_of_shards(&of_shards, from))
     }
 
@@ -132,6 +170,7 @@ impl Inner {
             text,
         };
         match self
+            .proposer
             .propose_to_group(ledger, &correct, Instant::now() + CHANGE_TIMEOUT)
             .await?
         {
@@ -146,6 +185,7 @@ impl Inner {
         let (ledger, _) = self.ledger_and_shards(tenant)?;
         let command = Command::Audit(tenant, act);
         match self
+            .proposer
             .propose_to_group(ledger, &command, Instant::now() + CHANGE_TIMEOUT)
             .await?
         {
@@ -163,36 +203,34 @@ impl Inner {
         limit: usize,
     ) -> Result<(Vec<AuditRecord>, LedgerHead), TryError> {
         let (ledger, _) = self.ledger_and_shards(tenant)?;
-        let query = Query::Audit(tenant, after, limit.min(MAX_RECORDS));
-        match self
-            .query_group(ledger, query, Instant::now() + CHANGE_TIMEOUT)
-            .await?
-        {
-            QueryReply::Audit(records, head) => Ok((records, head)),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
+        let limit = limit.min(MAX_RECORDS);
+        let query = AuditQuery {
+            tenant,
+            after,
+            limit,
+        };
+        self.router
+            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
+            .await
     }
 
     /// See [`model::tenant::service::Tenancy::removed_audit_records`].
     pub(super) async fn audit_ended(&self, tenant: TenantId) -> Result<LedgerHead, TryError> {
-        if self.read_meta(Format::load)? < Format::BOUNDED_AUDIT_LOGS {
+        if self.node.read_meta(Format::load)? < Format::BOUNDED_AUDIT_LOGS {
             return Ok(LedgerHead::default());
         }
         let (ledger, _) = self.ledger_and_shards(tenant)?;
-        let query = Query::AuditRemoved(tenant);
-        match self
-            .query_group(ledger, query, Instant::now() + CHANGE_TIMEOUT)
-            .await?
-        {
-            QueryReply::AuditRemoved(ended) => Ok(ended),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
+        let query = AuditRemovedQuery(tenant);
+        self.router
+            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
+            .await
     }
 
     pub(super) async fn report(&self, report: Report) -> Result<(), TryError> {
         let (ledger, _) = self.ledger_and_shards(report.tenant)?;
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        self.propose_accepted(ledger, Command::ReportCalls(report), deadline)
+        self.proposer
+            .propose_accepted(ledger, Command::ReportCalls(report), deadline)
             .await
     }
 
@@ -204,14 +242,10 @@ impl Inner {
         to: Day,
     ) -> Result<Vec<(Day, CallCounts)>, TryError> {
         let (ledger, _) = self.ledger_and_shards(tenant)?;
-        let query = Query::Calls(tenant, (from, to));
-        match self
-            .query_group(ledger, query, Instant::now() + CHANGE_TIMEOUT)
-            .await?
-        {
-            QueryReply::Calls(days) => Ok(days),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
+        let query = CallsQuery { tenant, from, to };
+        self.router
+            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
+            .await
     }
 
     /// See [`model::tenant::service::Tenancy::failed_minutes`].
@@ -221,14 +255,10 @@ impl Inner {
         month: Month,
     ) -> Result<Vec<(u32, u64, u64)>, TryError> {
         let (ledger, _) = self.ledger_and_shards(tenant)?;
-        let query = Query::BadMinutes(tenant, month);
-        match self
-            .query_group(ledger, query, Instant::now() + CHANGE_TIMEOUT)
-            .await?
-        {
-            QueryReply::BadMinutes(minutes) => Ok(minutes),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
+        let query = BadMinutesQuery { tenant, month };
+        self.router
+            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
+            .await
     }
 
     pub(super) async fn analytics(&self, tenant: TenantId) -> Result<SessionAnalytics, TryError> {
@@ -236,12 +266,9 @@ impl Inner {
         let (_, shards) = self.ledger_and_shards(tenant)?;
         let queries = shards
             .into_iter()
-            .map(|shard| self.query_group(shard, Query::Analytics(tenant), deadline));
+            .map(|shard| self.router.query(shard, AnalyticsQuery(tenant), deadline));
         let mut whole = SessionAnalytics::default();
-        for queried in try_join_all(queries).await? {
-            let QueryReply::Analytics(part) = queried else {
-                return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
-            };
+        for part in try_join_all(queries).await? {
             whole = whole.merge(&part);
         }
         Ok(whole)
@@ -250,7 +277,7 @@ impl Inner {
     /// See [`model::tenant::service::Tenancy::grant_calls`]. `limit` is the tenant's limit of calls in a day.
     pub(super) async fn allow(&self, tenant: TenantId, limit: u32) -> Result<CallGrant, TryError> {
         let (ledger, _) = self.ledger_and_shards(tenant)?;
-        let links = self.links()?;
+        let links = self.node.links()?;
         let (me, nodes) = (links.directory.me(), links.directory.nodes());
         let ask = CallRequest {
             tenant,
@@ -259,6 +286,7 @@ impl Inner {
         };
         let allow = Command::GrantCalls(ask);
         let outcome = self
+            .proposer
             .propose_to_group(ledger, &allow, Instant::now() + CHANGE_TIMEOUT)
             .await?;
         let Outcome::CallsGranted(mut allowed) = outcome else {
@@ -267,8 +295,11 @@ impl Inner {
         if allowed.granted == 0 {
             // The day's calls are all granted. Other nodes may hold some that they do not need.
             let others = nodes.into_iter().filter(|node| *node != me);
-            let give =
-                |node| self.request_node(node, NodeRequest::ReleaseCalls(tenant, allowed.day));
+            let release = ReleaseCalls {
+                tenant,
+                day: allowed.day,
+            };
+            let give = |node| self.router.request_node(node, &release);
             let given = join_all(others.map(give)).await;
             let given = given.into_iter().flatten();
             allowed.granted = given.fold(0, u32::saturating_add);
@@ -301,4 +332,21 @@ fn sum_of_shards(of_shards: &[Vec<(Day, DailyFigures)>], from: Day) -> Vec<DayUs
     }
     let usage = |(day, figures)| DayUsage { day, figures };
     days.into_iter().map(usage).collect()
+}
+
+/// Gives up the node's unused calls of a tenant for this day. Answers the number of calls.
+#[derive(Encode, Decode)]
+pub(crate) struct ReleaseCalls {
+    pub(crate) tenant: TenantId,
+    pub(crate) day: Day,
+}
+
+impl NodeRequest for ReleaseCalls {
+    const NUMBER: u8 = 2;
+    type Part = Usage;
+
+    async fn answer(&self, usage: &Usage) -> Result<u32, TryError> {
+        let holder = usage.allowances.get();
+        Ok(holder.map_or(0, |holder| holder.take(self.tenant, self.day)))
+    }
 }

@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use model::id::{SessionId, TenantId};
 
-use crate::keys::{KEY_BYTES, KeyRing, MasterKey, Secret, open_secret};
+use crate::keys::{KeyRing, MasterKey, open_secret};
 use crate::seal::{Kind, OVERHEAD_BYTES, Owner, key_id};
+use crate::secret::{KEY_BYTES, Secret};
 
 /// The length of a wrapped key.
 const FORM_BYTES: usize = KEY_BYTES + OVERHEAD_BYTES;

@@ -40,7 +40,7 @@ pub struct FakeClock {
 }
 
 impl FakeClock {
-    const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             moved: AtomicU64::new(1_800_000_000_000),
             runs_since: None,

@@ -36,12 +36,12 @@ async fn exported(
 #[tokio::test(start_paused = true)]
 async fn an_export_has_the_new_regions_of_moved_sessions_and_single_sessions_on_request() {
     let regions = FakeRegions::new([1.0; 3]);
-    let session = SessionId::new(EU, Slot::wrapping(5), keys::random());
-    let unknown = SessionId::new(EU, Slot::wrapping(5), keys::random());
+    let session = SessionId::new(EU, Slot::wrapping(5), secret::random());
+    let unknown = SessionId::new(EU, Slot::wrapping(5), secret::random());
     let request = WriteRequest {
         tenant: TENANT,
         session,
-        request: RequestId(keys::random()),
+        request: RequestId(secret::random()),
         not_after: regions.clock.now().plus(Duration::from_secs(20)),
         op: WriteOp::Create(blob("{}")),
         if_match: None,

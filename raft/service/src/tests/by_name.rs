@@ -319,7 +319,12 @@ async fn a_restricted_key_reaches_no_other_session_by_name() {
         ..named_read()
     };
     region.service(2).read_named(hidden).await.unwrap_err();
-    let cached = region.service(2).inner.names.get(TENANT, &github());
+    let cached = region
+        .service(2)
+        .parts
+        .names
+        .name_cache
+        .get(TENANT, &github());
     assert!(cached.is_some(), "other callers still need the binding");
 }
 
@@ -344,9 +349,10 @@ async fn only_old_bindings_without_a_session_are_removed() {
     service.write_named(refused).await.unwrap_err();
     for (pause, left) in [(Duration::ZERO, 2), (Duration::from_hours(1), 1)] {
         region.clock.advance(pause);
-        for group in service.inner.led_shards().unwrap() {
+        for group in service.parts.core.node.led_shards().unwrap() {
             service
-                .inner
+                .parts
+                .names
                 .remove_unused_bindings_of(&group)
                 .await
                 .unwrap();

@@ -27,7 +27,7 @@ use model::tenant::Policy;
 use model::time::Clock;
 
 use crate::testing::FakeRegion;
-use crate::{ServiceConfig, keys};
+use crate::{ServiceConfig, secret};
 
 const TENANT: TenantId = TenantId::DEFAULT;
 
@@ -66,14 +66,14 @@ fn new_session(region: &FakeRegion) -> SessionId {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let next = NEXT.fetch_add(1, Ordering::Relaxed);
     let slot = Slot::wrapping(u16::try_from(next * 997 % 16_384).unwrap());
-    SessionId::new(region.region(), slot, keys::random())
+    SessionId::new(region.region(), slot, secret::random())
 }
 
 fn write(region: &FakeRegion, session: SessionId, op: WriteOp) -> WriteRequest {
     WriteRequest {
         tenant: TENANT,
         session,
-        request: RequestId(keys::random()),
+        request: RequestId(secret::random()),
         not_after: region.clock.now().plus(Duration::from_secs(20)),
         op,
         if_match: None,

@@ -30,8 +30,8 @@ async fn bank(regions: &FakeRegions) -> TenantId {
 fn key_of_member(tenant: TenantId) -> NewKey {
     NewKey {
         tenant,
-        id: KeyId(keys::random()),
-        hash: KeyHash(keys::random()),
+        id: KeyId(secret::random()),
+        hash: KeyHash(secret::random()),
         name: KEY.to_owned(),
         role: Role::Owner,
         member: Some(MEMBER.to_owned()),
@@ -187,7 +187,7 @@ async fn the_key_of_names_is_wrapped_anew_with_all_others() {
     };
     assert!(is_under(1));
     let keys = [(1, [42; 32]), (2, [43; 32])].map(|(id, key)| MasterKey::new(id, key));
-    service.inner.keys.replace_file_keys(keys.into());
+    service.parts.core.node.keys.replace_file_keys(keys.into());
     service.use_master_key(2).await.unwrap();
     run_background_until(&region, || is_under(2)).await;
     let shown = service.tenant(tenant).await.unwrap().unwrap();

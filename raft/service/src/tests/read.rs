@@ -179,7 +179,7 @@ async fn damage_is_never_served_and_another_replica_is_asked() {
     };
     damage(2);
     assert!(read(&region, 2, session).await.is_ok());
-    region.service(1).inner.cache.clear();
+    region.service(1).parts.core.documents.cache.clear();
     damage(1);
     for node in 1..=2 {
         let end = read(&region, node, session).await.map(|_| ());

@@ -23,7 +23,7 @@ async fn a_key_for_a_tag_learns_nothing_of_a_session_that_has_left_it() {
     put(&region, session, r#"{"name":"secret","tags":[]}"#)
         .await
         .unwrap();
-    first.request = RequestId(keys::random());
+    first.request = RequestId(secret::random());
     let again = region.service(1).write(first).await.unwrap();
     assert!(again.replayed && again.stored.is_none());
     let none = Err(Failure::Refused(Refused::NotFound));

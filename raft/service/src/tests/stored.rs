@@ -119,7 +119,7 @@ async fn a_retry_of_what_was_stored_is_answered_although_there_is_no_more_room()
         .fault(Fault::SlowAnswer(Duration::from_millis(200)));
     let service = region.service(1);
     let second = async {
-        let other = SessionId::new(region.region(), session.slot(), keys::random());
+        let other = SessionId::new(region.region(), session.slot(), secret::random());
         service.write(keyed(other)).await
     };
     let (one, two) = tokio::join!(service.write(keyed(session)), second);

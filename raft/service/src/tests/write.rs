@@ -193,8 +193,8 @@ async fn an_idempotency_key_gives_the_first_answer_again_also_where_it_would_be_
     let first = service.write(create.clone()).await.unwrap();
     // A gateway does the same for a retry: it makes another id in the same slot, and another request id.
     let birth = create.session;
-    create.session = SessionId::new(birth.birth_region(), birth.slot(), keys::random());
-    create.request = RequestId(keys::random());
+    create.session = SessionId::new(birth.birth_region(), birth.slot(), secret::random());
+    create.request = RequestId(secret::random());
     let second = service.write(create.clone()).await.unwrap();
     assert_eq!((second.session, second.replayed), (first.session, true));
     assert_eq!(second.stored.unwrap().session, first.session);
@@ -209,14 +209,14 @@ async fn an_idempotency_key_gives_the_first_answer_again_also_where_it_would_be_
         service.write(put.clone()).await.unwrap().version,
         version(2)
     );
-    put.request = RequestId(keys::random());
+    put.request = RequestId(secret::random());
     let again = service.write(put).await.unwrap();
     assert_eq!((again.version, again.replayed), (version(2), true));
 
     let mut delete = write(&region, first.session, WriteOp::Delete);
     delete.idempotency = tag(3, 1);
     service.write(delete.clone()).await.unwrap();
-    delete.request = RequestId(keys::random());
+    delete.request = RequestId(secret::random());
     assert!(service.write(delete).await.unwrap().replayed);
 }
 
@@ -320,7 +320,7 @@ async fn a_clean_that_is_repeated_reports_what_it_did() {
 #[tokio::test]
 async fn a_node_refuses_requests_beyond_its_limits_at_once() {
     let config = ServiceConfig {
-        max_requests: 1,
+        max_request_bytes: 1024,
         max_waiters: 0,
         ..config()
     };

@@ -11,13 +11,13 @@ use tokio::time::Instant;
 
 use super::hub::{Notification, Subscription};
 use super::{ACKNOWLEDGE_TIMEOUT, Next, Watched, pause_after};
-use crate::Inner;
 use crate::cache::DecryptedDocument;
 use crate::content::{self, ContentError};
+use crate::deadline::time_left;
 use crate::error::TryError;
-use crate::home_cache::find_live;
+use crate::homes::find_live;
 use crate::keys::SealingKey;
-use crate::propose::stored_session;
+use crate::shard_writer::propose::stored_session;
 use crate::view::{View, job_size};
 use raft::shard::ShardGroup;
 
@@ -47,10 +47,10 @@ impl Local {
         deadline: Instant,
     ) -> Result<Self, TryError> {
         let group = replica.id();
-        let inner = Arc::clone(&watched.inner);
+        let watches = Arc::clone(&watched.watches);
         // Before the state is read, so that the queue has all later changes.
-        let subscription = inner.hub.subscribe(group, watched.session_key());
-        let timeout = Inner::time_left(deadline)?.min(inner.config.barrier_timeout);
+        let subscription = watches.hub.subscribe(group, watched.session_key());
+        let timeout = time_left(deadline)?.min(watches.node.config.barrier_timeout);
         replica.barrier(timeout).await?;
         let view = View::of(&replica)?;
         let record = Record::load(&view, watched.tenant, watched.session)?;
@@ -59,7 +59,8 @@ impl Local {
         if let Some(at) = live.expires.filter(|at| *at <= now) {
             return Err(Refused::Expired { at }.into());
         }
-        inner
+        watches
+            .replication
             .until_acknowledged(&replica, watched.session_key(), deadline)
             .await?;
         let current = live.version;
@@ -74,7 +75,10 @@ impl Local {
         match from {
             None => watched.last_version = current,
             Some(from) if from == current => watched.last_version = from,
-            Some(from) => match inner.hub.since(group, watched.session_key(), from, current) {
+            Some(from) => match watches
+                .hub
+                .since(group, watched.session_key(), from, current)
+            {
                 Some(events) if from < current => local.backlog = events,
                 _ => local.reload = true,
             },
@@ -85,7 +89,7 @@ impl Local {
     /// The next change to send. Cancel safe: if it is dropped while it waits, nothing is lost, or a resync follows.
     pub(super) async fn next(&mut self, watched: &mut Watched) -> Next {
         loop {
-            let links = watched.inner.links();
+            let links = watched.watches.node.links();
             let replica = links.and_then(|links| {
                 let local = links.directory.local_replica(self.group);
                 local.ok_or(TryError::NotLeader(None))
@@ -177,8 +181,8 @@ impl Local {
         watched: &mut Watched,
         replica: &Arc<dyn ShardGroup>,
     ) -> Result<Option<Next>, TryError> {
-        let inner = Arc::clone(&watched.inner);
-        replica.barrier(inner.config.barrier_timeout).await?;
+        let watches = Arc::clone(&watched.watches);
+        replica.barrier(watches.node.config.barrier_timeout).await?;
         let view = View::of(replica)?;
         until_acknowledged(watched, replica).await?;
         let record = Record::load(&view, watched.tenant, watched.session)?;
@@ -206,7 +210,10 @@ impl Local {
             }
             return Ok(None);
         }
-        let plain = inner.open(&view, watched.session_key(), &live).await?;
+        let plain = watches
+            .documents
+            .open(&view, watched.session_key(), &live)
+            .await?;
         // If the session has expired, the next round sends that.
         self.reload = is_over;
         Ok(Some(updated(watched, &live, &plain, true)))
@@ -220,14 +227,14 @@ impl Local {
         live: &Live,
         body: &Body,
     ) -> Result<Arc<DecryptedDocument>, OpenError> {
-        let (inner, session_key) = (&watched.inner, watched.session_key());
-        if let Some(plain) = inner.cache.get(&session_key, live.version) {
+        let (watches, session_key) = (&watched.watches, watched.session_key());
+        if let Some(plain) = watches.documents.cache.get(&session_key, live.version) {
             return Ok(plain);
         }
         let view = View::of(replica).map_err(OpenError::Try)?;
         let key = match &self.key {
             Some(key) => key.clone(),
-            None => content::load_key(&view, &inner.keys, session_key)?,
+            None => content::load_key(&view, &watches.node.keys, session_key)?,
         };
         self.key = Some(key.clone());
         let body = body.clone();
@@ -235,12 +242,16 @@ impl Local {
             let sections = content::open_body(&view, &key, session_key, &body)?;
             Ok(DecryptedDocument { key, sections })
         };
-        let opened = inner
+        let opened = watches
+            .node
             .worker_threads
             .run(job_size(live.plain_bytes), job)
             .await;
         let plain = Arc::new(opened.map_err(OpenError::Try)??);
-        inner.cache.insert(session_key, live.version, &plain);
+        watches
+            .documents
+            .cache
+            .insert(session_key, live.version, &plain);
         Ok(plain)
     }
 }
@@ -251,9 +262,11 @@ async fn until_acknowledged(
     replica: &Arc<dyn ShardGroup>,
 ) -> Result<(), TryError> {
     let deadline = Instant::now() + ACKNOWLEDGE_TIMEOUT;
-    let acknowledged = watched
-        .inner
-        .until_acknowledged(replica, watched.session_key(), deadline);
+    let acknowledged =
+        watched
+            .watches
+            .replication
+            .until_acknowledged(replica, watched.session_key(), deadline);
     acknowledged.await
 }
 
@@ -278,7 +291,7 @@ impl From<ContentError> for OpenError {
 fn updated(watched: &mut Watched, live: &Live, plain: &DecryptedDocument, resync: bool) -> Next {
     watched.last_version = live.version;
     if resync {
-        watched.inner.metrics.resyncs.increment(1);
+        watched.watches.node.metrics.resyncs.increment(1);
     }
     Next::Change(WatchEvent::Updated {
         stored: Box::new(stored_session(watched.session, live, plain)),

@@ -2,7 +2,7 @@
 //!
 //! On a node with a replica, the changes that the replica applies feed the watch. It begins with the recent history, or
 //! with the current document, marked `resync`, if the history is not complete. A change is sent once it is acknowledged
-//! (`acknowledged.rs`). If a watcher is slow, its queue is reduced to the newest version, and that version is marked
+//! (`replication/`). If a watcher is slow, its queue is reduced to the newest version, and that version is marked
 //! `resync`, too.
 //!
 //! On a node without a replica, a watch asks a node that has one, four times a second. That is enough for a region that
@@ -26,17 +26,23 @@ use std::time::Duration;
 use futures::stream;
 use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::service::{Failure, WatchEvent};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::Inner;
-use crate::client::busy_failure;
+use crate::admission::busy_failure;
+use crate::core_parts::Core;
+use crate::documents::Documents;
 use crate::error::{NotReadyReason, TryError};
-use crate::home_cache::LookupState;
-use crate::route::retry_pause;
-
+use crate::homes::{Homes, LookupState};
+use crate::local_node::LocalNode;
+use crate::reads::Reads;
+use crate::replication::Replication;
+use crate::retry::retry_after;
 use local::Local;
 use poll::Poll;
+
+/// Concurrent polls for watches whose sessions have no replica on this node.
+const MAX_POLLS: usize = 64;
 
 /// How long an applied change may take to be acknowledged. After that, the watch reads the current document.
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +51,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The watched session, and what the watcher has received.
 struct Watched {
-    inner: Arc<Inner>,
+    watches: Arc<Watches>,
     tenant: TenantId,
     session: SessionId,
     /// The last version that the watcher has.
@@ -61,13 +67,13 @@ impl Watched {
 
 /// Counts as one of this node's watches, whose number is limited, until it is dropped.
 struct WatcherPermit {
-    inner: Arc<Inner>,
+    watches: Arc<Watches>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Drop for WatcherPermit {
     fn drop(&mut self) {
-        self.inner.metrics.watchers.decrement(1);
+        self.watches.node.metrics.watchers.decrement(1);
     }
 }
 
@@ -94,25 +100,55 @@ struct Watch {
     ended: bool,
 }
 
-impl Inner {
+/// Sends the changes of sessions to their watchers.
+pub(crate) struct Watches {
+    node: Arc<LocalNode>,
+    homes: Arc<Homes>,
+    replication: Arc<Replication>,
+    documents: Arc<Documents>,
+    reads: Arc<Reads>,
+    pub(crate) hub: Hub,
+    watchers: Arc<Semaphore>,
+    polls: Semaphore,
+}
+
+impl Watches {
+    pub(crate) fn new(core: &Core, reads: &Arc<Reads>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            homes: Arc::clone(&core.homes),
+            replication: Arc::clone(&core.replication),
+            documents: Arc::clone(&core.documents),
+            reads: Arc::clone(reads),
+            hub: Hub::new(
+                core.node.config.history_bytes,
+                core.node.config.watcher_queue,
+            ),
+            watchers: Arc::new(Semaphore::new(
+                core.node.config.max_watchers.min(Semaphore::MAX_PERMITS),
+            )),
+            polls: Semaphore::new(MAX_POLLS),
+        }
+    }
+
     /// See [`model::service::Sessions::watch`].
-    pub(super) async fn watch(
+    pub(crate) async fn watch(
         self: &Arc<Self>,
         tenant: TenantId,
         session: SessionId,
         from: Option<Version>,
     ) -> Result<model::service::Watch, Failure> {
         let Ok(permit) = Arc::clone(&self.watchers).try_acquire_owned() else {
-            self.metrics.refused_busy.increment(1);
+            self.node.metrics.refused_busy.increment(1);
             return Err(busy_failure());
         };
-        self.metrics.watchers.increment(1);
+        self.node.metrics.watchers.increment(1);
         let place = WatcherPermit {
-            inner: Arc::clone(self),
+            watches: Arc::clone(self),
             _permit: permit,
         };
         let mut watched = Watched {
-            inner: Arc::clone(self),
+            watches: Arc::clone(self),
             tenant,
             session,
             last_version: from.unwrap_or(Version {
@@ -124,19 +160,16 @@ impl Inner {
         let deadline = Instant::now() + START_TIMEOUT;
         let mut lookup = LookupState::default();
         let source = loop {
+            self.homes.begin_try(session, &mut lookup);
             let error = match begin(&mut watched, from, deadline).await {
                 Ok(source) => break source,
                 Err(error) => error,
             };
-            if self.is_redirected(session, &error, &mut lookup) {
+            if self.homes.is_redirected(session, &error, &mut lookup) {
                 continue;
             }
-            let pause = retry_pause();
-            let again = error.may_retry() && watched.inner.is_attached();
-            if !again || Instant::now() + pause >= deadline {
-                return Err(error.into_failure(false));
-            }
-            tokio::time::sleep(pause).await;
+            let retried = retry_after(&self.node, error, deadline).await;
+            retried.map_err(|error| error.into_failure(false))?;
         };
         let after = from.unwrap_or(watched.last_version);
         let watch = Watch {
@@ -157,8 +190,8 @@ async fn begin(
     from: Option<Version>,
     deadline: Instant,
 ) -> Result<Source, TryError> {
-    let links = watched.inner.links()?;
-    let group = watched.inner.group_of(&links, watched.session)?;
+    let links = watched.watches.node.links()?;
+    let group = watched.watches.homes.group_of(&links, watched.session)?;
     match links.directory.local_replica(group) {
         Some(local) => match Local::begin(watched, local, from, deadline).await {
             // The local replica is not ready. Replicas on other nodes may be.
@@ -176,7 +209,7 @@ async fn next(mut watch: Watch) -> Option<(WatchEvent, Watch)> {
     if watch.ended {
         return None;
     }
-    let closed = watch.watched.inner.closed.clone();
+    let closed = watch.watched.watches.node.closed.clone();
     loop {
         let turn = async {
             match &mut watch.source {

@@ -60,7 +60,7 @@ impl Poll {
             return Next::Change(first);
         }
         loop {
-            tokio::time::sleep(watched.inner.config.poll_period).await;
+            tokio::time::sleep(watched.watches.node.config.poll_period).await;
             match ask(watched, Some(watched.last_version), QUERY_TIMEOUT).await {
                 Ok(ReadReply::Found { stored, .. }) if stored.version > watched.last_version => {
                     return Next::Change(change_to(watched, stored));
@@ -88,8 +88,8 @@ async fn ask(
     known: Option<Version>,
     timeout: Duration,
 ) -> Result<ReadReply, Failure> {
-    let inner = Arc::clone(&watched.inner);
-    let _permit = inner
+    let watches = Arc::clone(&watched.watches);
+    let _permit = watches
         .polls
         .acquire()
         .await
@@ -104,14 +104,17 @@ async fn ask(
         tag: None,
         revision: None,
     };
-    inner.read_until(&request, Instant::now() + timeout).await
+    watches
+        .reads
+        .read_until(&request, Instant::now() + timeout)
+        .await
 }
 
 /// The change that delivers a document. It is marked `resync` if the watcher lacks versions before it.
 fn change_to(watched: &mut Watched, stored: Box<model::service::StoredSession>) -> WatchEvent {
     let resync = stored.version != watched.last_version.next();
     if resync {
-        watched.inner.metrics.resyncs.increment(1);
+        watched.watches.node.metrics.resyncs.increment(1);
     }
     watched.last_version = stored.version;
     WatchEvent::Updated { stored, resync }

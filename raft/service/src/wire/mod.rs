@@ -4,33 +4,27 @@
 //! is: a client's document, or an answer's sections. So a large document is copied once and never decoded. Bytes that
 //! do not decode are refused, and no bytes cause a panic.
 
-use std::fmt;
+pub(crate) mod encoded;
+pub(crate) mod name_check;
+pub(crate) mod payloads;
+
+pub(super) use encoded::Encoded;
+
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use bytes::{BufMut, Bytes, BytesMut};
-use model::calendar::{Day, Month};
 use model::codec::{self, Blob};
 use model::document::{CleanReport, Sections};
-use model::id::{GroupId, RegionId, SessionId, SessionKey, ShardId, TenantId, Version};
+use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::limits::MAX_DOCUMENT_BYTES;
-use model::meta::MasterKeyId;
-use model::service::{
-    ConflictSummary, ReadReply, ReadRequest, StoredSession, WriteOp, WriteReply, WriteRequest,
-};
-use model::shard::{
-    Activation, AuditRecord, CallCounts, Command, DailyFigures, FeedProgress, LedgerHead,
-    LedgerRecord, Location, MonthTotal, NameBinding, NameErasure, Outcome, Revision, TakeoverState,
-};
-use model::tenant::analytics::SessionAnalytics;
-use model::tenant::{ApiKey, KeyHash, KeyId};
+use model::service::{ReadReply, ReadRequest, StoredSession, WriteOp, WriteReply, WriteRequest};
+use model::shard::{Command, NameBinding, Outcome};
 use model::time::UnixMillis;
+use name_check::NameCheck;
+use payloads::{BindingRequest, MoveRequest, Part, PartRequest, body_bytes};
 
-use crate::client::body_bytes;
-use crate::error::TryError;
-use crate::list::{Part, PartRequest};
-use crate::moves::MoveRequest;
-use crate::names::{BindingRequest, NameCheck};
+use crate::error::{NotReadyReason, TryError};
 
 /// The version of the encoding that this build writes and reads.
 const FORMAT: u8 = 8;
@@ -53,10 +47,10 @@ pub(super) enum Request {
     /// Put a command into the group's log. The node must lead the group, and the command may be repeated without
     /// further effect.
     Propose(Command, Duration),
-    /// Bring the group's replica up to date, and query its state.
-    Query(Query, Duration),
-    /// A request that is not about a group.
-    Node(NodeRequest),
+    /// Bring the group's replica up to date, and query its state: the query's number, the query, and the time for it.
+    Query(Encoded),
+    /// A request that is not about a group: its number, and the request.
+    Node(Encoded),
     /// Move a session to another region. The node must lead the group.
     MoveSession(MoveRequest, Duration),
     /// Wait until the write with this version may be acknowledged. The node must lead the group.
@@ -72,137 +66,6 @@ pub(super) enum Request {
     ReadCopy(ReadRequest, bool),
 }
 
-/// A query of a group's state.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(super) enum Query {
-    /// Activations of a tenant's sessions that are not in its ledger yet.
-    Unbooked(TenantId),
-    /// The figures of a month that its invoice counts.
-    Month(TenantId, Month),
-    /// Records of a ledger after a number, at most this many, and the ledger's head.
-    Records(TenantId, u64, usize),
-    /// The figures of a tenant's days, from the first day to the last.
-    Days(TenantId, (Day, Day)),
-    /// What gateways counted for a tenant, from the first day to the last.
-    Calls(TenantId, (Day, Day)),
-    /// The minutes of a month in which calls failed.
-    BadMinutes(TenantId, Month),
-    /// Statistics of a tenant's sessions.
-    Analytics(TenantId),
-    /// The older versions that are kept of a session.
-    Revisions(TenantId, SessionId),
-    /// Where a session lives.
-    Location(TenantId, SessionId),
-    /// An API key, by its hash.
-    ApiKey(KeyHash),
-    /// A tenant's API keys.
-    ApiKeys(TenantId),
-    /// Records of an audit log after a number, at most this many, and the log's head.
-    Audit(TenantId, u64, usize),
-    /// The number of the erasure of a session, or of a whole tenant.
-    Erasure(TenantId, Option<SessionId>),
-    /// The numbers of the keys that a tenant's sessions are under.
-    TenantKeys(TenantId),
-    /// Up to where the group has received the changes of another region's shard.
-    FeedProgress(RegionId, ShardId),
-    /// The number of the last change in the shard's feed.
-    LastChange,
-    /// The last loss of a region for which the shard has finished its takeover, and the number of the shard's last
-    /// change.
-    TakenOver(RegionId),
-    /// How many copies of a tenant's sessions the shard has.
-    ReplicaCount(TenantId),
-    /// A session's conflicts.
-    Conflicts(TenantId, SessionId),
-    /// Where a session lives, once the successor region knows that it has left.
-    LocationAfterMove(TenantId, SessionId),
-    /// A tenant's sessions that have conflicts.
-    Conflicting(TenantId),
-    /// What was removed from the beginning of a tenant's audit log.
-    AuditRemoved(TenantId),
-    /// Bytes of the documents of a tenant's live sessions.
-    LiveBytes(TenantId),
-    /// Names of a tenant, to be sealed or opened with the name key that the directory of its ledger region has.
-    Names(NamesQuery),
-    /// About this many ids of a tenant's sessions after one, of those that live here or are staged here. Since format
-    /// 10.
-    Ids(TenantId, Option<SessionId>, usize),
-    /// How far the bindings of names to a session are erased. Since format 11.
-    NameErasure(SessionKey),
-}
-
-/// Names of a tenant that are to be sealed, or opened.
-#[derive(Clone, PartialEq, Eq, Encode, Decode)]
-pub(super) struct NamesQuery {
-    pub(super) tenant: TenantId,
-    /// Whether the names are to be sealed. Otherwise, those that are sealed are opened.
-    pub(super) seal: bool,
-    pub(super) names: Vec<String>,
-}
-
-impl fmt::Debug for NamesQuery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} names of tenant {}", self.names.len(), self.tenant.0)
-    }
-}
-
-/// The answer to a [`Query`].
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(super) enum QueryReply {
-    Unbooked(Vec<Activation>),
-    Month(MonthTotal),
-    Records(Vec<LedgerRecord>, LedgerHead),
-    Days(Vec<(Day, DailyFigures)>),
-    Calls(Vec<(Day, CallCounts)>),
-    /// Each minute, counted from 1970, with its successful calls and all its calls.
-    BadMinutes(Vec<(u32, u64, u64)>),
-    Analytics(Box<SessionAnalytics>),
-    Revisions(Vec<(Version, Revision)>),
-    Location(Location),
-    ApiKeys(Vec<(KeyHash, ApiKey)>),
-    Audit(Vec<AuditRecord>, LedgerHead),
-    /// `None` if nothing was erased.
-    Erasure(Option<u64>),
-    TenantKeys(Vec<u32>),
-    FeedProgress(FeedProgress),
-    /// Also answers [`Query::ReplicaCount`], with the number of copies.
-    LastChange(u64),
-    TakenOver(TakeoverState, u64),
-    Conflicts(Vec<ConflictSummary>),
-    Conflicting(Vec<(SessionId, u32)>),
-    AuditRemoved(LedgerHead),
-    LiveBytes(u64),
-    Names(Vec<String>),
-    /// The ids, and the last id up to which the shard was searched: `None` if there are no more.
-    Ids(Vec<SessionId>, Option<SessionId>),
-    NameErasure(NameErasure),
-}
-
-/// A request to a node that is not about a group. The answer is a number, 0 where nothing else is said.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(super) enum NodeRequest {
-    /// Bring this node's copies of tenants and API keys up to date.
-    Sync(Duration),
-    /// Refuse this API key from now on, because it was revoked.
-    Deny(TenantId, KeyId, KeyHash),
-    /// Give up the node's unused calls of a tenant for this day. Answers the number of calls.
-    ReleaseCalls(TenantId, Day),
-    /// Answers how many milliseconds ago the node last served the session to a client of its region: at least 1, and 0
-    /// if it did not lately. Version 0.1.0 answers 1 instead of a time.
-    LastServed(TenantId, SessionId),
-    /// The regions that a tenant may use have changed.
-    ResidencyChanged,
-    /// Answers 1 if the node has this master key.
-    HasMasterKey(MasterKeyId),
-    /// Answers how many of these erasures have left the node's disk completely.
-    PurgedErasures(Vec<(GroupId, u64)>),
-    /// There is work on encryption keys in groups that the node leads.
-    KeysChanged,
-    /// Answers 1 if the node has served its region without a break, and no other region has taken over. Versions up to
-    /// 0.3.0 do not understand this.
-    KnowsRegionState,
-}
-
 /// The answer to a [`Request`].
 #[derive(Clone, Debug)]
 pub(super) enum Reply {
@@ -212,7 +75,7 @@ pub(super) enum Reply {
     Counted(u64),
     Listed(Part),
     Proposed(Outcome),
-    Queried(QueryReply),
+    Queried(Encoded),
     Node(u32),
     Relocated(Version),
     Replicated,
@@ -226,6 +89,12 @@ pub(super) enum Reply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a frame that this build knows")]
 pub(super) struct NotUnderstood;
+
+impl From<NotUnderstood> for TryError {
+    fn from(_: NotUnderstood) -> Self {
+        Self::NotReady(NotReadyReason::NotUnderstood)
+    }
+}
 
 /// A [`StoredSession`] without its document.
 #[derive(Encode, Decode)]
@@ -258,7 +127,7 @@ enum ReplyHead {
     Counted(u64),
     Listed(Part),
     Proposed(Outcome),
-    Queried(QueryReply),
+    Queried(Encoded),
     Node(u32),
     Failed(TryError),
     Relocated(Version),

@@ -6,6 +6,9 @@ use model::service::{Consistency, Refused};
 use model::tenant::Policy;
 use proptest::prelude::*;
 
+use crate::router::query::GroupQuery as _;
+use crate::tenancy::names::NamesQuery;
+
 fn session() -> SessionId {
     SessionId::from_bytes([7; 16])
 }
@@ -100,14 +103,17 @@ fn requests() -> Vec<Request> {
             Version::FIRST,
             Duration::from_secs(1),
         ),
-        Request::Query(
-            Query::Names(NamesQuery {
-                tenant: TenantId(1),
-                seal: true,
-                names: vec!["a".to_owned()],
-            }),
-            Duration::from_secs(1),
-        ),
+        Request::Query(Encoded::new(
+            NamesQuery::NUMBER,
+            &(
+                NamesQuery {
+                    tenant: TenantId(1),
+                    seal: true,
+                    names: vec!["a".to_owned()],
+                },
+                Duration::from_secs(1),
+            ),
+        )),
     ]
 }
 

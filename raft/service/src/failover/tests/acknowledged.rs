@@ -12,10 +12,9 @@ use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor}
 use tokio::time::timeout;
 
 use super::{Clients, LIMIT, REQUEST, until};
-use crate::Inner;
 use crate::error::TryError;
-use crate::list::PartRequest;
 use crate::testing::{AP, EU, US};
+use crate::wire::payloads::PartRequest;
 
 /// Writes wait until the successor has them, however long that takes.
 const STRICT: ReplicationSettings = ReplicationSettings {
@@ -33,8 +32,8 @@ impl Clients {
         timeout: Duration,
     ) -> Result<Option<String>, TryError> {
         let service = self.regions.service(region);
-        let links = service.inner.links()?;
-        let group = Inner::group_in_region(&links, session, region)?;
+        let links = service.parts.core.node.links()?;
+        let group = crate::links::group_in_region(&links, session, region)?;
         let group = links.directory.local_replica(group).unwrap();
         let request = PartRequest {
             tenant: self.tenant,
@@ -47,7 +46,7 @@ impl Clients {
             scan: 100,
             timeout,
         };
-        let part = service.inner.part_here(&group, request).await?;
+        let part = service.parts.lists.part_here(&group, request).await?;
         let mut rows = part.rows.into_iter();
         let row = rows.find(|row| row.session == session);
         Ok(row.map(|row| row.summary.name))

@@ -189,7 +189,7 @@ async fn a_node_without_replicas_does_not_vouch_for_its_region() {
     let wanted = replication(ReplicationMode::Geo, FailoverMode::Manual);
     let (users, _) = Clients::in_regions(FakeRegions::with_peers(), wanted, &[]).await;
     let first = users.regions.service(EU);
-    assert!(first.inner.knows_region_state());
+    assert!(first.parts.core.leases.knows_region_state());
     users.regions.drain_first(EU);
-    assert!(!first.inner.knows_region_state());
+    assert!(!first.parts.core.leases.knows_region_state());
 }

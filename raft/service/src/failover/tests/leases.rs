@@ -8,9 +8,8 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, advance};
 
-use crate::failover::ClockRate;
 use crate::failover::failure_detector::Renewals;
-use crate::failover::lease::Lease;
+use crate::leases::{ClockRate, Lease};
 
 /// The longest delay of a message.
 const MAX_DELAY_MILLIS: u64 = 1500;

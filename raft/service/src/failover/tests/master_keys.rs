@@ -26,7 +26,7 @@ impl Clients {
 
     /// Stores a session's key directly under the master key, as version 0.3.0 did in some regions.
     fn store_key_under_master_key(&self, region: RegionId, session: SessionId) {
-        let keys = Arc::clone(&self.regions.service(region).inner.keys);
+        let keys = Arc::clone(&self.regions.service(region).parts.core.node.keys);
         let key = SessionKey::new(self.tenant, session);
         self.regions.damage(region, |state| {
             let place = Key::WrappedKey(key.tenant, key.session);

@@ -48,7 +48,7 @@ use model::tenant::{Policy, ReplicationSettings};
 use model::time::Clock as _;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use crate::keys::random;
+use crate::secret::random;
 use crate::testing::{EU, FakeRegions};
 
 /// Sessions that are written while a region is lost.

@@ -21,7 +21,7 @@ async fn two_reads_at_once_find_a_session_whose_remembered_home_is_wrong() {
     .await;
     // The node remembers a region in which the session lived long ago, and which knows nothing of it any more.
     let service = users.regions.service(AP);
-    service.inner.home_cache.learn(ids[0], US, 9);
+    service.parts.core.homes.home_cache.learn(ids[0], US, 9);
     let reads = [Consistency::Linearizable, Consistency::Local];
     let reads = reads.map(|consistency| users.read(AP, ids[0], consistency));
     for read in futures::future::join_all(reads).await {
@@ -39,7 +39,7 @@ async fn a_local_read_goes_to_the_home_when_the_copy_is_damaged() {
     users.until_copied(US, ids[0], "1").await;
     let body = Key::Body(users.tenant, ids[0]);
     users.regions.damage(US, |state| state.delete(body));
-    users.regions.service(US).inner.cache.clear();
+    users.regions.service(US).parts.core.documents.cache.clear();
     assert_eq!(users.local_name(US, ids[0]).await.as_deref(), Some("1"));
 }
 

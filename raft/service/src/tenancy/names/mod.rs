@@ -20,30 +20,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
+use bincode::{Decode, Encode};
 use futures::future::join_all;
 use model::format::Format;
-use model::id::{RegionId, RequestId, TenantId};
+use model::id::{RegionId, TenantId};
 use model::meta::{TenantChange, TenantCommand, tenants};
 use model::placement;
 use model::service::Refused;
 use model::shard::{Command, Outcome, Rejection, TenantKeyStep, TenantKeys};
-use model::state::{StateError, StateRead};
 use model::tenant::service::NewKey;
 use model::tenant::{ApiKey, MAX_TITLE, SEALED, Tenant, is_sealed, is_title, title_of};
 use tokio::time::Instant;
 
-use crate::Inner;
+use super::CHANGE_TIMEOUT;
 use crate::content::ContentError;
+use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
-use crate::keys::{Secret, random};
+use crate::local_node::LocalNode;
+use crate::regions::Regions;
+use crate::router::Router;
+use crate::router::query::{GroupQuery, Queried};
 use crate::seal::SealError;
-use crate::tenancy::CHANGE_TIMEOUT;
+use crate::secret::Secret;
 use crate::view::View;
-use crate::wire::{NamesQuery, Query, QueryReply};
 use raft::shard::ShardGroup;
 
 /// How long a change waits for its names to be sealed.
-const SEAL_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const SEAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an answer waits for its names to be opened.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Most names in one query.
@@ -101,74 +104,24 @@ impl NameCipher {
     }
 }
 
-/// The number of the erasure of a tenant's name key in a directory. If the directory never had one, that is 0: it
-/// counts as gone from every disk. `None` if the key still exists.
-pub(crate) fn erasure_of_names(
-    directory: &impl StateRead,
-    tenant: TenantId,
-) -> Result<Option<u64>, StateError> {
-    let keys = TenantKeys::load(directory, tenant)?;
-    let is_gone = keys.keys.is_empty();
-    Ok(is_gone.then(|| keys.erased.unwrap_or(0)))
+/// Seals and opens the titles and names of pinned tenants.
+pub(crate) struct SealedNames {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    regions: Arc<Regions>,
 }
 
-impl Inner {
-    /// Seals or opens names with the key that this region's directory has. Names that do not open stay as they are.
-    pub(crate) async fn convert_names_here(
-        &self,
-        directory: &Arc<dyn ShardGroup>,
-        query: &NamesQuery,
-        until: Instant,
-    ) -> Result<Vec<String>, TryError> {
-        let mut keys = TenantKeys::load(&View::of(directory)?, query.tenant)?;
-        if query.seal && keys.newest() == 0 {
-            keys = self.make_name_key(directory, query.tenant, until).await?;
-        }
-        if keys.newest() == 0 {
-            return Ok(query.names.clone());
-        }
-        let key = self.keys.tenant_key(query.tenant, &keys, keys.newest());
-        let key = key.map_err(|error| match error {
-            // An edge has no master key: another node is asked.
-            SealError::NoMasterKey(_) => TryError::NotReady(NotReadyReason::NoMasterKey),
-            error => ContentError::from(error).into(),
-        })?;
-        let cipher = NameCipher::new(query.tenant, &key);
-        let other_form = |name: &String| {
-            if query.seal {
-                cipher.seal(name)
-            } else {
-                cipher.open(name).unwrap_or_else(|| name.clone())
-            }
-        };
-        Ok(query.names.iter().map(other_form).collect())
-    }
-
-    /// Makes a tenant's name key. This node must lead the directory. If another request has made one meanwhile, that
-    /// one counts.
-    async fn make_name_key(
-        &self,
-        directory: &Arc<dyn ShardGroup>,
-        tenant: TenantId,
-        until: Instant,
-    ) -> Result<TenantKeys, TryError> {
-        if !directory.is_leader() {
-            return Err(TryError::NotLeader(directory.leader()));
-        }
-        if self.keys.lacks_cluster_key() {
-            return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
-        }
-        let key = self.keys.new_tenant_key(tenant);
-        let first = TenantKeyStep::Next(1, key.map_err(ContentError::from)?);
-        let made = directory.propose(Command::TenantKey(tenant, first), until);
-        match made.await? {
-            Outcome::Rejected(Rejection::Erased) => Err(tenant_erased()),
-            _ => Ok(TenantKeys::load(&View::of(directory)?, tenant)?),
+impl SealedNames {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
         }
     }
 
     /// Has a region's directory seal or open names.
-    async fn convert_names(
+    pub(crate) async fn convert_names(
         &self,
         ledger_region: RegionId,
         query: NamesQuery,
@@ -178,10 +131,7 @@ impl Inner {
             placement::directory_group(ledger_region),
             Instant::now() + timeout,
         );
-        match self.query_group(group, Query::Names(query), until).await? {
-            QueryReply::Names(names) => Ok(names),
-            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
-        }
+        self.router.query(group, query, until).await
     }
 
     /// Has the tenant's ledger region seal a name.
@@ -228,10 +178,10 @@ impl Inner {
     /// A tenant's current record in the meta group, or `None` if the cluster writes a format without sealed names. A
     /// node whose copy does not show yet that the tenant is pinned would propose a name in plain text.
     async fn current_record_to_seal(&self, tenant: TenantId) -> Result<Option<Tenant>, TryError> {
-        if self.read_meta(Format::load)? >= Format::SEALED_NAMES {
-            self.meta()?.barrier(CHANGE_TIMEOUT).await?;
+        if self.node.read_meta(Format::load)? >= Format::SEALED_NAMES {
+            self.node.meta()?.barrier(CHANGE_TIMEOUT).await?;
         }
-        self.read_meta(|view| {
+        self.node.read_meta(|view| {
             if Format::load(view)? < Format::SEALED_NAMES {
                 return Ok(None);
             }
@@ -240,7 +190,7 @@ impl Inner {
     }
 
     /// A command with its names in the form in which they are stored.
-    pub(super) async fn with_stored_names(
+    pub(crate) async fn with_stored_names(
         &self,
         command: TenantCommand,
     ) -> Result<TenantCommand, TryError> {
@@ -278,58 +228,8 @@ impl Inner {
         Ok(TenantCommand::Change { tenant, change })
     }
 
-    /// Makes a tenant. A title is sealed under the tenant's number, which does not exist before. So the title of a
-    /// pinned tenant is set by a second change.
-    pub(super) async fn make_tenant(
-        &self,
-        name: String,
-        title: String,
-        plan: String,
-        regions: Vec<RegionId>,
-    ) -> Result<Tenant, TryError> {
-        let seals = self.read_meta(Format::load)? >= Format::SEALED_NAMES;
-        // The tenant's name is known everywhere, so a title that equals it need not be sealed.
-        let ledger_region = regions.first().filter(|_| seals && title != name).copied();
-        let first_title = if ledger_region.is_some() {
-            &name
-        } else {
-            &title
-        };
-        let make = TenantCommand::Create {
-            request: RequestId(random()),
-            title: first_title.clone(),
-            name,
-            plan,
-            regions,
-        };
-        let Some(ledger_region) = ledger_region else {
-            return self.changed_tenant(make).await;
-        };
-        if !is_title(&title) {
-            return Err(invalid_title());
-        }
-        self.check_change(&make).await?;
-        // An empty query first: no tenant is made while its title could not be sealed.
-        let nothing = NamesQuery {
-            tenant: TenantId::OPERATOR,
-            seal: false,
-            names: Vec::new(),
-        };
-        self.convert_names(ledger_region, nothing, SEAL_TIMEOUT)
-            .await?;
-        let tenant = self.changed_tenant(make).await?.id;
-        let change = TenantChange::Title(title);
-        let titled = async {
-            let change = TenantCommand::Change { tenant, change };
-            let change = self.with_stored_names(change).await?;
-            self.changed_tenant(change).await
-        };
-        // The tenant exists, whatever becomes of its title.
-        titled.await.map_err(|_failure| TryError::Unknown)
-    }
-
     /// Replaces the names of a new key by their stored form.
-    pub(super) async fn seal_key(&self, key: &mut NewKey) -> Result<(), TryError> {
+    pub(crate) async fn seal_key(&self, key: &mut NewKey) -> Result<(), TryError> {
         let record = match self.local_record_to_seal(key)? {
             Some(record) => Some(record),
             None => self.current_record_to_seal(key.tenant).await?,
@@ -354,8 +254,8 @@ impl Inner {
     /// and in a cluster of one region no name leaves the region. So keys can be made while the meta group has no
     /// leader.
     fn local_record_to_seal(&self, key: &NewKey) -> Result<Option<Tenant>, TryError> {
-        let is_alone = !self.links()?.directory.has_other_regions();
-        let known = self.read_meta(|view| {
+        let is_alone = !self.node.links()?.directory.has_other_regions();
+        let known = self.node.read_meta(|view| {
             if Format::load(view)? < Format::SEALED_NAMES {
                 return Ok(None);
             }
@@ -375,7 +275,7 @@ impl Inner {
         if sealed.is_empty() {
             return;
         }
-        let Ok(ledger_region) = self.ledger_region_of(tenant) else {
+        let Ok(ledger_region) = self.regions.ledger_region_of(tenant) else {
             return;
         };
         let queries = sealed.chunks(PAGE_NAMES).map(|page| {
@@ -400,7 +300,7 @@ impl Inner {
     }
 
     /// A tenant with its names in plain text.
-    pub(super) async fn open_tenant(&self, mut tenant: Tenant) -> Tenant {
+    pub(crate) async fn open_tenant(&self, mut tenant: Tenant) -> Tenant {
         let members = tenant.members.iter_mut().map(|member| &mut member.name);
         let names = members.chain([&mut tenant.title]).collect();
         self.open_names(tenant.id, names).await;
@@ -408,7 +308,7 @@ impl Inner {
     }
 
     /// The same for the result of a lookup.
-    pub(super) async fn open_found(
+    pub(crate) async fn open_found(
         &self,
         found: Result<Option<Tenant>, TryError>,
     ) -> Result<Option<Tenant>, TryError> {
@@ -419,7 +319,7 @@ impl Inner {
     }
 
     /// Replaces the names of a tenant's keys by their plain text.
-    pub(super) async fn open_keys(&self, tenant: TenantId, keys: &mut [ApiKey]) {
+    pub(crate) async fn open_keys(&self, tenant: TenantId, keys: &mut [ApiKey]) {
         let mut names = Vec::new();
         for key in keys {
             names.push(&mut key.name);
@@ -429,7 +329,7 @@ impl Inner {
     }
 
     /// The author of an audited change, as `key K of MEMBER`, with the member's name in plain text.
-    pub(super) async fn open_author(&self, tenant: TenantId, by: String) -> String {
+    pub(crate) async fn open_author(&self, tenant: TenantId, by: String) -> String {
         let parts = by.split_once(" of ");
         let Some((key, member)) = parts.filter(|(_, member)| is_sealed(member)) else {
             return by;
@@ -453,7 +353,7 @@ fn tenant_erased() -> TryError {
     Refused::Invalid("the tenant was erased".to_owned()).into()
 }
 
-fn invalid_title() -> TryError {
+pub(crate) fn invalid_title() -> TryError {
     let why = format!(
         "a title or name is invalid: use 1 to {MAX_TITLE} bytes without control characters"
     );
@@ -462,3 +362,68 @@ fn invalid_title() -> TryError {
 
 #[cfg(test)]
 mod tests;
+
+/// Names of a tenant, to be sealed or opened with the name key that the directory of its ledger region has. Names that
+/// do not open stay as they are.
+#[derive(Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct NamesQuery {
+    pub(crate) tenant: TenantId,
+    /// Whether the names are to be sealed. Otherwise, those that are sealed are opened.
+    pub(crate) seal: bool,
+    pub(crate) names: Vec<String>,
+}
+
+impl GroupQuery for NamesQuery {
+    const NUMBER: u8 = 23;
+    const ANSWER_NUMBER: u8 = 20;
+    type Answer = Vec<String>;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let mut keys = TenantKeys::load(&at.view, self.tenant)?;
+        if self.seal && keys.newest() == 0 {
+            keys = make_name_key(node, at.group, self.tenant, at.deadline).await?;
+        }
+        if keys.newest() == 0 {
+            return Ok(self.names.clone());
+        }
+        let key = node.keys.tenant_key(self.tenant, &keys, keys.newest());
+        let key = key.map_err(|error| match error {
+            // An edge has no master key: another node is asked.
+            SealError::NoMasterKey(_) => TryError::NotReady(NotReadyReason::NoMasterKey),
+            error => ContentError::from(error).into(),
+        })?;
+        let cipher = NameCipher::new(self.tenant, &key);
+        let other_form = |name: &String| {
+            if self.seal {
+                cipher.seal(name)
+            } else {
+                cipher.open(name).unwrap_or_else(|| name.clone())
+            }
+        };
+        Ok(self.names.iter().map(other_form).collect())
+    }
+}
+
+/// Makes a tenant's name key. This node must lead the directory. If another request has made one meanwhile, that
+/// one counts.
+async fn make_name_key(
+    node: &LocalNode,
+    directory: &Arc<dyn ShardGroup>,
+    tenant: TenantId,
+    until: Instant,
+) -> Result<TenantKeys, TryError> {
+    if !directory.is_leader() {
+        return Err(TryError::NotLeader(directory.leader()));
+    }
+    if node.keys.lacks_cluster_key() {
+        return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
+    }
+    let key = node.keys.new_tenant_key(tenant);
+    let first = TenantKeyStep::Next(1, key.map_err(ContentError::from)?);
+    let made = directory.propose(Command::TenantKey(tenant, first), until);
+    match made.await? {
+        Outcome::Rejected(Rejection::Erased) => Err(tenant_erased()),
+        _ => Ok(TenantKeys::load(&View::of(directory)?, tenant)?),
+    }
+}

@@ -1,0 +1,81 @@
+//! The parts of the service that most others use.
+//!
+//! Each is made from those before it, so none can call one that comes after it.
+
+use std::sync::Arc;
+
+use crate::access_log::AccessLog;
+use crate::activations::Activations;
+use crate::documents::Documents;
+use crate::homes::Homes;
+use crate::leases::Leases;
+use crate::local_node::LocalNode;
+use crate::proposer::Proposer;
+use crate::queue::SessionQueues;
+use crate::regions::Regions;
+use crate::replication::Replication;
+use crate::router::Router;
+use crate::session_sizes::SessionSizes;
+use crate::storage_limits::StorageLimits;
+use crate::successors::Successors;
+
+/// The parts that most others use. A part keeps only those that it needs.
+pub(crate) struct Core {
+    pub(crate) node: Arc<LocalNode>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) regions: Arc<Regions>,
+    pub(crate) homes: Arc<Homes>,
+    pub(crate) leases: Arc<Leases>,
+    pub(crate) replication: Arc<Replication>,
+    pub(crate) successors: Arc<Successors>,
+    pub(crate) documents: Arc<Documents>,
+    pub(crate) sizes: Arc<SessionSizes>,
+    pub(crate) storage_limits: Arc<StorageLimits>,
+    pub(crate) activations: Arc<Activations>,
+    pub(crate) access_log: Arc<AccessLog>,
+    pub(crate) proposer: Arc<Proposer>,
+    /// The queues of sessions: a move waits in them like a write.
+    pub(crate) queues: Arc<SessionQueues>,
+}
+
+impl Core {
+    pub(crate) fn new(node: LocalNode) -> Self {
+        let node = Arc::new(node);
+        let router = Arc::new(Router::new(&node));
+        let regions = Arc::new(Regions::new(&node));
+        let homes = Arc::new(Homes::new(&node, &router, &regions));
+        let leases = Arc::new(Leases::new(&node, &router, &regions));
+        let replication = Arc::new(Replication::new(&node, &router, &regions, &leases));
+        let successors = Arc::new(Successors::new(&router, &regions, &replication));
+        let documents = Arc::new(Documents::new(&node));
+        let sizes = Arc::new(SessionSizes::new(&node, &router, &homes, &documents));
+        let storage_limits = Arc::new(StorageLimits::new(&node, &router, &regions));
+        let activations = Arc::new(Activations::new(&node));
+        let access_log = Arc::new(AccessLog::new(&node));
+        let proposer = Arc::new(Proposer::new(
+            &node,
+            &router,
+            &leases,
+            &replication,
+            &storage_limits,
+        ));
+        let config = &node.config;
+        Self {
+            queues: SessionQueues::new(config.max_waiters),
+
+            node,
+            router,
+            regions,
+            homes,
+            leases,
+            replication,
+            successors,
+            documents,
+            sizes,
+            storage_limits,
+            activations,
+            access_log,
+            proposer,
+        }
+    }
+}

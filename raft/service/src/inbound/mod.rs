@@ -1,0 +1,179 @@
+//! Answers the requests of other nodes. It never forwards a request: if this node cannot answer, it returns an error,
+//! and the asking node tries another one.
+
+mod questions;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::id::{GroupId, NodeId, SessionKey};
+use model::limits::MAX_NOT_AFTER;
+use model::service::{ReadReply, WriteRequest};
+use tokio::time::Instant;
+
+use crate::error::{NotReadyReason, TryError};
+use crate::parts::Parts;
+use crate::proposer::is_idempotent;
+use crate::wire::name_check::NameCheck;
+use crate::wire::{Reply, Request};
+use raft::shard::ShardGroup;
+
+impl Parts {
+    /// See [`raft::shard::ServiceHandler::handle`].
+    pub(crate) async fn handle(&self, from: NodeId, group: GroupId, body: &Bytes) -> Bytes {
+        let reply = match self.carry_out(from, group, body).await {
+            Ok(reply) => reply,
+            Err(error) => Reply::Failed(error),
+        };
+        let bytes = reply.weight();
+        let encoded = self
+            .core
+            .node
+            .worker_threads
+            .run(bytes, move || reply.encode())
+            .await;
+        encoded.unwrap_or_else(|error| Reply::Failed(error).encode())
+    }
+
+    async fn carry_out(
+        &self,
+        from: NodeId,
+        group: GroupId,
+        body: &Bytes,
+    ) -> Result<Reply, TryError> {
+        let links = self.core.node.links()?;
+        let request = Request::decode(body)?;
+        if let Request::Node(ask) = request {
+            let _admitted = self.peer_admission.admit(0).ok_or(TryError::Busy)?;
+            return Ok(Reply::Node(self.answer_node_request(&ask).await?));
+        }
+        let local = links.directory.local_replica(group);
+        let local = local.ok_or(TryError::NotReady(NotReadyReason::Unreachable))?;
+        let bytes = request.weight();
+        let _admitted = self.peer_admission.admit(bytes).ok_or(TryError::Busy)?;
+        let key = match &request {
+            Request::Write(it, _) | Request::WriteNamed(it, ..) => {
+                Some(SessionKey::new(it.tenant, it.session))
+            }
+            Request::Read(it) => Some(SessionKey::new(it.tenant, it.session)),
+            _ => None,
+        };
+        let reply = self.answer_request(&local, request, from).await?;
+        // A remote watch polls again and again for a version that it knows. The session does not move for that.
+        let is_use = !matches!(reply, Reply::Read(ReadReply::Unchanged { .. }));
+        match key.filter(|_| is_use) {
+            Some(key) if local.is_leader() => self.core.access_log.note_remote_use(from, key),
+            // A node of this region without a replica may read from any other one.
+            Some(key) if self.core.access_log.region_of(from) == Some(self.core.node.region) => {
+                self.core.access_log.note_local_use(group, key);
+            }
+            _ => {}
+        }
+        Ok(reply)
+    }
+
+    async fn answer_write(
+        &self,
+        local: &Arc<dyn ShardGroup>,
+        request: &WriteRequest,
+        name: Option<&NameCheck>,
+        from: NodeId,
+        deadline: Instant,
+    ) -> Result<Reply, TryError> {
+        // A node of this region waits for the other region with a second request (`AwaitReplicated`). Meanwhile it
+        // releases the run permit of its client's request.
+        let asks_again = self.core.replication.must_ask_leader(request.tenant)?
+            && self.core.access_log.region_of(from) == Some(self.core.node.region);
+        let reply = if asks_again {
+            self.shard_writer
+                .apply_here(local, request, name, deadline)
+                .await?
+        } else {
+            self.shard_writer
+                .write_here(local, request, name, deadline)
+                .await?
+        };
+        Ok(Reply::Written(Box::new(reply), !asks_again))
+    }
+
+    async fn answer_request(
+        &self,
+        local: &Arc<dyn ShardGroup>,
+        request: Request,
+        from: NodeId,
+    ) -> Result<Reply, TryError> {
+        let until = |timeout: Duration| Instant::now() + timeout.min(MAX_NOT_AFTER);
+        match request {
+            Request::Write(request, budget) => {
+                self.answer_write(local, &request, None, from, until(budget))
+                    .await
+            }
+            Request::WriteNamed(request, name, budget) => {
+                self.answer_write(local, &request, Some(&name), from, until(budget))
+                    .await
+            }
+            Request::Binding(request, budget) => {
+                let binding = self
+                    .names
+                    .binding_here(local, &request, until(budget))
+                    .await?;
+                Ok(Reply::Binding(binding))
+            }
+            Request::AwaitReplicated(key, version, budget) => {
+                self.shard_writer.check_has_version(local, key, version)?;
+                self.shard_writer
+                    .until_replicated_here(local, key, until(budget))
+                    .await?;
+                Ok(Reply::Replicated)
+            }
+            Request::Read(request) => {
+                let deadline = until(request.timeout);
+                Ok(Reply::Read(
+                    self.reads.read_here(local, &request, deadline).await?,
+                ))
+            }
+            Request::ReadCopy(request, alone) => {
+                let reply = self.reads.read_own_copy(local, &request, alone).await?;
+                reply
+                    .map(Reply::Read)
+                    .ok_or(TryError::NotReady(NotReadyReason::Stale))
+            }
+            Request::Count(tenant, timeout) => {
+                let count = self.lists.count_here(local, tenant, until(timeout)).await?;
+                Ok(Reply::Counted(count))
+            }
+            Request::List(request) => {
+                let timeout = request.timeout.min(self.core.node.config.barrier_timeout);
+                local.barrier(timeout).await?;
+                Ok(Reply::Listed(self.lists.part_here(local, request).await?))
+            }
+            Request::ListArrived(request) => {
+                let timeout = request.timeout.min(self.core.node.config.barrier_timeout);
+                local.barrier(timeout).await?;
+                let (part, moving) = self.lists.list_arrived_here(local, request).await?;
+                Ok(Reply::ListedArrived(part, moving))
+            }
+            Request::Propose(command, budget) => {
+                if !is_idempotent(&command) {
+                    return Err(TryError::NotReady(NotReadyReason::NotUnderstood));
+                }
+                let outcome = self
+                    .core
+                    .proposer
+                    .propose_local(local, command, until(budget))
+                    .await?;
+                Ok(Reply::Proposed(outcome))
+            }
+            Request::Query(query) => Ok(Reply::Queried(self.answer_query(local, &query).await?)),
+            Request::MoveSession(move_request, budget) => {
+                let version = self
+                    .moves
+                    .relocate_here(local, move_request, until(budget))
+                    .await?;
+                Ok(Reply::Relocated(version))
+            }
+            Request::Node(_) => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
+        }
+    }
+}

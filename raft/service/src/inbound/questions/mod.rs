@@ -1,0 +1,130 @@
+//! The queries and requests that this node answers (`router/query.rs`), each with the part that it needs.
+//!
+//! If two types have one number, the compiler reports an unreachable pattern.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+
+use crate::access_log::LastServed;
+use crate::deadline::deadline_in;
+use crate::erase::{ErasureQuery, PurgedErasures};
+use crate::error::TryError;
+use crate::failover::conflicts::{ConflictingQuery, ConflictsQuery};
+use crate::homes::LocationQuery;
+use crate::key_rotation::queries::{HasMasterKey, KeysChanged, TenantKeysQuery};
+use crate::leases::continuity::KnowsRegionState;
+use crate::list::merge::IdsQuery;
+use crate::moves::LocationAfterMoveQuery;
+use crate::names::cleanup::NameErasureQuery;
+use crate::parts::Parts;
+use crate::reads::revisions::RevisionsQuery;
+use crate::replication::queries::{FeedProgressQuery, LastChangeQuery, ReplicaCountQuery};
+use crate::residency::ResidencyChanged;
+use crate::router::query::{GroupQuery, NodeRequest};
+use crate::storage_limits::LiveBytesQuery;
+use crate::successors::TakenOverQuery;
+use crate::tenancy::analytics::AnalyticsQuery;
+use crate::tenancy::changes::SyncCopies;
+use crate::tenancy::keys::DenyKey;
+use crate::tenancy::names::NamesQuery;
+use crate::tenancy::remote_keys::{ApiKeyQuery, ApiKeysQuery};
+use crate::tenancy::usage::ReleaseCalls;
+use crate::tenancy::usage_queries::{
+    AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, MonthQuery,
+    RecordsQuery, UnbookedQuery,
+};
+use crate::wire::{Encoded, NotUnderstood};
+use raft::shard::ShardGroup;
+
+impl Parts {
+    /// Answers a query from a replica on this node.
+    pub(super) async fn answer_query(
+        &self,
+        group: &Arc<dyn ShardGroup>,
+        query: &Encoded,
+    ) -> Result<Encoded, TryError> {
+        macro_rules! answer {
+            ($($query:ident: $part:expr,)+) => {
+                match query.number() {
+                    $(Some($query::NUMBER) => self.answer_as::<$query>($part, group, query).boxed(),)+
+                    _ => return Err(NotUnderstood.into()),
+                }
+            };
+        }
+        let (core, node) = (&self.core, &self.core.node);
+        let answer = answer! {
+            UnbookedQuery: node,
+            MonthQuery: node,
+            RecordsQuery: node,
+            DaysQuery: node,
+            CallsQuery: node,
+            BadMinutesQuery: node,
+            AnalyticsQuery: node,
+            RevisionsQuery: &core.replication,
+            LocationQuery: node,
+            ApiKeyQuery: node,
+            ApiKeysQuery: node,
+            AuditQuery: node,
+            ErasureQuery: node,
+            TenantKeysQuery: node,
+            FeedProgressQuery: node,
+            LastChangeQuery: &core.leases,
+            TakenOverQuery: node,
+            ReplicaCountQuery: node,
+            ConflictsQuery: node,
+            LocationAfterMoveQuery: &core.replication,
+            ConflictingQuery: node,
+            AuditRemovedQuery: node,
+            LiveBytesQuery: node,
+            NamesQuery: node,
+            IdsQuery: node,
+            NameErasureQuery: node,
+        };
+        answer.await
+    }
+
+    async fn answer_as<Q: GroupQuery>(
+        &self,
+        part: &Q::Part,
+        group: &Arc<dyn ShardGroup>,
+        query: &Encoded,
+    ) -> Result<Encoded, TryError> {
+        let (query, timeout): (Q, Duration) = query.value(Q::NUMBER)?;
+        let answer = self
+            .core
+            .router
+            .query_local(part, group, &query, deadline_in(timeout));
+        Ok(Encoded::new(Q::ANSWER_NUMBER, &answer.await?))
+    }
+
+    /// Carries out a request that is not about a group.
+    pub(super) async fn answer_node_request(&self, request: &Encoded) -> Result<u32, TryError> {
+        macro_rules! answer {
+            ($($request:ident: $part:expr,)+) => {
+                match request.number() {
+                    $(Some($request::NUMBER) => {
+                        request.value::<$request>($request::NUMBER)?.answer($part).await
+                    })+
+                    _ => Err(NotUnderstood.into()),
+                }
+            };
+        }
+        let (core, node) = (&self.core, &self.core.node);
+        answer! {
+            SyncCopies: &self.tenants,
+            DenyKey: &self.authenticator,
+            ReleaseCalls: &self.usage,
+            LastServed: &core.access_log,
+            ResidencyChanged: node,
+            HasMasterKey: node,
+            PurgedErasures: node,
+            KeysChanged: node,
+            KnowsRegionState: &core.leases,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

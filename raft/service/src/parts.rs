@@ -1,0 +1,107 @@
+//! Puts the parts of the service together.
+//!
+//! Each is made from [`Core`] and the parts before it, so no two can call each other.
+
+use std::sync::Arc;
+
+use crate::admission::Admission;
+use crate::backfill::Backfill;
+use crate::backup::Backups;
+use crate::core_parts::Core;
+use crate::erase::Erasures;
+use crate::failover::Failover;
+use crate::failover::conflicts::Conflicts;
+use crate::feed::Feed;
+use crate::key_rotation::KeyRotation;
+use crate::list::Lists;
+use crate::local_node::LocalNode;
+use crate::moves::Moves;
+use crate::names::Names;
+use crate::reads::Reads;
+use crate::residency::ResidencyEnforcer;
+use crate::shard_writer::ShardWriter;
+use crate::tenancy::changes::Tenants;
+use crate::tenancy::identify::Authenticator;
+use crate::tenancy::keys::ApiKeys;
+use crate::tenancy::names::SealedNames;
+use crate::tenancy::usage::Usage;
+use crate::watch::Watches;
+use crate::writes::Writes;
+
+/// All parts of a node's service.
+pub(crate) struct Parts {
+    pub(crate) core: Core,
+    pub(crate) shard_writer: Arc<ShardWriter>,
+    pub(crate) writes: Arc<Writes>,
+    pub(crate) reads: Arc<Reads>,
+    pub(crate) lists: Arc<Lists>,
+    pub(crate) watches: Arc<Watches>,
+    pub(crate) names: Arc<Names>,
+    pub(crate) erasures: Arc<Erasures>,
+    pub(crate) moves: Arc<Moves>,
+    pub(crate) feed: Arc<Feed>,
+
+    pub(crate) failover: Arc<Failover>,
+    pub(crate) conflicts: Arc<Conflicts>,
+    pub(crate) residency: Arc<ResidencyEnforcer>,
+    pub(crate) key_rotation: Arc<KeyRotation>,
+    pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) sealed_names: Arc<SealedNames>,
+    pub(crate) tenants: Arc<Tenants>,
+    pub(crate) api_keys: Arc<ApiKeys>,
+    pub(crate) usage: Arc<Usage>,
+    pub(crate) backups: Arc<Backups>,
+    /// Limits the requests of other nodes.
+    pub(crate) peer_admission: Admission,
+}
+
+impl Parts {
+    pub(crate) fn new(node: LocalNode) -> Self {
+        let peer_admission =
+            Admission::new(node.config.max_peer_requests, node.config.max_peer_bytes);
+        let core = Core::new(node);
+        let shard_writer = Arc::new(ShardWriter::new(&core));
+        let writes = Arc::new(Writes::new(&core, &shard_writer));
+        let reads = Arc::new(Reads::new(&core));
+        let lists = Arc::new(Lists::new(&core));
+        let watches = Arc::new(Watches::new(&core, &reads));
+        let names = Arc::new(Names::new(&core, &writes, &reads));
+        let erasures = Arc::new(Erasures::new(&core, &names));
+        let moves = Arc::new(Moves::new(&core));
+        let feed = Arc::new(Feed::new(&core));
+        let backfill = Arc::new(Backfill::new(&core));
+        let failover = Arc::new(Failover::new(&core));
+        let conflicts = Arc::new(Conflicts::new(&core));
+        let residency = Arc::new(ResidencyEnforcer::new(&core, &moves, &backfill));
+        let key_rotation = Arc::new(KeyRotation::new(&core));
+        let authenticator = Arc::new(Authenticator::new(&core));
+        let sealed_names = Arc::new(SealedNames::new(&core));
+        let tenants = Arc::new(Tenants::new(&core, &authenticator, &sealed_names));
+        let api_keys = Arc::new(ApiKeys::new(&core, &authenticator, &sealed_names, &tenants));
+        let usage = Arc::new(Usage::new(&core, &authenticator));
+        let backups = Arc::new(Backups::new(&core, &names, &api_keys));
+        Self {
+            core,
+            shard_writer,
+            writes,
+            reads,
+            lists,
+            watches,
+            names,
+            erasures,
+            moves,
+            feed,
+            failover,
+            conflicts,
+            residency,
+            key_rotation,
+            authenticator,
+            sealed_names,
+            tenants,
+            api_keys,
+            usage,
+            backups,
+            peer_admission,
+        }
+    }
+}
