@@ -24,13 +24,6 @@ pub(crate) fn part(bytes: &[u8]) -> io::Result<bool> {
     }
 }
 
-/// Replaces control characters, so that a text from a client or a server cannot control the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    text.chars()
-        .map(|c| if c.is_control() { '\u{fffd}' } else { c })
-        .collect()
-}
-
 /// Writes a line to standard output.
 pub(crate) fn line(text: &str) -> io::Result<()> {
     out(format!("{text}\n").as_bytes())

@@ -4,6 +4,19 @@
 //! Only this crate reads the environment: arguments, configuration files, variables, the wall clock and signals. Only
 //! this crate decides with which code the process ends ([`exit::Exit`]). [`serve`] joins the other crates: `gateway`
 //! speaks HTTP, `raft` replicates, `storage` writes to the disk.
+//!
+//! The modules, from the top layer down. A module uses only modules that come after it in this table, so there are no
+//! cycles.
+//!
+//! | layer | modules |
+//! |---|---|
+//! | the command line | `cli` |
+//! | commands | `dev`, `backup`, `client`, `check`, `serve` |
+//! | parts of a node | `host_admin`, `admin`, `scale`, `usage_sink`, `certificates`, `tasks`, `metrics`, `telemetry` |
+//! | a node's identity and folder | `rebuild`, `retained`, `join`, `cluster_id`, `authority` |
+//! | files with settings and keys | `dev_file`, `config`, `secrets` |
+//! | the terminal | `console`, `progress`, `printable` |
+//! | the process | `process`, `signals`, `clock`, `exit` |
 
 use std::process::ExitCode;
 
@@ -18,11 +31,13 @@ pub mod clock;
 mod cluster_id;
 pub mod config;
 mod console;
-pub mod dev;
+mod dev;
+pub mod dev_file;
 pub mod exit;
 mod host_admin;
 mod join;
 pub mod metrics;
+mod printable;
 mod process;
 mod progress;
 mod rebuild;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::console::printable;
+use crate::printable::printable;
 
 /// How long a command runs before the line appears.
 const DELAY: Duration = Duration::from_secs(1);

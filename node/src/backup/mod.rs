@@ -22,6 +22,7 @@
 //!
 //! Ledgers and audit logs are not part of a backup: they have their own exports.
 
+pub(crate) mod args;
 mod cluster_tenants;
 mod create;
 mod keys;
@@ -42,20 +43,25 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use crate::cli::Output;
-use crate::cli::backup::BackupCommand;
-use crate::client::output::{self, print};
-use crate::client::{Http, Table};
+use crate::client::output::{self, Output, print};
+use crate::client::{Context, Table, storage_nodes};
 use crate::exit::Problem;
+use args::BackupCommand;
 use set::BackupSet;
 use store::BackupStore;
 
 /// `pspd backup ...`
-pub(crate) async fn run(
-    servers: Option<Http>,
-    command: BackupCommand,
-    output: Option<Output>,
-) -> Result<(), Problem> {
+pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(), Problem> {
+    let needs_cluster = !matches!(
+        command,
+        BackupCommand::Ls { .. } | BackupCommand::Verify { .. }
+    );
+    let servers = if needs_cluster {
+        Some(storage_nodes(context.operator()?).await)
+    } else {
+        None
+    };
+    let output = context.output();
     let servers = || servers.as_ref().expect("these commands have servers");
     match command {
         BackupCommand::Create {

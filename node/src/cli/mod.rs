@@ -1,15 +1,8 @@
-//! The arguments of `pspd`, and which module runs each command. The larger commands have files of their own.
+//! The arguments of `pspd`, and which module runs each command. The arguments of a command are in the
+//! module that runs it: `client::args`, `backup::args` and `dev::args`. Those of `pspd serve` are here.
 
-pub(crate) mod backup;
-mod cluster;
-mod dev;
 mod examples;
 mod manual;
-pub(crate) mod profile;
-pub(crate) mod recover;
-pub(crate) mod session;
-mod target;
-pub(crate) mod tenancy;
 #[cfg(test)]
 mod tests;
 
@@ -22,15 +15,15 @@ use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, S
 use clap_complete::Shell;
 use tokio::runtime::{Builder, Runtime};
 
+use crate::backup::args::BackupArgs;
 use crate::client::Context;
+use crate::client::args::target::Target;
+use crate::client::args::{cluster, profile, recover, session, tenancy};
 use crate::config::{Config, Source};
+use crate::dev::args::DevArgs;
 use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::progress::Progress;
-use crate::{check, client, console, process, serve};
-
-pub(crate) use cluster::{ClusterCommand, NodeCommand, RegionCommand};
-pub(crate) use dev::{DevArgs, DevCluster, DevCommand, DevNodeArgs};
-pub(crate) use target::{Output, Target};
+use crate::{backup, check, client, console, dev, process, serve};
 
 /// PSP Edge: a replicated store for browser sessions, with the Persistent Sessions Protocol as its API.
 #[derive(Debug, Parser)]
@@ -69,7 +62,7 @@ enum Command {
     /// After a majority of a region's nodes was lost for good: show what a surviving node has, and continue with it.
     Recover(recover::RecoverArgs),
     /// Back up the cluster, verify backups, and restore them, as the operator.
-    Backup(backup::BackupArgs),
+    Backup(BackupArgs),
     /// Keep the addresses and key files of your clusters under names.
     Profile(profile::ProfileArgs),
     /// Print the script that completes commands and options in a shell.
@@ -150,7 +143,7 @@ pub(crate) fn run() -> Result<(), Problem> {
         Command::Serve(args) => run_node(args),
         Command::Dev(args) => {
             let _progress = args.command.as_ref().map(|_| Progress::start(&given.name));
-            runtime()?.block_on(crate::dev::run(args))
+            runtime()?.block_on(dev::run(args))
         }
         Command::Session(mut args) => {
             args.command.confirm()?;
@@ -171,7 +164,7 @@ pub(crate) fn run() -> Result<(), Problem> {
         Command::Plan(args) => given.run(args.target, args.command, client::plan),
         Command::Usage(args) => given.run(args.target, args.command, client::usage),
         Command::Audit(args) => given.run(args.target, args.command, client::audit),
-        Command::Backup(args) => given.run(args.target, args.command, client::backup),
+        Command::Backup(args) => given.run(args.target, args.command, backup::run),
         Command::Recover(args) => {
             let _progress = Progress::start(&given.name);
             client::recover(args)

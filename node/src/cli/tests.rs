@@ -18,7 +18,7 @@ fn a_target_may_be_named_before_or_after_the_command() {
     assert_eq!(data("pspd cluster status --data d"), PathBuf::from("d"));
     assert_eq!(data("pspd cluster --data d status"), PathBuf::from("d"));
     assert_eq!(data("pspd session get i --data d"), PathBuf::from("d"));
-    let default = PathBuf::from(crate::dev::DEFAULT_FOLDER);
+    let default = PathBuf::from(crate::dev_file::DEFAULT_FOLDER);
     assert_eq!(data("pspd session ls"), default);
 }
 
@@ -129,16 +129,4 @@ fn every_command_has_a_manual_page_with_its_options_and_examples() {
     assert!(save.contains("PSP_ENDPOINT"), "{save}");
     let problem = manual::write(command(), &pages.join("pspd.1")).unwrap_err();
     assert_eq!(problem.exit(), Exit::Failed);
-}
-
-#[test]
-fn a_timeout_is_seconds_or_has_a_unit() {
-    let millis = |text| target::timeout(text).map(|time| time.as_millis());
-    assert_eq!(millis("30"), Ok(30_000));
-    assert_eq!(millis("0.5"), Ok(500));
-    assert_eq!(millis("250ms"), Ok(250));
-    assert_eq!(millis("2m"), Ok(120_000));
-    for wrong in ["", "0", "0s", "-1", "NaN", "1e30", "9999999h", "soon"] {
-        assert!(millis(wrong).is_err(), "{wrong}");
-    }
 }

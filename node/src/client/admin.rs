@@ -8,11 +8,10 @@ use model::status::{ClusterStatus, NodeStatus};
 use serde_json::{Value, json};
 
 use super::http::{Call, Http};
-use super::output::{self, print};
+use super::output::{self, Output, print};
 use super::report;
 use super::status_tables::tables;
-use crate::cli::Output;
-use crate::dev::DevFile;
+use crate::dev_file::DevFile;
 use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::{console, progress};
 
@@ -130,13 +129,13 @@ fn print_report(node: u64, mut report: Value, output: Option<Output>) -> Result<
     output::compact(&report, output)
 }
 
-pub(super) async fn cluster_status(servers: &Http) -> Result<ClusterStatus, Problem> {
+pub(crate) async fn cluster_status(servers: &Http) -> Result<ClusterStatus, Problem> {
     Ok(report::merge(reports(servers).await?))
 }
 
 /// The servers for requests that an edge cannot carry out, because it has no master key and may not change the cluster.
 /// If the server that answers is an edge, these are the nodes that store sessions, else the same servers.
-pub(super) async fn storage_nodes(servers: Http) -> Http {
+pub(crate) async fn storage_nodes(servers: Http) -> Http {
     let answer = servers.call(&Call::new(Method::GET, CLUSTER)).await;
     let report = answer.map_or_else(
         |_silent| ClusterStatus::default(),

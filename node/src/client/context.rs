@@ -9,11 +9,12 @@ use secrecy::SecretString;
 use tokio::time::Instant;
 use url::Url;
 
+use super::args::target::Target;
 use super::http::{Http, Writes};
+use super::output::Output;
 use super::profile::Profiles;
-use crate::cli::{Output, Target};
 use crate::config::Span;
-use crate::dev::{DevFile, DevFileNode};
+use crate::dev_file::{DevFile, DevFileNode};
 use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::secrets;
 
@@ -65,7 +66,7 @@ impl Context {
     }
 
     /// What `-o` asks for.
-    pub(super) const fn output(&self) -> Option<Output> {
+    pub(crate) const fn output(&self) -> Option<Output> {
         self.target.output
     }
 
@@ -118,7 +119,7 @@ impl Context {
     }
 
     /// The admin listeners, with the operator's key.
-    pub(super) fn operator(&self) -> Result<Http, Problem> {
+    pub(crate) fn operator(&self) -> Result<Http, Problem> {
         let recorded = self.dev.as_ref().map(|dev| dev.operator_key.as_str());
         let text = self.target.operator_key.as_deref().or(recorded);
         let key = key(

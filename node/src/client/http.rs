@@ -13,8 +13,8 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::console::printable;
 use crate::exit::{Exit, OrProblem as _, Problem};
+use crate::printable::printable;
 use crate::progress;
 
 /// Longest time for one request to one node.

@@ -11,9 +11,8 @@ use tokio::time::Instant;
 
 use super::admin::{EDGE, reports};
 use super::http::{Call, Http};
-use super::output::{self, print};
+use super::output::{self, Output, print};
 use super::table::Table;
-use crate::cli::Output;
 use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::secrets::add_master_key;
 use crate::serve::RELOAD_INTERVAL;

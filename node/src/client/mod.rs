@@ -1,21 +1,22 @@
 //! The client commands: `pspd session`, `cluster`, `region`, `node`, `tenant`, `key`, `member`, `plan`, `usage`,
-//! `audit`, `backup` and `profile`.
+//! `audit`, `recover` and `profile`. `backup` and `dev` use the HTTP client of this module, too.
 //!
 //! Sessions, and what a tenant does with its own key, use the public HTTP API. The others use the admin listener, or
 //! only local files. Any node of the cluster will do: if one cannot be reached, the next one is tried. Results go to
 //! standard output, as a table or as JSON.
 
 use model::id::NodeId;
-use model::status::{ClusterStatus, RegionAction};
+use model::status::RegionAction;
 use serde_json::json;
 
 use crate::authority;
-use crate::cli::backup::BackupCommand;
-use crate::cli::{ClusterCommand, NodeCommand, Output, RegionCommand};
 use crate::exit::Problem;
+use args::cluster::{ClusterCommand, NodeCommand, RegionCommand};
+use output::Output;
 
 mod account;
 mod admin;
+pub(crate) mod args;
 mod context;
 mod file;
 mod http;
@@ -34,6 +35,7 @@ mod table;
 mod tenancy;
 mod usage;
 
+pub(crate) use admin::{cluster_status, storage_nodes};
 pub(crate) use context::Context;
 pub(crate) use http::{Call, Http};
 pub(crate) use membership::make_join_token;
@@ -44,25 +46,6 @@ pub(crate) use table::Table;
 pub(crate) use tenancy::{key, member, plan, tenant};
 pub(crate) use usage::{audit, usage};
 
-/// `pspd backup ...`
-pub(crate) async fn backup(context: &Context, command: BackupCommand) -> Result<(), Problem> {
-    let asks = !matches!(
-        command,
-        BackupCommand::Ls { .. } | BackupCommand::Verify { .. }
-    );
-    let servers = if asks {
-        Some(admin::storage_nodes(context.operator()?).await)
-    } else {
-        None
-    };
-    crate::backup::run(servers, command, context.output()).await
-}
-
-/// The combined report of all nodes that can be reached.
-pub(crate) async fn cluster_status(servers: &Http) -> Result<ClusterStatus, Problem> {
-    admin::cluster_status(servers).await
-}
-
 /// `pspd cluster ...`
 pub(crate) async fn cluster(context: &Context, command: ClusterCommand) -> Result<(), Problem> {
     let servers = context.admin()?;
@@ -70,7 +53,7 @@ pub(crate) async fn cluster(context: &Context, command: ClusterCommand) -> Resul
         ClusterCommand::Status { output } => admin::status(&servers, context.dev(), output).await,
         ClusterCommand::Scale { output } => scale::status(&servers, output).await,
         ClusterCommand::Upgrade => {
-            admin::upgrade(&admin::storage_nodes(servers).await, context.output()).await
+            admin::upgrade(&storage_nodes(servers).await, context.output()).await
         }
     }
 }
@@ -91,7 +74,7 @@ pub(crate) async fn region(context: &Context, command: RegionCommand) -> Result<
         RegionCommand::Serve { region } => (region, RegionAction::Serve),
     };
     let output = context.output().unwrap_or(Output::Table);
-    region::change(&admin::storage_nodes(servers).await, region, act, output).await
+    region::change(&storage_nodes(servers).await, region, act, output).await
 }
 
 /// `pspd node ...`

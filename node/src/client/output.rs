@@ -1,11 +1,20 @@
 //! Prints results as `-o` asks. Without `-o`, each command has its usual form, which programs may rely on.
 
+use clap::ValueEnum;
 use serde_json::Value;
 
 use super::Table;
-use crate::cli::Output;
 use crate::console;
 use crate::exit::{Exit, OrProblem as _, Problem};
+
+/// The form in which a result is printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Output {
+    /// A table for people.
+    Table,
+    /// JSON for programs.
+    Json,
+}
 
 /// Prints a text with one line end.
 pub(crate) fn print(text: &str) -> Result<(), Problem> {

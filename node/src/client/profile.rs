@@ -10,11 +10,10 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::args::profile::{ProfileArgs, ProfileChanges, ProfileCommand};
 use super::context::urls;
 use super::file::read_text;
-use super::output::{columns, pretty};
-use crate::cli::Output;
-use crate::cli::profile::{ProfileArgs, ProfileChanges, ProfileCommand};
+use super::output::{Output, columns, pretty};
 use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::secrets;
 

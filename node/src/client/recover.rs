@@ -11,8 +11,8 @@ use raft::host::recovery::{RecoveryError, RecoveryReport, ReplicaReport, Replica
 use serde_json::{Value, json};
 
 use super::Table;
-use crate::cli::Output;
-use crate::cli::recover::RecoverArgs;
+use super::args::recover::RecoverArgs;
+use super::output::Output;
 use crate::config::{Config, Source};
 use crate::console;
 use crate::exit::{Exit, OrProblem as _, Problem};

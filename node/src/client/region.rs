@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::admin::{CLUSTER, collect_reports, reports};
 use super::http::{Call, Http};
+use super::output::Output;
 use super::table::Table;
-use crate::cli::Output;
 use crate::console;
 use crate::exit::{Exit, OrProblem as _, Problem};
 

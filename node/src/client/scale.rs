@@ -4,9 +4,8 @@ use http::Method;
 use serde_json::Value;
 
 use super::http::{Call, Http};
-use super::output::{self, print};
+use super::output::{self, Output, print};
 use super::table::Table;
-use crate::cli::Output;
 use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::scale::ScaleStatus;
 

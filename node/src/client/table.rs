@@ -1,6 +1,6 @@
 //! Tables for people. Each column is as wide as its widest cell. Numbers are aligned to the right.
 
-use crate::console::printable;
+use crate::printable::printable;
 
 /// A table, row by row.
 #[derive(Debug)]

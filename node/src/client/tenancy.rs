@@ -6,13 +6,12 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::account::{Account, TENANTS, path_of, tenant_and};
+use super::args::tenancy::{KeyCommand, MemberCommand, PlanCommand, TenantChanges, TenantCommand};
 use super::file::read_json;
 use super::http::{Call, Http, get, json_of, percent_encode, send};
-use super::output::{columns, pretty, table};
+use super::output::{Output, columns, pretty, table};
 use super::session::{erase, receipt_or_erase};
 use super::{Context, admin, master_key};
-use crate::cli::Output;
-use crate::cli::tenancy::{KeyCommand, MemberCommand, PlanCommand, TenantChanges, TenantCommand};
 use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::progress;
 

@@ -10,11 +10,10 @@ use serde_json::{Value, json};
 
 use super::Context;
 use super::account::{Account, path_of};
+use super::args::tenancy::{AuditCommand, UsageCommand};
 use super::file::read_text;
 use super::http::{Call, Http, get, json_of, percent_encode, send};
-use super::output::{self, cell, columns, pretty, print, table};
-use crate::cli::Output;
-use crate::cli::tenancy::{AuditCommand, UsageCommand};
+use super::output::{self, Output, cell, columns, pretty, print, table};
 use crate::clock::SystemClock;
 use crate::console;
 use crate::exit::{Exit, OrProblem as _, Problem};

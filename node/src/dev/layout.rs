@@ -233,7 +233,7 @@ impl Layout {
 
     /// The path of `dev.json`.
     pub(super) fn record(&self) -> PathBuf {
-        self.folder.join(super::dev_file::FILE)
+        self.folder.join(crate::dev_file::FILE)
     }
 
     pub(super) fn control(&self) -> PathBuf {

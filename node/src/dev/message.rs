@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::dev_file::DevFile;
+use crate::dev_file::DevFile;
 
 /// Creates the message.
 pub(super) fn ready_message(record: &DevFile, folder: &Path) -> String {
@@ -57,8 +57,8 @@ fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::dev_file::DevFileNode;
     use super::*;
+    use crate::dev_file::DevFileNode;
 
     #[test]
     fn the_message_has_three_commands_to_paste() {

@@ -3,6 +3,7 @@
 //!
 //! | file | what |
 //! |---|---|
+//! | [`args`] | the arguments |
 //! | [`layout`] | the files in the folder, and the ports |
 //! | [`cluster`] | creates keys, certificates and configurations |
 //! | [`child`] | the process of one node |
@@ -12,7 +13,6 @@
 //! | [`members`] | asks the cluster which nodes belong to it |
 //! | [`control`] | the socket for `pspd dev node ...` |
 //! | [`tenants`] | creates a tenant for each plan |
-//! | [`dev_file`] | `dev.json`, for scripts |
 //! | [`relay`] | simulates the distance between regions |
 //! | [`message`] | the message when the cluster is ready |
 //!
@@ -28,14 +28,15 @@ use std::path::Path;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::cli::{DevArgs, DevCluster, DevCommand, DevNodeArgs};
 use crate::console;
+use crate::dev_file::DevFile;
 use crate::exit::{Exit, OrProblem as _, Problem};
+use args::{DevArgs, DevCluster, DevCommand, DevNodeArgs};
 
+pub(crate) mod args;
 mod child;
 mod cluster;
 mod control;
-mod dev_file;
 mod layout;
 mod members;
 mod message;
@@ -45,16 +46,10 @@ mod relay;
 mod supervisor;
 mod tenants;
 
-pub use dev_file::{DevFile, DevFileNode};
-pub(crate) use relay::RoundTrips;
-
-/// The default folder of `pspd dev`.
-pub const DEFAULT_FOLDER: &str = ".run/dev";
-
 /// A command for one node of a running `pspd dev`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub enum Verb {
+pub(crate) enum Verb {
     /// Let one more node join the first region, and wait until it is ready.
     Add,
     /// Start a node that has ended, and wait until it is ready.
@@ -69,7 +64,7 @@ pub enum Verb {
 
 /// A command for the link between two regions of a running `pspd dev`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum LinkVerb {
+pub(crate) enum LinkVerb {
     /// Block all traffic between the two regions.
     Cut,
     /// Let the traffic pass again.
@@ -138,7 +133,7 @@ async fn run_cluster(args: DevCluster) -> Result<(), Problem> {
 }
 
 /// Checks a region's name: 1 to 16 of `a-z` and `0-9`.
-pub(crate) fn region_name(text: &str) -> Result<String, String> {
+fn region_name(text: &str) -> Result<String, String> {
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     match (1..=16).contains(&text.len()) && text.bytes().all(plain) {
         true => Ok(text.to_owned()),

@@ -17,7 +17,6 @@ use super::Verb;
 use super::child::{self, Handle};
 use super::cluster;
 use super::control::{Control, Pending};
-use super::dev_file::{DevFile, DevFileNode};
 use super::layout::Layout;
 use super::members::members;
 use super::message;
@@ -27,6 +26,7 @@ use super::relay::Relays;
 use super::tenants;
 use crate::client::{Http, make_join_token};
 use crate::console;
+use crate::dev_file::{DevFile, DevFileNode};
 use crate::exit::{Exit, OrProblem as _, Problem, chain};
 use crate::signals::Signals;
 

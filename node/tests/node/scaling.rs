@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures::future::join_all;
-use node::dev::DevFile;
+use node::dev_file::DevFile;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};

@@ -7,10 +7,9 @@ use model::limits::MAX_LIST;
 use serde_json::Value;
 
 use super::address::{Address, SESSIONS};
-use crate::cli::Output;
-use crate::cli::session::ListOptions;
+use crate::client::args::session::ListOptions;
 use crate::client::http::{Http, get, percent_encode};
-use crate::client::output::{print, table};
+use crate::client::output::{Output, print, table};
 use crate::exit::Problem;
 use crate::{console, progress};
 

@@ -13,10 +13,9 @@ use model::id::SessionId;
 use serde_json::{Value, json};
 
 use super::Context;
+use super::args::session::{Keep, SessionCommand};
 use super::http::{Call, Http, json_of, percent_encode};
-use super::output::{self, cell, columns, print};
-use crate::cli::Output;
-use crate::cli::session::{Keep, SessionCommand};
+use super::output::{self, Output, cell, columns, print};
 use crate::exit::{Exit, Problem};
 use crate::progress;
 use address::{Address, SESSIONS};

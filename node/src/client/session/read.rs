@@ -12,11 +12,10 @@ use serde_json::Value;
 
 use super::address::Address;
 use super::word_of;
-use crate::cli::Output;
-use crate::cli::session::{FormatOut, ReadOptions};
 use crate::client::Table;
+use crate::client::args::session::{FormatOut, ReadOptions};
 use crate::client::http::{Call, Http, json_of, percent_encode};
-use crate::client::output::cell;
+use crate::client::output::{Output, cell};
 use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::{console, secrets};
 

@@ -11,11 +11,11 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::address::Address;
-use crate::cli::Output;
 use crate::client::Context;
 use crate::client::http::{Call, Http, json_of, percent_encode};
-use crate::client::output::cell;
+use crate::client::output::{Output, cell};
 use crate::exit::{Exit, OrProblem as _, Problem};
+use crate::printable::printable;
 use crate::{console, progress};
 
 /// A stream counts as broken after this silence: three heartbeats of the server.
@@ -167,7 +167,7 @@ impl Watch {
                 Some("daily_limit") => Exit::Unavailable,
                 _ => Exit::Refused,
             };
-            let why = console::printable(&cell(&event["error"]));
+            let why = printable(&cell(&event["error"]));
             return Err(Problem::new(
                 exit,
                 format!("the server ended the watch: {why}"),
@@ -202,7 +202,7 @@ fn cells(event: &Value) -> [String; 5] {
 /// A row of fixed widths, because later rows are not known yet.
 fn row(cells: [String; 5]) -> String {
     let [version, event, cookies, origins, updated] = cells;
-    console::printable(&format!(
+    printable(&format!(
         "{version:<9}  {event:<7}  {cookies:>7}  {origins:>7}  {updated}"
     ))
 }

@@ -11,11 +11,11 @@ use serde_json::{Map, Value, json};
 
 use super::address::{Address, SESSIONS};
 use super::{if_at, word_of};
-use crate::cli::Output;
-use crate::cli::session::WriteOptions;
+use crate::client::args::session::WriteOptions;
 use crate::client::http::{Answer, Call, Http, json_of};
-use crate::client::output::{self, cell};
+use crate::client::output::{self, Output, cell};
 use crate::exit::{Exit, OrProblem as _, Problem};
+use crate::printable::printable;
 use crate::{console, progress};
 
 /// Largest file that is read, in bytes. It is the largest document that the store accepts.
@@ -47,7 +47,7 @@ pub(super) async fn store(
     let answer = json_of(&stored.body)?;
     let warnings = answer["warnings"].as_array().cloned().unwrap_or_default();
     for warning in &warnings {
-        console::note(&format!("warning: {}", console::printable(&cell(warning))));
+        console::note(&format!("warning: {}", printable(&cell(warning))));
     }
     let id = answer["id"].as_str();
     let id = id.ok_or_else(|| Problem::new(Exit::Failed, "the answer names no session"))?;

@@ -13,8 +13,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::secrets::write_private;
 
+/// The default folder of `pspd dev`.
+pub const DEFAULT_FOLDER: &str = ".run/dev";
+
 /// The name of the file in the folder of `pspd dev`.
-pub(super) const FILE: &str = "dev.json";
+pub(crate) const FILE: &str = "dev.json";
 
 /// The content of `dev.json`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +66,7 @@ impl DevFile {
     }
 
     /// Writes the file.
-    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
+    pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
         write_private(
             path,
             &serde_json::to_vec_pretty(self).map_err(io::Error::from)?,

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::Output;
+use crate::client::output::Output;
 
-/// The arguments of `pspd profile`. The command's help is at its variant in the parent module.
+/// The arguments of `pspd profile`. The command's help is at its variant in `cli`.
 #[derive(Debug, Args)]
 pub(crate) struct ProfileArgs {
     #[command(subcommand)]

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, ValueEnum};
+use clap::{ArgMatches, Args};
 
+use crate::client::output::Output;
 use crate::config::Span;
-use crate::dev;
+use crate::dev_file::DEFAULT_FOLDER;
 
 /// The heading of these options in the help.
 const HEADING: &str = "Cluster and keys";
@@ -58,7 +59,7 @@ pub(crate) struct Target {
     )]
     pub(crate) operator_key: Option<String>,
     /// Folder of a running `pspd dev`.
-    #[arg(long, global = true, env = "PSP_DATA", default_value = dev::DEFAULT_FOLDER, help_heading = HEADING)]
+    #[arg(long, global = true, env = "PSP_DATA", default_value = DEFAULT_FOLDER, help_heading = HEADING)]
     pub(crate) data: PathBuf,
     /// Whether an option or a variable named `data`.
     #[arg(skip)]
@@ -68,7 +69,7 @@ pub(crate) struct Target {
 impl Target {
     /// Applies what depends on where a value came from. An empty variable counts as not set. The option `--profile`
     /// sets all variables aside, because they may belong to another cluster. So does `--data` with `PSP_PROFILE`.
-    pub(super) fn with_sources(mut self, matches: &ArgMatches) -> Self {
+    pub(crate) fn with_sources(mut self, matches: &ArgMatches) -> Self {
         let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
         let ignores_variables = is_typed("profile");
         for (id, value) in [
@@ -89,17 +90,8 @@ impl Target {
     }
 }
 
-/// The form in which a result is printed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Output {
-    /// A table for people.
-    Table,
-    /// JSON for programs.
-    Json,
-}
-
 /// Parses `--timeout`: seconds, or a duration with a unit.
-pub(super) fn timeout(text: &str) -> Result<Duration, String> {
+fn timeout(text: &str) -> Result<Duration, String> {
     let time = match text.parse::<f64>() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
         Err(_) => text.parse::<Span>().ok().map(|span| span.0),
@@ -108,4 +100,21 @@ pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     time.ok_or_else(|| {
         "use a time above zero and up to a year, as in 30, 500ms, 2m or 1h".to_owned()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_is_seconds_or_has_a_unit() {
+        let millis = |text| timeout(text).map(|time| time.as_millis());
+        assert_eq!(millis("30"), Ok(30_000));
+        assert_eq!(millis("0.5"), Ok(500));
+        assert_eq!(millis("250ms"), Ok(250));
+        assert_eq!(millis("2m"), Ok(120_000));
+        for wrong in ["", "0", "0s", "-1", "NaN", "1e30", "9999999h", "soon"] {
+            assert!(millis(wrong).is_err(), "{wrong}");
+        }
+    }
 }

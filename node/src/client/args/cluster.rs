@@ -4,15 +4,16 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{Output, Target};
+use super::target::Target;
+use crate::client::output::Output;
 use crate::config::Role;
 
 #[derive(Debug, Args)]
-pub(super) struct ClusterArgs {
+pub(crate) struct ClusterArgs {
     #[command(subcommand)]
-    pub(super) command: ClusterCommand,
+    pub(crate) command: ClusterCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]
@@ -35,11 +36,11 @@ pub(crate) enum ClusterCommand {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct RegionArgs {
+pub(crate) struct RegionArgs {
     #[command(subcommand)]
-    pub(super) command: RegionCommand,
+    pub(crate) command: RegionCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]
@@ -82,11 +83,11 @@ pub(crate) enum RegionCommand {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct NodeArgs {
+pub(crate) struct NodeArgs {
     #[command(subcommand)]
-    pub(super) command: NodeCommand,
+    pub(crate) command: NodeCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{Output, Target};
+use super::target::Target;
+use crate::client::output::Output;
 use crate::console;
 use crate::exit::Problem;
 
@@ -94,11 +95,11 @@ pub(crate) struct ListOptions {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct SessionArgs {
+pub(crate) struct SessionArgs {
     #[command(subcommand)]
-    pub(super) command: SessionCommand,
+    pub(crate) command: SessionCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]
@@ -243,7 +244,7 @@ impl SessionCommand {
     }
 
     /// Asks a person at a terminal before a session is destroyed.
-    pub(super) fn confirm(&self) -> Result<(), Problem> {
+    pub(crate) fn confirm(&self) -> Result<(), Problem> {
         match self {
             Self::Erase {
                 id,

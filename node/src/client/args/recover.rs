@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::Output;
+use crate::client::output::Output;
 
-/// The arguments of `pspd recover`. The command's help is at its variant in the parent module.
+/// The arguments of `pspd recover`. The command's help is at its variant in `cli`.
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
     /// Configuration file of the node, as for `pspd serve`. The node must not run.

@@ -5,16 +5,17 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 
-use super::{Output, Target};
+use super::target::Target;
+use crate::client::output::Output;
 use crate::console;
 use crate::exit::Problem;
 
 #[derive(Debug, Args)]
-pub(super) struct TenantArgs {
+pub(crate) struct TenantArgs {
     #[command(subcommand)]
-    pub(super) command: TenantCommand,
+    pub(crate) command: TenantCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]
@@ -73,7 +74,7 @@ pub(crate) enum TenantCommand {
 
 impl TenantCommand {
     /// Asks a person at a terminal before a tenant is destroyed.
-    pub(super) fn confirm(&self) -> Result<(), Problem> {
+    pub(crate) fn confirm(&self) -> Result<(), Problem> {
         match self {
             Self::Erase {
                 name,
@@ -156,11 +157,11 @@ pub(crate) enum FailoverBy {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct KeyArgs {
+pub(crate) struct KeyArgs {
     #[command(subcommand)]
-    pub(super) command: KeyCommand,
+    pub(crate) command: KeyCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 /// The role of an API key or a member.
@@ -253,11 +254,11 @@ pub(crate) enum KeyCommand {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct MemberArgs {
+pub(crate) struct MemberArgs {
     #[command(subcommand)]
-    pub(super) command: MemberCommand,
+    pub(crate) command: MemberCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]
@@ -296,11 +297,11 @@ pub(crate) enum MemberCommand {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct PlanArgs {
+pub(crate) struct PlanArgs {
     #[command(subcommand)]
-    pub(super) command: PlanCommand,
+    pub(crate) command: PlanCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]
@@ -323,11 +324,11 @@ pub(crate) enum PlanCommand {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct UsageArgs {
+pub(crate) struct UsageArgs {
     #[command(subcommand)]
-    pub(super) command: UsageCommand,
+    pub(crate) command: UsageCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]
@@ -384,11 +385,11 @@ pub(crate) enum UsageCommand {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct AuditArgs {
+pub(crate) struct AuditArgs {
     #[command(subcommand)]
-    pub(super) command: AuditCommand,
+    pub(crate) command: AuditCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]

@@ -2,14 +2,15 @@
 
 use clap::{Args, Subcommand};
 
-use super::{Output, Target};
+use crate::client::args::target::Target;
+use crate::client::output::Output;
 
 #[derive(Debug, Args)]
-pub(super) struct BackupArgs {
+pub(crate) struct BackupArgs {
     #[command(subcommand)]
-    pub(super) command: BackupCommand,
+    pub(crate) command: BackupCommand,
     #[command(flatten)]
-    pub(super) target: Target,
+    pub(crate) target: Target,
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,0 +1,9 @@
+//! The arguments of the client commands, with their help texts. `cli` parses them, and the modules beside this one
+//! carry them out.
+
+pub(crate) mod cluster;
+pub(crate) mod profile;
+pub(crate) mod recover;
+pub(crate) mod session;
+pub(crate) mod target;
+pub(crate) mod tenancy;
