@@ -1,6 +1,7 @@
-//! Tests of the server as its users run it, with `pspd` processes, and of the rules of this repository (`tidy`).
+//! Tests of the server as its users run it, with `pspd` processes, and of the rules of this repository (`tidy`,
+//! `wording`, `cycles`).
 //!
-//! They are one program, because each would be linked with the whole server. All but `tidy` start clusters, which
+//! They are one program, because each would be linked with the whole server. All but the rules start clusters, which
 //! `.config/nextest.toml` runs one at a time.
 
 mod admission;
@@ -10,6 +11,7 @@ mod bill;
 mod certificates;
 mod command_line;
 mod copies;
+mod cycles;
 mod damaged;
 mod data_of_releases;
 mod edge;
