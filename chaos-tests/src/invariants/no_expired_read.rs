@@ -1,7 +1,7 @@
 //! I-10, no expired read: no session is served after its expiry, none expires early, and "expired" stays so until a
 //! renewal.
 //!
-//! Source: S-4 (`model`), `service::read` (a 410 is final unless the session is renewed). Times are those of a correct
+//! Source: S-4 (`model`), `service::reads` (a 410 is final unless the session is renewed). Times are those of a correct
 //! clock. While most clocks are right, the time of a group differs from them by at most `slack`.
 
 use std::time::Duration;

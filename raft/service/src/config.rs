@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Limits and timeouts of one node's session service.
 #[derive(Clone, Debug)]
 pub struct ServiceConfig {
-    /// Bytes of the bodies of clients' requests in progress.
+    /// Bytes of the bodies of clients' writes in progress.
     pub max_request_bytes: usize,
     /// Requests of other nodes in progress. Further ones are refused at once.
     pub max_peer_requests: usize,

@@ -6,7 +6,7 @@
 //! | a tenant's keys | each shard gets the tenant's next key | wrap the sessions' keys again, then destroy the older key |
 //! | erasure of a tenant | the meta group says that the tenant is erased | destroy its keys, then remove what was under them |
 //!
-//! The leader of a region's directory does the same with the keys of tenants' names (`tenancy/names.rs`). Those are
+//! The leader of a region's directory does the same with the keys of tenants' names (`tenancy/names/`). Those are
 //! wrapped again and never replaced, because names are compared in their sealed form.
 //!
 //! A session's own key stays, so sealed content is never written again, and reads accept whichever wrapped form is

@@ -57,7 +57,7 @@ impl Usage {
         end
     }
 
-    /// Records the reads in [`PendingActivations`] in their groups. After a failure, a group's other reads wait for the
+    /// Records the pending activations in their groups. After a failure, a group's other reads wait for the
     /// next round.
     async fn deliver_pending_activations(&self, links: &Links) {
         let mut failing = BTreeSet::new();
