@@ -13,6 +13,7 @@ mod http2;
 mod http3;
 mod limits;
 mod openapi;
+mod routing;
 mod setup;
 mod spoofed;
 mod tenants;
