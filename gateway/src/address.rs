@@ -1,12 +1,13 @@
 //! How a request names a session: by its id, or by `@NAME`.
 
+use std::time::Duration;
+
 use model::id::SessionId;
 use model::name::{InvalidName, SessionName};
-use model::service::{Failure, NamedSessions};
+use model::service::{Failure, NamedSessions, Sessions};
 
 use crate::auth::Identity;
 use crate::error::{ApiError, Code};
-use crate::server::App;
 
 /// A session, as a client names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,14 +59,16 @@ impl Address {
     /// The session's id. A name stands for the session that has it, or else for the deleted one that had it last.
     pub(crate) async fn resolve(
         &self,
-        app: &App,
+        sessions: &dyn Sessions,
         caller: &Identity,
+        timeout: Duration,
     ) -> Result<SessionId, ApiError> {
         let session = match self {
             Self::Id(session) => *session,
             Self::Name(name) => {
-                let timeout = app.limits.request_timeout;
-                by_name(app)?.resolve(caller.tenant, name, timeout).await?
+                by_name(sessions)?
+                    .resolve(caller.tenant, name, timeout)
+                    .await?
             }
         };
         visible(caller, session)
@@ -81,8 +84,6 @@ pub(crate) fn visible(caller: &Identity, session: SessionId) -> Result<SessionId
 }
 
 /// The store's interface for sessions by name.
-pub(crate) fn by_name(app: &App) -> Result<&dyn NamedSessions, ApiError> {
-    app.sessions
-        .by_name()
-        .ok_or_else(|| Failure::Upgrading.into())
+pub(crate) fn by_name(sessions: &dyn Sessions) -> Result<&dyn NamedSessions, ApiError> {
+    sessions.by_name().ok_or_else(|| Failure::Upgrading.into())
 }

@@ -41,11 +41,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admin_route::AdminRoute;
+use crate::app::App;
 use crate::auth::unauthorized;
 use crate::error::{ApiError, Code};
 use crate::operator::{self, OperatorRequest};
 use crate::query::Query;
-use crate::server::App;
 use crate::tenancy;
 
 /// Most open admin connections.

@@ -27,7 +27,7 @@ use secrecy::{ExposeSecret, SecretString};
 use zeroize::Zeroizing;
 
 use crate::error::{ApiError, Code};
-use crate::tenancy::{creator_of, region_of};
+use crate::key_text::{creator_of, region_of};
 
 /// `X-API-Key`.
 pub const API_KEY: HeaderName = HeaderName::from_static("x-api-key");

@@ -19,13 +19,14 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::address::{self, Address, BadAddress};
+use crate::app::App;
 use crate::auth::Identity;
 use crate::body::{self, ReceivedBody};
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Tag};
 use crate::negotiate::{self, Coding};
 use crate::query::Query;
-use crate::server::App;
+use crate::tenancy::AuditedAdmin;
 use crate::token::SeenVersions;
 
 /// `Idempotency-Key`.
@@ -66,7 +67,7 @@ impl FromRequest<Arc<App>> for Call {
         let path = call.parts.uri.path();
         let needs_id = path.split('/').nth(3) == Some("sessions") && !path.ends_with("/clean");
         if needs_id && let Ok(name @ Address::Name(_)) = &call.address {
-            call.set_resolved(name.resolve(app, &call.caller).await?);
+            call.set_resolved(app.resolve(name, &call.caller).await?);
         }
         Ok(call)
     }
@@ -134,6 +135,17 @@ impl Call {
     /// path is not resolved.
     pub(crate) fn is_own(&self, tag: &Tag) -> bool {
         tag.session.is_none() || tag.session == self.session().ok()
+    }
+
+    /// Carries out and audits changes by the caller. Fails if its tenant makes too many changes.
+    pub(crate) fn audited_admin(&self) -> Result<AuditedAdmin<'_>, ApiError> {
+        self.app.call_limits.check_change_rate(self.caller.tenant)?;
+        Ok(self.removal_admin())
+    }
+
+    /// Carries out and audits removals by the caller. They are not rate-limited, so other changes cannot prevent them.
+    pub(crate) fn removal_admin(&self) -> AuditedAdmin<'_> {
+        AuditedAdmin::for_caller(&self.app.tenancy, &self.app.tasks, &self.caller)
     }
 
     /// The query.

@@ -13,8 +13,6 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::guard::CountedBody;
-
 /// Most bytes that are discarded. It is more than the size of the largest document.
 pub(crate) const MAX_DISCARDED: u64 = 64 << 20;
 /// Longest time for discarding one body.
@@ -32,7 +30,7 @@ pub(crate) struct BodyDiscarder {
 
 impl BodyDiscarder {
     /// Discards a body in a background task, within the limits.
-    pub(crate) fn discard(self, body: CountedBody) {
+    pub(crate) fn discard(self, body: impl Body<Data = Bytes, Error: Send> + Send + 'static) {
         if tokio::runtime::Handle::try_current().is_err() {
             // Without a runtime, the process is ending.
             return;

@@ -25,6 +25,7 @@ mod admin;
 mod admin_route;
 mod admit;
 mod api;
+mod app;
 pub mod auth;
 pub mod body;
 mod call;
@@ -37,6 +38,7 @@ mod export;
 mod guard;
 mod head_timer;
 mod http3;
+mod key_text;
 pub mod limits;
 mod listener;
 mod log_limit;
@@ -77,9 +79,11 @@ pub use crate::export::{Verified, VerifyError, event_of, verify as verify_export
 pub use crate::tls::TlsError;
 
 use crate::admin::Admin;
+use crate::app::App;
 use crate::http3::{Http3, Http3Error};
 use crate::listener::Listener;
-use crate::server::{App, Server};
+use crate::metrics::Metrics;
+use crate::server::Server;
 use crate::tls::Certificates;
 
 /// Why the gateway did not start.
@@ -142,7 +146,9 @@ impl Gateway {
         clock: Arc<dyn Clock>,
         hooks: Arc<dyn AdminHooks>,
     ) -> Result<Self, StartError> {
-        let app = Arc::new(App::new(config.limits, &secrets, sessions, tenancy, clock));
+        let metrics = Metrics::new(routes::ROUTES.iter().map(|route| route.path));
+        let app = App::new(config.limits, &secrets, sessions, tenancy, clock, metrics);
+        let app = Arc::new(app);
         drop(secrets);
         let server = Server::new(Arc::clone(&app));
         let certificates = config.tls.map(Certificates::load).transpose()?;
@@ -208,7 +214,7 @@ impl Gateway {
     /// The calls that this gateway may still serve for tenants with a daily limit. Other nodes can take them over.
     #[must_use]
     pub fn allowances(&self) -> Arc<dyn HeldCalls> {
-        Arc::<admit::daily_limit::DailyLimits>::clone(&self.app.daily_limits)
+        self.app.call_limits.held_calls()
     }
 
     /// Makes `/readyz` say `draining`, so that load balancers stop sending requests. Everything else continues. Call

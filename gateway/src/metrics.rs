@@ -10,8 +10,6 @@ use metrics::{
     gauge, histogram,
 };
 
-use crate::routes::ROUTES;
-
 /// The label of unknown paths.
 const OTHER: &str = "other";
 
@@ -53,7 +51,7 @@ impl Route {
 impl Metrics {
     /// Registers all metrics with the recorder of the process, which must be installed before.
     #[must_use]
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(patterns: impl Iterator<Item = &'static str>) -> Self {
         describe_counter!(
             "psp_http_requests_total",
             Unit::Count,
@@ -94,7 +92,7 @@ impl Metrics {
             Unit::Seconds,
             "Greatest possible age of this node's copy of tenants and plans."
         );
-        let mut patterns: Vec<_> = ROUTES.iter().map(|route| route.path).collect();
+        let mut patterns: Vec<_> = patterns.collect();
         patterns.dedup();
         patterns.push(OTHER);
         Self {
@@ -131,12 +129,6 @@ impl Metrics {
             counter.increment(1);
         }
         route.pattern
-    }
-}
-
-impl Default for Metrics {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

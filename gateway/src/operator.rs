@@ -27,12 +27,10 @@ use model::tenant::{MAX_TITLE, Plan, Tenant, is_title};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use crate::app::App;
 use crate::error::{ApiError, Code};
 use crate::query::Query;
-use crate::server::App;
-use crate::tenancy::{
-    self, AuditedAdmin, KeyRequest, MemberRequest, OperatorUpdate, RegionNames, RotateRequest,
-};
+use crate::tenancy::{self, KeyRequest, MemberRequest, OperatorUpdate, RegionNames, RotateRequest};
 
 /// Most tenants in one answer.
 const MAX_TENANTS: usize = 1000;
@@ -81,7 +79,7 @@ pub(crate) async fn answer(
                 plan: plan.clone(),
             };
             app.tenancy.check_change(&command).await?;
-            let admin = AuditedAdmin::for_operator(app);
+            let admin = app.operator_admin();
             let put = app.tenancy.put_plan((*name).to_owned(), plan);
             admin
                 .grant(TenantId::OPERATOR, "plan.put", name, put)
@@ -152,7 +150,7 @@ async fn make(app: &App, body: &Bytes) -> Result<(u16, Value), ApiError> {
         regions: regions.clone(),
     };
     app.tenancy.check_change(&command).await?;
-    let admin = AuditedAdmin::for_operator(app);
+    let admin = app.operator_admin();
     let on = format!("{}, plan {}", request.name, request.plan);
     let made = app
         .tenancy
@@ -188,7 +186,7 @@ async fn of_tenant(
     rest: &[&str],
 ) -> Result<(u16, Value), ApiError> {
     let tenancy = &*app.tenancy;
-    let admin = AuditedAdmin::for_operator(app);
+    let admin = app.operator_admin();
     let names = RegionNames::known(&*app.sessions);
     let shown = |tenant: &Tenant| -> Result<(u16, Value), ApiError> {
         let plans = app.tenancy.plans()?;
@@ -263,7 +261,7 @@ async fn erase_or_rotate(
     tenant: Tenant,
     what: &str,
 ) -> Result<(u16, Value), ApiError> {
-    let (id, admin) = (tenant.id, AuditedAdmin::for_operator(app));
+    let (id, admin) = (tenant.id, app.operator_admin());
     match (asked.method, what) {
         (&Method::POST, "erase") => {
             if tenant.erased.is_none() {
@@ -303,7 +301,7 @@ async fn keys(
     rest: &[&str],
 ) -> Result<(u16, Value), ApiError> {
     let tenancy = &*app.tenancy;
-    let admin = AuditedAdmin::for_operator(app);
+    let admin = app.operator_admin();
     match (asked.method, rest) {
         (&Method::GET, []) => {
             let keys = tenancy.keys(tenant.id).await?;

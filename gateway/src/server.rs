@@ -11,8 +11,8 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::Router;
 use axum::body::{Body, HttpBody};
@@ -20,131 +20,31 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::FutureExt;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::request::Parts;
 use http::uri::{PathAndQuery, Uri};
 use http::{Method, Request, StatusCode, Version};
-use model::id::TenantId;
-use model::service::Sessions;
 use model::service::permit::with_permit;
-use model::tenant::KeyId;
-use model::tenant::service::Tenancy;
-use model::time::Clock;
+use secrecy::SecretString;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tower::Service;
 
-use crate::admit::call_counts::UnreportedCalls;
-use crate::admit::daily_limit::DailyLimits;
-use crate::admit::fair_queue::{FairQueue, TenantPermit};
-use crate::admit::rate_limit::RateLimiter;
-use crate::admit::spending_cap::SpendingCaps;
-use crate::admit::{self, RateLimitStatus};
-use crate::auth::Authenticator;
+use crate::admit::fair_queue::TenantPermit;
+use crate::admit::{Admitted, RateLimitStatus};
+use crate::app::App;
+use crate::auth::Identity;
 use crate::call::Call;
-use crate::config::{LimitsConfig, Secrets};
+use crate::config::LimitsConfig;
 use crate::cors;
 use crate::error::{ApiError, Code};
-use crate::export::Signer;
-use crate::limits::{Admission, ConnectionLimit, ConnectionPermit};
-use crate::log_limit::LogLimit;
-use crate::metrics::Metrics;
+use crate::limits::ConnectionPermit;
 use crate::path;
 use crate::respond::empty;
-use crate::routes;
-use crate::streams::Streams;
-use crate::tenancy::Denials;
-use crate::token::Tokens;
+use crate::routes::{self, RequiredPermissions};
 
 /// `X-Request-Id`.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Longest request id that is accepted from a client, in bytes.
 const MAX_REQUEST_ID: usize = 128;
-
-/// The state that all requests share.
-pub(crate) struct App {
-    pub(crate) sessions: Arc<dyn Sessions>,
-    pub(crate) tenancy: Arc<dyn Tenancy>,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) limits: LimitsConfig,
-    pub(crate) auth: Authenticator,
-    pub(crate) tokens: Tokens,
-    pub(crate) signer: Signer,
-    pub(crate) admission: Admission,
-    pub(crate) metrics: Metrics,
-    pub(crate) call_counts: UnreportedCalls,
-    pub(crate) tenant_rates: RateLimiter<TenantId>,
-    /// Rate limits of keys that have one.
-    pub(crate) key_rates: RateLimiter<(TenantId, KeyId)>,
-    pub(crate) address_rates: RateLimiter<IpAddr>,
-    /// Rate limits of audited changes.
-    pub(crate) change_rates: RateLimiter<TenantId>,
-    /// The allowance for calls about a tenant itself, when its limits are used up.
-    pub(crate) control_rates: RateLimiter<(TenantId, KeyId)>,
-    pub(crate) streams: Streams,
-    pub(crate) daily_limits: Arc<DailyLimits>,
-    pub(crate) fair_queue: FairQueue,
-    pub(crate) spending: SpendingCaps,
-    pub(crate) denials: Denials,
-    /// Limits how many refused requests are logged.
-    pub(crate) refusals: LogLimit,
-    pub(crate) started: Instant,
-    /// Whether `/readyz` says `draining`, and HTTP/1 connections close after their next answer. Everything else
-    /// continues.
-    pub(crate) drain_announced: AtomicBool,
-    /// Cancelled when draining begins: no connections are accepted, watches end, and connections close after their last
-    /// answer.
-    pub(crate) draining: CancellationToken,
-    /// Cancelled when the time for draining is over: open connections are cut off.
-    pub(crate) cut_off: CancellationToken,
-    /// The tasks of connections, watches and changes.
-    pub(crate) tasks: TaskTracker,
-    /// The limit of connections, over all protocols.
-    pub(crate) connections: Arc<ConnectionLimit>,
-    /// The value of `Alt-Svc` (RFC 7838), which tells clients on TCP that HTTP/3 is available.
-    pub(crate) alt_svc: OnceLock<HeaderValue>,
-}
-
-impl App {
-    pub(crate) fn new(
-        limits: LimitsConfig,
-        secrets: &Secrets,
-        sessions: Arc<dyn Sessions>,
-        tenancy: Arc<dyn Tenancy>,
-        clock: Arc<dyn Clock>,
-    ) -> Self {
-        Self {
-            auth: Authenticator::new(&secrets.api_key, secrets.operator_key.as_ref()),
-            tenant_rates: RateLimiter::default(),
-            key_rates: RateLimiter::default(),
-            address_rates: RateLimiter::default(),
-            change_rates: RateLimiter::default(),
-            control_rates: RateLimiter::default(),
-            streams: Streams::default(),
-            daily_limits: Arc::default(),
-            spending: SpendingCaps::default(),
-            denials: Denials::default(),
-            refusals: LogLimit::default(),
-            // One tenant may have half of the request places waiting. The rest is for others.
-            fair_queue: FairQueue::new(limits.requests / 2),
-            tenancy,
-            tokens: Tokens::new(&secrets.cluster),
-            signer: Signer::new(&secrets.cluster),
-            admission: Admission::new(&limits),
-            metrics: Metrics::new(),
-            call_counts: UnreportedCalls::default(),
-            started: Instant::now(),
-            drain_announced: AtomicBool::new(false),
-            draining: CancellationToken::new(),
-            cut_off: CancellationToken::new(),
-            tasks: TaskTracker::new(),
-            connections: ConnectionLimit::new(&limits),
-            alt_svc: OnceLock::new(),
-            sessions,
-            clock,
-            limits,
-        }
-    }
-}
 
 /// Answers the requests of a connection. Cheap to clone.
 #[derive(Clone)]
@@ -235,7 +135,7 @@ impl Server {
         mut self,
         mut request: Request<Body>,
         path: &str,
-        key: Option<secrecy::SecretString>,
+        key: Option<SecretString>,
     ) -> Result<Response, ApiError> {
         if let Some((from, rate)) = self.from.zip(self.app.limits.requests_per_address) {
             let rate = (rate.get(), rate.get());
@@ -263,9 +163,9 @@ impl Server {
             },
         };
         let (parts, body) = request.into_parts();
-        let admission = admit::admit(&self.app, key.as_ref(), &parts, needs, control);
-        let mut admitted = admission.await?;
-        let (caller, method) = (admitted.caller.clone(), parts.method.clone());
+        let admission = admit(&self.app, key.as_ref(), &parts, needs, control);
+        let (identity, mut admitted) = admission.await?;
+        let (caller, method) = (identity.clone(), parts.method.clone());
         let turn = Arc::<TenantPermit>::clone(&admitted.permit);
         let carried_out = pin!(async {
             needs.check(&caller)?;
@@ -299,9 +199,9 @@ impl Server {
         let now = self.app.clock.now();
         self.app
             .call_counts
-            .record(&admitted.caller, &method, !failed, now);
+            .record(&identity, &method, !failed, now);
         if let Some(code) = refusal_code(&outcome) {
-            self.app.denials.note(&admitted.caller, code);
+            self.app.denials.note(&identity, code);
         }
         let taken = admitted.daily_call.as_mut();
         let rate = taken.map(|taken| {
@@ -310,6 +210,39 @@ impl Server {
         });
         with_rate_headers(outcome, rate)
     }
+}
+
+/// Authenticates a request and applies the limits of its key and tenant. `key` is the key from the path, `needs` what
+/// the route requires, and `control` whether the route is about the tenant itself.
+async fn admit(
+    app: &App,
+    key: Option<&SecretString>,
+    parts: &Parts,
+    needs: RequiredPermissions,
+    control: bool,
+) -> Result<(Identity, Admitted), ApiError> {
+    let (tenancy, headers) = (&*app.tenancy, &parts.headers);
+    let caller = match app.auth.authenticate(tenancy, key, headers) {
+        Err(error) if error.code() == Code::Unauthorized => {
+            let remote = app.auth.authenticate_remote(tenancy, key, headers);
+            remote.await?
+        }
+        known => known?,
+    };
+    caller.check_creator(tenancy).await?;
+    let taken = if control && needs.check(&caller).is_ok() {
+        app.call_limits.take_control(&caller).await
+    } else {
+        app.call_limits.take(&caller).await
+    };
+    // A call that cannot be admitted by the cluster's fault counts as failed.
+    let admitted = taken.inspect_err(|refused| {
+        if refused.code().status() >= 500 {
+            app.call_counts
+                .record(&caller, &parts.method, false, app.clock.now());
+        }
+    })?;
+    Ok((caller, admitted))
 }
 
 /// Turns a panic into an internal error.

@@ -17,14 +17,15 @@ use std::time::Duration;
 use model::calendar::Day;
 use model::id::TenantId;
 use model::service::Failure;
-use model::tenant::service::{CallGrant, HeldCalls};
+use model::tenant::service::{CallGrant, HeldCalls, Tenancy};
+use model::time::Clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
+use tokio_util::task::TaskTracker;
 
 use super::{RateLimitStatus, as_not_carried_out};
 use crate::error::{ApiError, Code};
-use crate::server::App;
 
 /// How long this node waits before it asks the ledger again after the ledger had no calls left, or could not answer.
 /// Other nodes may have given calls back meanwhile.
@@ -48,6 +49,17 @@ struct CallsOfDay {
     failed: Option<(Instant, Failure)>,
     /// Wakes the requests that wait for the ledger's answer.
     answered: Arc<Notify>,
+}
+
+/// What [`DailyLimits`] needs to ask a tenant's ledger for calls. It is not a field there: the store keeps a reference to
+/// the held calls, so the two would keep each other alive.
+pub(crate) struct LedgerClient {
+    pub(crate) tenancy: Arc<dyn Tenancy>,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// Owns the tasks that ask the ledger.
+    pub(crate) tasks: TaskTracker,
+    /// How long a request waits for the ledger.
+    pub(crate) timeout: Duration,
 }
 
 /// The calls that this node holds, by tenant.
@@ -87,13 +99,13 @@ impl DailyLimits {
     /// Takes one call from a tenant's day. Asks the ledger if this node holds none.
     pub(crate) async fn take(
         self: &Arc<Self>,
-        app: &App,
+        ledger: &LedgerClient,
         tenant: TenantId,
         limit: u32,
     ) -> Result<DailyCall, ApiError> {
-        let deadline = Instant::now() + app.limits.request_timeout;
+        let deadline = Instant::now() + ledger.timeout;
         loop {
-            let now = app.clock.now();
+            let now = ledger.clock.now();
             let today = Day::of(now);
             let reset = today.next().start().since(now);
             let (answered, ask) = match self.try_take(tenant, today, limit, reset) {
@@ -115,8 +127,8 @@ impl DailyLimits {
             answer.as_mut().enable();
             if ask {
                 // A task of its own: if the client disconnects, the calls that the ledger grants must not be lost.
-                let (days, tenancy) = (Arc::clone(self), Arc::clone(&app.tenancy));
-                app.tasks.spawn(async move {
+                let (days, tenancy) = (Arc::clone(self), Arc::clone(&ledger.tenancy));
+                ledger.tasks.spawn(async move {
                     let allowed = tenancy.grant_calls(tenant, limit).await;
                     days.answered(tenant, allowed);
                 });

@@ -1,5 +1,4 @@
-//! Admission of requests: authenticates the caller and applies the limits of its key and tenant, before the handler
-//! runs.
+//! Admission of requests: applies the limits of the caller's key and tenant, before the handler runs.
 //!
 //! | file | what |
 //! |---|---|
@@ -26,14 +25,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
-use http::request::Parts;
-use secrecy::SecretString;
+use model::id::TenantId;
+use model::tenant::KeyId;
+use model::tenant::service::HeldCalls;
 use tokio::time::timeout;
 
+use self::daily_limit::{DailyCall, DailyLimits, LedgerClient};
+use self::fair_queue::{FairQueue, TenantPermit};
+use self::rate_limit::RateLimiter;
 use crate::auth::Identity;
+use crate::config::LimitsConfig;
 use crate::error::{ApiError, Code};
-use crate::routes::RequiredPermissions;
-use crate::server::App;
 
 const LIMIT: HeaderName = HeaderName::from_static("ratelimit-limit");
 const REMAINING: HeaderName = HeaderName::from_static("ratelimit-remaining");
@@ -79,15 +81,16 @@ impl RateLimitStatus {
 const CONTROL_CALLS: (u32, u32) = (2, 120);
 /// How long such a call waits for the ordinary limits before it uses this allowance.
 const CONTROL_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The rate limit of a tenant's audited changes: per second, and in a burst. An audit log keeps only its newest million
+/// records, and a tenant must not be able to push out older ones quickly.
+const CHANGE_RATE: (u32, u32) = (10, 2000);
 
-/// An admitted request. Its run permit ends when this is dropped.
+/// What an admitted request holds. Its run permit ends when this is dropped.
 pub(crate) struct Admitted {
-    /// The authenticated caller.
-    pub(crate) caller: Identity,
     /// The call that was taken from the tenant's day, if the tenant has a daily limit.
-    pub(crate) daily_call: Option<daily_limit::DailyCall>,
+    pub(crate) daily_call: Option<DailyCall>,
     /// The run permit. It is released while the request waits for another region.
-    pub(crate) permit: Arc<fair_queue::TenantPermit>,
+    pub(crate) permit: Arc<TenantPermit>,
 }
 
 /// Maps errors of lookups that precede a request. Such a lookup may have an unknown outcome, but the request itself was
@@ -99,91 +102,106 @@ fn as_not_carried_out(error: ApiError) -> ApiError {
     error
 }
 
-/// Applies the rate limits of the key and of its tenant to one call. The key's limit comes first, so that refused calls
-/// of one key use up nothing of its tenant's limit.
-pub(crate) fn check_rate(app: &App, caller: &Identity) -> Result<(), ApiError> {
-    if let Some(rate) = caller.access.calls_per_second {
-        let key = (caller.tenant, caller.access.key);
-        app.key_rates.take(key, rate, rate, Code::KeyLimit)?;
+/// The limits of the calls of keys and tenants, on this node.
+pub(crate) struct CallLimits {
+    /// Rate limits of keys that have one.
+    key_rates: RateLimiter<(TenantId, KeyId)>,
+    tenant_rates: RateLimiter<TenantId>,
+    /// The allowance for calls about a tenant itself, when its limits are used up.
+    control_rates: RateLimiter<(TenantId, KeyId)>,
+    /// Rate limits of audited changes.
+    change_rates: RateLimiter<TenantId>,
+    daily_limits: Arc<DailyLimits>,
+    ledger: LedgerClient,
+    fair_queue: FairQueue,
+    /// How long a request waits for a run permit.
+    queue_timeout: Duration,
+}
+
+impl CallLimits {
+    pub(crate) fn new(limits: &LimitsConfig, ledger: LedgerClient) -> Self {
+        Self {
+            key_rates: RateLimiter::default(),
+            tenant_rates: RateLimiter::default(),
+            control_rates: RateLimiter::default(),
+            change_rates: RateLimiter::default(),
+            daily_limits: Arc::default(),
+            ledger,
+            // One tenant may have half of the request places waiting. The rest is for others.
+            fair_queue: FairQueue::new(limits.requests / 2),
+            queue_timeout: limits.request_timeout,
+        }
     }
-    let limits = caller.access.limits;
-    let rate = (limits.calls_per_second, limits.burst);
-    app.tenant_rates
-        .take(caller.tenant, rate.0, rate.1, Code::BurstLimit)
-}
 
-/// Applies the limits of a request: rate, daily limit if the tenant has one, and a run permit.
-async fn take(
-    app: &App,
-    caller: &Identity,
-) -> Result<(Option<daily_limit::DailyCall>, fair_queue::TenantPermit), ApiError> {
-    check_rate(app, caller)?;
-    let mut taken = match caller.access.limits.calls_per_day {
-        None => None,
-        Some(limit) => Some(app.daily_limits.take(app, caller.tenant, limit).await?),
-    };
-    let patience = app.limits.request_timeout;
-    let turn = app.fair_queue.acquire(caller.tenant, patience).await?;
-    if let Some(taken) = &mut taken {
-        taken.refund_on_drop = false;
+    /// The calls that this node may still serve for tenants with a daily limit.
+    pub(crate) fn held_calls(&self) -> Arc<dyn HeldCalls> {
+        Arc::<DailyLimits>::clone(&self.daily_limits)
     }
-    Ok((taken, turn))
-}
 
-/// Applies the same limits to a call about the tenant itself. If they refuse it or take long, the call uses the
-/// allowance of its key. Each key has its own, so a key that uses up everything cannot prevent its own revocation.
-async fn take_control(
-    app: &App,
-    caller: &Identity,
-) -> Result<(Option<daily_limit::DailyCall>, fair_queue::TenantPermit), ApiError> {
-    let taken = timeout(CONTROL_WAIT_TIMEOUT, take(app, caller)).await;
-    let late = |_late| Err(ApiError::retry(Code::Overloaded, Duration::from_secs(1)));
-    taken.unwrap_or_else(late).or_else(|refused| {
-        if refused.code() == Code::KeyLimit {
-            return Err(refused);
+    /// Applies the rate limits of the key and of its tenant to one call. The key's limit comes first, so that refused
+    /// calls of one key use up nothing of its tenant's limit.
+    pub(crate) fn check_rate(&self, caller: &Identity) -> Result<(), ApiError> {
+        if let Some(rate) = caller.access.calls_per_second {
+            let key = (caller.tenant, caller.access.key);
+            self.key_rates.take(key, rate, rate, Code::KeyLimit)?;
         }
-        let key = (caller.tenant, caller.access.key);
-        let own = app
-            .control_rates
-            .take(key, CONTROL_CALLS.0, CONTROL_CALLS.1, refused.code());
-        own.map_err(|_used_up| refused)?;
-        Ok((None, app.fair_queue.acquire_now(caller.tenant)))
-    })
-}
+        let limits = caller.access.limits;
+        let rate = (limits.calls_per_second, limits.burst);
+        self.tenant_rates
+            .take(caller.tenant, rate.0, rate.1, Code::BurstLimit)
+    }
 
-/// Admits a request, or returns the reason for its refusal. `key` is the key from the path, `needs` what the route
-/// requires, and `control` whether the route is about the tenant itself.
-pub(crate) async fn admit(
-    app: &App,
-    key: Option<&SecretString>,
-    parts: &Parts,
-    needs: RequiredPermissions,
-    control: bool,
-) -> Result<Admitted, ApiError> {
-    let (tenancy, headers) = (&*app.tenancy, &parts.headers);
-    let caller = match app.auth.authenticate(tenancy, key, headers) {
-        Err(error) if error.code() == Code::Unauthorized => {
-            let elsewhere = app.auth.authenticate_remote(tenancy, key, headers);
-            elsewhere.await?
+    /// Applies the rate limit of a tenant's audited changes to one change.
+    pub(crate) fn check_change_rate(&self, tenant: TenantId) -> Result<(), ApiError> {
+        self.change_rates
+            .take(tenant, CHANGE_RATE.0, CHANGE_RATE.1, Code::BurstLimit)
+    }
+
+    /// Takes one call from the day of a tenant with this daily limit.
+    pub(crate) async fn take_daily_call(
+        &self,
+        tenant: TenantId,
+        limit: u32,
+    ) -> Result<DailyCall, ApiError> {
+        self.daily_limits.take(&self.ledger, tenant, limit).await
+    }
+
+    /// Applies the limits of a request: rate, daily limit if the tenant has one, and a run permit.
+    pub(crate) async fn take(&self, caller: &Identity) -> Result<Admitted, ApiError> {
+        self.check_rate(caller)?;
+        let tenant = caller.tenant;
+        let mut daily_call = match caller.access.limits.calls_per_day {
+            None => None,
+            Some(limit) => Some(self.take_daily_call(tenant, limit).await?),
+        };
+        let permit = self.fair_queue.acquire(tenant, self.queue_timeout).await?;
+        if let Some(daily_call) = &mut daily_call {
+            daily_call.refund_on_drop = false;
         }
-        known => known?,
-    };
-    caller.check_creator(tenancy).await?;
-    let taken = if control && needs.check(&caller).is_ok() {
-        take_control(app, &caller).await
-    } else {
-        take(app, &caller).await
-    };
-    // A call that cannot be admitted by the cluster's fault counts as failed.
-    let (taken, turn) = taken.inspect_err(|refused| {
-        if refused.code().status() >= 500 {
-            app.call_counts
-                .record(&caller, &parts.method, false, app.clock.now());
-        }
-    })?;
-    Ok(Admitted {
-        caller,
-        daily_call: taken,
-        permit: Arc::new(turn),
-    })
+        Ok(Admitted {
+            daily_call,
+            permit: Arc::new(permit),
+        })
+    }
+
+    /// Applies the same limits to a call about the tenant itself. If they refuse it or take long, the call uses the
+    /// allowance of its key. Each key has its own, so a key that uses up everything cannot prevent its own revocation.
+    pub(crate) async fn take_control(&self, caller: &Identity) -> Result<Admitted, ApiError> {
+        let taken = timeout(CONTROL_WAIT_TIMEOUT, self.take(caller)).await;
+        let late = |_late| Err(ApiError::retry(Code::Overloaded, Duration::from_secs(1)));
+        taken.unwrap_or_else(late).or_else(|refused| {
+            if refused.code() == Code::KeyLimit {
+                return Err(refused);
+            }
+            let key = (caller.tenant, caller.access.key);
+            let own =
+                self.control_rates
+                    .take(key, CONTROL_CALLS.0, CONTROL_CALLS.1, refused.code());
+            own.map_err(|_used_up| refused)?;
+            Ok(Admitted {
+                daily_call: None,
+                permit: Arc::new(self.fair_queue.acquire_now(caller.tenant)),
+            })
+        })
+    }
 }

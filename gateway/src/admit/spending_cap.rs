@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use model::calendar::Month;
 use model::id::TenantId;
+use model::tenant::service::Tenancy;
+use model::time::Clock;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::as_not_carried_out;
 use crate::error::{ApiError, Code};
-use crate::server::App;
 use crate::tenancy;
 
 /// For how long a computed amount is used.
@@ -37,13 +38,14 @@ impl SpendingCaps {
     /// Refuses a new session if the tenant has spent `cap` micro-dollars or more in this month.
     pub(crate) async fn check(
         &self,
-        app: &App,
+        store: &dyn Tenancy,
+        clock: &dyn Clock,
         tenant: TenantId,
         cap: i64,
     ) -> Result<(), ApiError> {
         let spent = match self.cached(tenant) {
             Some(spent) => spent,
-            None => self.compute(app, tenant).await?,
+            None => self.compute(store, tenant, Month::of(clock.now())).await?,
         };
         if spent < cap {
             return Ok(());
@@ -67,9 +69,13 @@ impl SpendingCaps {
         Some(found.spent)
     }
 
-    async fn compute(&self, app: &App, tenant: TenantId) -> Result<i64, ApiError> {
-        let month = Month::of(app.clock.now());
-        let spent = tenancy::spent(&*app.tenancy, tenant, month).await;
+    async fn compute(
+        &self,
+        store: &dyn Tenancy,
+        tenant: TenantId,
+        month: Month,
+    ) -> Result<i64, ApiError> {
+        let spent = tenancy::spent(store, tenant, month).await;
         let now = Instant::now();
         let mut all = self.0.lock();
         match spent {

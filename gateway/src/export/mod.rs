@@ -22,11 +22,11 @@ use bytes::Bytes;
 use model::document::format_date;
 use model::shard::{AuditRecord, LedgerHead, LedgerRecord};
 use model::tenant::Tenant;
+use model::tenant::service::Tenancy;
 use secrecy::{ExposeSecret, SecretBox};
 use serde_json::{Value, json};
 
 use crate::error::{ApiError, Code};
-use crate::server::App;
 use crate::tenancy;
 
 /// How many records are read at a time.
@@ -227,19 +227,19 @@ impl Signer {
 
 /// Reads the records after a number. Returns each record's number and text, and the head of the log.
 async fn rows(
-    app: &App,
+    store: &dyn Tenancy,
     tenant: &Tenant,
     chain: ExportedLog,
     after: u64,
 ) -> Result<(Vec<(u64, String)>, LedgerHead), ApiError> {
     match chain {
         ExportedLog::Usage(form) => {
-            let (page, head) = app.tenancy.records(tenant.id, after, PAGE).await?;
+            let (page, head) = store.records(tenant.id, after, PAGE).await?;
             let row = |record: &LedgerRecord| (record.number, form.record(&tenant.name, record));
             Ok((page.iter().map(row).collect(), head))
         }
         ExportedLog::Audit => {
-            let (page, head) = app.tenancy.audit_records(tenant.id, after, PAGE).await?;
+            let (page, head) = store.audit_records(tenant.id, after, PAGE).await?;
             let row = |record: &AuditRecord| {
                 (
                     record.number,
@@ -259,7 +259,8 @@ fn follows(after: u64, page: &[(u64, String)]) -> bool {
 
 /// An export in progress.
 pub(crate) struct Export {
-    app: Arc<App>,
+    store: Arc<dyn Tenancy>,
+    signer: Arc<Signer>,
     tenant: Tenant,
     chain: ExportedLog,
     /// The log's length and hash when the export began.
@@ -276,7 +277,8 @@ impl Export {
     /// Reads the first page before the answer begins, so that a log that cannot be read gives an error and not a broken
     /// answer. Records that are written later are not part of the export.
     pub(crate) async fn begin(
-        app: &Arc<App>,
+        store: Arc<dyn Tenancy>,
+        signer: Arc<Signer>,
         tenant: Tenant,
         chain: ExportedLog,
         after: u64,
@@ -285,10 +287,10 @@ impl Export {
         loop {
             ended = match chain {
                 ExportedLog::Usage(_) => LedgerHead::default(),
-                ExportedLog::Audit => app.tenancy.removed_audit_records(tenant.id).await?,
+                ExportedLog::Audit => store.removed_audit_records(tenant.id).await?,
             };
             let next = after.max(ended.records);
-            (page, head) = rows(app, &tenant, chain, next).await?;
+            (page, head) = rows(&*store, &tenant, chain, next).await?;
             // The oldest records may have been removed between the two reads.
             if follows(next, &page) {
                 break;
@@ -296,7 +298,8 @@ impl Export {
         }
         let after = after.max(ended.records);
         let mut export = Self {
-            app: Arc::clone(app),
+            store,
+            signer,
             tenant,
             chain,
             head,
@@ -323,7 +326,6 @@ impl Export {
         if self.is_at_end() {
             let (name, chain) = (&self.tenant.name, self.chain);
             let head = self
-                .app
                 .signer
                 .head(chain.name(), name, &self.head, &self.ended);
             text.push_str(&chain.form().head(name, &head));
@@ -339,7 +341,7 @@ impl Export {
         if self.is_at_end() {
             return None;
         }
-        let page = rows(&self.app, &self.tenant, self.chain, self.after);
+        let page = rows(&*self.store, &self.tenant, self.chain, self.after);
         let mut page = page.await.map(|(page, _)| page).unwrap_or_default();
         if !follows(self.after, &page) {
             // The client was so slow that the next records were removed meanwhile.

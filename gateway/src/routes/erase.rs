@@ -12,7 +12,7 @@ use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
 use crate::respond::Answer;
-use crate::tenancy::{AuditedAdmin, receipt_json};
+use crate::tenancy::receipt_json;
 
 async fn answer(call: &Call, receipt_of: &Receipt) -> Result<Response, ApiError> {
     let mut shape = receipt_json(&*call.app.sessions, receipt_of);
@@ -30,7 +30,7 @@ async fn check_visible(call: &Call) -> Result<(), ApiError> {
 }
 
 pub(super) async fn erase(call: Call) -> Result<Response, ApiError> {
-    let (session, admin) = (call.session()?, AuditedAdmin::for_caller(&call)?);
+    let (session, admin) = (call.session()?, call.audited_admin()?);
     check_visible(&call).await?;
     let (tenant, timeout) = (call.caller.tenant, call.deadline(0).time);
     // An erasure is recorded for good and makes every node rewrite files, so it needs a known session. Only an owner

@@ -10,8 +10,8 @@ use axum::response::{IntoResponse, Response};
 use http::header::{self, HeaderValue};
 use serde_json::{Value, json};
 
+use crate::app::App;
 use crate::openapi;
-use crate::server::App;
 
 pub(super) async fn root() -> Response {
     answer(&json!({

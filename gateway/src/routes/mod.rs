@@ -48,10 +48,10 @@ use http::Method;
 use model::id::SessionId;
 use model::service::{Consistency, ReadRequest};
 
+use crate::app::App;
 use crate::auth::{Identity, Permission};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
-use crate::server::App;
 
 pub(crate) use table::find_with_key;
 pub use table::{ROUTES, RequiredPermissions, Route, Scope};

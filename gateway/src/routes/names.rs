@@ -34,7 +34,7 @@ pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     }
     let key = SessionKey::new(call.caller.tenant, session);
     let (policy, timeout) = (call.caller.access.policy(), call.deadline(0).time);
-    let given = by_name(&call.app)?.give_name(key, &name, policy, timeout);
+    let given = by_name(&*call.app.sessions)?.give_name(key, &name, policy, timeout);
     given.await?;
     let body = json!({"id": session.to_string(), "status": "named", "pspName": name.as_str()});
     let mut answer = Answer::json(StatusCode::OK, vec![Bytes::from(body.to_string())]);

@@ -131,7 +131,7 @@ pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Resul
             (session, reply.map_err(|_late| timeout_error())??)
         }
         Address::Name(name) => {
-            let read = by_name(&call.app)?.read_named(NamedRead {
+            let read = by_name(&*call.app.sessions)?.read_named(NamedRead {
                 name,
                 request,
                 seen: seen.all().to_vec(),

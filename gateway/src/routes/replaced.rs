@@ -78,7 +78,12 @@ async fn read(call: &Call, address: Address, consistency: Consistency) -> Option
                 known: Vec::new(),
                 only,
             };
-            by_name(&call.app).ok()?.read_named(read).await.ok()?.1
+            by_name(&*call.app.sessions)
+                .ok()?
+                .read_named(read)
+                .await
+                .ok()?
+                .1
         }
     };
     let ReadReply::Found { stored, .. } = reply else {

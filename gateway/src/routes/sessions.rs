@@ -78,9 +78,9 @@ pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Resp
 async fn check_spending(call: &Call) -> Result<(), ApiError> {
     match call.caller.access.spending_cap {
         Some(cap) => {
-            call.app
-                .spending
-                .check(&call.app, call.caller.tenant, cap)
+            let (app, tenant) = (&call.app, call.caller.tenant);
+            app.spending
+                .check(&*app.tenancy, &*app.clock, tenant, cap)
                 .await
         }
         None => Ok(()),
@@ -384,7 +384,7 @@ async fn write_named(
         },
         only: call.caller.access.session,
     };
-    let store = by_name(&call.app)?;
+    let store = by_name(&*call.app.sessions)?;
     let creation = (may_create && has_cap).then(|| write.clone());
     let mut written = store.write_named(write).await;
     // The spending cap is only for new sessions, and its check may wait for other regions.

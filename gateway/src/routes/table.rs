@@ -9,10 +9,10 @@ use super::{
     browsers, conflicts, edges, erase, health, home, lists, names, reads, revisions, sessions,
     tenants, v1, watch,
 };
+use crate::app::App;
 use crate::auth::{Identity, Permission};
 use crate::error::{ApiError, Code};
 use crate::metrics;
-use crate::server::App;
 
 /// The scope that a key must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,8 @@
 //! The routes for the tenant of the caller's API key: settings, keys, members, usage, invoices and audit log. No
 //! request can name another tenant.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::response::Response;
 use futures::stream;
@@ -20,8 +22,7 @@ use crate::export::{Export, ExportFormat, ExportedLog};
 use crate::media::{self, Accepts};
 use crate::respond::Answer;
 use crate::tenancy::{
-    self, AuditedAdmin, KeyRequest, MemberRequest, OwnerUpdate, RegionNames, RotateRequest,
-    SessionKeyRequest,
+    self, KeyRequest, MemberRequest, OwnerUpdate, RegionNames, RotateRequest, SessionKeyRequest,
 };
 
 async fn send_json(call: &Call, status: StatusCode, body: &Value) -> Result<Response, ApiError> {
@@ -57,7 +58,7 @@ async fn tenant_response(call: &Call, tenant: &Tenant) -> Result<Response, ApiEr
 
 /// Changes the tenant and returns its new state.
 async fn apply_changes(call: &Call, changes: Vec<TenantChange>) -> Result<Response, ApiError> {
-    let audited_admin = AuditedAdmin::for_caller(call)?;
+    let audited_admin = call.audited_admin()?;
     let tenant = tenancy::change(&audited_admin, own_tenant(call).await?, changes).await?;
     tenant_response(call, &tenant).await
 }
@@ -87,10 +88,10 @@ pub(super) async fn make_key(mut call: Call) -> Result<Response, ApiError> {
         .filter(|text| name_part(text).is_some())
     {
         let name = Address::parse(session)?;
-        *session = name.resolve(&call.app, &call.caller).await?.to_string();
+        *session = call.app.resolve(&name, &call.caller).await?.to_string();
     }
     let created = tenancy::make_key(
-        &AuditedAdmin::for_caller(&call)?,
+        &call.audited_admin()?,
         &own_tenant(&call).await?,
         request,
         // Only the operator may give the hash of an existing key.
@@ -106,14 +107,8 @@ pub(super) async fn make_session_key(mut call: Call) -> Result<Response, ApiErro
     let received = json_body(&mut call).await?;
     let request: SessionKeyRequest = tenancy::parse_json(&received.bytes)?;
     let (creator, now) = (&*call.caller.access, call.app.clock.now());
-    let created = tenancy::make_session_key(
-        &AuditedAdmin::for_caller(&call)?,
-        creator,
-        now,
-        session,
-        request,
-    )
-    .await?;
+    let created =
+        tenancy::make_session_key(&call.audited_admin()?, creator, now, session, request).await?;
     send_json(&call, StatusCode::CREATED, &created).await
 }
 
@@ -122,21 +117,20 @@ pub(super) async fn rotate_key(mut call: Call) -> Result<Response, ApiError> {
     let received = json_body(&mut call).await?;
     let request: RotateRequest = tenancy::parse_json(&received.bytes)?;
     let tenant = own_tenant(&call).await?;
-    let created =
-        tenancy::rotate_key(&AuditedAdmin::for_caller(&call)?, &tenant, key, &request).await?;
+    let created = tenancy::rotate_key(&call.audited_admin()?, &tenant, key, &request).await?;
     send_json(&call, StatusCode::CREATED, &created).await
 }
 
 pub(super) async fn revoke_key(call: Call) -> Result<Response, ApiError> {
     let key = tenancy::key_id(path_part(&call, 4))?;
     let tenant = call.caller.tenant;
-    let audited_admin = match AuditedAdmin::for_caller(&call) {
+    let audited_admin = match call.audited_admin() {
         Ok(audited_admin) => audited_admin,
         // The rate limit of changes never prevents the revocation of a valid key. It applies to keys that are expired
         // or revoked already, because each revocation writes an audit record.
         Err(rate_limited) => match call.app.tenancy.identify_id(None, tenant, key).await {
             KeyLookup::Unknown => return Err(rate_limited),
-            KeyLookup::Known(_) | KeyLookup::Stale => AuditedAdmin::for_removal(&call),
+            KeyLookup::Known(_) | KeyLookup::Stale => call.removal_admin(),
         },
     };
     let body = tenancy::revoke_key(&audited_admin, tenant, key).await?;
@@ -197,7 +191,8 @@ pub(super) async fn audit(call: Call) -> Result<Response, ApiError> {
 }
 
 async fn export_response(call: &Call, log: ExportedLog, after: u64) -> Result<Response, ApiError> {
-    let export = Export::begin(&call.app, own_tenant(call).await?, log, after).await?;
+    let (store, signer) = (Arc::clone(&call.app.tenancy), Arc::clone(&call.app.signer));
+    let export = Export::begin(store, signer, own_tenant(call).await?, log, after).await?;
     let mut response = Response::new(Body::from_stream(stream::unfold(export, Export::next)));
     let content_type = HeaderValue::from_static(log.media_type());
     response

@@ -3,8 +3,8 @@
 //! - Grants are written to the audit log before they apply, and fail if that fails.
 //! - Revocations apply first: they do not wait for a log.
 //! - Calls that a key does not permit are counted, and written to the log once a minute.
-//! - The changes of a tenant are rate-limited. A log keeps only its newest million records, and a tenant must not be
-//!   able to push out older ones quickly.
+//!
+//! The rate limit of a tenant's changes is in [`crate::admit`].
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -21,14 +21,10 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use crate::auth::Identity;
-use crate::call::Call;
 use crate::error::{ApiError, Code};
-use crate::server::App;
 
 /// Most combinations of tenant, key and error that are counted at a time. Further ones are not counted.
 const MAX_DENIALS: usize = 10_000;
-/// The rate limit of a tenant's audited changes: per second, and in a burst.
-const CHANGE_RATE: (u32, u32) = (10, 2000);
 /// How long an answer waits for the audit record of a change that is done. The record is written even if this takes
 /// longer.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -74,31 +70,24 @@ async fn write(
 }
 
 impl<'a> AuditedAdmin<'a> {
-    /// For changes by the caller. Fails if its tenant makes too many changes.
-    pub(crate) fn for_caller(call: &'a Call) -> Result<Self, ApiError> {
-        let acts = &call.app.change_rates;
-        acts.take(
-            call.caller.tenant,
-            CHANGE_RATE.0,
-            CHANGE_RATE.1,
-            Code::BurstLimit,
-        )?;
-        Ok(Self::for_removal(call))
-    }
-
-    /// For removals by the caller. They are not rate-limited, so other changes cannot prevent them.
-    pub(crate) fn for_removal(call: &'a Call) -> Self {
+    /// For changes by the caller.
+    pub(crate) fn for_caller(
+        tenancy: &'a Arc<dyn Tenancy>,
+        tasks: &'a TaskTracker,
+        caller: &Identity,
+    ) -> Self {
         Self {
-            by: by(&call.caller),
-            ..Self::for_operator(&call.app)
+            tenancy,
+            tasks,
+            by: by(caller),
         }
     }
 
     /// For changes by the operator.
-    pub(crate) fn for_operator(app: &'a App) -> Self {
+    pub(crate) fn for_operator(tenancy: &'a Arc<dyn Tenancy>, tasks: &'a TaskTracker) -> Self {
         Self {
-            tenancy: &app.tenancy,
-            tasks: &app.tasks,
+            tenancy,
+            tasks,
             by: "the operator".to_owned(),
         }
     }

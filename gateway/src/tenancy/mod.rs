@@ -21,8 +21,8 @@ mod usage;
 pub(crate) use audit::{log, log_of_default};
 pub(crate) use audited_admin::{AuditedAdmin, Denials};
 pub(crate) use keys::{
-    KeyRequest, RotateRequest, SessionKeyRequest, creator_of, key_id, key_json, make_key,
-    make_session_key, region_of, revoke_key, rotate_key,
+    KeyRequest, RotateRequest, SessionKeyRequest, key_id, key_json, make_key, make_session_key,
+    revoke_key, rotate_key,
 };
 pub(crate) use regions::RegionNames;
 pub(crate) use reports::{analytics, sla_of};

@@ -14,11 +14,11 @@ use serde_json::Value;
 use tokio::time::Interval;
 
 use super::{WatchPermit, change_message, changes, heartbeat};
+use crate::app::App;
 use crate::auth::Identity;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::limits::Reservation;
-use crate::server::App;
 use crate::streams::KeyInvalidation;
 use crate::watch::version;
 

@@ -28,11 +28,11 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 
 use super::check_exists;
 use crate::api;
+use crate::app::App;
 use crate::auth::Identity;
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
 use crate::limits::{PoolPermit, Reservation};
-use crate::server::App;
 use crate::watch::ChangeMessage;
 
 /// The place of an open watch. It counts in the metric while it exists.
@@ -66,7 +66,7 @@ impl Drop for WatchPermit {
 /// later change might make up for it.
 async fn count_read(app: &App, caller: &Identity, stored: &StoredSession) -> Result<(), ApiError> {
     if let Some(limit) = caller.access.limits.calls_per_day {
-        match app.daily_limits.take(app, caller.tenant, limit).await {
+        match app.call_limits.take_daily_call(caller.tenant, limit).await {
             Ok(mut taken) => taken.refund_on_drop = false,
             Err(error) if error.code() == Code::DailyLimit => return Err(error),
             Err(error) => tracing::debug!(code = error.code().word(), "a read is not counted"),

@@ -19,11 +19,10 @@ use tokio_stream::StreamMap;
 
 use super::{WatchPermit, change_message, changes, heartbeat};
 use crate::address::Address;
-use crate::admit;
+use crate::app::App;
 use crate::auth::Identity;
 use crate::call::caller;
 use crate::error::{ApiError, Code};
-use crate::server::App;
 use crate::streams::KeyInvalidation;
 use crate::watch::{BadMessage, ClientMessage, MAX_MESSAGE, parse};
 
@@ -252,8 +251,8 @@ impl Watcher {
 
     async fn subscribe(&mut self, address: Address, from: Option<Version>) -> Result<(), Closed> {
         // A subscription counts as a request.
-        let resolved = match admit::check_rate(&self.app, &self.caller) {
-            Ok(()) => address.resolve(&self.app, &self.caller).await,
+        let resolved = match self.app.call_limits.check_rate(&self.caller) {
+            Ok(()) => self.app.resolve(&address, &self.caller).await,
             Err(refused) => Err(refused),
         };
         let session = match resolved {

@@ -1,0 +1,130 @@
+//! The state that the requests of all listeners share.
+//!
+//! No part of [`App`] knows `App`. Each part gets what it needs as an argument or a field, so it can be read and tested
+//! alone.
+
+use std::net::IpAddr;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use http::HeaderValue;
+use model::id::SessionId;
+use model::service::Sessions;
+use model::tenant::service::Tenancy;
+use model::time::Clock;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::address::Address;
+use crate::admit::CallLimits;
+use crate::admit::call_counts::UnreportedCalls;
+use crate::admit::daily_limit::LedgerClient;
+use crate::admit::rate_limit::RateLimiter;
+use crate::admit::spending_cap::SpendingCaps;
+use crate::auth::{Authenticator, Identity};
+use crate::config::{LimitsConfig, Secrets};
+use crate::error::ApiError;
+use crate::export::Signer;
+use crate::limits::{Admission, ConnectionLimit};
+use crate::log_limit::LogLimit;
+use crate::metrics::Metrics;
+use crate::streams::Streams;
+use crate::tenancy::{AuditedAdmin, Denials};
+use crate::token::Tokens;
+
+/// The state that all requests share.
+pub(crate) struct App {
+    pub(crate) sessions: Arc<dyn Sessions>,
+    pub(crate) tenancy: Arc<dyn Tenancy>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) limits: LimitsConfig,
+    pub(crate) auth: Authenticator,
+    pub(crate) tokens: Tokens,
+    pub(crate) signer: Arc<Signer>,
+    pub(crate) admission: Admission,
+    pub(crate) metrics: Metrics,
+    pub(crate) call_counts: UnreportedCalls,
+    /// The limits of keys and tenants.
+    pub(crate) call_limits: CallLimits,
+    pub(crate) address_rates: RateLimiter<IpAddr>,
+    pub(crate) streams: Streams,
+    pub(crate) spending: SpendingCaps,
+    pub(crate) denials: Denials,
+    /// Limits how many refused requests are logged.
+    pub(crate) refusals: LogLimit,
+    pub(crate) started: Instant,
+    /// Whether `/readyz` says `draining`, and HTTP/1 connections close after their next answer. Everything else
+    /// continues.
+    pub(crate) drain_announced: AtomicBool,
+    /// Cancelled when draining begins: no connections are accepted, watches end, and connections close after their last
+    /// answer.
+    pub(crate) draining: CancellationToken,
+    /// Cancelled when the time for draining is over: open connections are cut off.
+    pub(crate) cut_off: CancellationToken,
+    /// The tasks of connections, watches and changes.
+    pub(crate) tasks: TaskTracker,
+    /// The limit of connections, over all protocols.
+    pub(crate) connections: Arc<ConnectionLimit>,
+    /// The value of `Alt-Svc` (RFC 7838), which tells clients on TCP that HTTP/3 is available.
+    pub(crate) alt_svc: OnceLock<HeaderValue>,
+}
+
+impl App {
+    pub(crate) fn new(
+        limits: LimitsConfig,
+        secrets: &Secrets,
+        sessions: Arc<dyn Sessions>,
+        tenancy: Arc<dyn Tenancy>,
+        clock: Arc<dyn Clock>,
+        metrics: Metrics,
+    ) -> Self {
+        let tasks = TaskTracker::new();
+        let ledger = LedgerClient {
+            tenancy: Arc::clone(&tenancy),
+            clock: Arc::clone(&clock),
+            tasks: tasks.clone(),
+            timeout: limits.request_timeout,
+        };
+        Self {
+            auth: Authenticator::new(&secrets.api_key, secrets.operator_key.as_ref()),
+            call_limits: CallLimits::new(&limits, ledger),
+            address_rates: RateLimiter::default(),
+            streams: Streams::default(),
+            spending: SpendingCaps::default(),
+            denials: Denials::default(),
+            refusals: LogLimit::default(),
+            tenancy,
+            tokens: Tokens::new(&secrets.cluster),
+            signer: Arc::new(Signer::new(&secrets.cluster)),
+            admission: Admission::new(&limits),
+            metrics,
+            call_counts: UnreportedCalls::default(),
+            started: Instant::now(),
+            drain_announced: AtomicBool::new(false),
+            draining: CancellationToken::new(),
+            cut_off: CancellationToken::new(),
+            tasks,
+            connections: ConnectionLimit::new(&limits),
+            alt_svc: OnceLock::new(),
+            sessions,
+            clock,
+            limits,
+        }
+    }
+
+    /// The id of the session at an address. See [`Address::resolve`].
+    pub(crate) async fn resolve(
+        &self,
+        address: &Address,
+        caller: &Identity,
+    ) -> Result<SessionId, ApiError> {
+        let timeout = self.limits.request_timeout;
+        address.resolve(&*self.sessions, caller, timeout).await
+    }
+
+    /// Carries out and audits changes by the operator.
+    pub(crate) fn operator_admin(&self) -> AuditedAdmin<'_> {
+        AuditedAdmin::for_operator(&self.tenancy, &self.tasks)
+    }
+}
