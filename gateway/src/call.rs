@@ -7,7 +7,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::{FromRequest, Request};
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
 use model::id::{RequestId, SessionId, Version};
@@ -42,6 +41,15 @@ const BODY_BYTES_PER_SECOND: usize = 1024 * 1024;
 /// Bodies above this size, in bytes, are hashed on a blocking thread.
 const HASH_INLINE: usize = 256 * 1024;
 
+/// The parts of a path that vary, as the route table has matched them. They are not percent-decoded.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct PathParameters<'a> {
+    /// `{id}`, if the route has one.
+    pub(crate) id: Option<&'a str>,
+    /// `{version}`, `{key}` or `{month}`. Empty if the route has none of them.
+    pub(crate) item: &'a str,
+}
+
 /// An admitted request.
 pub(crate) struct Call {
     pub(crate) app: Arc<App>,
@@ -51,46 +59,43 @@ pub(crate) struct Call {
     address: Result<Address, BadAddress>,
     /// The session that the name in the path stands for, once that is known.
     resolved: OnceLock<SessionId>,
+    /// See [`PathParameters::item`].
+    item: Box<str>,
     /// The mutex is never locked. It makes the body `Sync`, which the future of a handler needs.
     body: Mutex<Body>,
 }
 
-impl FromRequest<Arc<App>> for Call {
-    type Rejection = ApiError;
-
-    async fn from_request(request: Request, app: &Arc<App>) -> Result<Self, ApiError> {
-        let (mut parts, body) = request.into_parts();
-        let caller = caller(&mut parts)?;
-        let call = Self::new(app, caller, parts, body);
-        // The frequent routes do not come this way: they pass the name on, and save a round trip. So does `clean`,
-        // whose repetition must find the session of its first try.
-        let path = call.parts.uri.path();
-        let needs_id = path.split('/').nth(3) == Some("sessions") && !path.ends_with("/clean");
-        if needs_id && let Ok(name @ Address::Name(_)) = &call.address {
-            call.set_resolved(app.resolve(name, &call.caller).await?);
-        }
-        Ok(call)
-    }
-}
-
-/// Takes the caller out of the request's extensions, where admission has put it.
-pub(crate) fn caller(parts: &mut Parts) -> Result<Identity, ApiError> {
-    let caller = parts.extensions.remove::<Identity>();
-    caller.ok_or_else(|| Code::Internal.into())
-}
-
 impl Call {
     /// Creates a call from an admitted request.
-    pub(crate) fn new(app: &Arc<App>, caller: Identity, parts: Parts, body: Body) -> Self {
-        let address = parts.uri.path().split('/').nth(4);
+    pub(crate) fn new(
+        app: &Arc<App>,
+        caller: Identity,
+        parts: Parts,
+        body: Body,
+        path: PathParameters<'_>,
+    ) -> Self {
         Self {
-            address: address.map_or(Err(BadAddress::Id), Address::parse),
+            address: path.id.map_or(Err(BadAddress::Id), Address::parse),
+            item: path.item.into(),
             resolved: OnceLock::new(),
             app: Arc::clone(app),
             caller,
             parts,
             body: Mutex::new(body),
         }
+    }
+
+    /// The version, key or month in the path.
+    pub(crate) fn item(&self) -> &str {
+        &self.item
+    }
+
+    /// Looks up the session that the name in the path stands for. Does nothing if the path has no name.
+    pub(crate) async fn resolve_name(&self) -> Result<(), ApiError> {
+        if let Ok(name @ Address::Name(_)) = &self.address {
+            self.set_resolved(self.app.resolve(name, &self.caller).await?);
+        }
+        Ok(())
     }
 
     /// The session in the path. An id that is not valid, not one of this product, or outside the key's scope gives the

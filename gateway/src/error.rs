@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use model::document::{DocumentError, format_date};
@@ -206,16 +206,6 @@ impl ApiError {
 
 fn status(code: Code) -> StatusCode {
     StatusCode::from_u16(code.status()).expect("the table has valid statuses")
-}
-
-impl IntoResponse for ApiError {
-    /// An answer with the status and, in its extensions, this error. The server renders it with the request's id.
-    fn into_response(self) -> Response {
-        let mut response = Response::new(Body::empty());
-        *response.status_mut() = status(self.0.code);
-        response.extensions_mut().insert(self);
-        response
-    }
 }
 
 impl From<Refused> for ApiError {

@@ -4,9 +4,9 @@
 //! A request passes these steps:
 //!
 //! 1. Its connection is accepted within the limits of [`config`].
-//! 2. It gets an id, and its path is normalized ([`path`]).
+//! 2. It gets an id. Its path is normalized ([`path`]) and looked up in the table of [`routes`], once.
 //! 3. The rate of its address and the size of its head are checked, and it takes a request place ([`limits`]).
-//! 4. Its route is found ([`routes`]). A route that needs no key is answered at once.
+//! 4. A request without a route, or for a route that needs no key, is answered at once.
 //! 5. Its API key is authenticated ([`auth`]), and the rate limits of key and tenant apply (`admit`).
 //! 6. The handler reads and decodes the body ([`body`]), and calls the store with a deadline.
 //! 7. The answer gets its entity tag, consistency token and content coding. All errors have one shape ([`error`]).
@@ -146,7 +146,7 @@ impl Gateway {
         clock: Arc<dyn Clock>,
         hooks: Arc<dyn AdminHooks>,
     ) -> Result<Self, StartError> {
-        let metrics = Metrics::new(routes::ROUTES.iter().map(|route| route.path));
+        let metrics = Metrics::new(routes::labels());
         let app = App::new(config.limits, &secrets, sessions, tenancy, clock, metrics);
         let app = Arc::new(app);
         drop(secrets);

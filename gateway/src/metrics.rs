@@ -10,9 +10,6 @@ use metrics::{
     gauge, histogram,
 };
 
-/// The label of unknown paths.
-const OTHER: &str = "other";
-
 /// Handles of all metrics of the gateway.
 pub(crate) struct Metrics {
     routes: Vec<Route>,
@@ -49,7 +46,8 @@ impl Route {
 }
 
 impl Metrics {
-    /// Registers all metrics with the recorder of the process, which must be installed before.
+    /// Registers all metrics with the recorder of the process, which must be installed before. `patterns` are the
+    /// values of the label `route`.
     #[must_use]
     pub(crate) fn new(patterns: impl Iterator<Item = &'static str>) -> Self {
         describe_counter!(
@@ -92,11 +90,8 @@ impl Metrics {
             Unit::Seconds,
             "Greatest possible age of this node's copy of tenants and plans."
         );
-        let mut patterns: Vec<_> = patterns.collect();
-        patterns.dedup();
-        patterns.push(OTHER);
         Self {
-            routes: patterns.into_iter().map(Route::new).collect(),
+            routes: patterns.map(Route::new).collect(),
             connections: gauge!("psp_http_connections"),
             connections_refused: counter!("psp_http_connections_refused_total"),
             handshakes_failed: counter!("psp_tls_handshakes_failed_total"),
@@ -106,53 +101,20 @@ impl Metrics {
         }
     }
 
-    /// Counts an answered request. Returns the pattern of its route, which can be logged. The path itself cannot,
-    /// because it contains what the client has sent.
+    /// Counts an answered request. `label` is the place of its route among the patterns of [`Self::new`]. Returns that
+    /// pattern, which can be logged. The path itself cannot, because it contains what the client has sent.
     pub(crate) fn record_answer(
         &self,
-        path: &str,
+        label: usize,
         status: StatusCode,
         took: Duration,
     ) -> &'static str {
-        let matches = |route: &&Route| matches_pattern(path, route.pattern);
-        let Some(route) = self
-            .routes
-            .iter()
-            .find(matches)
-            .or_else(|| self.routes.last())
-        else {
-            return OTHER;
-        };
+        let route = self.routes.get(label).expect("each label has its metrics");
         route.duration.record(took);
         let class = usize::from(status.as_u16() / 100).saturating_sub(1);
         if let Some(counter) = route.classes.get(class) {
             counter.increment(1);
         }
         route.pattern
-    }
-}
-
-/// Whether a path matches a pattern. A name in braces, as in `{id}`, stands for any part, also for an empty one, as in
-/// the router.
-pub(crate) fn matches_pattern(path: &str, pattern: &str) -> bool {
-    let mut parts = path.split('/');
-    pattern.split('/').all(|wanted| {
-        parts
-            .next()
-            .is_some_and(|part| part == wanted || wanted.starts_with('{'))
-    }) && parts.next().is_none()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::matches_pattern;
-
-    #[test]
-    fn a_name_in_braces_matches_any_part() {
-        assert!(matches_pattern("/", "/"));
-        assert!(matches_pattern("/a/7/b", "/a/{id}/b"));
-        assert!(matches_pattern("/a//b", "/a/{id}/b"));
-        assert!(!matches_pattern("/a/7", "/a/{id}/b"));
-        assert!(!matches_pattern("/a/7/b/c", "/a/{id}/b"));
     }
 }

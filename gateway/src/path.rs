@@ -1,5 +1,5 @@
-//! Normalizes the path of a request for the router: without the key of `/k/KEY/...`, in lower case, without a trailing
-//! slash.
+//! Normalizes the path of a request for the route table: without the key of `/k/KEY/...`, in lower case, without a
+//! trailing slash.
 //!
 //! The key and a session's `@NAME` keep their case. The normalized path does not contain the key,
 //! so it cannot get into a log.
@@ -14,7 +14,7 @@ use crate::query::{PlusSign, decode};
 
 /// A normalized path, and the key that it contained.
 pub struct Target {
-    /// The path for the router.
+    /// The path for the route table.
     pub path: String,
     /// The key in the path, if there was one. Empty if it is not UTF-8 after decoding.
     pub key: Option<SecretString>,

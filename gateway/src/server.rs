@@ -1,5 +1,5 @@
-//! Handles every request, in this order: id, path, rate limit of the address, size of the head, a request place, route,
-//! key and tenant (`admit`), handler. CORS headers are added to every answer.
+//! Handles every request, in this order: id, path and route, rate limit of the address, size of the head, a request
+//! place, key and tenant (`admit`), handler. CORS headers are added to every answer.
 //!
 //! Guarantees:
 //!
@@ -14,7 +14,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use bytes::Bytes;
@@ -25,8 +24,8 @@ use http::uri::{PathAndQuery, Uri};
 use http::{Method, Request, StatusCode, Version};
 use model::service::permit::with_permit;
 use secrecy::SecretString;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tower::Service;
 
 use crate::admit::fair_queue::TenantPermit;
 use crate::admit::{Admitted, RateLimitStatus};
@@ -39,7 +38,7 @@ use crate::error::{ApiError, Code};
 use crate::limits::ConnectionPermit;
 use crate::path;
 use crate::respond::empty;
-use crate::routes::{self, RequiredPermissions};
+use crate::routes::{self, Action, Handler, Matched, Route};
 
 /// `X-Request-Id`.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -50,18 +49,13 @@ const MAX_REQUEST_ID: usize = 128;
 #[derive(Clone)]
 pub(crate) struct Server {
     pub(crate) app: Arc<App>,
-    router: Router,
     /// The address, or IPv6 /64 network, of the client.
     from: Option<IpAddr>,
 }
 
 impl Server {
-    pub(crate) fn new(app: Arc<App>) -> Self {
-        Self {
-            router: routes::router(Arc::clone(&app)),
-            app,
-            from: None,
-        }
+    pub(crate) const fn new(app: Arc<App>) -> Self {
+        Self { app, from: None }
     }
 
     /// The server for one connection.
@@ -85,23 +79,19 @@ impl Server {
         let path::Target { path, key } = path::split(request.uri().path());
         let method = request.method().clone();
         let version = request.version();
-        let app = Arc::clone(&self.app);
-        let routed = self.route(request, &path, key);
+        let matched = routes::find(&method, &path);
+        let app = &self.app;
+        // The future has some 14 KB. It is pinned here, so that wrapping and awaiting it copy only a pointer.
+        let routed = pin!(self.route(request, &path, key, &matched));
         let outcome = catch_panic(routed).await;
-        let refused = refusal_code(&outcome);
-        let mut response = match outcome {
-            Ok(mut response) => match response.extensions_mut().remove::<ApiError>() {
-                Some(error) => with_headers(error.render(&id), response.headers()),
-                None => response,
-            },
-            Err(error) => error.render(&id),
-        };
+        let refused = outcome.as_ref().err().map(ApiError::code);
+        let mut response = outcome.unwrap_or_else(|error| error.render(&id));
         if method == Method::HEAD {
             response = without_body(response);
         }
         let status = response.status();
         let took = started.elapsed();
-        let route = app.metrics.record_answer(&path, status, took);
+        let route = app.metrics.record_answer(matched.label, status, took);
         if status == StatusCode::INTERNAL_SERVER_ERROR {
             tracing::error!(request = %id, %method, route, "request failed");
         } else if let Some(code) = refused.filter(|_| app.refusals.may_log()) {
@@ -131,11 +121,13 @@ impl Server {
         Ok(response)
     }
 
+    /// Applies the limits, checks what the request's route needs, and runs its handler.
     async fn route(
-        mut self,
+        &self,
         mut request: Request<Body>,
         path: &str,
         key: Option<SecretString>,
+        matched: &Matched<'_>,
     ) -> Result<Response, ApiError> {
         if let Some((from, rate)) = self.from.zip(self.app.limits.requests_per_address) {
             let rate = (rate.get(), rate.get());
@@ -151,47 +143,25 @@ impl Server {
         if request.uri().path() != path {
             *request.uri_mut() = target(path, request.uri().query())?;
         }
-        let hot = routes::FrequentRoute::of(request.method(), path);
-        let (needs, control) = match hot {
-            Some(hot) => (hot.needs(), false),
-            None => match routes::find_with_key(request.method(), path) {
-                Some(route) => (route.needs, route.control),
-                None => {
-                    let Ok(response) = self.router.call(request).await;
-                    return Ok(response);
-                }
-            },
+        let (route, handler) = match matched.action {
+            Action::Refuse(reason) => return Err(reason.into()),
+            Action::Answer(handler) => return Ok(handler(&self.app)),
+            Action::Admit { route, handler } => (route, handler),
         };
         let (parts, body) = request.into_parts();
-        let admission = admit(&self.app, key.as_ref(), &parts, needs, control);
-        let (identity, mut admitted) = admission.await?;
+        let (identity, mut admitted) = admit(&self.app, key.as_ref(), &parts, route).await?;
         let (caller, method) = (identity.clone(), parts.method.clone());
         let turn = Arc::<TenantPermit>::clone(&admitted.permit);
         let carried_out = pin!(async {
-            needs.check(&caller)?;
-            match hot {
-                Some(hot) => {
-                    let call = Call::new(&self.app, caller, parts, body);
-                    hot.carry_out(call).await
-                }
-                None => {
-                    let mut request = Request::from_parts(parts, body);
-                    request.extensions_mut().insert(caller);
-                    let answering = self.router.call(request);
-                    let reads = matches!(method, Method::GET | Method::HEAD);
-                    if reads || !control {
-                        let Ok(response) = answering.await;
-                        return Ok(response);
-                    }
-                    // If the client disconnects, the change must still be completed and audited. The rate limit of
-                    // audited changes limits the number of these tasks.
-                    let turn = Arc::<TenantPermit>::clone(&admitted.permit);
-                    match self.app.tasks.spawn(with_permit(turn, answering)).await {
-                        Ok(Ok(response)) => Ok(response),
-                        Err(_panic) => Err(Code::Internal.into()),
-                    }
-                }
+            route.needs.check(&caller)?;
+            let handler = handler?;
+            let call = Call::new(&self.app, caller, parts, body, matched.parameters);
+            if route.control && !method.is_safe() {
+                let task = self.spawn_change(handler, call, &admitted.permit);
+                return task.await.map_err(|_panic| Code::Internal)?;
             }
+            // Pinned for the same reason as in `answer`: awaiting it by value would copy it.
+            pin!(handler.run(call)).await
         });
         // Panics are caught here, so that the call counts as failed and is given back to the tenant's day.
         let outcome = catch_panic(with_permit(turn, carried_out)).await;
@@ -200,8 +170,8 @@ impl Server {
         self.app
             .call_counts
             .record(&identity, &method, !failed, now);
-        if let Some(code) = refusal_code(&outcome) {
-            self.app.denials.note(&identity, code);
+        if let Err(error) = &outcome {
+            self.app.denials.note(&identity, error.code());
         }
         let taken = admitted.daily_call.as_mut();
         let rate = taken.map(|taken| {
@@ -210,16 +180,28 @@ impl Server {
         });
         with_rate_headers(outcome, rate)
     }
+
+    /// Runs a change in a task of its own, so that it is completed and audited even if the client disconnects. The rate
+    /// limit of audited changes limits the number of these tasks.
+    fn spawn_change(
+        &self,
+        handler: Handler,
+        call: Call,
+        permit: &Arc<TenantPermit>,
+    ) -> JoinHandle<Result<Response, ApiError>> {
+        let permit = Arc::<TenantPermit>::clone(permit);
+        self.app
+            .tasks
+            .spawn(with_permit(permit, Box::pin(handler.run(call))))
+    }
 }
 
-/// Authenticates a request and applies the limits of its key and tenant. `key` is the key from the path, `needs` what
-/// the route requires, and `control` whether the route is about the tenant itself.
+/// Authenticates a request and applies the limits of its key and tenant. `key` is the key from the path.
 async fn admit(
     app: &App,
     key: Option<&SecretString>,
     parts: &Parts,
-    needs: RequiredPermissions,
-    control: bool,
+    route: &Route,
 ) -> Result<(Identity, Admitted), ApiError> {
     let (tenancy, headers) = (&*app.tenancy, &parts.headers);
     let caller = match app.auth.authenticate(tenancy, key, headers) {
@@ -230,7 +212,7 @@ async fn admit(
         known => known?,
     };
     caller.check_creator(tenancy).await?;
-    let taken = if control && needs.check(&caller).is_ok() {
+    let taken = if route.control && route.needs.check(&caller).is_ok() {
         app.call_limits.take_control(&caller).await
     } else {
         app.call_limits.take(&caller).await
@@ -251,14 +233,6 @@ fn catch_panic(
 ) -> impl Future<Output = Result<Response, ApiError>> {
     let outcome = AssertUnwindSafe(answered).catch_unwind();
     outcome.map(|outcome| outcome.unwrap_or_else(|_panic| Err(Code::Internal.into())))
-}
-
-/// The reason why a request was refused, if it was.
-fn refusal_code(outcome: &Result<Response, ApiError>) -> Option<Code> {
-    match outcome {
-        Ok(response) => response.extensions().get::<ApiError>().map(ApiError::code),
-        Err(error) => Some(error.code()),
-    }
 }
 
 /// Whether a request failed by the cluster's fault.
@@ -282,18 +256,13 @@ fn with_rate_headers(
     match outcome {
         Ok(mut response) => {
             rate.add_headers(response.headers_mut());
-            if let Some(error) = response.extensions_mut().remove::<ApiError>() {
-                response
-                    .extensions_mut()
-                    .insert(error.with_headers(|headers| rate.add_headers(headers)));
-            }
             Ok(response)
         }
         Err(error) => Err(error.with_headers(|headers| rate.add_headers(headers))),
     }
 }
 
-/// The request target for the router: path and query, without the key.
+/// The request target for handlers: path and query, without the key.
 fn target(path: &str, query: Option<&str>) -> Result<Uri, ApiError> {
     let text = match query {
         Some(query) => format!("{path}?{query}"),
@@ -321,14 +290,6 @@ fn check_head(request: &Request<Body>, limits: &LimitsConfig) -> Result<(), ApiE
         return Err(Code::HeadersTooLarge.into());
     }
     Ok(())
-}
-
-/// Keeps the `Allow` header that the router has added to an error.
-fn with_headers(mut response: Response, beside: &HeaderMap) -> Response {
-    for (name, value) in beside.iter().filter(|(name, _)| **name == header::ALLOW) {
-        response.headers_mut().insert(name.clone(), value.clone());
-    }
-    response
 }
 
 /// The answer to a `HEAD` request: without a body, but with the length that it would have. This includes errors.

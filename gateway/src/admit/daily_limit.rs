@@ -51,8 +51,8 @@ struct CallsOfDay {
     answered: Arc<Notify>,
 }
 
-/// What [`DailyLimits`] needs to ask a tenant's ledger for calls. It is not a field there: the store keeps a reference to
-/// the held calls, so the two would keep each other alive.
+/// What [`DailyLimits`] needs to ask a tenant's ledger for calls. It is not a field there: the store keeps a reference
+/// to the held calls, so the two would keep each other alive.
 pub(crate) struct LedgerClient {
     pub(crate) tenancy: Arc<dyn Tenancy>,
     pub(crate) clock: Arc<dyn Clock>,

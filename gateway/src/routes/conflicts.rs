@@ -10,7 +10,6 @@ use model::service::{ConflictChoice, ConflictSummary, Failure, Refused};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::path_part;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::media::{self, Accepts};
@@ -68,7 +67,7 @@ fn session_row((session, conflicts): &(SessionId, u32)) -> Value {
 
 pub(super) async fn choose(mut call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
-    let version: Option<Version> = path_part(&call, 6).parse().ok();
+    let version: Option<Version> = call.item().parse().ok();
     let version = version.ok_or(Code::ConflictNotFound)?;
     media::check(&call.parts, Accepts::Json)?;
     let body = call.body().await?;

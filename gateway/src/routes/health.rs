@@ -3,9 +3,6 @@
 //! `/health` only says that this process answers. `/readyz` on the admin listener says whether another node would serve
 //! better.
 
-use std::sync::Arc;
-
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::header::{self, HeaderValue};
 use serde_json::{Value, json};
@@ -13,7 +10,7 @@ use serde_json::{Value, json};
 use crate::app::App;
 use crate::openapi;
 
-pub(super) async fn root() -> Response {
+pub(super) fn root(_app: &App) -> Response {
     answer(&json!({
         "name": "PSP Edge",
         "version": env!("CARGO_PKG_VERSION"),
@@ -26,7 +23,7 @@ pub(super) async fn root() -> Response {
     }))
 }
 
-pub(super) async fn health(State(app): State<Arc<App>>) -> Response {
+pub(super) fn health(app: &App) -> Response {
     answer(&json!({
         "status": "healthy",
         "uptime": app.started.elapsed().as_secs_f64(),
@@ -34,7 +31,7 @@ pub(super) async fn health(State(app): State<Arc<App>>) -> Response {
     }))
 }
 
-pub(super) async fn openapi() -> Response {
+pub(super) fn openapi(_app: &App) -> Response {
     json_text(openapi::DOCUMENT)
 }
 

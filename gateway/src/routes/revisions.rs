@@ -10,9 +10,9 @@ use model::shard::Revision;
 use serde_json::{Value, json};
 use tokio::time::timeout_at;
 
+use super::check_exists;
 use super::forms::View;
 use super::reads::timeout_error;
-use super::{check_exists, path_part};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::respond::Answer;
@@ -44,7 +44,7 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
     let view = View::of(&call)?;
-    let version: Option<Version> = path_part(&call, 6).parse().ok();
+    let version: Option<Version> = call.item().parse().ok();
     let deadline = call.deadline(0);
     let request = ReadRequest {
         tenant: call.caller.tenant,

@@ -1,18 +1,16 @@
-//! The table of routes: path, required permissions and handler of each.
+//! The table of routes: method, path, required permissions, allowance and handler of each.
+//!
+//! The path is also the route's label in metrics and logs. `lookup` finds the row of a request.
 
-use std::sync::Arc;
-
-use axum::routing::{MethodFilter, MethodRouter, delete, get, on, patch, post, put};
 use http::Method;
 
+use super::handler::{Handler, OpenHandler};
 use super::{
     browsers, conflicts, edges, erase, health, home, lists, names, reads, revisions, sessions,
     tenants, v1, watch,
 };
-use crate::app::App;
 use crate::auth::{Identity, Permission};
 use crate::error::{ApiError, Code};
-use crate::metrics;
 
 /// The scope that a key must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,16 +90,29 @@ impl Route {
     pub fn is_open(&self) -> bool {
         self.needs == RequiredPermissions::Nothing
     }
-
-    /// Whether the route accepts a method.
-    fn takes(&self, method: &Method) -> bool {
-        let as_get = matches!(*method, Method::HEAD | Method::CONNECT);
-        self.method == *method || (as_get && self.method == Method::GET)
-    }
 }
 
-type Handler = fn() -> MethodRouter<Arc<App>>;
+/// A handler that gets the path as it is.
+macro_rules! plain {
+    ($handler:path) => {
+        Handler::Plain(|call| Box::pin($handler(call)))
+    };
+}
 
+/// A handler that needs the id of the session in the path.
+macro_rules! by_id {
+    ($handler:path) => {
+        Handler::ById(|call| Box::pin($handler(call)))
+    };
+}
+
+/// A route that needs no key.
+const fn open(path: &'static str, handler: OpenHandler) -> Route {
+    let needs = RequiredPermissions::Nothing;
+    row(Method::GET, path, needs, Handler::Open(handler))
+}
+
+/// A route whose calls are subject to the tenant's limits.
 const fn row(
     method: Method,
     path: &'static str,
@@ -117,6 +128,7 @@ const fn row(
     }
 }
 
+/// A route that also has the allowance of [`Route::control`].
 const fn control(
     method: Method,
     path: &'static str,
@@ -132,214 +144,54 @@ const fn control(
     }
 }
 
-/// Finds the route of a request, if there is one that needs a key. The path is one from [`crate::path::split`].
-pub(crate) fn find_with_key(method: &Method, path: &str) -> Option<&'static Route> {
-    let mut closed = ROUTES.iter().filter(|route| !route.is_open());
-    closed.find(|route| route.takes(method) && metrics::matches_pattern(path, route.path))
-}
-
 /// All routes. Those with the same path are adjacent.
+#[rustfmt::skip]
 pub const ROUTES: &[Route] = &[
-    row(Method::GET, "/", RequiredPermissions::Nothing, || {
-        get(health::root)
-    }),
-    row(Method::GET, "/health", RequiredPermissions::Nothing, || {
-        get(health::health)
-    }),
-    row(
-        Method::GET,
-        "/openapi.json",
-        RequiredPermissions::Nothing,
-        || get(health::openapi),
-    ),
-    row(Method::GET, "/api/v2/sessions", READ_SESSIONS, || {
-        get(lists::list)
-    }),
-    row(Method::POST, "/api/v2/sessions", WRITE_SESSIONS, || {
-        post(sessions::create)
-    }),
-    row(Method::GET, "/api/v2/sessions/{id}", READ_SESSION, || {
-        get(reads::read)
-    }),
-    row(Method::PUT, "/api/v2/sessions/{id}", WRITE_SESSION, || {
-        put(sessions::put)
-    }),
-    row(
-        Method::PATCH,
-        "/api/v2/sessions/{id}",
-        WRITE_SESSION,
-        || patch(sessions::patch),
-    ),
-    row(
-        Method::DELETE,
-        "/api/v2/sessions/{id}",
-        WRITE_SESSION,
-        || delete(sessions::delete),
-    ),
-    row(
-        Method::GET,
-        "/api/v2/sessions/{id}/stats",
-        READ_SESSION,
-        || get(reads::stats),
-    ),
-    row(
-        Method::GET,
-        "/api/v2/sessions/{id}/revisions",
-        READ_SESSION,
-        || get(revisions::list),
-    ),
-    row(
-        Method::GET,
-        "/api/v2/sessions/{id}/revisions/{version}",
-        READ_SESSION,
-        || get(revisions::read),
-    ),
-    row(
-        Method::GET,
-        "/api/v2/sessions/{id}/conflicts",
-        READ_TENANT,
-        || get(conflicts::list),
-    ),
-    row(
-        Method::POST,
-        "/api/v2/sessions/{id}/conflicts/{version}",
-        WRITE_TENANT,
-        || post(conflicts::choose),
-    ),
-    row(
-        Method::PUT,
-        "/api/v2/sessions/{id}/name",
-        WRITE_SESSIONS,
-        || put(names::give),
-    ),
-    row(
-        Method::POST,
-        "/api/v2/sessions/{id}/move",
-        WRITE_SESSION,
-        || post(home::relocate),
-    ),
-    control(
-        Method::POST,
-        "/api/v2/sessions/{id}/erase",
-        WRITE_SESSION,
-        || post(erase::erase),
-    ),
-    control(
-        Method::GET,
-        "/api/v2/sessions/{id}/erase",
-        READ_SESSION,
-        || get(erase::show),
-    ),
-    row(
-        Method::POST,
-        "/api/v2/sessions/{id}/undelete",
-        WRITE_SESSION,
-        || post(erase::undelete),
-    ),
-    row(
-        Method::POST,
-        "/api/v2/sessions/{id}/clean",
-        WRITE_SESSION,
-        || post(sessions::clean),
-    ),
-    row(
-        Method::GET,
-        "/api/v2/sessions/{id}/events",
-        READ_SESSION,
-        || get(watch::events),
-    ),
-    row(
-        Method::POST,
-        "/api/v2/sessions/{id}/connect",
-        WRITE_SESSION,
-        || post(browsers::connect),
-    ),
-    row(Method::GET, "/api/v2/browsers", READ_SESSION, || {
-        get(browsers::list)
-    }),
-    row(
-        Method::DELETE,
-        "/api/v2/browsers/{id}",
-        WRITE_SESSION,
-        || delete(browsers::close),
-    ),
-    row(Method::GET, "/api/v2/conflicts", READ_TENANT, || {
-        get(conflicts::all)
-    }),
-    row(Method::GET, "/api/v2/edges", READ_SESSION, || {
-        get(edges::list)
-    }),
-    // HTTP/2 opens a WebSocket with CONNECT (RFC 8441).
-    row(Method::GET, "/api/v2/ws", READ_SESSION, || {
-        on(MethodFilter::GET.or(MethodFilter::CONNECT), watch::socket)
-    }),
-    row(Method::POST, "/api/v1/sessions", WRITE_SESSIONS, || {
-        post(v1::create)
-    }),
-    row(Method::GET, "/api/v1/sessions/{id}", READ_SESSION, || {
-        get(v1::read)
-    }),
-    row(
-        Method::POST,
-        "/api/v1/sessions/{id}/connect",
-        WRITE_SESSION,
-        || post(browsers::connect),
-    ),
-    row(
-        Method::DELETE,
-        "/api/v1/browsers/{id}",
-        WRITE_SESSION,
-        || delete(browsers::close),
-    ),
-    control(Method::GET, "/api/v2/tenant", READ_TENANT, || {
-        get(tenants::show)
-    }),
-    control(Method::PATCH, "/api/v2/tenant", MANAGE_TENANT, || {
-        patch(tenants::change)
-    }),
-    control(Method::GET, "/api/v2/keys", MANAGE_TENANT, || {
-        get(tenants::keys)
-    }),
-    control(Method::POST, "/api/v2/keys", MANAGE_TENANT, || {
-        post(tenants::make_key)
-    }),
-    control(Method::DELETE, "/api/v2/keys/{key}", MANAGE_TENANT, || {
-        delete(tenants::revoke_key)
-    }),
-    control(
-        Method::POST,
-        "/api/v2/keys/{key}/rotate",
-        MANAGE_TENANT,
-        || post(tenants::rotate_key),
-    ),
-    control(
-        Method::POST,
-        "/api/v2/sessions/{id}/keys",
-        WRITE_TENANT,
-        || post(tenants::make_session_key),
-    ),
-    control(Method::PUT, "/api/v2/members", MANAGE_TENANT, || {
-        put(tenants::put_member)
-    }),
-    control(Method::DELETE, "/api/v2/members", MANAGE_TENANT, || {
-        delete(tenants::remove_member)
-    }),
-    control(Method::GET, "/api/v2/usage", READ_TENANT, || {
-        get(tenants::usage)
-    }),
-    control(Method::GET, "/api/v2/usage/export", READ_TENANT, || {
-        get(tenants::export)
-    }),
-    control(Method::GET, "/api/v2/audit", MANAGE_TENANT, || {
-        get(tenants::audit)
-    }),
-    control(Method::GET, "/api/v2/invoices/{month}", READ_TENANT, || {
-        get(tenants::invoice)
-    }),
-    control(Method::GET, "/api/v2/sla", READ_TENANT, || {
-        get(tenants::sla)
-    }),
-    control(Method::GET, "/api/v2/analytics", READ_TENANT, || {
-        get(tenants::analytics)
-    }),
+    open("/", health::root),
+    open("/health", health::health),
+    open("/openapi.json", health::openapi),
+    row(Method::GET, "/api/v2/sessions", READ_SESSIONS, plain!(lists::list)),
+    row(Method::POST, "/api/v2/sessions", WRITE_SESSIONS, Handler::Create),
+    row(Method::GET, "/api/v2/sessions/{id}", READ_SESSION, Handler::Read),
+    row(Method::PUT, "/api/v2/sessions/{id}", WRITE_SESSION, Handler::Put),
+    row(Method::PATCH, "/api/v2/sessions/{id}", WRITE_SESSION, Handler::Patch),
+    row(Method::DELETE, "/api/v2/sessions/{id}", WRITE_SESSION, Handler::Delete),
+    row(Method::GET, "/api/v2/sessions/{id}/stats", READ_SESSION, by_id!(reads::stats)),
+    row(Method::GET, "/api/v2/sessions/{id}/revisions", READ_SESSION, by_id!(revisions::list)),
+    row(Method::GET, "/api/v2/sessions/{id}/revisions/{version}", READ_SESSION, by_id!(revisions::read)),
+    row(Method::GET, "/api/v2/sessions/{id}/conflicts", READ_TENANT, by_id!(conflicts::list)),
+    row(Method::POST, "/api/v2/sessions/{id}/conflicts/{version}", WRITE_TENANT, by_id!(conflicts::choose)),
+    row(Method::PUT, "/api/v2/sessions/{id}/name", WRITE_SESSIONS, by_id!(names::give)),
+    row(Method::POST, "/api/v2/sessions/{id}/move", WRITE_SESSION, by_id!(home::relocate)),
+    control(Method::POST, "/api/v2/sessions/{id}/erase", WRITE_SESSION, by_id!(erase::erase)),
+    control(Method::GET, "/api/v2/sessions/{id}/erase", READ_SESSION, by_id!(erase::show)),
+    row(Method::POST, "/api/v2/sessions/{id}/undelete", WRITE_SESSION, by_id!(erase::undelete)),
+    // The name is not resolved first: a repeated request must find the session of its first try.
+    row(Method::POST, "/api/v2/sessions/{id}/clean", WRITE_SESSION, plain!(sessions::clean)),
+    row(Method::GET, "/api/v2/sessions/{id}/events", READ_SESSION, by_id!(watch::events)),
+    row(Method::POST, "/api/v2/sessions/{id}/connect", WRITE_SESSION, by_id!(browsers::connect)),
+    row(Method::GET, "/api/v2/browsers", READ_SESSION, plain!(browsers::list)),
+    row(Method::DELETE, "/api/v2/browsers/{id}", WRITE_SESSION, plain!(browsers::close)),
+    row(Method::GET, "/api/v2/conflicts", READ_TENANT, plain!(conflicts::all)),
+    row(Method::GET, "/api/v2/edges", READ_SESSION, plain!(edges::list)),
+    row(Method::GET, "/api/v2/ws", READ_SESSION, Handler::WebSocket),
+    row(Method::POST, "/api/v1/sessions", WRITE_SESSIONS, plain!(v1::create)),
+    row(Method::GET, "/api/v1/sessions/{id}", READ_SESSION, by_id!(v1::read)),
+    row(Method::POST, "/api/v1/sessions/{id}/connect", WRITE_SESSION, by_id!(browsers::connect)),
+    row(Method::DELETE, "/api/v1/browsers/{id}", WRITE_SESSION, plain!(browsers::close)),
+    control(Method::GET, "/api/v2/tenant", READ_TENANT, plain!(tenants::show)),
+    control(Method::PATCH, "/api/v2/tenant", MANAGE_TENANT, plain!(tenants::change)),
+    control(Method::GET, "/api/v2/keys", MANAGE_TENANT, plain!(tenants::keys)),
+    control(Method::POST, "/api/v2/keys", MANAGE_TENANT, plain!(tenants::make_key)),
+    control(Method::DELETE, "/api/v2/keys/{key}", MANAGE_TENANT, plain!(tenants::revoke_key)),
+    control(Method::POST, "/api/v2/keys/{key}/rotate", MANAGE_TENANT, plain!(tenants::rotate_key)),
+    control(Method::POST, "/api/v2/sessions/{id}/keys", WRITE_TENANT, by_id!(tenants::make_session_key)),
+    control(Method::PUT, "/api/v2/members", MANAGE_TENANT, plain!(tenants::put_member)),
+    control(Method::DELETE, "/api/v2/members", MANAGE_TENANT, plain!(tenants::remove_member)),
+    control(Method::GET, "/api/v2/usage", READ_TENANT, plain!(tenants::usage)),
+    control(Method::GET, "/api/v2/usage/export", READ_TENANT, plain!(tenants::export)),
+    control(Method::GET, "/api/v2/audit", MANAGE_TENANT, plain!(tenants::audit)),
+    control(Method::GET, "/api/v2/invoices/{month}", READ_TENANT, plain!(tenants::invoice)),
+    control(Method::GET, "/api/v2/sla", READ_TENANT, plain!(tenants::sla)),
+    control(Method::GET, "/api/v2/analytics", READ_TENANT, plain!(tenants::analytics)),
 ];

@@ -14,7 +14,7 @@ use model::tenant::Tenant;
 use model::tenant::service::KeyLookup;
 use serde_json::{Value, json};
 
-use super::{check_exists, path_part};
+use super::check_exists;
 use crate::address::{Address, name_part};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
@@ -113,7 +113,7 @@ pub(super) async fn make_session_key(mut call: Call) -> Result<Response, ApiErro
 }
 
 pub(super) async fn rotate_key(mut call: Call) -> Result<Response, ApiError> {
-    let key = tenancy::key_id(path_part(&call, 4))?;
+    let key = tenancy::key_id(call.item())?;
     let received = json_body(&mut call).await?;
     let request: RotateRequest = tenancy::parse_json(&received.bytes)?;
     let tenant = own_tenant(&call).await?;
@@ -122,7 +122,7 @@ pub(super) async fn rotate_key(mut call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn revoke_key(call: Call) -> Result<Response, ApiError> {
-    let key = tenancy::key_id(path_part(&call, 4))?;
+    let key = tenancy::key_id(call.item())?;
     let tenant = call.caller.tenant;
     let audited_admin = match call.audited_admin() {
         Ok(audited_admin) => audited_admin,
@@ -173,7 +173,7 @@ pub(super) async fn analytics(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn invoice(call: Call) -> Result<Response, ApiError> {
-    let month = tenancy::month(path_part(&call, 4))?;
+    let month = tenancy::month(call.item())?;
     let now = call.app.clock.now();
     let invoice = tenancy::invoice_of(&*call.app.tenancy, call.caller.tenant, month, now);
     send_json(&call, StatusCode::OK, &invoice.await?).await

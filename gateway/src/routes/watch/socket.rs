@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::FromRequestParts;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
-use axum::extract::{FromRequestParts, Request, State};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
@@ -21,7 +21,7 @@ use super::{WatchPermit, change_message, changes, heartbeat};
 use crate::address::Address;
 use crate::app::App;
 use crate::auth::Identity;
-use crate::call::caller;
+use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::streams::KeyInvalidation;
 use crate::watch::{BadMessage, ClientMessage, MAX_MESSAGE, parse};
@@ -34,13 +34,9 @@ const FINAL_SEND_TIMEOUT: Duration = Duration::from_secs(1);
 const MISSED_HEARTBEATS: u32 = 3;
 
 /// `WS /api/v2/ws`.
-pub(in crate::routes) async fn socket(
-    State(app): State<Arc<App>>,
-    request: Request,
-) -> Result<Response, ApiError> {
-    let (mut parts, _body) = request.into_parts();
-    let caller = caller(&mut parts)?;
-    let upgrade = WebSocketUpgrade::from_request_parts(&mut parts, &app).await;
+pub(in crate::routes) async fn socket(mut call: Call) -> Result<Response, ApiError> {
+    let upgrade = WebSocketUpgrade::from_request_parts(&mut call.parts, &()).await;
+    let Call { app, caller, .. } = call;
     let upgrade = upgrade.map_err(|_not_a_websocket| {
         let websocket = HeaderValue::from_static("websocket");
         ApiError::from(Code::UpgradeRequired).header(header::UPGRADE, websocket)
