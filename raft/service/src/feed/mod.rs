@@ -205,7 +205,7 @@ impl Feed {
             groups,
             shards,
             round,
-            ack_tracker: self.replication.ack_tracker((group.id(), to)),
+            ack_tracker: self.replication.ack_tracker(group.id(), to),
         };
         Ok((way, upto.min().unwrap_or(0)))
     }
@@ -398,7 +398,7 @@ impl Feed {
         let mut all: BTreeMap<RegionId, ReplicationLag> = BTreeMap::new();
         for (group, to) in self.wanted_streams()? {
             let head = ShardHead::load(&View::of(&group)?)?;
-            let sent = self.replication.ack_tracker((group.id(), to));
+            let sent = self.replication.ack_tracker(group.id(), to);
             let behind = all.entry(to).or_default();
             behind.backlog += head.changes.saturating_sub(sent.complete_upto());
             let lag = u64::try_from(sent.lag(head.changes).as_millis()).unwrap_or(u64::MAX);

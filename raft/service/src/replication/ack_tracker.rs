@@ -356,7 +356,7 @@ impl Replication {
         let Some((mut change, version)) = feed_position(group, key)? else {
             return Ok(true);
         };
-        let sent = self.ack_tracker((group.id(), to));
+        let sent = self.ack_tracker(group.id(), to);
         let is_held_back = |number| -> Result<bool, TryError> {
             Ok(sent.held_back.lacks(key.tenant, number) && lives_here(group, key)?)
         };

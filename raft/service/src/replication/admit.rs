@@ -30,7 +30,7 @@ impl Replication {
         }
         let successor = self.tenant_replication(tenant)?.successor;
         let successor = successor.ok_or(TryError::NotReady(NotReadyReason::SuccessorBehind))?;
-        let sent = self.ack_tracker((group.id(), successor));
+        let sent = self.ack_tracker(group.id(), successor);
         let last = ShardHead::load(&View::of(group)?)?.changes;
         let is_near = last.saturating_sub(sent.upto()) <= MAX_MOVE_LAG
             && !sent.silent.load(Ordering::Relaxed);
@@ -52,7 +52,7 @@ impl Replication {
         }
         let settings = self.tenant_replication(tenant)?;
         let is_silent = settings.successor.is_none_or(|to| {
-            let sent = self.ack_tracker((group.id(), to));
+            let sent = self.ack_tracker(group.id(), to);
             sent.silent.load(Ordering::Relaxed) || sent.held_back.may_lack(tenant)
         });
         if settings.requires_successor() && is_silent {

@@ -170,7 +170,7 @@ impl Replication {
         };
         let successor = self.tenant_replication(key.tenant)?.successor;
         Ok(successor.is_some_and(|to| {
-            let ack_tracker = self.ack_tracker((group.id(), to));
+            let ack_tracker = self.ack_tracker(group.id(), to);
             ack_tracker.has_all(key.tenant, number) || ack_tracker.has_out_of_order(key, number)
         }))
     }

@@ -95,8 +95,12 @@ impl Replication {
     }
 
     /// Tracks what a region has of a shard that this node leads.
-    pub(crate) fn ack_tracker(&self, place: (GroupId, RegionId)) -> Arc<ack_tracker::AckTracker> {
-        Arc::clone(self.ack_trackers.lock().entry(place).or_default())
+    pub(crate) fn ack_tracker(
+        &self,
+        group: GroupId,
+        region: RegionId,
+    ) -> Arc<ack_tracker::AckTracker> {
+        Arc::clone(self.ack_trackers.lock().entry((group, region)).or_default())
     }
 
     /// The tenants whose writes were acknowledged without their successor since the last call, each with the shard.
@@ -170,7 +174,7 @@ impl Replication {
         number: u64,
     ) -> Result<bool, TryError> {
         let successor = self.tenant_replication(tenant)?.successor;
-        Ok(successor.is_some_and(|to| self.ack_tracker((group, to)).has_all(tenant, number)))
+        Ok(successor.is_some_and(|to| self.ack_tracker(group, to).has_all(tenant, number)))
     }
 
     /// The regions that a tenant may use. `None` for a tenant that this node does not know, or that was erased.
