@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 /// The source folders of the crates that are checked, from the top of the repository.
-const CRATES: &[&str] = &["node/src", "raft/service/src"];
+const CRATES: &[&str] = &["gateway/src", "node/src", "raft/service/src"];
 
 /// For each top-level module: the modules that it refers to, each with one file that does so.
 type Graph = BTreeMap<String, BTreeMap<String, String>>;
