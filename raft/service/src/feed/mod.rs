@@ -1,7 +1,7 @@
 //! Sends the changes of a shard to each other region. The leader of the shard does so.
 //!
 //! - A stream continues from the position that the other region reports. Only what is under way is in memory: at most
-//!   [`in_flight::MAX_PARTS_IN_FLIGHT`] parts of about [`parts::PART_BYTES`] bytes, and as many expedited parts.
+//!   [`in_flight::MAX_PARTS_IN_FLIGHT`] parts of about [`PART_BYTES`] bytes, and as many expedited parts.
 //! - An expedited part has sessions that a write or a reader waits for. It is sent before its turn in the feed.
 //! - Parts start a little apart, so that changes that are waited for share a part.
 //! - A stream that catches up sends at most [`in_flight::CATCH_UP_RATE`] bytes a second.

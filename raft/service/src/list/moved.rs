@@ -2,7 +2,7 @@
 //!
 //! Such a session left its old shard before that one was read, for a shard that had been read already. The new shard
 //! knows the session: it is staged there, or was activated there within
-//! [`ARRIVAL_RETENTION`](crate::moves::redirects::ARRIVAL_RETENTION). Each shard is asked for these sessions after all parts
+//! `ARRIVAL_RETENTION` (`moves/redirects.rs`). Each shard is asked for these sessions after all parts
 //! were read. A session that is not activated, or has left again, is looked for until it is found or has ended.
 
 use std::collections::BTreeMap;
