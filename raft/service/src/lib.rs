@@ -27,7 +27,7 @@
 //! | `StorageLimits` | `storage_limits.rs` | limits the bytes that a tenant stores |
 //! | `Activations` | `activations.rs` | records a session's first read in a month |
 //! | `AccessLog` | `access_log.rs` | notes from which regions a session is used |
-//! | `Proposer` | `proposer/` | has any group apply a command |
+//! | `Proposer` | `proposer/` | proposes commands other than clients' writes to any group |
 //! | `ShardWriter` | `shard_writer/` | a write on the leader's node: read, modify, seal, propose |
 //! | `Writes` | `writes.rs` | a client's write: sent to the leader's node, retried until it has an outcome |
 //! | `Reads` | `reads/` | linearizable and local reads, older versions |

@@ -139,7 +139,7 @@ impl Writes {
                 continue;
             }
             // The session may have taken an earlier try, moved, and been deleted. Its birth region then remembers no
-            // request, and answers as if the write had come too late.
+            // request, and says that there is no such session although the write was applied.
             if uncertain && says_ended(&error, name) && self.node.has_other_regions() {
                 return Err(Failure::Unknown);
             }

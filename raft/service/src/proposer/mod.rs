@@ -1,4 +1,4 @@
-//! Has any group apply a command, on this node or another one.
+//! Proposes a command to the leader of any group, on this node or another one. Clients' writes go through `writes.rs`.
 //!
 //! Commands that are sent this way may be applied more than once. That has the same effect as once, with one exception:
 //! a repeated `GrantCalls` grants calls of a tenant's daily limit that no gateway uses.

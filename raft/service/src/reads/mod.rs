@@ -70,7 +70,6 @@ impl Reads {
             sizes: Arc::clone(&core.sizes),
             activations: Arc::clone(&core.activations),
             access_log: Arc::clone(&core.access_log),
-
             replica_ages: replica_read::ReplicaAges::default(),
         }
     }

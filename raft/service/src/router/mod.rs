@@ -1,7 +1,7 @@
 //! Chooses the node for a request, and sends the request to it.
 //!
-//! A node is asked because it leads the group, as far as known, or else because it has a replica. Writes and reads retry by
-//! themselves; a query is tried on one replica after another.
+//! A node is asked because it leads the group, as far as known, or else because it has a replica. Writes and reads
+//! retry by themselves; a query is tried on one replica after another.
 
 pub(crate) mod query;
 
