@@ -16,8 +16,8 @@ use gateway::{
 use model::document::{self, Sections};
 use model::id::{GroupId, RegionId, SessionId, TenantId, Version};
 use model::service::{
-    Failure, ListReply, ListRequest, ReadReply, ReadRequest, Refused, Sessions, StoredSession,
-    Watch, WriteReply, WriteRequest,
+    Failure, ListReply, ListRequest, ReadReply, ReadRequest, Refused, RunPermit, Sessions,
+    StoredSession, Watch, WriteReply, WriteRequest,
 };
 use model::testing::MemoryTenancy;
 use model::time::{Clock, UnixMillis};
@@ -48,7 +48,11 @@ impl Sessions for InstantStore {
         RegionId::new(0).expect("a number of a region")
     }
 
-    async fn write(&self, request: WriteRequest) -> Result<WriteReply, Failure> {
+    async fn write(
+        &self,
+        request: WriteRequest,
+        _permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
         let stored = request.want_document.then(|| self.stored(request.session));
         Ok(WriteReply {
             session: request.session,
@@ -59,14 +63,22 @@ impl Sessions for InstantStore {
         })
     }
 
-    async fn read(&self, request: ReadRequest) -> Result<ReadReply, Failure> {
+    async fn read(
+        &self,
+        request: ReadRequest,
+        _permit: &dyn RunPermit,
+    ) -> Result<ReadReply, Failure> {
         Ok(ReadReply::Found {
             stored: Box::new(self.stored(request.session)),
             staleness: None,
         })
     }
 
-    async fn list(&self, _request: ListRequest) -> Result<ListReply, Failure> {
+    async fn list(
+        &self,
+        _request: ListRequest,
+        _permit: &dyn RunPermit,
+    ) -> Result<ListReply, Failure> {
         Ok(ListReply::default())
     }
 

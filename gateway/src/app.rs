@@ -113,6 +113,11 @@ impl App {
         }
     }
 
+    /// Whether the cluster has more than one region.
+    pub(crate) fn has_several_regions(&self) -> bool {
+        self.sessions.regions().len() > 1
+    }
+
     /// The id of the session at an address. See [`Address::resolve`].
     pub(crate) async fn resolve(
         &self,

@@ -15,10 +15,9 @@ use std::pin::pin;
 
 use axum::body::{Body, HttpBody};
 use bytes::{Buf, Bytes, BytesMut};
-use futures::FutureExt as _;
 use http::header::{self, HeaderMap, HeaderValue};
 use http_body_util::BodyExt;
-use model::service::permit;
+use model::service::{RunPermit, wait_released};
 use tokio::time::{Instant, timeout_at};
 use zstd::stream::raw::{DParameter, Decoder as ZstdDecoder, InBuffer, Operation, OutBuffer};
 
@@ -66,6 +65,7 @@ pub async fn read(
     headers: &HeaderMap,
     body: Body,
     limit: usize,
+    permit: &dyn RunPermit,
 ) -> Result<ReceivedBody, ApiError> {
     let codings = codings(headers)?;
     let raw_limit = if codings.is_empty() {
@@ -73,7 +73,7 @@ pub async fn read(
     } else {
         limit.saturating_add(MAX_CODING_OVERHEAD)
     };
-    let mut received = collect(share, limits, body, raw_limit).await?;
+    let mut received = collect(share, limits, body, raw_limit, permit).await?;
     if received.bytes.is_empty() {
         return Ok(received);
     }
@@ -119,6 +119,7 @@ async fn collect(
     limits: &LimitsConfig,
     body: Body,
     limit: usize,
+    permit: &dyn RunPermit,
 ) -> Result<ReceivedBody, ApiError> {
     let declared = body.size_hint().lower();
     if usize::try_from(declared).map_or(true, |length| length > limit) {
@@ -132,16 +133,8 @@ async fn collect(
     let mut rest = BytesMut::new();
     loop {
         let until = end.min(Instant::now() + limits.body_idle_timeout);
-        let mut frame = pin!(timeout_at(until, body.frame()));
-        let frame = match frame.as_mut().now_or_never() {
-            Some(frame) => frame,
-            None => {
-                // A request releases its run permit while it waits for its body. Otherwise slow uploads would block all
-                // other requests of their tenant.
-                let _left = permit::release_while_waiting();
-                frame.await
-            }
-        };
+        // With its permit, a slow upload would block all other requests of its tenant.
+        let frame = wait_released(permit, timeout_at(until, body.frame())).await;
         let Some(frame) = frame.map_err(|_late| ApiError::from(Code::RequestTimeout))? else {
             break;
         };

@@ -12,12 +12,13 @@ use http::request::Parts;
 use model::id::{RequestId, SessionId, Version};
 use model::limits::MAX_DOCUMENT_BYTES;
 use model::name::SessionName;
-use model::service::Consistency;
+use model::service::{Consistency, Released, RunPermit};
 use model::shard::IdempotencyTag;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::address::{self, Address, BadAddress};
+use crate::admit::fair_queue::TenantPermit;
 use crate::app::App;
 use crate::auth::Identity;
 use crate::body::{self, ReceivedBody};
@@ -55,6 +56,8 @@ pub(crate) struct Call {
     pub(crate) app: Arc<App>,
     pub(crate) caller: Identity,
     pub(crate) parts: Parts,
+    /// The run permit. It ends with its last holder, so a stream must not keep the call.
+    permit: Arc<TenantPermit>,
     /// The session in the path, for routes that have one.
     address: Result<Address, BadAddress>,
     /// The session that the name in the path stands for, once that is known.
@@ -73,6 +76,7 @@ impl Call {
         parts: Parts,
         body: Body,
         path: PathParameters<'_>,
+        permit: &Arc<TenantPermit>,
     ) -> Self {
         Self {
             address: path.id.map_or(Err(BadAddress::Id), Address::parse),
@@ -81,8 +85,19 @@ impl Call {
             app: Arc::clone(app),
             caller,
             parts,
+            permit: Arc::clone(permit),
             body: Mutex::new(body),
         }
+    }
+
+    /// The run permit, for a call of the store.
+    pub(crate) fn permit(&self) -> &dyn RunPermit {
+        &*self.permit
+    }
+
+    /// Releases the run permit for a wait that may be one for another region.
+    pub(crate) fn release_for_regions(&self) -> Option<Released<'_>> {
+        (self.app.has_several_regions()).then(|| Released::new(self.permit()))
     }
 
     /// The version, key or month in the path.
@@ -93,6 +108,7 @@ impl Call {
     /// Looks up the session that the name in the path stands for. Does nothing if the path has no name.
     pub(crate) async fn resolve_name(&self) -> Result<(), ApiError> {
         if let Ok(name @ Address::Name(_)) = &self.address {
+            let _released = self.release_for_regions();
             self.set_resolved(self.app.resolve(name, &self.caller).await?);
         }
         Ok(())
@@ -270,13 +286,14 @@ impl Call {
     pub(crate) async fn body(&mut self) -> Result<ReceivedBody, ApiError> {
         let body = std::mem::take(self.body.get_mut());
         let share = self.app.admission.for_tenant(self.caller.tenant);
-        let bounds = (share, &self.app.limits);
+        let (limits, headers) = (&self.app.limits, &self.parts.headers);
         body::read(
-            bounds.0,
-            bounds.1,
-            &self.parts.headers,
+            share,
+            limits,
+            headers,
             body,
             MAX_DOCUMENT_BYTES,
+            self.permit(),
         )
         .await
     }

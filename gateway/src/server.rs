@@ -22,12 +22,10 @@ use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::uri::{PathAndQuery, Uri};
 use http::{Method, Request, StatusCode, Version};
-use model::service::permit::with_permit;
+use model::service::Released;
 use secrecy::SecretString;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::admit::fair_queue::TenantPermit;
 use crate::admit::{Admitted, RateLimitStatus};
 use crate::app::App;
 use crate::auth::Identity;
@@ -38,7 +36,7 @@ use crate::error::{ApiError, Code};
 use crate::limits::ConnectionPermit;
 use crate::path;
 use crate::respond::empty;
-use crate::routes::{self, Action, Handler, Matched, Route};
+use crate::routes::{self, Action, Matched, Route};
 
 /// `X-Request-Id`.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -151,20 +149,24 @@ impl Server {
         let (parts, body) = request.into_parts();
         let (identity, mut admitted) = admit(&self.app, key.as_ref(), &parts, route).await?;
         let (caller, method) = (identity.clone(), parts.method.clone());
-        let turn = Arc::<TenantPermit>::clone(&admitted.permit);
+        let permit = &admitted.permit;
         let carried_out = pin!(async {
             route.needs.check(&caller)?;
             let handler = handler?;
-            let call = Call::new(&self.app, caller, parts, body, matched.parameters);
+            let call = Call::new(&self.app, caller, parts, body, matched.parameters, permit);
+            let waits = route.waits && self.app.has_several_regions();
+            let _released = waits.then(|| Released::new(&**permit));
             if route.control && !method.is_safe() {
-                let task = self.spawn_change(handler, call, &admitted.permit);
+                // In a task of its own, a change is completed and audited even if the client disconnects. The rate limit
+                // of audited changes limits the number of these tasks.
+                let task = self.app.tasks.spawn(Box::pin(handler.run(call)));
                 return task.await.map_err(|_panic| Code::Internal)?;
             }
             // Pinned for the same reason as in `answer`: awaiting it by value would copy it.
             pin!(handler.run(call)).await
         });
         // Panics are caught here, so that the call counts as failed and is given back to the tenant's day.
-        let outcome = catch_panic(with_permit(turn, carried_out)).await;
+        let outcome = catch_panic(carried_out).await;
         let failed = is_our_fault(&outcome);
         let now = self.app.clock.now();
         self.app
@@ -179,20 +181,6 @@ impl Server {
             taken.rate
         });
         with_rate_headers(outcome, rate)
-    }
-
-    /// Runs a change in a task of its own, so that it is completed and audited even if the client disconnects. The rate
-    /// limit of audited changes limits the number of these tasks.
-    fn spawn_change(
-        &self,
-        handler: Handler,
-        call: Call,
-        permit: &Arc<TenantPermit>,
-    ) -> JoinHandle<Result<Response, ApiError>> {
-        let permit = Arc::<TenantPermit>::clone(permit);
-        self.app
-            .tasks
-            .spawn(with_permit(permit, Box::pin(handler.run(call))))
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::codec::Blob;
 use model::id::{RequestId, SessionId, Slot, TenantId};
-use model::service::{Sessions as _, WriteOp, WriteRequest};
+use model::service::{NoPermit, Sessions as _, WriteOp, WriteRequest};
 use model::tenant::Policy;
 use model::time::Clock as _;
 use rand::{Rng, SeedableRng as _};
@@ -104,7 +104,7 @@ impl<'a> Session<'a> {
             policy: Policy::default(),
             tag: None,
         };
-        let written = self.region.service(1).write(request).await;
+        let written = self.region.service(1).write(request, &NoPermit).await;
         written.expect("a region in memory takes every write");
         self.region.clock.advance(PAUSE);
         self.written += 1;

@@ -13,8 +13,8 @@ use model::document::format_date;
 use model::id::{NodeId, RequestId, SessionId, Slot, TenantId, Version};
 use model::limits::MAX_NOT_AFTER;
 use model::service::{
-    Consistency, Failure, ReadReply, ReadRequest, Refused, Sessions as _, WriteOp, WriteReply,
-    WriteRequest,
+    Consistency, Failure, NoPermit, ReadReply, ReadRequest, Refused, Sessions as _, WriteOp,
+    WriteReply, WriteRequest,
 };
 use model::shard::IdempotencyTag;
 use model::tenant::{Policy, Retention};
@@ -235,7 +235,10 @@ impl Client {
             .not_after
             .since(endpoint.clock.now())
             .min(MAX_NOT_AFTER);
-        let answer = timeout(budget + OVERTIME, endpoint.service.write(request.clone()));
+        let answer = timeout(
+            budget + OVERTIME,
+            endpoint.service.write(request.clone(), &NoPermit),
+        );
         let answer = tokio::select! {
             biased;
             () = endpoint.dead.cancelled() => return End::Unknown,
@@ -277,7 +280,7 @@ impl Client {
             revision: None,
         };
         let began = self.lab.trace.now();
-        let answer = timeout(budget + OVERTIME, endpoint.service.read(request));
+        let answer = timeout(budget + OVERTIME, endpoint.service.read(request, &NoPermit));
         let answer = tokio::select! {
             biased;
             () = endpoint.dead.cancelled() => return,

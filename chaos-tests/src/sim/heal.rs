@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use model::id::{GroupId, NodeId, RequestId, SessionId, TenantId, Version};
 use model::rebalance::REPLICAS;
-use model::service::{Consistency, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteRequest};
+use model::service::{
+    Consistency, NoPermit, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteRequest,
+};
 use model::tenant::Policy;
 use model::time::Clock as _;
 use rand::Rng as _;
@@ -170,7 +172,7 @@ impl World {
                 not_after,
                 ..request
             };
-            if let Err(failure) = endpoint.service.write(request).await {
+            if let Err(failure) = endpoint.service.write(request, &NoPermit).await {
                 return Some(format!("{group} takes no write: {failure}"));
             }
             for (node, endpoint) in &endpoints {
@@ -184,7 +186,7 @@ impl World {
                     tag: None,
                     revision: None,
                 };
-                match endpoint.service.read(read).await {
+                match endpoint.service.read(read, &NoPermit).await {
                     Ok(ReadReply::Unchanged { .. }) => {}
                     other => {
                         let found = other.err().map_or_else(
@@ -309,7 +311,7 @@ pub(super) async fn last_reads(lab: &Arc<Lab>) -> Result<(), Violation> {
             tag: None,
             revision: None,
         };
-        let end = super::clients::read_end(lab, endpoint.service.read(request).await);
+        let end = super::clients::read_end(lab, endpoint.service.read(request, &NoPermit).await);
         let op = Op {
             client: 0,
             node,

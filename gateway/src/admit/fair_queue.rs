@@ -6,14 +6,14 @@
 //! requests, not those of others.
 //!
 //! A request that waits for another region does not use the node. It releases its run permit
-//! ([`model::service::permit`]), and continues at once when it has its answer.
+//! ([`RunPermit`]), and continues at once when it has its answer.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::TenantId;
-use model::service::permit;
+use model::service::RunPermit;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -85,7 +85,7 @@ impl Drop for TenantPermit {
     }
 }
 
-impl permit::RunPermit for TenantPermit {
+impl RunPermit for TenantPermit {
     fn release(&self) {
         let mut remote_waits = self.remote_waits.lock();
         *remote_waits += 1;
@@ -403,14 +403,14 @@ mod tests {
         let mine: Vec<_> = (1..MIN_RUNNING).map(|_| at_once(&shares, LOUD)).collect();
         assert!(enter(&shares, LOUD).is_none());
         // The request waits for two answers.
-        permit::RunPermit::release(&mine[0]);
-        permit::RunPermit::release(&mine[0]);
+        RunPermit::release(&mine[0]);
+        RunPermit::release(&mine[0]);
         let other = at_once(&shares, LOUD);
         assert!(enter(&shares, LOUD).is_none());
-        permit::RunPermit::resume(&mine[0]);
+        RunPermit::resume(&mine[0]);
         drop(other);
         let other = at_once(&shares, LOUD);
-        permit::RunPermit::resume(&mine[0]);
+        RunPermit::resume(&mine[0]);
         drop(other);
         assert!(enter(&shares, LOUD).is_none());
         drop(mine);
@@ -424,7 +424,7 @@ mod tests {
         let remote: Vec<_> = (0..2)
             .map(|_| {
                 let permit = at_once(&shares, LOUD);
-                permit::RunPermit::release(&permit);
+                RunPermit::release(&permit);
                 permit
             })
             .collect();
@@ -433,7 +433,7 @@ mod tests {
             refused.err().map(|error| error.code()),
             Some(Code::TenantBusy)
         );
-        remote.iter().for_each(permit::RunPermit::resume);
+        remote.iter().for_each(RunPermit::resume);
         drop(remote);
         at_once(&shares, LOUD);
     }

@@ -57,7 +57,7 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
         timeout: deadline.time,
         scope: call.caller.access.tag.clone(),
     };
-    let reply = timeout_at(deadline.at, call.app.sessions.list(request)).await;
+    let reply = timeout_at(deadline.at, call.app.sessions.list(request, call.permit())).await;
     let reply = reply.map_err(|_late| timeout_error())??;
     let next = reply
         .next

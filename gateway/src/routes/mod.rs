@@ -46,17 +46,17 @@ mod v1;
 mod watch;
 
 use model::id::SessionId;
-use model::service::{Consistency, ReadRequest};
+use model::service::{Consistency, NoPermit, ReadRequest};
 
 use crate::app::App;
 use crate::auth::Identity;
 use crate::error::ApiError;
 
-pub(crate) use handler::Handler;
 pub(crate) use lookup::{Action, Matched, find, labels};
 pub use table::{ROUTES, RequiredPermissions, Route, Scope};
 
-/// Checks that the session exists and that the caller may see it.
+/// Checks that the session exists and that the caller may see it. For streams, and for routes that have released
+/// their run permit.
 async fn check_exists(app: &App, caller: &Identity, session: SessionId) -> Result<(), ApiError> {
     let request = ReadRequest {
         tenant: caller.tenant,
@@ -68,6 +68,6 @@ async fn check_exists(app: &App, caller: &Identity, session: SessionId) -> Resul
         tag: caller.access.tag.clone(),
         revision: None,
     };
-    app.sessions.read(request).await?;
+    app.sessions.read(request, &NoPermit).await?;
     Ok(())
 }

@@ -127,17 +127,21 @@ pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Resul
     let (session, reply) = match address {
         Address::Id(session) => {
             (request.session, request.at_least) = (session, seen.version(session));
-            let reply = timeout_at(deadline.at, call.app.sessions.read(request)).await;
+            let reply =
+                timeout_at(deadline.at, call.app.sessions.read(request, call.permit())).await;
             (session, reply.map_err(|_late| timeout_error())??)
         }
         Address::Name(name) => {
-            let read = by_name(&*call.app.sessions)?.read_named(NamedRead {
-                name,
-                request,
-                seen: seen.all().to_vec(),
-                known: etag::versions_by_session(known),
-                only: call.caller.access.session,
-            });
+            let read = by_name(&*call.app.sessions)?.read_named(
+                NamedRead {
+                    name,
+                    request,
+                    seen: seen.all().to_vec(),
+                    known: etag::versions_by_session(known),
+                    only: call.caller.access.session,
+                },
+                call.permit(),
+            );
             let found = timeout_at(deadline.at, read).await;
             let (session, reply) = found.map_err(|_late| timeout_error())??;
             call.set_resolved(session);

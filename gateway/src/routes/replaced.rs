@@ -67,7 +67,7 @@ async fn read(call: &Call, address: Address, consistency: Consistency) -> Option
     let reply = match address {
         Address::Id(session) => {
             request.session = session;
-            call.app.sessions.read(request).await.ok()?
+            call.app.sessions.read(request, call.permit()).await.ok()?
         }
         Address::Name(name) => {
             let only = call.caller.access.session;
@@ -80,7 +80,7 @@ async fn read(call: &Call, address: Address, consistency: Consistency) -> Option
             };
             by_name(&*call.app.sessions)
                 .ok()?
-                .read_named(read)
+                .read_named(read, call.permit())
                 .await
                 .ok()?
                 .1

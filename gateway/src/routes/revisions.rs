@@ -44,7 +44,11 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
     let view = View::of(&call)?;
-    let version: Option<Version> = call.item().parse().ok();
+    let Ok(version) = call.item().parse() else {
+        // A key must not learn from the error whether a session outside its scope exists.
+        check_exists(&call.app, &call.caller, session).await?;
+        return Err(Code::RevisionNotFound.into());
+    };
     let deadline = call.deadline(0);
     let request = ReadRequest {
         tenant: call.caller.tenant,
@@ -54,9 +58,9 @@ pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
         known_versions: Vec::new(),
         timeout: deadline.time,
         tag: call.caller.access.tag.clone(),
-        revision: Some(version.ok_or(Code::RevisionNotFound)?),
+        revision: Some(version),
     };
-    let reply = timeout_at(deadline.at, call.app.sessions.read(request)).await;
+    let reply = timeout_at(deadline.at, call.app.sessions.read(request, call.permit())).await;
     let ReadReply::Found { stored, .. } = reply.map_err(|_late| timeout_error())?? else {
         return Err(Code::Internal.into());
     };

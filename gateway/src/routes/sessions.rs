@@ -79,6 +79,7 @@ async fn check_spending(call: &Call) -> Result<(), ApiError> {
     match call.caller.access.spending_cap {
         Some(cap) => {
             let (app, tenant) = (&call.app, call.caller.tenant);
+            let _released = call.release_for_regions();
             app.spending
                 .check(&*app.tenancy, &*app.clock, tenant, cap)
                 .await
@@ -303,7 +304,9 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
             Some(Address::Name(name)) => {
                 Box::pin(write_named(call, name, request, only_creates)).await
             }
-            Some(Address::Id(_)) | None => Ok(call.app.sessions.write(request).await?),
+            Some(Address::Id(_)) | None => {
+                Ok(call.app.sessions.write(request, call.permit()).await?)
+            }
         }
     };
     let reply = timeout_at(end + RESULT_GRACE, applied).await;
@@ -386,15 +389,18 @@ async fn write_named(
     };
     let store = by_name(&*call.app.sessions)?;
     let creation = (may_create && has_cap).then(|| write.clone());
-    let mut written = store.write_named(write).await;
+    let mut written = store.write_named(write, call.permit()).await;
     // The spending cap is only for new sessions, and its check may wait for other regions.
     if let (Some(creation), Err(Failure::Refused(Refused::NotFound))) = (creation, &written) {
         check_spending(call).await?;
         written = store
-            .write_named(NamedWrite {
-                may_create,
-                ..creation
-            })
+            .write_named(
+                NamedWrite {
+                    may_create,
+                    ..creation
+                },
+                call.permit(),
+            )
             .await;
     }
     match written {

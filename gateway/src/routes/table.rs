@@ -81,6 +81,9 @@ pub struct Route {
     /// allowance of their own when the tenant's limits are used up. Their changes are completed and audited even if the
     /// client disconnects.
     pub control: bool,
+    /// Whether its calls mostly wait for other nodes. In a cluster with several regions they wait for a run permit, but
+    /// release it when they begin. Other routes pass their permit to the store.
+    pub(crate) waits: bool,
     pub(super) handler: Handler,
 }
 
@@ -124,24 +127,33 @@ const fn row(
         path,
         needs,
         control: false,
+        waits: false,
         handler,
     }
 }
 
-/// A route that also has the allowance of [`Route::control`].
+/// A route whose calls mostly wait for other nodes: see `Route::waits`.
+const fn waiting(
+    method: Method,
+    path: &'static str,
+    needs: RequiredPermissions,
+    handler: Handler,
+) -> Route {
+    let mut route = row(method, path, needs, handler);
+    route.waits = true;
+    route
+}
+
+/// A route that waits, and also has the allowance of [`Route::control`].
 const fn control(
     method: Method,
     path: &'static str,
     needs: RequiredPermissions,
     handler: Handler,
 ) -> Route {
-    Route {
-        method,
-        path,
-        needs,
-        control: true,
-        handler,
-    }
+    let mut route = waiting(method, path, needs, handler);
+    route.control = true;
+    route
 }
 
 /// All routes. Those with the same path are adjacent.
@@ -157,22 +169,22 @@ pub const ROUTES: &[Route] = &[
     row(Method::PATCH, "/api/v2/sessions/{id}", WRITE_SESSION, Handler::Patch),
     row(Method::DELETE, "/api/v2/sessions/{id}", WRITE_SESSION, Handler::Delete),
     row(Method::GET, "/api/v2/sessions/{id}/stats", READ_SESSION, by_id!(reads::stats)),
-    row(Method::GET, "/api/v2/sessions/{id}/revisions", READ_SESSION, by_id!(revisions::list)),
+    waiting(Method::GET, "/api/v2/sessions/{id}/revisions", READ_SESSION, by_id!(revisions::list)),
     row(Method::GET, "/api/v2/sessions/{id}/revisions/{version}", READ_SESSION, by_id!(revisions::read)),
-    row(Method::GET, "/api/v2/sessions/{id}/conflicts", READ_TENANT, by_id!(conflicts::list)),
-    row(Method::POST, "/api/v2/sessions/{id}/conflicts/{version}", WRITE_TENANT, by_id!(conflicts::choose)),
-    row(Method::PUT, "/api/v2/sessions/{id}/name", WRITE_SESSIONS, by_id!(names::give)),
-    row(Method::POST, "/api/v2/sessions/{id}/move", WRITE_SESSION, by_id!(home::relocate)),
+    waiting(Method::GET, "/api/v2/sessions/{id}/conflicts", READ_TENANT, by_id!(conflicts::list)),
+    waiting(Method::POST, "/api/v2/sessions/{id}/conflicts/{version}", WRITE_TENANT, by_id!(conflicts::choose)),
+    waiting(Method::PUT, "/api/v2/sessions/{id}/name", WRITE_SESSIONS, by_id!(names::give)),
+    waiting(Method::POST, "/api/v2/sessions/{id}/move", WRITE_SESSION, by_id!(home::relocate)),
     control(Method::POST, "/api/v2/sessions/{id}/erase", WRITE_SESSION, by_id!(erase::erase)),
     control(Method::GET, "/api/v2/sessions/{id}/erase", READ_SESSION, by_id!(erase::show)),
-    row(Method::POST, "/api/v2/sessions/{id}/undelete", WRITE_SESSION, by_id!(erase::undelete)),
+    waiting(Method::POST, "/api/v2/sessions/{id}/undelete", WRITE_SESSION, by_id!(erase::undelete)),
     // The name is not resolved first: a repeated request must find the session of its first try.
     row(Method::POST, "/api/v2/sessions/{id}/clean", WRITE_SESSION, plain!(sessions::clean)),
-    row(Method::GET, "/api/v2/sessions/{id}/events", READ_SESSION, by_id!(watch::events)),
+    waiting(Method::GET, "/api/v2/sessions/{id}/events", READ_SESSION, by_id!(watch::events)),
     row(Method::POST, "/api/v2/sessions/{id}/connect", WRITE_SESSION, by_id!(browsers::connect)),
     row(Method::GET, "/api/v2/browsers", READ_SESSION, plain!(browsers::list)),
     row(Method::DELETE, "/api/v2/browsers/{id}", WRITE_SESSION, plain!(browsers::close)),
-    row(Method::GET, "/api/v2/conflicts", READ_TENANT, plain!(conflicts::all)),
+    waiting(Method::GET, "/api/v2/conflicts", READ_TENANT, plain!(conflicts::all)),
     row(Method::GET, "/api/v2/edges", READ_SESSION, plain!(edges::list)),
     row(Method::GET, "/api/v2/ws", READ_SESSION, Handler::WebSocket),
     row(Method::POST, "/api/v1/sessions", WRITE_SESSIONS, plain!(v1::create)),

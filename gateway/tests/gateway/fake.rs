@@ -12,7 +12,7 @@ use model::document::{self, CleanReport, DocumentError, PreparedDocument};
 use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::service::{
     Consistency, Cursor, Failure, ListReply, ListRequest, ListedSession, ReadReply, ReadRequest,
-    Receipt, Refused, Sessions, StoredSession, Watch, WatchEvent, WriteOp, WriteReply,
+    Receipt, Refused, RunPermit, Sessions, StoredSession, Watch, WatchEvent, WriteOp, WriteReply,
     WriteRequest,
 };
 use model::time::{Clock, UnixMillis};
@@ -222,7 +222,11 @@ impl Sessions for MemoryStore {
         RegionId::new(0).expect("in range")
     }
 
-    async fn write(&self, request: WriteRequest) -> Result<WriteReply, Failure> {
+    async fn write(
+        &self,
+        request: WriteRequest,
+        _permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
         self.begin_call().await?;
         let mut state = self.state.lock();
         state.writes.push(request.clone());
@@ -270,7 +274,11 @@ impl Sessions for MemoryStore {
         })
     }
 
-    async fn read(&self, request: ReadRequest) -> Result<ReadReply, Failure> {
+    async fn read(
+        &self,
+        request: ReadRequest,
+        _permit: &dyn RunPermit,
+    ) -> Result<ReadReply, Failure> {
         self.begin_call().await?;
         let stored = self.state.lock().get(request.tenant, request.session)?;
         if let Some(at) = stored.expires.filter(|at| *at <= self.clock.now()) {
@@ -325,7 +333,11 @@ impl Sessions for MemoryStore {
         Ok(erased.then(Receipt::default))
     }
 
-    async fn list(&self, request: ListRequest) -> Result<ListReply, Failure> {
+    async fn list(
+        &self,
+        request: ListRequest,
+        _permit: &dyn RunPermit,
+    ) -> Result<ListReply, Failure> {
         self.begin_call().await?;
         let state = self.state.lock();
         let fits = |stored: &&StoredSession| {

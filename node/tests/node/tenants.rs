@@ -223,6 +223,15 @@ async fn older_versions_are_kept_where_the_operator_says_so() {
     let gone = old("1.1").await;
     assert_eq!(gone.0, StatusCode::NOT_FOUND);
     assert_eq!(gone.1["code"], "revision_not_found");
+    assert_eq!(old("x").await.1["code"], "revision_not_found");
+    // To a key for another tag, the session does not exist, whatever the version.
+    let other = json!({"name": "k", "tag": "other"});
+    let (_, other) = clients.ask(0, payg, Method::POST, "keys", other).await;
+    let hidden = format!("{path}/revisions/x");
+    let hidden = clients
+        .get(2, other["key"].as_str().unwrap(), &hidden)
+        .await;
+    assert_eq!(hidden.1["code"], "session_not_found");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,7 +15,7 @@
 //!
 //! | part | module | what it does |
 //! |---|---|---|
-//! | `LocalNode` | `local_node.rs` | has settings, keys, clock and own replicas; `background.rs` and `retry.rs` say when work runs on it |
+//! | `LocalNode` | `local_node.rs` | has settings, keys, clock and own replicas; `background.rs`, `retry.rs` and `permits.rs` say when work runs on it |
 //! | `Router` | `router/` | sends a request or a typed query to a node that has the group |
 //! | `Regions` | `regions.rs` | knows the states of regions, and which a tenant may use |
 //! | `Homes` | `homes.rs` | finds sessions that live outside their birth region |
@@ -78,6 +78,7 @@ mod moves;
 mod names;
 mod pack;
 mod parts;
+mod permits;
 mod proposer;
 mod queue;
 mod reads;

@@ -8,7 +8,7 @@ use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::placement;
 use model::service::{
     ConflictChoice, ConflictSummary, Failure, GatewayInfo, ListReply, ListRequest, NamedSessions,
-    ReadReply, ReadRequest, Receipt, Sessions, Watch, WriteReply, WriteRequest,
+    ReadReply, ReadRequest, Receipt, RunPermit, Sessions, Watch, WriteReply, WriteRequest,
 };
 use model::shard::Revision;
 use model::tenant::Policy;
@@ -48,12 +48,20 @@ impl Sessions for Service {
         Some(self)
     }
 
-    async fn write(&self, request: WriteRequest) -> Result<WriteReply, Failure> {
-        self.parts.writes.write(request, None).await
+    async fn write(
+        &self,
+        request: WriteRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
+        self.parts.writes.write(request, None, permit).await
     }
 
-    async fn read(&self, request: ReadRequest) -> Result<ReadReply, Failure> {
-        self.parts.reads.read(&request).await
+    async fn read(
+        &self,
+        request: ReadRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ReadReply, Failure> {
+        self.parts.reads.read(&request, permit).await
     }
 
     async fn revisions(
@@ -210,8 +218,12 @@ impl Sessions for Service {
         Ok(())
     }
 
-    async fn list(&self, request: ListRequest) -> Result<ListReply, Failure> {
-        self.parts.lists.list(&request).await
+    async fn list(
+        &self,
+        request: ListRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ListReply, Failure> {
+        self.parts.lists.list(&request, permit).await
     }
 
     async fn watch(

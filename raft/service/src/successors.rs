@@ -9,7 +9,6 @@ use futures::future::try_join_all;
 use model::id::{GroupId, RegionId, TenantId};
 use model::meta::Loss;
 use model::placement;
-use model::service::permit;
 use model::shard::{ShardHead, TakeoverState};
 use model::tenant::ReplicationKind;
 use parking_lot::Mutex;
@@ -149,10 +148,7 @@ impl Successors {
                     known.insert((shard, (lost, number)));
                 }
                 Err(error) if time_left(deadline).is_err() => return Err(error),
-                Err(_not_yet) => {
-                    let _left = permit::release_while_waiting();
-                    sleep(TAKEOVER_CHECK_INTERVAL).await;
-                }
+                Err(_not_yet) => sleep(TAKEOVER_CHECK_INTERVAL).await,
             }
         }
         Ok(())

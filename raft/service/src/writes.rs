@@ -5,12 +5,13 @@
 //! and no node has confirmed it, the answer is [`Failure::Unknown`], never "not applied". The bytes of writes in
 //! progress are bounded; past the bound, a write is refused at once.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::{GroupId, NodeId, SessionKey, Version};
 use model::limits::MAX_NOT_AFTER;
-use model::service::{Failure, NameState, Refused, WriteReply, WriteRequest, permit};
+use model::service::{Failure, NameState, Refused, Released, RunPermit, WriteReply, WriteRequest};
 use tokio::time::{Instant, sleep};
 
 use crate::access_log::AccessLog;
@@ -21,10 +22,12 @@ use crate::error::TryError;
 use crate::homes::{Homes, LookupState};
 use crate::links::Links;
 use crate::local_node::LocalNode;
+use crate::permits::{release_if_far, release_when_slow};
+use crate::replication::Replication;
 use crate::retry::retry_pause;
 use crate::router::{RemoteCallError, Router, Target};
 use crate::session_sizes::{SessionSizes, WriteTime};
-use crate::shard_writer::ShardWriter;
+use crate::shard_writer::{ShardWriter, WriteJob};
 use crate::wire::name_check::NameCheck;
 use crate::wire::payloads::body_bytes;
 use crate::wire::{MAX_BODY_BYTES, Reply, Request};
@@ -49,6 +52,7 @@ pub(crate) struct Writes {
     node: Arc<LocalNode>,
     router: Arc<Router>,
     homes: Arc<Homes>,
+    replication: Arc<Replication>,
     sizes: Arc<SessionSizes>,
     access_log: Arc<AccessLog>,
     shard_writer: Arc<ShardWriter>,
@@ -62,6 +66,7 @@ impl Writes {
             node: Arc::clone(&core.node),
             router: Arc::clone(&core.router),
             homes: Arc::clone(&core.homes),
+            replication: Arc::clone(&core.replication),
             sizes: Arc::clone(&core.sizes),
             access_log: Arc::clone(&core.access_log),
             shard_writer: Arc::clone(shard_writer),
@@ -74,6 +79,7 @@ impl Writes {
         &self,
         mut request: WriteRequest,
         name: Option<&NameCheck>,
+        permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
         let Some(_admitted) = self.bodies.admit(body_bytes(&request.op)) else {
             self.node.metrics.refused_busy.increment(1);
@@ -88,7 +94,8 @@ impl Writes {
         let mut time = WriteTime::new(&request, now, begun);
         let stored = self.sizes.known_size(&request);
         time.allow(&mut request, stored);
-        let result = self.write_until(request, name, time).await;
+        let written = pin!(self.write_until(request, name, time, permit));
+        let result = release_when_slow(&self.node, permit, written).await;
         // An outdated binding is a step of a lookup, and no end of a client's write.
         if !matches!(result, Err(Failure::Refused(Refused::OutdatedBinding(_)))) {
             self.node.metrics.write_ended(begun.elapsed(), &result);
@@ -101,6 +108,7 @@ impl Writes {
         mut request: WriteRequest,
         name: Option<&NameCheck>,
         mut time: WriteTime,
+        permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
         let begun = Instant::now();
         // Whether an earlier try may have been applied.
@@ -111,7 +119,7 @@ impl Writes {
         let mut lookup = LookupState::default();
         loop {
             self.homes.begin_try(request.session, &mut lookup);
-            let tried = self.try_write(&request, name, &time, &mut avoid, &mut lookup);
+            let tried = self.try_write(&request, name, &time, &mut avoid, &mut lookup, permit);
             let error = match tried.await {
                 Ok(reply) => {
                     self.sizes.learn_size(&reply);
@@ -173,6 +181,7 @@ impl Writes {
         time: &WriteTime,
         avoid: &mut Vec<NodeId>,
         lookup: &mut LookupState,
+        permit: &dyn RunPermit,
     ) -> Result<WriteReply, TryError> {
         let links = self.node.links()?;
         let key = SessionKey::new(request.tenant, request.session);
@@ -182,11 +191,22 @@ impl Writes {
         match self.router.leader(&links, group, avoid)? {
             Target::Local(local) => {
                 self.access_log.note_local_use(group, key);
-                self.shard_writer
-                    .write_here(&local, request, name, deadline)
-                    .await
+                let job = WriteJob {
+                    group: &local,
+                    request,
+                    name,
+                    deadline,
+                    permit,
+                };
+                self.shard_writer.write_here(&job).await
             }
             Target::Node(node) => {
+                let is_long = deadline > Instant::now() + 2 * self.node.config.try_timeout;
+                let _released = if is_long || self.replication.must_ask_leader(key.tenant)? {
+                    Some(Released::new(permit))
+                } else {
+                    release_if_far(&self.node, group, permit)
+                };
                 let tried = self.write_there(&links, node, group, request, name, deadline);
                 let result = self
                     .homes
@@ -223,9 +243,6 @@ impl Writes {
             None => Request::Write(copy, budget),
             Some(name) => Request::WriteNamed(copy, Box::new(name.clone()), budget),
         };
-        // While it waits for a long call, the request releases its run permit. With several regions, `ask` does that.
-        let is_long = time > 2 * self.node.config.try_timeout && !self.node.has_other_regions();
-        let _released = is_long.then(permit::release_while_waiting);
         let (reply, replicated) = match self.router.ask(links, node, group, write, deadline).await {
             Ok(Reply::Written(reply, replicated)) => (*reply, replicated),
             Ok(_) => return Err(TryError::Unknown),
@@ -239,7 +256,8 @@ impl Writes {
         Ok(reply)
     }
 
-    /// Waits until a write that another node of this region has applied may be acknowledged.
+    /// Waits until a write that another node has applied may be acknowledged. This is needed only during an upgrade:
+    /// see [`Reply::Written`].
     async fn until_replicated_there(
         &self,
         links: &Links,
@@ -249,7 +267,6 @@ impl Writes {
         version: Version,
         deadline: Instant,
     ) -> Result<(), TryError> {
-        let _released = permit::release_while_waiting();
         loop {
             let budget = time_left(deadline).map_err(|_over| TryError::Unknown)?;
             let wait = Request::AwaitReplicated(key, version, budget);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::{GroupId, NodeId, RegionId, SessionKey, TenantId, Version};
-use model::service::{Failure, ReadReply, Refused, Sessions as _};
+use model::service::{Failure, NoPermit, ReadReply, Refused, Sessions as _};
 use tokio::time::Instant;
 
 use super::history::{Marks, marks_of};
@@ -173,7 +173,7 @@ fn agrees(before: &Shown, after: &Shown) -> bool {
 async fn read(lab: &Lab, endpoint: &Endpoint, key: SessionKey) -> Result<Shown, Failure> {
     let asked = lab.trace.now();
     let request = read_request(key.tenant, key.session, READ_TIMEOUT);
-    match endpoint.service.read(request).await {
+    match endpoint.service.read(request, &NoPermit).await {
         Ok(ReadReply::Found { stored, .. }) => {
             lab.regions.history.lock().shown(&stored, Some(asked));
             Ok(Some((stored.version, marks_of(&stored))))
@@ -205,7 +205,7 @@ async fn conflicts(
         }
         let mut request = read_request(key.tenant, key.session, READ_TIMEOUT);
         request.revision = Some(differing.version);
-        if let ReadReply::Found { stored, .. } = endpoint.service.read(request).await? {
+        if let ReadReply::Found { stored, .. } = endpoint.service.read(request, &NoPermit).await? {
             lab.regions.history.lock().shown(&stored, None);
             marks.extend(marks_of(&stored));
         }

@@ -10,7 +10,8 @@ use model::codec::Blob;
 use model::id::{NodeId, RegionId, RequestId, SessionId, Slot, TenantId};
 use model::meta::TenantChange;
 use model::service::{
-    Consistency, Failure, ReadReply, ReadRequest, Refused, Sessions as _, WriteOp, WriteRequest,
+    Consistency, Failure, NoPermit, ReadReply, ReadRequest, Refused, Sessions as _, WriteOp,
+    WriteRequest,
 };
 use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor};
 use model::tenant::service::Tenancy as _;
@@ -295,7 +296,10 @@ impl User {
     }
 
     async fn ask(&self, endpoint: &Endpoint, request: &WriteRequest, budget: Duration) -> End {
-        let answer = timeout(budget + OVERTIME, endpoint.service.write(request.clone()));
+        let answer = timeout(
+            budget + OVERTIME,
+            endpoint.service.write(request.clone(), &NoPermit),
+        );
         let answer = tokio::select! {
             biased;
             () = endpoint.dead.cancelled() => return End::Unknown,
@@ -339,7 +343,7 @@ impl User {
             request.consistency = Consistency::Local;
         }
         let asked = self.lab.trace.now();
-        let answer = timeout(budget + OVERTIME, endpoint.service.read(request));
+        let answer = timeout(budget + OVERTIME, endpoint.service.read(request, &NoPermit));
         let answer = tokio::select! {
             biased;
             () = endpoint.dead.cancelled() => return,

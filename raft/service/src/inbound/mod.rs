@@ -9,12 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::id::{GroupId, NodeId, SessionKey};
 use model::limits::MAX_NOT_AFTER;
-use model::service::{ReadReply, WriteRequest};
+use model::service::{NoPermit, ReadReply, WriteRequest};
 use tokio::time::Instant;
 
 use crate::error::{NotReadyReason, TryError};
 use crate::parts::Parts;
 use crate::proposer::is_idempotent;
+use crate::shard_writer::WriteJob;
 use crate::wire::name_check::NameCheck;
 use crate::wire::{Reply, Request};
 use raft::shard::ShardGroup;
@@ -59,7 +60,7 @@ impl Parts {
             Request::Read(it) => Some(SessionKey::new(it.tenant, it.session)),
             _ => None,
         };
-        let reply = self.answer_request(&local, request, from).await?;
+        let reply = self.answer_request(&local, request).await?;
         // A remote watch polls again and again for a version that it knows. The session does not move for that.
         let is_use = !matches!(reply, Reply::Read(ReadReply::Unchanged { .. }));
         match key.filter(|_| is_use) {
@@ -78,39 +79,32 @@ impl Parts {
         local: &Arc<dyn ShardGroup>,
         request: &WriteRequest,
         name: Option<&NameCheck>,
-        from: NodeId,
         deadline: Instant,
     ) -> Result<Reply, TryError> {
-        // A node of this region waits for the other region with a second request (`AwaitReplicated`). Meanwhile it
-        // releases the run permit of its client's request.
-        let asks_again = self.core.replication.must_ask_leader(request.tenant)?
-            && self.core.access_log.region_of(from) == Some(self.core.node.region);
-        let reply = if asks_again {
-            self.shard_writer
-                .apply_here(local, request, name, deadline)
-                .await?
-        } else {
-            self.shard_writer
-                .write_here(local, request, name, deadline)
-                .await?
+        let job = WriteJob {
+            group: local,
+            request,
+            name,
+            deadline,
+            permit: &NoPermit,
         };
-        Ok(Reply::Written(Box::new(reply), !asks_again))
+        let reply = self.shard_writer.write_here(&job).await?;
+        Ok(Reply::Written(Box::new(reply), true))
     }
 
     async fn answer_request(
         &self,
         local: &Arc<dyn ShardGroup>,
         request: Request,
-        from: NodeId,
     ) -> Result<Reply, TryError> {
         let until = |timeout: Duration| Instant::now() + timeout.min(MAX_NOT_AFTER);
         match request {
             Request::Write(request, budget) => {
-                self.answer_write(local, &request, None, from, until(budget))
+                self.answer_write(local, &request, None, until(budget))
                     .await
             }
             Request::WriteNamed(request, name, budget) => {
-                self.answer_write(local, &request, Some(&name), from, until(budget))
+                self.answer_write(local, &request, Some(&name), until(budget))
                     .await
             }
             Request::Binding(request, budget) => {
@@ -130,7 +124,9 @@ impl Parts {
             Request::Read(request) => {
                 let deadline = until(request.timeout);
                 Ok(Reply::Read(
-                    self.reads.read_here(local, &request, deadline).await?,
+                    self.reads
+                        .read_here(local, &request, deadline, &NoPermit)
+                        .await?,
                 ))
             }
             Request::ReadCopy(request, alone) => {

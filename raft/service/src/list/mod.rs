@@ -15,13 +15,14 @@ mod scan;
 
 pub(super) use scan::ids;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
 use model::format::Format;
 use model::id::{GroupId, SessionId, TenantId};
 use model::limits::MAX_LIST;
-use model::service::{Cursor, Failure, ListReply, ListRequest, ListedSession};
+use model::service::{Cursor, Failure, ListReply, ListRequest, ListedSession, RunPermit};
 use model::shard::{self, IndexToken, ShardHead};
 use tokio::time::Instant;
 
@@ -32,6 +33,7 @@ use crate::index_tokens::IndexTokenizer;
 use crate::leases::Leases;
 use crate::links::{Links, group_in_region};
 use crate::local_node::LocalNode;
+use crate::permits::{release_if_far, release_when_slow};
 use crate::regions::Regions;
 use crate::replication::Replication;
 use crate::router::Router;
@@ -105,17 +107,28 @@ impl Lists {
     }
 
     /// See [`model::service::Sessions::list`].
-    pub(crate) async fn list(&self, request: &ListRequest) -> Result<ListReply, Failure> {
+    pub(crate) async fn list(
+        &self,
+        request: &ListRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ListReply, Failure> {
         let begun = Instant::now();
         let deadline = deadline_in(request.timeout);
-        let page = self.page(request, deadline).await;
+        let page = pin!(self.page(request, deadline, permit));
+        let page = release_when_slow(&self.node, permit, page).await;
         self.node.metrics.list_seconds.record(begun.elapsed());
         page.map_err(|error| error.into_failure(false))
     }
 
-    async fn page(&self, request: &ListRequest, deadline: Instant) -> Result<ListReply, TryError> {
+    async fn page(
+        &self,
+        request: &ListRequest,
+        deadline: Instant,
+        permit: &dyn RunPermit,
+    ) -> Result<ListReply, TryError> {
         let links = self.node.links()?;
         let all = self.regions.shards_of(&links, request.tenant)?;
+        let _released = (all.iter()).find_map(|group| release_if_far(&self.node, *group, permit));
         self.successors
             .until_taken_over(&links, request.tenant, deadline)
             .await?;

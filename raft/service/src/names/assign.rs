@@ -10,7 +10,7 @@ use model::id::{RequestId, SessionId, SessionKey, TenantId, Version};
 use model::limits::NAME_CLAIM_TTL;
 use model::meta::tenants;
 use model::name::SessionName;
-use model::service::{Failure, NameState, Refused, WriteOp, WriteRequest};
+use model::service::{Failure, NameState, NoPermit, Refused, WriteOp, WriteRequest};
 use model::shard::NameBinding;
 use model::tenant::{Plans, Policy};
 use model::time::UnixMillis;
@@ -83,7 +83,7 @@ impl Names {
                 ..self.empty_write(key, deadline)
             };
             let check = NameCheck::new(NameAction::Give(name.clone()), &binding);
-            match self.writes.write(request, Some(&check)).await {
+            match self.writes.write(request, Some(&check), &NoPermit).await {
                 Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
                 end => return end.map(drop),
             }
@@ -154,7 +154,7 @@ impl Names {
                 ..self.empty_write(key, deadline)
             };
             let check = NameCheck::new(NameAction::Remove(name), &binding);
-            match self.writes.write(request, Some(&check)).await {
+            match self.writes.write(request, Some(&check), &NoPermit).await {
                 Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
                 end => return end.map(|reply| Some(reply.version)),
             }

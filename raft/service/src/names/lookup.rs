@@ -7,7 +7,7 @@ use futures::future::join_all;
 use model::id::{GroupId, SessionId, SessionKey, TenantId, Version};
 use model::limits::NAME_CLAIM_TTL;
 use model::name::SessionName;
-use model::service::{Failure, NameState, Refused};
+use model::service::{Failure, NameState, Refused, Released, RunPermit};
 use model::shard::{Location, NameBinding, Predecessor};
 use tokio::time::Instant;
 
@@ -24,6 +24,7 @@ pub(super) struct NameLookup<'a> {
     tenant: TenantId,
     name: &'a SessionName,
     deadline: Instant,
+    permit: &'a dyn RunPermit,
     /// If the request may create the session: an id with the region and the slot that it is to have.
     birth: Option<SessionId>,
     /// Whether the last binding came from this node's cache.
@@ -37,12 +38,14 @@ impl<'a> NameLookup<'a> {
         name: &'a SessionName,
         birth: Option<SessionId>,
         deadline: Instant,
+        permit: &'a dyn RunPermit,
     ) -> Self {
         Self {
             names,
             tenant,
             name,
             deadline,
+            permit,
             birth,
             is_cached: false,
         }
@@ -150,6 +153,9 @@ impl<'a> NameLookup<'a> {
 
     /// The stored binding after a swap. One whose session cannot be asked, but is known to have ended, is replaced.
     async fn stored(&self, mut swap: Option<Swap>) -> Result<NameBinding, Failure> {
+        let region = self.names.binding_region(self.tenant);
+        let is_far = region.is_ok_and(|(region, _)| region != self.names.node.region);
+        let _released = is_far.then(|| Released::new(self.permit));
         loop {
             let stored = self
                 .names

@@ -21,13 +21,16 @@ mod requests;
 
 pub(crate) use cache::NameCache;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use model::id::{SessionId, SessionKey, TenantId};
 use model::name::SessionName;
-use model::service::{Failure, NamedRead, NamedSessions, NamedWrite, ReadReply, WriteReply};
+use model::service::{
+    Failure, NamedRead, NamedSessions, NamedWrite, ReadReply, RunPermit, WriteReply,
+};
 use model::tenant::Policy;
 
 use crate::Service;
@@ -35,6 +38,7 @@ use crate::core_parts::Core;
 use crate::deadline::deadline_in;
 use crate::homes::Homes;
 use crate::local_node::LocalNode;
+use crate::permits::release_when_slow;
 use crate::proposer::Proposer;
 use crate::reads::Reads;
 use crate::regions::Regions;
@@ -43,12 +47,22 @@ use crate::writes::Writes;
 
 #[async_trait]
 impl NamedSessions for Service {
-    async fn write_named(&self, write: NamedWrite) -> Result<WriteReply, Failure> {
-        self.parts.names.write_named(write).await
+    async fn write_named(
+        &self,
+        write: NamedWrite,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
+        let written = pin!(self.parts.names.write_named(write, permit));
+        release_when_slow(&self.parts.core.node, permit, written).await
     }
 
-    async fn read_named(&self, read: NamedRead) -> Result<(SessionId, ReadReply), Failure> {
-        self.parts.names.read_named(read).await
+    async fn read_named(
+        &self,
+        read: NamedRead,
+        permit: &dyn RunPermit,
+    ) -> Result<(SessionId, ReadReply), Failure> {
+        let found = pin!(self.parts.names.read_named(read, permit));
+        release_when_slow(&self.parts.core.node, permit, found).await
     }
 
     async fn resolve(

@@ -5,8 +5,8 @@ use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::limits::IDEMPOTENCY_TTL;
 use model::name::SessionName;
 use model::service::{
-    Failure, NameState, NamedRead, NamedWrite, ReadReply, ReadRequest, Refused, WriteOp,
-    WriteReply, WriteRequest,
+    Failure, NameState, NamedRead, NamedWrite, NoPermit, ReadReply, ReadRequest, Refused,
+    RunPermit, WriteOp, WriteReply, WriteRequest,
 };
 use model::shard::{NameBinding, Predecessor};
 use tokio::time::Instant;
@@ -33,7 +33,11 @@ fn confirms(state: &NameState, name: &SessionName, binding: &NameBinding) -> boo
 
 impl Names {
     /// See [`model::service::NamedSessions::write_named`].
-    pub(super) async fn write_named(&self, write: NamedWrite) -> Result<WriteReply, Failure> {
+    pub(super) async fn write_named(
+        &self,
+        write: NamedWrite,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
         let NamedWrite { name, request, .. } = &write;
         let may_create =
             write.may_create && write.only.is_none() && matches!(request.op, WriteOp::Put(_));
@@ -43,12 +47,12 @@ impl Names {
             (NameAction::Use(name.clone()), None)
         };
         let deadline = deadline_in(request.not_after.since(self.node.clock.now()));
-        let mut lookup = NameLookup::new(self, request.tenant, name, birth, deadline);
+        let mut lookup = NameLookup::new(self, request.tenant, name, birth, deadline, permit);
         let mut binding = lookup.first().await?;
         let mut tried = None;
         loop {
             if let Some(previous) = binding.previous.filter(|it| tried != Some(it.session))
-                && let Some(reply) = self.replay_at(previous, &write).await?
+                && let Some(reply) = self.replay_at(previous, &write, permit).await?
             {
                 return Ok(reply);
             }
@@ -62,7 +66,7 @@ impl Names {
                 versions.extend(versions_of(&write.if_match, binding.session));
             }
             let check = NameCheck::new(action.clone(), &binding);
-            let state = match self.writes.write(request, Some(&check)).await {
+            let state = match self.writes.write(request, Some(&check), permit).await {
                 Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
                 end => {
                     if end.as_ref().is_ok_and(|reply| !reply.replayed) {
@@ -82,6 +86,7 @@ impl Names {
         &self,
         previous: Predecessor,
         write: &NamedWrite,
+        permit: &dyn RunPermit,
     ) -> Result<Option<WriteReply>, Failure> {
         let is_recent = self.node.clock.now() <= previous.replaced.plus(IDEMPOTENCY_TTL);
         let previous = previous.session;
@@ -104,7 +109,7 @@ impl Names {
             ..write.request.clone()
         };
         let check = NameCheck::new(NameAction::Inspect, &unbound(previous));
-        match self.writes.write(request, Some(&check)).await {
+        match self.writes.write(request, Some(&check), permit).await {
             Err(Failure::Refused(Refused::OutdatedBinding(_))) => Ok(None),
             end => end.map(Some),
         }
@@ -114,10 +119,11 @@ impl Names {
     pub(super) async fn read_named(
         &self,
         read: NamedRead,
+        permit: &dyn RunPermit,
     ) -> Result<(SessionId, ReadReply), Failure> {
         let NamedRead { name, request, .. } = &read;
         let deadline = deadline_in(request.timeout);
-        let mut lookup = NameLookup::new(self, request.tenant, name, None, deadline);
+        let mut lookup = NameLookup::new(self, request.tenant, name, None, deadline, permit);
         let mut binding = lookup.first().await?;
         loop {
             let session = binding.session;
@@ -133,7 +139,7 @@ impl Names {
             };
             let known = versions_of(&read.known, session);
             request.known_versions.extend(known);
-            let reply = self.reads.read(&request).await;
+            let reply = self.reads.read(&request, permit).await;
             let shows_name = match &reply {
                 Ok(ReadReply::Found { stored, .. }) => {
                     stored.version.epoch == binding.epoch
@@ -164,7 +170,7 @@ impl Names {
         name: &SessionName,
         deadline: Instant,
     ) -> Result<SessionId, Failure> {
-        let mut lookup = NameLookup::new(self, tenant, name, None, deadline);
+        let mut lookup = NameLookup::new(self, tenant, name, None, deadline, &NoPermit);
         let mut binding = lookup.first().await?;
         loop {
             let state = self.inspect(tenant, &binding, deadline).await?;
@@ -199,7 +205,7 @@ impl Names {
     ) -> Result<NameState, Failure> {
         let request = self.empty_write(SessionKey::new(tenant, binding.session), deadline);
         let check = NameCheck::new(NameAction::Inspect, binding);
-        match self.writes.write(request, Some(&check)).await {
+        match self.writes.write(request, Some(&check), &NoPermit).await {
             Err(Failure::Refused(Refused::OutdatedBinding(state))) => Ok(state),
             // No region has such an id.
             Err(Failure::Refused(Refused::NotFound)) => Ok(NameState::Missing),

@@ -10,12 +10,15 @@ mod replica_read;
 pub(crate) mod revisions;
 mod seen;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::document::Sections;
 use model::id::{GroupId, NodeId, SessionKey, Version};
-use model::service::{Consistency, Failure, ReadReply, ReadRequest, Refused, StoredSession};
+use model::service::{
+    Consistency, Failure, ReadReply, ReadRequest, Refused, RunPermit, StoredSession, wait_released,
+};
 use model::shard::{Live, Record, ShardHead};
 use tokio::time::Instant;
 
@@ -29,6 +32,7 @@ use crate::homes::{Homes, LookupState, find_live};
 use crate::leases::Leases;
 use crate::links::Links;
 use crate::local_node::LocalNode;
+use crate::permits::{release_if_far, release_when_slow};
 use crate::replication::Replication;
 use crate::retry::pause_before_retry;
 use crate::router::{RemoteCallError, Router, Target};
@@ -75,10 +79,15 @@ impl Reads {
     }
 
     /// See [`model::service::Sessions::read`].
-    pub(crate) async fn read(&self, request: &ReadRequest) -> Result<ReadReply, Failure> {
+    pub(crate) async fn read(
+        &self,
+        request: &ReadRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ReadReply, Failure> {
         let begun = Instant::now();
         let deadline = deadline_in(request.timeout);
-        let result = self.read_until(request, deadline).await;
+        let read = pin!(self.read_until(request, deadline, permit));
+        let result = release_when_slow(&self.node, permit, read).await;
         self.node.metrics.read_ended(begun.elapsed(), &result);
         result
     }
@@ -87,6 +96,7 @@ impl Reads {
         &self,
         request: &ReadRequest,
         deadline: Instant,
+        permit: &dyn RunPermit,
     ) -> Result<ReadReply, Failure> {
         let begun = Instant::now();
         let mut avoid = Vec::new();
@@ -94,7 +104,7 @@ impl Reads {
         let mut lookup = LookupState::default();
         loop {
             self.homes.begin_try(request.session, &mut lookup);
-            let tried = self.try_read(request, deadline, &mut avoid, &mut lookup);
+            let tried = self.try_read(request, deadline, &mut avoid, &mut lookup, permit);
             let tried = tokio::select! {
                 biased;
                 tried = tried => tried,
@@ -128,6 +138,7 @@ impl Reads {
         deadline: Instant,
         avoid: &mut Vec<NodeId>,
         lookup: &mut LookupState,
+        permit: &dyn RunPermit,
     ) -> Result<ReadReply, TryError> {
         let links = self.node.links()?;
         match self.read_replica(&links, request, false).await {
@@ -146,7 +157,7 @@ impl Reads {
             let until = Instant::now() + time_left(deadline)? / 2;
             self.access_log
                 .note_local_use(group, SessionKey::new(request.tenant, request.session));
-            match self.read_here(&local, &request, until).await {
+            match self.read_here(&local, &request, until, permit).await {
                 Err(TryError::NotLeader(_) | TryError::NotReady(_) | TryError::Damaged) => {}
                 end => return end,
             }
@@ -154,6 +165,7 @@ impl Reads {
         }
         let key = SessionKey::new(request.tenant, request.session);
         let lost = TryError::NotReady(NotReadyReason::Unreachable);
+        let _released = release_if_far(&self.node, group, permit);
         let tried = self.read_there(&links, group, request, deadline, avoid);
         let error = match self.homes.or_search(key, group, lookup, lost, tried).await {
             Err(error @ TryError::NotReady(_)) => error,
@@ -215,6 +227,7 @@ impl Reads {
         group: &Arc<dyn ShardGroup>,
         request: &ReadRequest,
         deadline: Instant,
+        permit: &dyn RunPermit,
     ) -> Result<ReadReply, TryError> {
         match request.consistency {
             Consistency::Linearizable => {
@@ -238,9 +251,8 @@ impl Reads {
                         return Err(TryError::NotLeader(group.leader()));
                     }
                     let key = SessionKey::new(request.tenant, request.session);
-                    self.replication
-                        .until_replicated(group, key, deadline)
-                        .await?;
+                    let replicated = self.replication.until_replicated(group, key, deadline);
+                    wait_released(permit, replicated).await?;
                 }
                 let activates = self.activations.must_activate(group, &live)?;
                 let answer = self.answer(&view, &live, request, None).await?;
@@ -260,7 +272,7 @@ impl Reads {
                             consistency: Consistency::Linearizable,
                             ..request.clone()
                         };
-                        Box::pin(self.read_here(group, &request, deadline)).await
+                        Box::pin(self.read_here(group, &request, deadline, permit)).await
                     }
                     end => end,
                 }

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use model::id::{SessionKey, TenantId, Version};
-use model::service::permit;
 use model::shard::Record;
 use model::tenant::replication::{ReplicationMode, SilentSuccessor};
 use parking_lot::Mutex;
@@ -376,10 +375,7 @@ impl Replication {
                 },
                 AckState::Wait(waits, until) => {
                     sent.wake.notify_one();
-                    let left = permit::release_while_waiting();
-                    let notice = timeout_at(until.min(deadline), waits).await;
-                    drop(left);
-                    match notice {
+                    match timeout_at(until.min(deadline), waits).await {
                         Ok(Ok(())) => return Ok(true),
                         // The stream has begun again.
                         Ok(Err(_)) => continue,

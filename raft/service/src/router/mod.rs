@@ -6,17 +6,15 @@
 pub(crate) mod query;
 
 use std::collections::HashMap;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::id::{GroupId, NodeId};
 use model::leadership::preferred_leader;
-use model::service::permit;
 use parking_lot::RwLock;
 use rand::seq::IndexedRandom as _;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::deadline::time_left;
 use crate::error::{NotReadyReason, TryError};
@@ -33,8 +31,6 @@ pub(crate) enum Target {
     Node(NodeId),
 }
 
-/// A node usually answers within this time, unless it has too much to do or waits for another node.
-const USUAL_ANSWER_TIME: Duration = Duration::from_millis(50);
 /// How often a waiting call checks whether the group has a new leader.
 const LEADER_CHECK: Duration = Duration::from_millis(50);
 
@@ -137,17 +133,14 @@ impl Router {
             .await;
         let frame = frame.map_err(|_stopping| RemoteCallError::NotSent)?;
         let call = links.peers.call(to, group, frame, time);
-        let answer = pin!(async {
-            match links.directory.local_replica(group) {
-                Some(local) => tokio::select! {
-                    biased;
-                    answer = call => answer,
-                    () = until_other_leader(&local, to) => Err(PeerError::OutcomeUnknown),
-                },
-                None => call.await,
-            }
-        });
-        let answer = self.without_permit(group, answer).await;
+        let answer = match links.directory.local_replica(group) {
+            Some(local) => tokio::select! {
+                biased;
+                answer = call => answer,
+                () = until_other_leader(&local, to) => Err(PeerError::OutcomeUnknown),
+            },
+            None => call.await,
+        };
         let bytes: Bytes = answer.map_err(|error| match error {
             PeerError::NotSent => RemoteCallError::NotSent,
             PeerError::OutcomeUnknown => RemoteCallError::Lost,
@@ -164,25 +157,6 @@ impl Router {
             Ok(reply) => Ok(reply),
             Err(_content) => Err(RemoteCallError::Lost),
         }
-    }
-
-    /// Waits for another node's answer. While the answer comes from far away, the request releases its run permit. So
-    /// it does for a node of this region that takes longer than [`USUAL_ANSWER_TIME`], because that node is then
-    /// waiting for another one itself.
-    async fn without_permit<T>(
-        &self,
-        group: GroupId,
-        mut answer: Pin<&mut impl Future<Output = T>>,
-    ) -> T {
-        if !self.node.has_other_regions() {
-            return answer.await;
-        }
-        let is_near = matches!(group, GroupId::Shard(region, _) if region == self.node.region);
-        if is_near && let Ok(answer) = timeout(USUAL_ANSWER_TIME, answer.as_mut()).await {
-            return answer;
-        }
-        let _left = permit::release_while_waiting();
-        answer.await
     }
 
     /// Sends a request to the presumed leader of a group, and remembers what the answer says about the leader.

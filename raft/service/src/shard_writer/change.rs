@@ -64,7 +64,7 @@ impl ShardWriter {
         let before = plain.sections.len();
         let bytes = body_bytes(&op).saturating_add(before);
         let before = u64::try_from(before).unwrap_or(u64::MAX);
-        let room = self.uploads.admit(bytes, job.deadline).await?;
+        let room = self.uploads.admit(bytes, job).await?;
         let key = plain.key.clone();
         let work = move || {
             merge(&plain, &op, now)
@@ -121,7 +121,7 @@ impl ShardWriter {
             Ok(content::seal_document(&sealing, session_key, input))
         };
         let bytes = body_bytes(&job.request.op);
-        let room = self.uploads.admit(bytes, job.deadline).await?;
+        let room = self.uploads.admit(bytes, job).await?;
         let prepared = self
             .node
             .worker_threads
@@ -157,7 +157,7 @@ impl ShardWriter {
         let session_key = job.session_key();
         let bytes = body_bytes(&job.request.op);
         let bytes = bytes.saturating_add(job_size(live.plain_bytes));
-        let room = self.uploads.admit(bytes, job.deadline).await?;
+        let room = self.uploads.admit(bytes, job).await?;
         let plain = self.documents.open(view, session_key, live).await?;
         let (op, key) = (job.request.op.clone(), plain.key.clone());
         let name = job.name.cloned();

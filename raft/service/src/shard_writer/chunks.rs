@@ -12,7 +12,7 @@ use futures::stream::{self, StreamExt as _};
 use model::codec::Blob;
 use model::format::Format;
 use model::id::{ChunkId, GroupId, TenantId};
-use model::service::permit;
+use model::service::{Released, wait_released};
 use model::shard::{Command, Outcome, Rejection};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -77,18 +77,14 @@ impl Uploads {
     pub(crate) async fn admit(
         &self,
         bytes: usize,
-        deadline: Instant,
+        job: &WriteJob<'_>,
     ) -> Result<Option<OwnedSemaphorePermit>, TryError> {
         if bytes < LARGE_BYTES {
             return Ok(None);
         }
         let kibibytes = u32::try_from(bytes.min(MAX_BYTES_IN_PROGRESS) / 1024).unwrap_or(u32::MAX);
-        let room = Arc::clone(&self.kibibytes);
-        if let Ok(room) = Arc::clone(&room).try_acquire_many_owned(kibibytes) {
-            return Ok(Some(room));
-        }
-        let _left = permit::release_while_waiting();
-        let room = timeout_at(deadline, room.acquire_many_owned(kibibytes)).await;
+        let room = Arc::clone(&self.kibibytes).acquire_many_owned(kibibytes);
+        let room = wait_released(job.permit, timeout_at(job.deadline, room)).await;
         let room = room.map_err(|_elapsed| TryError::NotReady(NotReadyReason::Timeout))?;
         Ok(Some(room.expect("the semaphore is never closed")))
     }
@@ -130,7 +126,7 @@ impl ShardWriter {
     /// Stores chunks before the body that refers to them. Storing a chunk twice changes nothing, so an unknown outcome
     /// is retried.
     async fn put_chunks(&self, job: &WriteJob<'_>, chunks: &[Chunk]) -> Result<(), TryError> {
-        let _left = permit::release_while_waiting();
+        let _released = Released::new(job.permit);
         for together in chunks.chunks(CHUNKS_IN_FLIGHT) {
             try_join_all(together.iter().map(|chunk| self.put_chunk(job, chunk))).await?;
         }

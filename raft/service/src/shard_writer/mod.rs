@@ -23,7 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::document::{CleanReport, Sections};
 use model::id::{RequestId, SessionKey, TenantId, Version};
-use model::service::{Refused, WriteOp, WriteReply, WriteRequest};
+use model::service::{Refused, RunPermit, WriteOp, WriteReply, WriteRequest, wait_released};
 use model::shard::{self, Record, RequestTag};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
@@ -58,6 +58,7 @@ pub(crate) struct WriteJob<'a> {
     /// For a write by name: what it needs of the session's name.
     pub(crate) name: Option<&'a NameCheck>,
     pub(crate) deadline: Instant,
+    pub(crate) permit: &'a dyn RunPermit,
 }
 
 impl WriteJob<'_> {
@@ -154,16 +155,11 @@ impl ShardWriter {
     }
 
     /// Carries out a write on the local replica, which leads. Returns when the write may be acknowledged.
-    pub(crate) async fn write_here(
-        &self,
-        group: &Arc<dyn ShardGroup>,
-        request: &WriteRequest,
-        name: Option<&NameCheck>,
-        deadline: Instant,
-    ) -> Result<WriteReply, TryError> {
-        let reply = self.apply_here(group, request, name, deadline).await?;
-        let key = SessionKey::new(request.tenant, reply.session);
-        self.until_replicated_here(group, key, deadline).await?;
+    pub(crate) async fn write_here(&self, job: &WriteJob<'_>) -> Result<WriteReply, TryError> {
+        let reply = self.apply_here(job).await?;
+        let key = SessionKey::new(job.request.tenant, reply.session);
+        let replicated = self.until_replicated_here(job.group, key, job.deadline);
+        wait_released(job.permit, replicated).await?;
         Ok(reply)
     }
 
@@ -203,19 +199,14 @@ impl ShardWriter {
     }
 
     /// Carries out a write on the local replica, which leads. The write must not be acknowledged or shown yet.
-    pub(crate) async fn apply_here(
-        &self,
-        group: &Arc<dyn ShardGroup>,
-        request: &WriteRequest,
-        name: Option<&NameCheck>,
-        deadline: Instant,
-    ) -> Result<WriteReply, TryError> {
-        let job = WriteJob {
+    async fn apply_here(&self, job: &WriteJob<'_>) -> Result<WriteReply, TryError> {
+        let &WriteJob {
             group,
             request,
             name,
             deadline,
-        };
+            ..
+        } = job;
         let mut fresh = false;
         self.replication
             .check_may_acknowledge(group, request.tenant)?;
@@ -230,7 +221,7 @@ impl ShardWriter {
                 || name.is_some_and(NameCheck::may_create);
             self.replication
                 .note_acknowledged(group, job.session_key(), is_new)?;
-            match self.round(&job, write_lock, fresh).await? {
+            match self.round(job, write_lock, fresh).await? {
                 RoundResult::Done(reply) => {
                     let retains = request.op == WriteOp::Delete
                         || request.policy.retention.revisions_kept() > 0;

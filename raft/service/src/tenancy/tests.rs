@@ -9,7 +9,7 @@ use model::id::{NodeId, RequestId, SessionId, Slot, TenantId};
 use model::meta::TenantChange;
 use model::placement;
 use model::service::{
-    Consistency, Failure, ReadRequest, Refused, Sessions as _, WriteOp, WriteRequest,
+    Consistency, Failure, NoPermit, ReadRequest, Refused, Sessions as _, WriteOp, WriteRequest,
 };
 use model::shard::AuditEvent;
 use model::tenant::service::{HeldCalls, KeyLookup, NewKey, Tenancy as _};
@@ -90,7 +90,11 @@ async fn create(region: &FakeRegion, node: u64, tenant: TenantId) -> SessionId {
     let session = SessionId::new(region.region(), slot, secret::random());
     let op = WriteOp::Create(model::codec::Blob::default());
     let request = write(region, tenant, session, op);
-    region.service(node).write(request).await.unwrap();
+    region
+        .service(node)
+        .write(request, &NoPermit)
+        .await
+        .unwrap();
     session
 }
 
@@ -257,7 +261,10 @@ async fn a_limit_of_live_sessions_is_exact_for_concurrent_creates_through_all_no
                 session_limit: Some(10),
                 ..Policy::default()
             };
-            region.service(number % 3 + 1).write(request).await
+            region
+                .service(number % 3 + 1)
+                .write(request, &NoPermit)
+                .await
         });
     }
     let ends = tasks.join_all().await;
@@ -326,11 +333,11 @@ async fn a_read_in_a_new_month_is_billed_once_and_a_local_one_later() {
     assert_eq!(total(&region, 1, tenant, month).await, 0);
     for node in [2, 3, 1] {
         let read = read_request(tenant, one, Consistency::Linearizable);
-        region.service(node).read(read).await.unwrap();
+        region.service(node).read(read, &NoPermit).await.unwrap();
     }
     assert_eq!(total(&region, 1, tenant, month).await, 1);
     let local = read_request(tenant, two, Consistency::Local);
-    region.service(2).read(local).await.unwrap();
+    region.service(2).read(local, &NoPermit).await.unwrap();
     assert_eq!(total(&region, 1, tenant, month).await, 1);
     let group = region.group(two);
     let is_active = || {
@@ -353,7 +360,7 @@ async fn a_read_that_a_full_log_does_not_take_is_served_and_billed_later() {
     let month = Month::of(region.clock.now());
     region.group(session).fault(Fault::DiskFull);
     let read = read_request(tenant, session, Consistency::Linearizable);
-    region.service(1).read(read).await.unwrap();
+    region.service(1).read(read, &NoPermit).await.unwrap();
     assert_eq!(total(&region, 1, tenant, month).await, 0);
     let is_active = || {
         let state = region.group(session).stored(NodeId(1));
@@ -382,27 +389,27 @@ async fn a_tagged_key_sees_and_makes_only_what_has_its_tag() {
         plain,
         WriteOp::Create(blob(r#"{"tags":["test"]}"#)),
     );
-    service.write(made).await.unwrap();
+    service.write(made, &NoPermit).await.unwrap();
     let out = Failure::Refused(Refused::OutOfScope);
     let none = Failure::Refused(Refused::NotFound);
     let own = session();
     let refused = service
-        .write(scoped(own, WriteOp::Create(blob("{}"))))
+        .write(scoped(own, WriteOp::Create(blob("{}"))), &NoPermit)
         .await;
     assert_eq!(refused.err(), Some(out.clone()));
     let tagged = WriteOp::Create(blob(r#"{"tags":["prod"]}"#));
-    service.write(scoped(own, tagged)).await.unwrap();
+    service.write(scoped(own, tagged), &NoPermit).await.unwrap();
     for op in [
         WriteOp::Put(blob(r#"{"tags":["prod"]}"#)),
         WriteOp::Patch(blob(r#"{"name":"x"}"#)),
         WriteOp::Clean,
         WriteOp::Delete,
     ] {
-        let refused = service.write(scoped(plain, op.clone())).await;
+        let refused = service.write(scoped(plain, op.clone()), &NoPermit).await;
         assert_eq!(refused.err(), Some(none.clone()), "{op:?}");
     }
     let dropped = service
-        .write(scoped(own, WriteOp::Put(blob(r#"{"tags":[]}"#))))
+        .write(scoped(own, WriteOp::Put(blob(r#"{"tags":[]}"#))), &NoPermit)
         .await;
     assert_eq!(dropped.err(), Some(out));
     for consistency in [Consistency::Linearizable, Consistency::Local] {
@@ -413,13 +420,16 @@ async fn a_tagged_key_sees_and_makes_only_what_has_its_tag() {
                 ..read_request(tenant, session, consistency)
             };
             assert_eq!(
-                service.read(request).await.is_ok(),
+                service.read(request, &NoPermit).await.is_ok(),
                 there,
                 "{consistency:?}"
             );
         }
     }
-    service.write(scoped(own, WriteOp::Delete)).await.unwrap();
+    service
+        .write(scoped(own, WriteOp::Delete), &NoPermit)
+        .await
+        .unwrap();
 }
 
 /// Holds an allowance of calls, as a gateway does.

@@ -352,6 +352,16 @@ impl FakeRegions {
         Arc::clone(&node.as_ref().expect("the node runs").service)
     }
 
+    /// The service of a region's second node: see [`Self::with_peers`].
+    ///
+    /// # Panics
+    /// While the node does not run.
+    #[must_use]
+    pub fn peer(&self, region: RegionId) -> Arc<Service> {
+        let node = self.cluster.nodes[&peer_of(region)].lock();
+        Arc::clone(&node.as_ref().expect("the node runs").service)
+    }
+
     /// The state of a region's node: that of the meta group and of the region's groups.
     #[must_use]
     pub fn stored(&self, region: RegionId) -> Vec<MemoryState> {

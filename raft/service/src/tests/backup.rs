@@ -51,7 +51,7 @@ async fn an_export_has_the_new_regions_of_moved_sessions_and_single_sessions_on_
         tag: None,
     };
     let service = regions.service(EU);
-    service.write(request).await.unwrap();
+    service.write(request, &NoPermit).await.unwrap();
     let limit = Duration::from_secs(10);
     let moved = service.relocate(TENANT, session, US, limit).await.unwrap();
 

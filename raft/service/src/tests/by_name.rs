@@ -7,7 +7,7 @@ use model::format::Format;
 use model::id::{NodeId, SessionKey};
 use model::limits::{NAME_CLAIM_TTL, TOMBSTONE_TTL};
 use model::name::SessionName;
-use model::service::{NamedRead, NamedSessions as _, NamedWrite, Refused};
+use model::service::{NamedRead, NamedSessions as _, NamedWrite, NoPermit, Refused};
 use model::shard::{Command, IdempotencyTag, NameToken, name_bindings};
 
 use super::*;
@@ -34,7 +34,10 @@ fn titled(title: &str) -> WriteOp {
 }
 
 async fn send(region: &FakeRegion, node: u64, op: WriteOp) -> Result<WriteReply, Failure> {
-    region.service(node).write_named(by_name(region, op)).await
+    region
+        .service(node)
+        .write_named(by_name(region, op), &NoPermit)
+        .await
 }
 
 /// Saves through a node, and returns the session.
@@ -54,7 +57,12 @@ fn named_read() -> NamedRead {
 
 /// The document's own name, by a read of `@github` through a node.
 async fn load(region: &FakeRegion, node: u64) -> Result<String, Failure> {
-    match region.service(node).read_named(named_read()).await?.1 {
+    match region
+        .service(node)
+        .read_named(named_read(), &NoPermit)
+        .await?
+        .1
+    {
         ReadReply::Found { stored, .. } => Ok(stored.sections.summary().name.clone()),
         ReadReply::Unchanged { .. } => panic!("no version was known"),
     }
@@ -101,7 +109,11 @@ async fn a_new_name_costs_one_call_more_and_a_known_one_none() {
     let region = region(2, 1);
     let calls_of = async |work: &mut dyn FnMut() -> NamedWrite| {
         let before = region.calls();
-        region.service(2).write_named(work()).await.unwrap();
+        region
+            .service(2)
+            .write_named(work(), &NoPermit)
+            .await
+            .unwrap();
         region.calls() - before
     };
     assert_eq!(calls_of(&mut || by_name(&region, titled("a"))).await, 2);
@@ -128,7 +140,7 @@ async fn changes_by_id_keep_the_name_and_other_names_are_other_sessions() {
     let session = save(&region, 1, "a").await;
     for op in [titled("b"), WriteOp::Patch(blob(r#"{"name":null}"#))] {
         let request = write(&region, session, op);
-        region.service(2).write(request).await.unwrap();
+        region.service(2).write(request, &NoPermit).await.unwrap();
         assert_eq!(unique_name(&region, session).await, Some(github()));
     }
     let mut upper = by_name(&region, titled("c"));
@@ -136,7 +148,11 @@ async fn changes_by_id_keep_the_name_and_other_names_are_other_sessions() {
     let mut foreign = by_name(&region, titled("d"));
     foreign.request.tenant = TenantId(9);
     for other in [upper, foreign] {
-        let reply = region.service(1).write_named(other).await.unwrap();
+        let reply = region
+            .service(1)
+            .write_named(other, &NoPermit)
+            .await
+            .unwrap();
         assert_eq!(reply.version, Version::FIRST);
     }
 }
@@ -155,12 +171,16 @@ async fn a_node_that_remembers_a_deleted_session_finds_the_new_one() {
         known: vec![(old, Version::FIRST)],
         ..named_read()
     };
-    let (session, reply) = region.service(2).read_named(known).await.unwrap();
+    let (session, reply) = region
+        .service(2)
+        .read_named(known, &NoPermit)
+        .await
+        .unwrap();
     assert!(session == new && matches!(reply, ReadReply::Found { .. }));
     let mut conditional = by_name(&region, titled("lost update"));
     conditional.request.if_match = Some(Vec::new());
     conditional.if_match = vec![(old, Version::FIRST)];
-    let refused = region.service(1).write_named(conditional).await;
+    let refused = region.service(1).write_named(conditional, &NoPermit).await;
     let current = Version::FIRST;
     assert_eq!(
         refused.unwrap_err(),
@@ -175,7 +195,11 @@ async fn delete_with_key(region: &FakeRegion) -> WriteReply {
         key: [1; 32],
         fingerprint: [2; 32],
     });
-    region.service(1).write_named(delete).await.unwrap()
+    region
+        .service(1)
+        .write_named(delete, &NoPermit)
+        .await
+        .unwrap()
 }
 
 #[tokio::test]
@@ -310,15 +334,25 @@ async fn a_restricted_key_reaches_no_other_session_by_name() {
         (write.only, read.only) = (only, only);
         (write.request.tag, read.request.tag) = (tag.clone(), tag);
         let service = region.service(1);
-        assert_eq!(service.write_named(write).await.unwrap_err(), not_found);
-        assert_eq!(service.read_named(read).await.unwrap_err(), not_found);
+        assert_eq!(
+            service.write_named(write, &NoPermit).await.unwrap_err(),
+            not_found
+        );
+        assert_eq!(
+            service.read_named(read, &NoPermit).await.unwrap_err(),
+            not_found
+        );
     }
     assert_eq!(load(&region, 2).await.unwrap(), "secret");
     let hidden = NamedRead {
         only: Some(own),
         ..named_read()
     };
-    region.service(2).read_named(hidden).await.unwrap_err();
+    region
+        .service(2)
+        .read_named(hidden, &NoPermit)
+        .await
+        .unwrap_err();
     let cached = region
         .service(2)
         .parts
@@ -346,7 +380,7 @@ async fn only_old_bindings_without_a_session_are_removed() {
     let mut refused = by_name(&region, WriteOp::Put(blob("{")));
     refused.name = "unused".parse().unwrap();
     let service = region.service(1);
-    service.write_named(refused).await.unwrap_err();
+    service.write_named(refused, &NoPermit).await.unwrap_err();
     for (pause, left) in [(Duration::ZERO, 2), (Duration::from_hours(1), 1)] {
         region.clock.advance(pause);
         for group in service.parts.core.node.led_shards().unwrap() {

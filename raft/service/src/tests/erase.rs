@@ -2,7 +2,7 @@
 
 use model::id::{NodeId, SessionKey};
 use model::meta::TenantChange;
-use model::service::Refused;
+use model::service::{NoPermit, Refused};
 use model::shard::{Record, TenantKeys, wrapped_keys, wrapping_key};
 use model::state::{Key, StateRead as _};
 use model::tenant::service::Tenancy as _;
@@ -41,7 +41,7 @@ async fn an_erased_session_is_gone_with_its_key_and_its_id_is_refused() {
         assert_eq!(secret, None);
     }
     let again = write(&region, session, WriteOp::Create(blob("{}")));
-    assert!(region.service(1).write(again).await.is_err());
+    assert!(region.service(1).write(again, &NoPermit).await.is_err());
     let back = region.service(1);
     let back = back.undelete(TENANT, session, Policy::default(), limit);
     assert_eq!(back.await, Err(Refused::NotFound.into()));
@@ -61,7 +61,7 @@ async fn an_id_that_never_existed_is_not_known() {
     let session = create_session(&region, "{}").await;
     assert_eq!(known(session).await, Ok(true));
     let request = write(&region, session, WriteOp::Delete);
-    region.service(1).write(request).await.unwrap();
+    region.service(1).write(request, &NoPermit).await.unwrap();
     assert_eq!(known(session).await, Ok(true), "it can come back");
     assert_eq!(
         region.service(1).is_known(TenantId(9), session).await,
@@ -74,7 +74,7 @@ async fn a_deleted_session_comes_back_as_it_was() {
     let region = region(2, 2);
     let session = create_session(&region, r#"{"name":"kept"}"#).await;
     let request = write(&region, session, WriteOp::Delete);
-    region.service(1).write(request).await.unwrap();
+    region.service(1).write(request, &NoPermit).await.unwrap();
     assert!(is_not_found(&read(&region, 2, session).await));
     let limit = Duration::from_secs(5);
     let back = region.service(2);
@@ -141,7 +141,7 @@ async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
             tenant,
             ..write(&region, session, WriteOp::Create(blob("{}")))
         };
-        service.write(request).await.unwrap();
+        service.write(request, &NoPermit).await.unwrap();
     }
     let other = create_session(&region, r#"{"name":"another tenant's"}"#).await;
     let own = service.change_tenant(TENANT, TenantChange::Erase).await;
@@ -164,7 +164,7 @@ async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
         ..write(&region, new_session(&region), WriteOp::Create(blob("{}")))
     };
     assert_eq!(
-        service.write(request).await.map(|_| ()),
+        service.write(request, &NoPermit).await.map(|_| ()),
         Err(Refused::Erased.into())
     );
     let back = service.change_tenant(tenant, TenantChange::Suspended(false));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::service::{ListReply, ListRequest};
+use model::service::{ListReply, ListRequest, NoPermit};
 
 use super::*;
 use crate::testing::FakeRegion;
@@ -21,7 +21,7 @@ fn listing(limit: usize) -> ListRequest {
 }
 
 async fn list(region: &FakeRegion, node: u64, request: ListRequest) -> ListReply {
-    region.service(node).list(request).await.unwrap()
+    region.service(node).list(request, &NoPermit).await.unwrap()
 }
 
 async fn filled(region: &FakeRegion, count: usize) -> BTreeSet<SessionId> {
@@ -138,7 +138,7 @@ async fn deleted_sessions_are_not_listed_and_expired_ones_are_marked() {
     .await;
     let gone = create_session(&region, "{}").await;
     let request = write(&region, gone, WriteOp::Delete);
-    region.service(1).write(request).await.unwrap();
+    region.service(1).write(request, &NoPermit).await.unwrap();
     let page = list(&region, 1, listing(10)).await;
     assert_eq!((page.total, page.sessions.len()), (1, 1));
     assert!(!page.sessions[0].expired);

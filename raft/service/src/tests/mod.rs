@@ -20,8 +20,8 @@ use model::codec::Blob;
 use model::document::{Served, serve};
 use model::id::{RequestId, SessionId, Slot, TenantId, Version};
 use model::service::{
-    Consistency, Failure, ReadReply, ReadRequest, Sessions, StoredSession, WriteOp, WriteReply,
-    WriteRequest,
+    Consistency, Failure, NoPermit, ReadReply, ReadRequest, Sessions, StoredSession, WriteOp,
+    WriteReply, WriteRequest,
 };
 use model::tenant::Policy;
 use model::time::Clock;
@@ -87,14 +87,14 @@ fn write(region: &FakeRegion, session: SessionId, op: WriteOp) -> WriteRequest {
 async fn create_session(region: &FakeRegion, body: &str) -> SessionId {
     let session = new_session(region);
     let request = write(region, session, WriteOp::Create(blob(body)));
-    let reply = region.service(1).write(request).await.unwrap();
+    let reply = region.service(1).write(request, &NoPermit).await.unwrap();
     assert_eq!(reply.version, Version::FIRST);
     session
 }
 
 async fn put(region: &FakeRegion, session: SessionId, body: &str) -> Result<WriteReply, Failure> {
     let request = write(region, session, WriteOp::Put(blob(body)));
-    region.service(1).write(request).await
+    region.service(1).write(request, &NoPermit).await
 }
 
 fn read_request(session: SessionId) -> ReadRequest {
@@ -115,7 +115,11 @@ async fn read(
     node: u64,
     session: SessionId,
 ) -> Result<StoredSession, Failure> {
-    match region.service(node).read(read_request(session)).await? {
+    match region
+        .service(node)
+        .read(read_request(session), &NoPermit)
+        .await?
+    {
         ReadReply::Found { stored, .. } => Ok(*stored),
         ReadReply::Unchanged { .. } => panic!("no version was known"),
     }

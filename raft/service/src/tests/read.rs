@@ -1,7 +1,7 @@
 //! Reads: fresh, local, expired, damaged.
 
 use model::id::NodeId;
-use model::service::Refused;
+use model::service::{NoPermit, Refused};
 use model::state::{Key, StateWrite};
 
 use super::*;
@@ -29,7 +29,7 @@ async fn a_known_version_is_answered_without_a_document() {
     for node in 1..=2 {
         let mut request = read_request(session);
         request.known_versions = vec![version(9), Version::FIRST];
-        let reply = region.service(node).read(request).await.unwrap();
+        let reply = region.service(node).read(request, &NoPermit).await.unwrap();
         assert!(matches!(
             reply,
             ReadReply::Unchanged { version, staleness: None } if version == Version::FIRST
@@ -45,7 +45,7 @@ async fn sessions_of_other_tenants_and_unknown_ids_are_not_found() {
     other.tenant = TenantId(2);
     let foreign = read_request(SessionId::from_bytes([0; 16]));
     for request in [other, foreign] {
-        let end = region.service(1).read(request).await.map(|_| ());
+        let end = region.service(1).read(request, &NoPermit).await.map(|_| ());
         assert_eq!(end, Err(Failure::Refused(Refused::NotFound)));
     }
 }
@@ -64,7 +64,7 @@ async fn an_expired_session_is_gone_at_every_node_until_it_is_renewed() {
         );
     }
     let clean = write(&region, session, WriteOp::Clean);
-    let end = region.service(1).write(clean).await.map(|_| ());
+    let end = region.service(1).write(clean, &NoPermit).await.map(|_| ());
     assert!(matches!(
         end,
         Err(Failure::Refused(Refused::Expired { .. }))
@@ -103,13 +103,15 @@ async fn a_local_read_says_its_age_and_waits_for_the_version_named() {
         timeout: Duration::from_secs(1),
         ..read_request(session)
     };
-    let ReadReply::Found { stored, staleness } = service.read(local(None)).await.unwrap() else {
+    let ReadReply::Found { stored, staleness } =
+        service.read(local(None), &NoPermit).await.unwrap()
+    else {
         panic!("no version was known");
     };
     assert_eq!(stored.version, Version::FIRST);
     assert_eq!(staleness, Some(Duration::from_secs(1)));
 
-    let (reply, ()) = tokio::join!(service.read(local(Some(version(2)))), async {
+    let (reply, ()) = tokio::join!(service.read(local(Some(version(2))), &NoPermit), async {
         tokio::task::yield_now().await;
         group.lag(NodeId(2), false);
     });
@@ -120,13 +122,16 @@ async fn a_local_read_says_its_age_and_waits_for_the_version_named() {
 
     group.lag(NodeId(2), true);
     put(&region, session, "{}").await.unwrap();
-    let reply = service.read(local(Some(version(3)))).await;
+    let reply = service.read(local(Some(version(3))), &NoPermit).await;
     let Ok(ReadReply::Found { stored, staleness }) = reply else {
         panic!("{reply:?}");
     };
     assert_eq!((stored.version, staleness), (version(3), None));
 
-    let end = service.read(local(Some(version(9)))).await.map(|_| ());
+    let end = service
+        .read(local(Some(version(9))), &NoPermit)
+        .await
+        .map(|_| ());
     assert!(matches!(end, Err(Failure::Unavailable { .. })), "{end:?}");
 }
 
@@ -137,12 +142,12 @@ async fn a_local_read_answers_not_found_only_if_the_session_does_not_exist() {
     let group = region.group(session);
     group.lag(NodeId(2), true);
     let create = write(&region, session, WriteOp::Create(blob("{}")));
-    region.service(1).write(create).await.unwrap();
+    region.service(1).write(create, &NoPermit).await.unwrap();
     let local = ReadRequest {
         consistency: Consistency::Local,
         ..read_request(session)
     };
-    let reply = region.service(2).read(local).await;
+    let reply = region.service(2).read(local, &NoPermit).await;
     assert!(matches!(reply, Ok(ReadReply::Found { .. })), "{reply:?}");
 }
 
@@ -159,7 +164,7 @@ async fn a_version_of_a_lost_branch_is_refused() {
         at_least: Some(lost),
         ..read_request(session)
     };
-    let end = region.service(1).read(request).await.map(|_| ());
+    let end = region.service(1).read(request, &NoPermit).await.map(|_| ());
     assert_eq!(end, Err(Failure::Refused(Refused::BranchLost)));
 }
 
@@ -196,11 +201,15 @@ async fn without_a_leader_a_read_ends_in_time() {
     assert_eq!(region.service(1).leaderless().len(), 1);
     let mut request = read_request(session);
     request.timeout = Duration::from_millis(300);
-    let end = region.service(1).read(request.clone()).await.map(|_| ());
+    let end = region
+        .service(1)
+        .read(request.clone(), &NoPermit)
+        .await
+        .map(|_| ());
     assert!(matches!(end, Err(Failure::Unavailable { .. })));
     region.service(1).close();
     group.lead(Some(NodeId(1)));
-    let end = region.service(1).read(request).await.map(|_| ());
+    let end = region.service(1).read(request, &NoPermit).await.map(|_| ());
     assert!(matches!(end, Err(Failure::Unavailable { .. })));
 }
 
@@ -213,7 +222,7 @@ async fn a_node_that_starts_or_stops_refuses_requests_at_once() {
     let ends = [
         region
             .service(1)
-            .read(read_request(session))
+            .read(read_request(session), &NoPermit)
             .await
             .map(|_| ()),
         put(&region, session, "{}").await.map(|_| ()),
@@ -242,7 +251,7 @@ async fn a_read_that_waits_ends_when_its_node_stops() {
         ..read_request(session)
     };
     let begun = tokio::time::Instant::now();
-    let (end, ()) = tokio::join!(service.read(request), async {
+    let (end, ()) = tokio::join!(service.read(request, &NoPermit), async {
         tokio::task::yield_now().await;
         service.close();
     });
@@ -258,7 +267,7 @@ async fn older_versions_are_read_as_they_were_where_the_plan_keeps_them() {
     for text in ["two", "three", "four"] {
         let mut request = write(&region, session, WriteOp::Put(blob(&body(text))));
         request.policy.retention.revisions = Some(2);
-        region.service(1).write(request).await.unwrap();
+        region.service(1).write(request, &NoPermit).await.unwrap();
     }
     for node in 1..=3 {
         let service = region.service(node);
@@ -270,7 +279,7 @@ async fn older_versions_are_read_as_they_were_where_the_plan_keeps_them() {
             let mut request = read_request(session);
             request.revision = Some(version(number));
             request.tag = tag.map(str::to_owned);
-            match service.read(request).await? {
+            match service.read(request, &NoPermit).await? {
                 ReadReply::Found { stored, .. } => Ok(stored.sections.summary().name.clone()),
                 ReadReply::Unchanged { .. } => panic!("it was not known"),
             }

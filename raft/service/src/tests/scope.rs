@@ -1,6 +1,6 @@
 //! API keys for a tag: sessions without the tag do not exist for them.
 
-use model::service::Refused;
+use model::service::{NoPermit, Refused};
 use model::shard::IdempotencyTag;
 
 use super::*;
@@ -18,19 +18,23 @@ async fn a_key_for_a_tag_learns_nothing_of_a_session_that_has_left_it() {
         key: [1; 32],
         fingerprint: [1; 32],
     });
-    let seen = region.service(1).write(first.clone()).await.unwrap();
+    let seen = region
+        .service(1)
+        .write(first.clone(), &NoPermit)
+        .await
+        .unwrap();
     assert!(seen.stored.is_some());
     put(&region, session, r#"{"name":"secret","tags":[]}"#)
         .await
         .unwrap();
     first.request = RequestId(secret::random());
-    let again = region.service(1).write(first).await.unwrap();
+    let again = region.service(1).write(first, &NoPermit).await.unwrap();
     assert!(again.replayed && again.stored.is_none());
     let none = Err(Failure::Refused(Refused::NotFound));
     for op in [WriteOp::Put(blob("{}")), WriteOp::Delete, WriteOp::Clean] {
         let mut conditional = scoped(op);
         conditional.if_match = Some(vec![version(1)]);
-        let refused = region.service(1).write(conditional).await;
+        let refused = region.service(1).write(conditional, &NoPermit).await;
         assert_eq!(refused.map(|_| ()), none);
     }
 }

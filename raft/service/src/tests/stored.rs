@@ -3,7 +3,7 @@
 use model::format::Format;
 use model::id::NodeId;
 use model::meta::TenantChange;
-use model::service::Refused;
+use model::service::{NoPermit, Refused};
 use model::shard::{IdempotencyTag, retained_bytes};
 use model::tenant::Limits;
 use model::tenant::service::Tenancy as _;
@@ -29,13 +29,16 @@ async fn limit(region: &FakeRegion, stored_bytes: u64) -> Result<(), Failure> {
 async fn create(region: &FakeRegion, bytes: usize) -> Result<SessionId, Failure> {
     let session = new_session(region);
     let body = WriteOp::Create(blob(&of_bytes(bytes)));
-    let created = region.service(1).write(write(region, session, body)).await;
+    let created = region
+        .service(1)
+        .write(write(region, session, body), &NoPermit)
+        .await;
     created.map(|_| session)
 }
 
 async fn delete(region: &FakeRegion, session: SessionId) {
     let delete = write(region, session, WriteOp::Delete);
-    region.service(1).write(delete).await.unwrap();
+    region.service(1).write(delete, &NoPermit).await.unwrap();
 }
 
 #[tokio::test]
@@ -95,9 +98,13 @@ async fn a_retry_of_what_was_stored_is_answered_although_there_is_no_more_room()
     let body = WriteOp::Create(blob(&of_bytes(40_000)));
     let first = write(&region, new_session(&region), body.clone());
     region.group(first.session).fault(Fault::UnknownApplied);
-    let written = region.service(1).write(first.clone()).await.unwrap();
+    let written = region
+        .service(1)
+        .write(first.clone(), &NoPermit)
+        .await
+        .unwrap();
     assert_eq!(written.session, first.session);
-    let again = region.service(2).write(first).await.unwrap();
+    let again = region.service(2).write(first, &NoPermit).await.unwrap();
     assert!(again.replayed);
     let key = IdempotencyTag {
         key: [7; 32],
@@ -105,7 +112,7 @@ async fn a_retry_of_what_was_stored_is_answered_although_there_is_no_more_room()
     };
     region
         .service(1)
-        .write(write(&region, written.session, WriteOp::Delete))
+        .write(write(&region, written.session, WriteOp::Delete), &NoPermit)
         .await
         .unwrap();
     let keyed = |session| WriteRequest {
@@ -120,9 +127,9 @@ async fn a_retry_of_what_was_stored_is_answered_although_there_is_no_more_room()
     let service = region.service(1);
     let second = async {
         let other = SessionId::new(region.region(), session.slot(), secret::random());
-        service.write(keyed(other)).await
+        service.write(keyed(other), &NoPermit).await
     };
-    let (one, two) = tokio::join!(service.write(keyed(session)), second);
+    let (one, two) = tokio::join!(service.write(keyed(session), &NoPermit), second);
     assert_eq!(one.unwrap().session, session);
     assert_eq!(two.unwrap().session, session);
 }

@@ -1,7 +1,7 @@
 //! Watches: order, resumption, coalescing, ends, and nodes without a replica.
 
 use futures::StreamExt;
-use model::service::{Refused, WatchEvent, WatchStream};
+use model::service::{NoPermit, Refused, WatchEvent, WatchStream};
 use model::shard::Command;
 
 use super::*;
@@ -53,7 +53,7 @@ async fn changes_come_in_order_until_the_session_is_gone() {
     }
     let mut changes = watched(&region, 3, session, None).await.unwrap();
     let delete = write(&region, session, WriteOp::Delete);
-    region.service(1).write(delete).await.unwrap();
+    region.service(1).write(delete, &NoPermit).await.unwrap();
     assert_eq!(next_change(&mut changes).await, Some(("deleted", 8, false)));
     assert_eq!(next_change(&mut changes).await, None);
     let end = watched(&region, 3, session, None).await.map(|_| ());
@@ -142,7 +142,7 @@ async fn a_watch_on_a_node_without_a_replica_delivers_changes_too() {
     puts(&region, session, 2).await;
     assert_eq!(next_change(&mut changes).await, Some(("updated", 5, true)));
     let delete = write(&region, session, WriteOp::Delete);
-    region.service(1).write(delete).await.unwrap();
+    region.service(1).write(delete, &NoPermit).await.unwrap();
     assert_eq!(next_change(&mut changes).await, Some(("deleted", 6, false)));
     assert_eq!(next_change(&mut changes).await, None);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures::future::join_all;
 use model::document::CleanReport;
 use model::id::NodeId;
-use model::service::Refused;
+use model::service::{NoPermit, Refused};
 use model::shard::IdempotencyTag;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -25,12 +25,16 @@ async fn a_session_is_created_changed_read_and_deleted() {
     let document = text(&stored);
     assert!(document.contains("second") && document.contains(r#""extra":1.50"#));
     let patch = write(&region, session, WriteOp::Patch(blob(r#"{"tags":null}"#)));
-    let reply = region.service(1).write(patch).await.unwrap();
+    let reply = region.service(1).write(patch, &NoPermit).await.unwrap();
     assert_eq!(reply.stored.unwrap().sections.summary().tags.len(), 0);
     let delete = write(&region, session, WriteOp::Delete);
-    let reply = region.service(1).write(delete.clone()).await.unwrap();
+    let reply = region
+        .service(1)
+        .write(delete.clone(), &NoPermit)
+        .await
+        .unwrap();
     assert_eq!((reply.version, reply.replayed), (version(3), false));
-    let again = region.service(1).write(delete).await.unwrap();
+    let again = region.service(1).write(delete, &NoPermit).await.unwrap();
     assert_eq!((again.version, again.replayed), (version(3), true));
     let gone = Err(Failure::Refused(Refused::NotFound));
     assert_eq!(read(&region, 1, session).await.map(|_| ()), gone);
@@ -46,7 +50,7 @@ async fn a_bad_body_is_refused_with_its_place_and_not_its_value() {
         WriteOp::Create(blob(r#"{"cookies":[{"name":"hunter2","value":17}]}"#)),
     );
     let Err(Failure::Refused(Refused::BadDocument { text, path })) =
-        region.service(1).write(request).await
+        region.service(1).write(request, &NoPermit).await
     else {
         panic!("it was taken");
     };
@@ -87,7 +91,11 @@ async fn a_write_without_an_outcome_in_time_is_unknown() {
     }
     let mut request = write(&region, session, WriteOp::Put(blob("{}")));
     request.not_after = region.clock.now().plus(Duration::from_millis(300));
-    let end = region.service(1).write(request).await.map(|_| ());
+    let end = region
+        .service(1)
+        .write(request, &NoPermit)
+        .await
+        .map(|_| ());
     assert_eq!(end, Err(Failure::Unknown));
 }
 
@@ -105,7 +113,7 @@ async fn a_try_that_is_too_late_does_not_turn_an_unknown_outcome_into_a_refusal(
         until(|| group.faults_left() == 0).await;
         region.clock.advance(Duration::from_secs(10));
     };
-    let (end, ()) = tokio::join!(service.write(request), late);
+    let (end, ()) = tokio::join!(service.write(request, &NoPermit), late);
     assert_eq!(end.map(|_| ()), Err(Failure::Unknown));
     assert_eq!(
         read(&region, 1, session).await.unwrap().version,
@@ -137,7 +145,7 @@ async fn thirty_two_writers_of_one_session_all_take_effect_in_order() {
                 // The leader changes in the middle, so that writes wait in the queues of two nodes.
                 group.lead(Some(NodeId(writer % 3 + 1)));
             }
-            let reply = service.write(request).await.unwrap();
+            let reply = service.write(request, &NoPermit).await.unwrap();
             let own = text(&reply.stored.unwrap());
             assert!(own.contains(&format!(r#""w{writer}":{writer}"#)));
             reply.version.revision
@@ -159,7 +167,7 @@ async fn a_condition_holds_for_the_version_or_the_write_is_refused() {
     for op in [WriteOp::Put(blob("{}")), WriteOp::Delete] {
         let mut request = write(&region, session, op.clone());
         request.if_match = Some(vec![version(7)]);
-        let end = service.write(request).await.map(|_| ());
+        let end = service.write(request, &NoPermit).await.map(|_| ());
         let current = Version::FIRST;
         assert_eq!(
             end,
@@ -169,13 +177,16 @@ async fn a_condition_holds_for_the_version_or_the_write_is_refused() {
     let racers = (0..8).map(|_| {
         let mut request = write(&region, session, WriteOp::Put(blob("{}")));
         request.if_match = Some(vec![Version::FIRST]);
-        service.write(request)
+        service.write(request, &NoPermit)
     });
     let ends = join_all(racers).await;
     assert_eq!(ends.iter().filter(|end| end.is_ok()).count(), 1);
     let mut delete = write(&region, session, WriteOp::Delete);
     delete.if_match = Some(vec![Version::FIRST, version(2)]);
-    assert_eq!(service.write(delete).await.unwrap().version, version(2));
+    assert_eq!(
+        service.write(delete, &NoPermit).await.unwrap().version,
+        version(2)
+    );
 }
 
 #[tokio::test]
@@ -190,34 +201,34 @@ async fn an_idempotency_key_gives_the_first_answer_again_also_where_it_would_be_
     };
     let mut create = write(&region, new_session(&region), WriteOp::Create(blob("{}")));
     create.idempotency = tag(1, 1);
-    let first = service.write(create.clone()).await.unwrap();
+    let first = service.write(create.clone(), &NoPermit).await.unwrap();
     // A gateway does the same for a retry: it makes another id in the same slot, and another request id.
     let birth = create.session;
     create.session = SessionId::new(birth.birth_region(), birth.slot(), secret::random());
     create.request = RequestId(secret::random());
-    let second = service.write(create.clone()).await.unwrap();
+    let second = service.write(create.clone(), &NoPermit).await.unwrap();
     assert_eq!((second.session, second.replayed), (first.session, true));
     assert_eq!(second.stored.unwrap().session, first.session);
     create.idempotency = tag(1, 2);
-    let reused = service.write(create).await.map(|_| ());
+    let reused = service.write(create, &NoPermit).await.map(|_| ());
     assert_eq!(reused, Err(Failure::Refused(Refused::KeyReused)));
 
     let mut put = write(&region, first.session, WriteOp::Put(blob("{}")));
     put.idempotency = tag(2, 1);
     put.if_match = Some(vec![Version::FIRST]);
     assert_eq!(
-        service.write(put.clone()).await.unwrap().version,
+        service.write(put.clone(), &NoPermit).await.unwrap().version,
         version(2)
     );
     put.request = RequestId(secret::random());
-    let again = service.write(put).await.unwrap();
+    let again = service.write(put, &NoPermit).await.unwrap();
     assert_eq!((again.version, again.replayed), (version(2), true));
 
     let mut delete = write(&region, first.session, WriteOp::Delete);
     delete.idempotency = tag(3, 1);
-    service.write(delete.clone()).await.unwrap();
+    service.write(delete.clone(), &NoPermit).await.unwrap();
     delete.request = RequestId(secret::random());
-    assert!(service.write(delete).await.unwrap().replayed);
+    assert!(service.write(delete, &NoPermit).await.unwrap().replayed);
 }
 
 #[tokio::test]
@@ -253,7 +264,7 @@ async fn a_write_at_another_node_reaches_the_leader_whatever_happens_to_its_call
     ] {
         region.call_fault(fault);
     }
-    let reply = region.service(3).write(request).await.unwrap();
+    let reply = region.service(3).write(request, &NoPermit).await.unwrap();
     assert_eq!(reply.version, version(2));
     assert_eq!(reply.stored.unwrap().sections.summary().name, "far");
     assert_eq!(read(&region, 3, session).await.unwrap().version, version(2));
@@ -271,7 +282,7 @@ async fn a_killed_leader_costs_no_client_an_error() {
     };
     let request = write(&region, session, WriteOp::Put(blob("{}")));
     let service = region.service(2);
-    let (reply, ()) = tokio::join!(service.write(request), new_leader);
+    let (reply, ()) = tokio::join!(service.write(request, &NoPermit), new_leader);
     assert_eq!(reply.unwrap().version, version(2));
 }
 
@@ -282,13 +293,13 @@ async fn clean_removes_expired_cookies_and_reports() {
         {"name":"b","value":"2","domain":"x","path":"/","expires":-1}]}"#;
     let session = create_session(&region, body).await;
     let request = write(&region, session, WriteOp::Clean);
-    let reply = region.service(1).write(request).await.unwrap();
+    let reply = region.service(1).write(request, &NoPermit).await.unwrap();
     let (removed, remaining) = (1, 1);
     assert_eq!(reply.clean, Some(CleanReport { removed, remaining }));
     assert_eq!(reply.stored.unwrap().sections.summary().cookie_count, 1);
     // A `clean` that removes nothing writes nothing: a further version would push out older ones.
     let again = write(&region, session, WriteOp::Clean);
-    let again = region.service(1).write(again).await.unwrap();
+    let again = region.service(1).write(again, &NoPermit).await.unwrap();
     let removed = 0;
     assert_eq!(again.clean, Some(CleanReport { removed, remaining }));
     assert_eq!(again.version, reply.version);
@@ -303,14 +314,18 @@ async fn a_clean_that_is_repeated_reports_what_it_did() {
         let session = create_session(&region, body).await;
         let mut clean = write(&region, session, WriteOp::Clean);
         clean.policy.retention.revisions = Some(kept);
-        let made = region.service(1).write(clean.clone()).await.unwrap();
+        let made = region
+            .service(1)
+            .write(clean.clone(), &NoPermit)
+            .await
+            .unwrap();
         let put = write(&region, session, WriteOp::Patch(blob(r#"{"cookies":[]}"#)));
         let put = WriteRequest {
             policy: clean.policy,
             ..put
         };
-        region.service(1).write(put).await.unwrap();
-        let again = region.service(1).write(clean).await.unwrap();
+        region.service(1).write(put, &NoPermit).await.unwrap();
+        let again = region.service(1).write(clean, &NoPermit).await.unwrap();
         assert!(again.replayed && again.version == made.version);
         let found = again.clean.map(|it| (it.removed, it.remaining));
         assert_eq!(found, report, "{kept} older versions are kept");
@@ -330,7 +345,7 @@ async fn a_node_refuses_requests_beyond_its_limits_at_once() {
     group.fault(Fault::Delay(Duration::from_millis(300)));
     let service = region.service(1);
     let (slow, refused, queued) = tokio::join!(
-        service.write(write(&region, session, WriteOp::Put(blob("{}")))),
+        service.write(write(&region, session, WriteOp::Put(blob("{}"))), &NoPermit),
         async {
             until(|| group.faults_left() == 0).await;
             put(&region, session, "{}").await
@@ -338,7 +353,7 @@ async fn a_node_refuses_requests_beyond_its_limits_at_once() {
         async {
             until(|| group.faults_left() == 0).await;
             let request = write(&region, session, WriteOp::Put(blob("{}")));
-            region.service(2).write(request).await
+            region.service(2).write(request, &NoPermit).await
         }
     );
     assert!(slow.is_ok());
@@ -376,7 +391,11 @@ async fn under_random_faults_each_write_is_applied_once() {
         let patch = format!(r#"{{"last":{round}}}"#);
         let request = write(&region, session, WriteOp::Patch(blob(&patch)));
         let node = random.random_range(1..=3);
-        let reply = region.service(node).write(request).await.unwrap();
+        let reply = region
+            .service(node)
+            .write(request, &NoPermit)
+            .await
+            .unwrap();
         revision += 1;
         assert_eq!(reply.version, version(revision), "round {round}");
     }
@@ -419,7 +438,7 @@ async fn what_was_made_on_top_of_a_lost_write_is_made_again() {
         );
         async move {
             let request = write(region, session, WriteOp::Patch(blob(&body)));
-            region.service(1).write(request).await
+            region.service(1).write(request, &NoPermit).await
         }
     });
     let (first, others) = tokio::join!(first, join_all(others));
@@ -450,7 +469,7 @@ async fn a_condition_is_judged_by_what_is_applied_not_by_what_is_under_way() {
     let second = async {
         let mut request = write(&region, session, WriteOp::Put(blob(r#"{"name":"two"}"#)));
         request.if_match = Some(vec![version(1)]);
-        region.service(1).write(request).await
+        region.service(1).write(request, &NoPermit).await
     };
     let (_, second) = tokio::join!(first, second);
     // The first write was lost when the second was judged, so the version was 1, unless the first was tried again

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::Version;
-use model::service::{Consistency, Failure, ReadReply, ReadRequest, Refused, WatchEvent};
+use model::service::{Consistency, Failure, NoPermit, ReadReply, ReadRequest, Refused, WatchEvent};
 use tokio::time::Instant;
 
 use super::{Next, Watched};
@@ -106,7 +106,7 @@ async fn ask(
     };
     watches
         .reads
-        .read_until(&request, Instant::now() + timeout)
+        .read_until(&request, Instant::now() + timeout, &NoPermit)
         .await
 }
 

@@ -69,7 +69,8 @@ pub(super) enum Request {
 /// The answer to a [`Request`].
 #[derive(Clone, Debug)]
 pub(super) enum Reply {
-    /// Whether the write may be acknowledged already. If not, [`Request::AwaitReplicated`] waits for that.
+    /// The flag says whether the write may be acknowledged already. Only a node of release 0.7.0 or earlier answers
+    /// `false`; [`Request::AwaitReplicated`] then waits for that.
     Written(Box<WriteReply>, bool),
     Read(ReadReply),
     Counted(u64),

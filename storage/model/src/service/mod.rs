@@ -4,11 +4,14 @@
 //! refusal ([`Refused`]), or with a failure that says whether anything may have changed ([`Failure`]).
 
 mod failure;
+mod list;
 mod names;
-pub mod permit;
+mod permit;
 
 pub use failure::{Failure, Refused};
+pub use list::{Cursor, ListReply, ListRequest, ListedSession};
 pub use names::{NameState, NamedRead, NamedSessions, NamedWrite};
+pub use permit::{NoPermit, Released, RunPermit, wait_released};
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -18,7 +21,7 @@ use bincode::{Decode, Encode};
 use futures::Stream;
 
 use crate::codec::Blob;
-use crate::document::{CleanReport, Sections, Summary};
+use crate::document::{CleanReport, Sections};
 use crate::id::{NodeId, RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
 use crate::shard::{IdempotencyTag, Revision};
 use crate::tenant::Policy;
@@ -147,68 +150,6 @@ pub enum ReadReply {
     },
 }
 
-/// The end of a page of a list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Cursor {
-    /// The region that listed the page's last session. The session may have moved since.
-    pub region: RegionId,
-    /// The page's last session.
-    pub session: SessionId,
-}
-
-/// A request for a page of a tenant's sessions.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct ListRequest {
-    /// The sessions' owner.
-    pub tenant: TenantId,
-    /// The page begins after this session.
-    pub after: Option<Cursor>,
-    /// The number of sessions to skip after that.
-    pub offset: usize,
-    /// The maximum number of sessions to return; at most `limits::MAX_LIST`.
-    pub limit: usize,
-    /// Lists only sessions with this tag.
-    pub tag: Option<String>,
-    /// Lists only sessions with this name.
-    pub name: Option<String>,
-    /// If set, the caller can only see sessions with this tag.
-    pub scope: Option<String>,
-    /// The time limit.
-    pub timeout: Duration,
-}
-
-/// A session in a list.
-#[derive(Clone, Debug)]
-pub struct ListedSession {
-    /// The session.
-    pub session: SessionId,
-    /// Its version.
-    pub version: Version,
-    /// Log time of its creation.
-    pub created: UnixMillis,
-    /// Log time of its last change.
-    pub updated: UnixMillis,
-    /// When it expires, if ever.
-    pub expires: Option<UnixMillis>,
-    /// Whether it has expired.
-    pub expired: bool,
-    /// Length of the document's sections in bytes.
-    pub bytes: u64,
-    /// What a list shows of the document. It has no cookie's value.
-    pub summary: Summary,
-}
-
-/// A page of a list.
-#[derive(Clone, Debug, Default)]
-pub struct ListReply {
-    /// The sessions.
-    pub sessions: Vec<ListedSession>,
-    /// How many sessions the tenant has, over all pages. With a filter, how many of the examined sessions match.
-    pub total: u64,
-    /// Where this page ends, if there may be another one.
-    pub next: Option<Cursor>,
-}
-
 /// A change that a watch delivers.
 #[derive(Clone, Debug)]
 pub enum WatchEvent {
@@ -304,7 +245,8 @@ pub struct GatewayInfo {
     pub reachable: bool,
 }
 
-/// The replicated store, as the gateway sees it.
+/// The replicated store, as the gateway sees it. A method that takes the request's [`RunPermit`] releases it while it
+/// waits for another region.
 #[async_trait]
 pub trait Sessions: Send + Sync + 'static {
     /// The region of this node.
@@ -342,13 +284,21 @@ pub trait Sessions: Send + Sync + 'static {
     ///
     /// # Errors
     /// See [`Failure`].
-    async fn write(&self, request: WriteRequest) -> Result<WriteReply, Failure>;
+    async fn write(
+        &self,
+        request: WriteRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure>;
 
     /// Reads a session.
     ///
     /// # Errors
     /// See [`Failure`]; a read changes nothing, so never [`Failure::Unknown`].
-    async fn read(&self, request: ReadRequest) -> Result<ReadReply, Failure>;
+    async fn read(
+        &self,
+        request: ReadRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ReadReply, Failure>;
 
     /// The stored older versions of a session, the oldest first. The caller must have checked that the client may read
     /// the session.
@@ -470,7 +420,11 @@ pub trait Sessions: Send + Sync + 'static {
     ///
     /// # Errors
     /// See [`Failure`].
-    async fn list(&self, request: ListRequest) -> Result<ListReply, Failure>;
+    async fn list(
+        &self,
+        request: ListRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ListReply, Failure>;
 
     /// Delivers the changes of a session after the version `from`, or from now on with `None`. The stream ends when the
     /// session is deleted or the node stops.

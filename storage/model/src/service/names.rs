@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bincode::{Decode, Encode};
 
-use super::{Failure, ReadReply, ReadRequest, WriteReply, WriteRequest};
+use super::{Failure, ReadReply, ReadRequest, RunPermit, WriteReply, WriteRequest};
 use crate::id::{SessionId, SessionKey, TenantId, Version};
 use crate::name::SessionName;
 use crate::tenant::Policy;
@@ -67,13 +67,21 @@ pub trait NamedSessions: Send + Sync {
     ///
     /// # Errors
     /// See [`Failure`].
-    async fn write_named(&self, write: NamedWrite) -> Result<WriteReply, Failure>;
+    async fn write_named(
+        &self,
+        write: NamedWrite,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure>;
 
     /// Reads a session. Also returns its id.
     ///
     /// # Errors
     /// See [`Failure`].
-    async fn read_named(&self, read: NamedRead) -> Result<(SessionId, ReadReply), Failure>;
+    async fn read_named(
+        &self,
+        read: NamedRead,
+        permit: &dyn RunPermit,
+    ) -> Result<(SessionId, ReadReply), Failure>;
 
     /// The session that has a name. If none has it, the deleted session that had it last.
     ///

@@ -1,16 +1,14 @@
 //! Run permits. A request that waits for another region releases its permit meanwhile, so that others can run.
 //!
-//! The gateway limits how many requests run at a time ([`with_permit`]). Only the store knows when one of them waits
-//! for another region ([`release_while_waiting`]). This module connects the two without either knowing the other.
+//! The gateway limits how many requests run at a time. Only the store knows where a session lives, so the gateway passes
+//! a request's permit to it, as an argument of each read and write.
 
-use std::cell::RefCell;
 use std::fmt;
-use std::future::poll_fn;
-use std::mem::swap;
 use std::pin::pin;
-use std::sync::Arc;
 
-/// A request's permit to run on its node.
+use futures::FutureExt as _;
+
+/// A request's permit to run on its node. Calls of `release` and `resume` come in pairs, which may overlap.
 pub trait RunPermit: Send + Sync {
     /// Releases the permit, because the request waits.
     fn release(&self);
@@ -18,109 +16,86 @@ pub trait RunPermit: Send + Sync {
     fn resume(&self);
 }
 
-type Current = Option<Arc<dyn RunPermit>>;
+/// Stands for the permit where work has none: background work, streams, and requests of other nodes.
+#[derive(Clone, Copy, Debug)]
+pub struct NoPermit;
 
-thread_local! {
-    /// The permit of the request that this thread is polling.
-    static CURRENT: RefCell<Current> = const { RefCell::new(None) };
-}
-
-/// Runs a request with this permit. If the caller has pinned `work`, it is not moved.
-pub async fn with_permit<T>(turn: Arc<dyn RunPermit>, work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
-    let mut turn = Some(turn);
-    poll_fn(|context| {
-        let _polled = Polled::new(&mut turn);
-        work.as_mut().poll(context)
-    })
-    .await
-}
-
-/// Makes a request's permit the thread's current one while the request is polled.
-struct Polled<'a>(&'a mut Current);
-
-impl<'a> Polled<'a> {
-    fn new(turn: &'a mut Current) -> Self {
-        CURRENT.with_borrow_mut(|current| swap(current, turn));
-        Self(turn)
-    }
-}
-
-impl Drop for Polled<'_> {
-    fn drop(&mut self) {
-        CURRENT.with_borrow_mut(|current| swap(current, self.0));
-    }
+impl RunPermit for NoPermit {
+    fn release(&self) {}
+    fn resume(&self) {}
 }
 
 /// A released permit. Dropping this marks the request as running again.
 #[must_use]
-pub struct ReleasedPermit(Current);
+pub struct Released<'a>(&'a dyn RunPermit);
 
-impl fmt::Debug for ReleasedPermit {
+impl<'a> Released<'a> {
+    /// Releases a permit.
+    pub fn new(permit: &'a dyn RunPermit) -> Self {
+        permit.release();
+        Self(permit)
+    }
+}
+
+impl fmt::Debug for Released<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Left")
+        f.write_str("Released")
     }
 }
 
-impl Drop for ReleasedPermit {
+impl Drop for Released<'_> {
     fn drop(&mut self) {
-        if let Some(turn) = &self.0 {
-            turn.resume();
-        }
+        self.0.resume();
     }
 }
 
-/// Releases the permit of the request that is being polled, if it has one.
-pub fn release_while_waiting() -> ReleasedPermit {
-    let turn = CURRENT.with_borrow(Clone::clone);
-    if let Some(turn) = &turn {
-        turn.release();
+/// Waits for something. Unless it is ready at once, the permit is released meanwhile.
+pub async fn wait_released<T>(permit: &dyn RunPermit, wait: impl Future<Output = T>) -> T {
+    let mut wait = pin!(wait);
+    if let Some(ready) = wait.as_mut().now_or_never() {
+        return ready;
     }
-    ReleasedPermit(turn)
+    let _released = Released::new(permit);
+    wait.await
 }
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-    use std::sync::atomic::{AtomicI32, Ordering};
-
-    use futures::FutureExt as _;
-    use futures::future::join;
+    use std::future::{pending, ready};
+    use std::sync::atomic::{AtomicU32, Ordering};
 
     use super::*;
 
     #[derive(Default)]
-    struct Count(AtomicI32);
+    struct Counts {
+        released: AtomicU32,
+        resumed: AtomicU32,
+    }
 
-    impl RunPermit for Count {
+    impl RunPermit for Counts {
         fn release(&self) {
-            self.0.fetch_add(1, Ordering::Relaxed);
+            self.released.fetch_add(1, Ordering::Relaxed);
         }
 
         fn resume(&self) {
-            self.0.fetch_sub(1, Ordering::Relaxed);
+            self.resumed.fetch_add(1, Ordering::Relaxed);
         }
     }
 
     #[test]
-    fn a_waiting_request_releases_its_own_permit() {
-        let (one, other) = (Arc::new(Count::default()), Arc::new(Count::default()));
-        let left = |turn: &Count| turn.0.load(Ordering::Relaxed);
-        let waits = with_permit(Arc::<Count>::clone(&one), async {
-            let _left = release_while_waiting();
-            std::future::pending::<()>().await;
-        });
-        let works = with_permit(Arc::<Count>::clone(&other), ready(()));
-        let mut both = Box::pin(join(waits, works));
-        assert!(both.as_mut().now_or_never().is_none());
-        assert_eq!((left(&one), left(&other)), (1, 0));
-        drop(release_while_waiting());
+    fn a_permit_is_released_only_during_a_wait() {
+        let permit = Counts::default();
+        let counts = || [&permit.released, &permit.resumed].map(|it| it.load(Ordering::Relaxed));
+        assert_eq!(wait_released(&permit, ready(7)).now_or_never(), Some(7));
+        assert_eq!(counts(), [0, 0]);
+        let mut waits = Box::pin(wait_released(&permit, pending::<()>()));
+        assert!(waits.as_mut().now_or_never().is_none());
+        assert_eq!(counts(), [1, 0]);
+        drop(waits);
         assert_eq!(
-            (left(&one), left(&other)),
-            (1, 0),
-            "there is no permit to release"
+            counts(),
+            [1, 1],
+            "a cancelled request gives its permit back"
         );
-        drop(both);
-        assert_eq!(left(&one), 0);
     }
 }

@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use futures::future::join;
 use model::codec::Blob;
 use model::id::{RegionId, SessionId};
-use model::service::{Sessions as _, WatchEvent, WatchStream, WriteOp};
+use model::service::{NoPermit, Sessions as _, WatchEvent, WatchStream, WriteOp};
 use model::tenant::ReplicationSettings;
 use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor};
 use tokio::time::timeout;
@@ -98,7 +98,7 @@ async fn lists_show_what_is_acknowledged_and_older_versions_wait_for_it() {
     users.regions.cut(EU, US);
     users.regions.cut(EU, AP);
     let create = users.request(new, WriteOp::Create(Blob::default()));
-    let lost = join(users.write(EU, ids[0], 2), service.write(create));
+    let lost = join(users.write(EU, ids[0], 2), service.write(create, &NoPermit));
     let looks = async {
         until("both writes are applied", async || {
             let name = users.local_name(EU, ids[0]).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::codec::Blob;
 use model::document::format_date;
-use model::service::{Consistency, Failure, Refused, Sessions as _, WriteOp};
+use model::service::{Consistency, Failure, NoPermit, Refused, Sessions as _, WriteOp};
 use model::tenant::replication::{FailoverMode, ReplicationMode};
 use model::time::Clock as _;
 
@@ -20,7 +20,12 @@ async fn a_copy_is_not_shown_once_its_session_has_expired() {
     let date = format_date(expires);
     let text = format!(r#"{{"name": "brief", "timestamps": {{"expires": "{date}"}}}}"#);
     let write = users.request(ids[0], WriteOp::Patch(Blob(text.into())));
-    users.regions.service(EU).write(write).await.unwrap();
+    users
+        .regions
+        .service(EU)
+        .write(write, &NoPermit)
+        .await
+        .unwrap();
     users.until_copied(US, ids[0], "brief").await;
     let is_over = |read: &Result<String, Failure>| {
         let refused = matches!(read, Err(Failure::Refused(Refused::Expired { .. })));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::id::{RegionId, SessionId};
-use model::service::{ListReply, ListRequest, Sessions as _, WriteOp};
+use model::service::{ListReply, ListRequest, NoPermit, Sessions as _, WriteOp};
 use model::tenant::replication::{FailoverMode, ReplicationMode};
 
 use super::{Clients, REQUEST, document_named, replication, until_passed};
@@ -26,7 +26,11 @@ impl Clients {
             timeout: REQUEST,
         };
         change(&mut request);
-        self.regions.service(from).list(request).await.unwrap()
+        self.regions
+            .service(from)
+            .list(request, &NoPermit)
+            .await
+            .unwrap()
     }
 
     /// The ids of all sessions, read in pages of this size.
@@ -71,7 +75,12 @@ async fn with_sessions(
     for (number, id) in ids.iter().enumerate() {
         let name = if number % 2 == 0 { "even" } else { "odd" };
         let request = users.request(*id, WriteOp::Patch(document_named(name)));
-        users.regions.service(EU).write(request).await.unwrap();
+        users
+            .regions
+            .service(EU)
+            .write(request, &NoPermit)
+            .await
+            .unwrap();
     }
     (users, ids)
 }

@@ -10,6 +10,7 @@
 //! | `operator.rs` | a region is evacuated, filled again, and declared lost |
 //! | `moves.rs` | sessions with copies move |
 //! | `names.rs` | sessions by name |
+//! | `permits.rs` | requests release their run permits while they wait for other regions |
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
@@ -26,6 +27,7 @@ mod master_keys;
 mod moves;
 mod names;
 mod operator;
+mod permits;
 mod quorum;
 mod reads;
 mod successor;
@@ -38,7 +40,7 @@ use model::id::{RegionId, RequestId, SessionId, Slot, TenantId};
 use model::meta::TenantChange;
 use model::placement::{region_for_idempotency_key, slot_for_idempotency_key};
 use model::service::{
-    Consistency, Failure, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteRequest,
+    Consistency, Failure, NoPermit, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteRequest,
 };
 use model::shard::IdempotencyTag;
 use model::status::{RegionAction, RegionRequest};
@@ -169,17 +171,12 @@ impl Clients {
     /// Sets a session's name to a number, through the gateway of a region.
     async fn write(&self, from: RegionId, session: SessionId, number: u64) -> Result<(), Failure> {
         let request = self.request(session, WriteOp::Patch(document_named(&number.to_string())));
-        let written = self.regions.service(from).write(request).await;
+        let written = self.regions.service(from).write(request, &NoPermit).await;
         written.map(drop)
     }
 
-    async fn read(
-        &self,
-        from: RegionId,
-        session: SessionId,
-        consistency: Consistency,
-    ) -> Result<String, Failure> {
-        let request = ReadRequest {
+    fn read_request(&self, session: SessionId, consistency: Consistency) -> ReadRequest {
+        ReadRequest {
             tenant: self.tenant,
             session,
             consistency,
@@ -188,8 +185,17 @@ impl Clients {
             timeout: REQUEST,
             tag: None,
             revision: None,
-        };
-        match self.regions.service(from).read(request).await? {
+        }
+    }
+
+    async fn read(
+        &self,
+        from: RegionId,
+        session: SessionId,
+        consistency: Consistency,
+    ) -> Result<String, Failure> {
+        let request = self.read_request(session, consistency);
+        match self.regions.service(from).read(request, &NoPermit).await? {
             ReadReply::Found { stored, .. } => Ok(stored.sections.summary().name.clone()),
             ReadReply::Unchanged { .. } => panic!("no version was known"),
         }
@@ -240,7 +246,7 @@ impl Clients {
     async fn create(&self, from: RegionId) -> SessionId {
         let id = self.id(from, None).await;
         let request = self.request(id, WriteOp::Create(Blob::default()));
-        let made = self.regions.service(from).write(request).await;
+        let made = self.regions.service(from).write(request, &NoPermit).await;
         made.unwrap().session
     }
 
@@ -259,7 +265,12 @@ impl Clients {
                 idempotency: Some(tag),
                 ..self.request(id, WriteOp::Create(document_named(word)))
             };
-            let reply = self.regions.service(from).write(request).await.unwrap();
+            let reply = self
+                .regions
+                .service(from)
+                .write(request, &NoPermit)
+                .await
+                .unwrap();
             let name = match reply.stored {
                 Some(stored) => Some(stored.sections.summary().name.clone()),
                 // The session lives in another region by now: the gateway reads it there.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use model::id::{RegionId, SessionId};
 use model::meta::TenantChange;
-use model::service::{Failure, Sessions as _, WriteOp};
+use model::service::{Failure, NoPermit, Sessions as _, WriteOp};
 use model::state::Key;
 use model::tenant::replication::{FailoverMode, ReplicationMode};
 use model::tenant::service::Tenancy as _;
@@ -162,7 +162,12 @@ async fn a_region_that_was_away_learns_of_an_erasure_that_followed_a_deletion() 
     users.regions.kill(AP);
     for id in &ids {
         let request = users.request(*id, WriteOp::Delete);
-        users.regions.service(US).write(request).await.unwrap();
+        users
+            .regions
+            .service(US)
+            .write(request, &NoPermit)
+            .await
+            .unwrap();
     }
     // Deletions are sent to the other regions every half second.
     until_passed(Duration::from_millis(600)).await;
@@ -198,7 +203,12 @@ async fn a_write_whose_answer_was_lost_is_not_refused_after_its_session_has_move
         users.regions.cut(US, AP);
         users.relocate(session, [EU, US, AP]).await;
         let deletion = users.request(session, WriteOp::Delete);
-        users.regions.service(US).write(deletion).await.unwrap();
+        users
+            .regions
+            .service(US)
+            .write(deletion, &NoPermit)
+            .await
+            .unwrap();
         until_passed(Duration::from_secs(2)).await;
         users.regions.heal(EU, AP);
         users.regions.heal(US, AP);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use model::service::{NamedSessions as _, NamedWrite, WriteReply};
+use model::service::{NamedSessions as _, NamedWrite, NoPermit, WriteReply};
 
 use super::*;
 use crate::testing::{AP, US};
@@ -18,12 +18,19 @@ impl Clients {
             if_match: Vec::new(),
             only: None,
         };
-        self.regions.service(from).write_named(write).await
+        self.regions
+            .service(from)
+            .write_named(write, &NoPermit)
+            .await
     }
 
     async fn delete(&self, from: RegionId, session: SessionId) {
         let request = self.request(session, WriteOp::Delete);
-        self.regions.service(from).write(request).await.unwrap();
+        self.regions
+            .service(from)
+            .write(request, &NoPermit)
+            .await
+            .unwrap();
     }
 
     async fn until_saved(&self, from: RegionId, name: &str) -> SessionId {

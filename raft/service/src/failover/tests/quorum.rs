@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use model::codec::Blob;
 use model::id::{RegionId, TenantId};
-use model::service::{Failure, Sessions as _, WriteOp, WriteRequest};
+use model::service::{Failure, NoPermit, Sessions as _, WriteOp, WriteRequest};
 use model::status::RegionAction;
 use model::tenant::replication::{FailoverMode, ReplicationMode};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -31,7 +31,12 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
             tenant: own,
             ..users.request(plain, WriteOp::Create(Blob::default()))
         };
-        users.regions.service(region).write(request).await.unwrap();
+        users
+            .regions
+            .service(region)
+            .write(request, &NoPermit)
+            .await
+            .unwrap();
         pairs.push((region, plain, users.create(region).await));
     }
     let cut = Instant::now();
@@ -48,7 +53,11 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
                 tenant: own,
                 ..users.request(*plain, WriteOp::Patch(document_named("x")))
             };
-            let written = users.regions.service(*region).write(request).await;
+            let written = users
+                .regions
+                .service(*region)
+                .write(request, &NoPermit)
+                .await;
             assert!(written.is_ok(), "no other region may write it: {written:?}");
             let began = cut.elapsed();
             let end = users.write(*region, *leased, 1).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::codec::Blob;
 use model::document::format_date;
-use model::service::{Consistency, Sessions as _, WriteOp};
+use model::service::{Consistency, NoPermit, Sessions as _, WriteOp};
 use model::state::{Key, StateWrite as _};
 use model::tenant::replication::{FailoverMode, ReplicationMode};
 use model::time::Clock as _;
@@ -51,7 +51,12 @@ async fn a_copy_expires_also_while_its_region_is_silent() {
     let date = format_date(expires);
     let text = format!(r#"{{"name": "brief", "timestamps": {{"expires": "{date}"}}}}"#);
     let write = users.request(ids[0], WriteOp::Patch(Blob(text.into())));
-    users.regions.service(EU).write(write).await.unwrap();
+    users
+        .regions
+        .service(EU)
+        .write(write, &NoPermit)
+        .await
+        .unwrap();
     users.until_copied(US, ids[0], "brief").await;
     users.regions.kill(EU);
     assert_eq!(users.local_name(US, ids[0]).await.as_deref(), Some("brief"));

@@ -1,0 +1,45 @@
+//! When a client's request releases its run permit ([`RunPermit`]).
+//!
+//! | the request waits for | its permit is released |
+//! |---|---|
+//! | a node of another region, or the successor of a `geo-sync` tenant | at once |
+//! | room for a large document, or the transfer of one | at once |
+//! | anything else, in a cluster with several regions | after [`USUAL_TIME`] |
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use model::id::GroupId;
+use model::service::{Released, RunPermit};
+use tokio::time::timeout;
+
+use crate::local_node::LocalNode;
+
+/// A request usually ends within this time, unless something on its way waits for another region.
+const USUAL_TIME: Duration = Duration::from_millis(50);
+
+/// Releases the permit if the group is in another region.
+pub(crate) fn release_if_far<'a>(
+    node: &LocalNode,
+    group: GroupId,
+    permit: &'a dyn RunPermit,
+) -> Option<Released<'a>> {
+    let is_far = matches!(group, GroupId::Shard(region, _) if region != node.region);
+    is_far.then(|| Released::new(permit))
+}
+
+/// Carries out a request. With several regions, its permit is released after [`USUAL_TIME`].
+pub(crate) async fn release_when_slow<T>(
+    node: &LocalNode,
+    permit: &dyn RunPermit,
+    mut request: Pin<&mut impl Future<Output = T>>,
+) -> T {
+    if !node.has_other_regions() {
+        return request.await;
+    }
+    if let Ok(answer) = timeout(USUAL_TIME, request.as_mut()).await {
+        return answer;
+    }
+    let _released = Released::new(permit);
+    request.await
+}
