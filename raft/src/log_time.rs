@@ -43,12 +43,32 @@ pub(crate) struct NodeClocks {
     /// The last time that each other node's clock showed, and when. The offset from this node's clock would be wrong if
     /// this clock jumped between two probes.
     samples: Mutex<BTreeMap<NodeId, (UnixMillis, Instant)>>,
+    /// The newest log time of any group on this node.
+    newest_log_time: Mutex<UnixMillis>,
 }
 
 impl NodeClocks {
     pub(crate) fn new(me: NodeId, clock: Arc<dyn Clock>) -> Self {
-        let samples = Mutex::default();
-        Self { me, clock, samples }
+        Self {
+            me,
+            clock,
+            samples: Mutex::default(),
+            newest_log_time: Mutex::default(),
+        }
+    }
+
+    /// Records the newest log time of the groups on this node.
+    pub(crate) fn record_log_time(&self, newest: UnixMillis) {
+        *self.newest_log_time.lock() = newest;
+    }
+
+    /// The time from which a leader without a trusted median continues: its group's last log time. A group that has
+    /// none yet takes that of the node's other groups, or it would date its first sessions to 1970.
+    pub(crate) fn continue_from(&self, last: UnixMillis) -> UnixMillis {
+        if last == UnixMillis::default() {
+            return *self.newest_log_time.lock();
+        }
+        last
     }
 
     /// This node's wall clock.

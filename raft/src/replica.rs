@@ -213,7 +213,9 @@ impl Replica {
         let before = self.role();
         if ready && !before.is_ready_leader {
             let median = self.parts.clocks.trusted_median(&self.voters());
-            self.time.start(self.parts.progress.log_time(), median);
+            let last = self.parts.progress.log_time();
+            let last = median.map_or_else(|| self.parts.clocks.continue_from(last), |_| last);
+            self.time.start(last, median);
             self.offered.store(false, Ordering::Release);
             tracing::info!(group = %self.parts.group, "this node leads");
         }

@@ -79,6 +79,7 @@ macro_rules! found {
 }
 
 found! {
+    a_session_created_in_1970_by_a_leader_without_a_median: 1175;
     a_machine_that_was_replaced_answers_clients: 428;
     a_wiped_disk_comes_back_under_its_id: 60 203 214 394;
     log_time_starts_from_the_clock_of_an_isolated_leader: 88 153 228 236 258 270;

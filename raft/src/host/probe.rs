@@ -173,17 +173,17 @@ pub(crate) async fn run(inner: Arc<Inner>) {
     }
 }
 
-/// Sets the clock that requests are stamped with, if there is one.
+/// Records the newest log time, and sets the clock that requests are stamped with, if there is one.
 pub(crate) fn sync_clock(inner: &Inner) {
-    let Some(time) = inner.cluster_clock.get() else {
-        return;
-    };
     let opened = inner.open_replicas();
     let known = opened
         .iter()
         .map(|opened| opened.replica.parts.progress.log_time());
-    let agreed = inner.clocks.trusted_median(&all_nodes(inner));
-    time.set(agreed, known.max().unwrap_or_default());
+    let newest = known.max().unwrap_or_default();
+    inner.clocks.record_log_time(newest);
+    if let Some(time) = inner.cluster_clock.get() {
+        time.set(inner.clocks.trusted_median(&all_nodes(inner)), newest);
+    }
 }
 
 async fn raise(inner: Arc<Inner>) {
