@@ -319,7 +319,8 @@ impl Admin {
         let (parts, body) = request.into_parts();
         let reads = matches!(parts.method, Method::GET | Method::HEAD);
         if !reads && parts.headers.contains_key(header::ORIGIN) {
-            return refused(Code::Forbidden, None);
+            let why = "The admin listener takes no changes from web pages: send no Origin header";
+            return refused(ApiError::new(Code::Forbidden, why), None);
         }
         let for_operator = route.is_for_operator();
         if for_operator && !self.app.auth.is_operator(&parts.headers) {

@@ -24,7 +24,7 @@ use crate::admit::rate_limit::RateLimiter;
 use crate::admit::spending_cap::SpendingCaps;
 use crate::auth::{Authenticator, Identity};
 use crate::config::{LimitsConfig, Secrets};
-use crate::error::ApiError;
+use crate::error::{ApiError, Code};
 use crate::export::Signer;
 use crate::limits::{Admission, ConnectionLimit};
 use crate::log_limit::LogLimit;
@@ -116,6 +116,22 @@ impl App {
     /// Whether the cluster has more than one region.
     pub(crate) fn has_several_regions(&self) -> bool {
         self.sessions.regions().len() > 1
+    }
+
+    /// Adds facts to an error that its source does not have: the end of the month, the tag of the caller's key, and
+    /// those of the tenant's regions that are away.
+    pub(crate) fn explain(&self, caller: &Identity, error: ApiError) -> ApiError {
+        let access = &caller.access;
+        match (error.code(), &access.tag) {
+            (Code::SpendingCap, _) => error.until_end_of_month(self.clock.now()),
+            (Code::OutOfScope, Some(tag)) => error.with_key_tag(tag),
+            (Code::Unavailable | Code::RegionLease, _) => {
+                let residency = access.residency.as_ref();
+                let has_data = |region| residency.is_none_or(|it| it.may_have_data(region));
+                error.with_outages(self.sessions.outages(&has_data))
+            }
+            _ => error,
+        }
     }
 
     /// The id of the session at an address. See [`Address::resolve`].

@@ -5,6 +5,7 @@
 //! - Keys are looked up by their hashes. Those in the configuration are compared in constant time.
 //! - Keys are held in secret types. No log, metric or error text contains one.
 //! - A request is authenticated before its body is read.
+//! - A 401 says why a key has ended only to a caller that presented the key's full text.
 //!
 //! A key that this node does not have is looked up in the region that its text names. If a request has several
 //! credentials, any valid one is enough. They are tried in this order: path, `X-API-Key`, `Authorization`. Only the
@@ -142,8 +143,17 @@ impl Identity {
         let checked = self.credential.check_maker(tenancy, self.tenant).await;
         checked.map_err(|code| match code {
             Code::AuthStale => stale(),
-            _ => unauthorized(),
+            _ => with_challenge(ApiError::creator_ended()),
         })
+    }
+
+    /// The error that ends the caller's stream after [`Credential::recheck`] has failed with `code`.
+    pub(crate) fn stream_error(&self, tenancy: &dyn Tenancy, code: Code) -> ApiError {
+        let end = match (code, &self.credential) {
+            (Code::Unauthorized, Credential::Key { hash, .. }) => tenancy.key_end(hash),
+            _ => None,
+        };
+        end.map_or_else(|| code.into(), ApiError::key_ended)
     }
 
     /// Checks that the caller's role grants a permission.
@@ -159,7 +169,7 @@ impl Identity {
         if self.access.role >= least {
             Ok(())
         } else {
-            Err(Code::Forbidden.into())
+            Err(ApiError::missing_role(&self.access, least))
         }
     }
 }
@@ -261,7 +271,7 @@ impl Authenticator {
             named = named
                 .take()
                 .or_else(|| Some((region_of(key)?, Zeroizing::new(key.to_vec()))));
-            None
+            None::<()>
         });
         let (region, key) = named.ok_or_else(unauthorized)?;
         let hash = KeyHash::of(&key);
@@ -316,11 +326,11 @@ impl Authenticator {
 }
 
 /// Returns the result for the first accepted credential, in the order path, `X-API-Key`, `Authorization`.
-fn first_accepted(
+fn first_accepted<T>(
     path_key: Option<&SecretString>,
     headers: &HeaderMap,
-    authenticate_key: &mut impl FnMut(&[u8]) -> Option<Identity>,
-) -> Option<Identity> {
+    authenticate_key: &mut impl FnMut(&[u8]) -> Option<T>,
+) -> Option<T> {
     let in_path = path_key.map(|key| key.expose_secret().as_bytes());
     let found = in_path.and_then(&mut *authenticate_key);
     let found = found.or_else(|| {
@@ -340,8 +350,27 @@ fn stale() -> ApiError {
 
 /// The error for a request without a valid key.
 pub(crate) fn unauthorized() -> ApiError {
+    with_challenge(Code::Unauthorized.into())
+}
+
+/// Replaces a general 401 by the reason why one of the request's keys has ended, if this node knows one.
+pub(crate) fn explain_ended_key(
+    tenancy: &dyn Tenancy,
+    path_key: Option<&SecretString>,
+    headers: &HeaderMap,
+    error: ApiError,
+) -> ApiError {
+    if error.code() != Code::Unauthorized {
+        return error;
+    }
+    let mut end_of = |key: &[u8]| tenancy.key_end(&KeyHash::of(key));
+    let end = first_accepted(path_key, headers, &mut end_of);
+    end.map_or(error, |end| with_challenge(ApiError::key_ended(end)))
+}
+
+fn with_challenge(error: ApiError) -> ApiError {
     let challenge = HeaderValue::from_static("Bearer realm=\"psp\"");
-    ApiError::from(Code::Unauthorized).header(header::WWW_AUTHENTICATE, challenge)
+    error.header(header::WWW_AUTHENTICATE, challenge)
 }
 
 /// Splits a value of `Authorization` into scheme and credential.
@@ -353,10 +382,10 @@ fn scheme_and_credential(value: &HeaderValue) -> Option<(&[u8], &[u8])> {
 }
 
 /// Tries the credentials in a value of `Authorization`. With `Basic`, the key may be the user name or the password.
-fn authorized(
+fn authorized<T>(
     value: &HeaderValue,
-    authenticate_key: &mut impl FnMut(&[u8]) -> Option<Identity>,
-) -> Option<Identity> {
+    authenticate_key: &mut impl FnMut(&[u8]) -> Option<T>,
+) -> Option<T> {
     let (scheme, credential) = scheme_and_credential(value)?;
     if scheme.eq_ignore_ascii_case(b"bearer") {
         return authenticate_key(credential);

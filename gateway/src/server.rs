@@ -28,7 +28,7 @@ use tokio::time::Instant;
 
 use crate::admit::{Admitted, RateLimitStatus};
 use crate::app::App;
-use crate::auth::Identity;
+use crate::auth::{Identity, explain_ended_key};
 use crate::call::Call;
 use crate::config::LimitsConfig;
 use crate::cors;
@@ -128,10 +128,11 @@ impl Server {
         matched: &Matched<'_>,
     ) -> Result<Response, ApiError> {
         if let Some((from, rate)) = self.from.zip(self.app.limits.requests_per_address) {
-            let rate = (rate.get(), rate.get());
+            let rate = rate.get();
             self.app
                 .address_rates
-                .take(from, rate.0, rate.1, Code::AddressLimit)?;
+                .take(from, rate, rate)
+                .map_err(|status| status.refuse(ApiError::address_limit(rate)))?;
         }
         check_head(&request, &self.app.limits)?;
         if request.method() == Method::OPTIONS {
@@ -180,6 +181,7 @@ impl Server {
             taken.refund_on_drop = failed;
             taken.rate
         });
+        let outcome = outcome.map_err(|error| self.app.explain(&identity, error));
         with_rate_headers(outcome, rate)
     }
 }
@@ -195,7 +197,8 @@ async fn admit(
     let caller = match app.auth.authenticate(tenancy, key, headers) {
         Err(error) if error.code() == Code::Unauthorized => {
             let remote = app.auth.authenticate_remote(tenancy, key, headers);
-            remote.await?
+            let explain = |error| explain_ended_key(tenancy, key, headers, error);
+            remote.await.map_err(explain)?
         }
         known => known?,
     };
@@ -211,7 +214,8 @@ async fn admit(
             app.call_counts
                 .record(&caller, &parts.method, false, app.clock.now());
         }
-    })?;
+    });
+    let admitted = admitted.map_err(|error| app.explain(&caller, error))?;
     Ok((caller, admitted))
 }
 

@@ -107,7 +107,8 @@ impl DailyLimits {
         loop {
             let now = ledger.clock.now();
             let today = Day::of(now);
-            let reset = today.next().start().since(now);
+            let midnight = today.next().start();
+            let reset = midnight.since(now);
             let (answered, ask) = match self.try_take(tenant, today, limit, reset) {
                 TakeResult::Taken(day, rate) => {
                     return Ok(DailyCall {
@@ -118,7 +119,9 @@ impl DailyLimits {
                         day,
                     });
                 }
-                TakeResult::Refused(rate) => return Err(rate.error(Code::DailyLimit)),
+                TakeResult::Refused(rate) => {
+                    return Err(rate.refuse(ApiError::daily_limit(limit, midnight)));
+                }
                 TakeResult::Failed(failure) => return Err(as_not_carried_out(failure.into())),
                 TakeResult::Wait(answered, ask) => (answered, ask),
             };

@@ -66,10 +66,10 @@ impl RateLimitStatus {
         u64::try_from(millis).unwrap_or(u64::MAX)
     }
 
-    /// The error for a call above the limit.
-    fn error(self, code: Code) -> ApiError {
-        let error = ApiError::retry(code, self.reset);
+    /// Adds `Retry-After` and the `RateLimit-*` headers to the error for a call above the limit.
+    pub(crate) fn refuse(self, error: ApiError) -> ApiError {
         error
+            .retry_after(self.reset)
             .header(LIMIT, HeaderValue::from(self.limit))
             .header(REMAINING, HeaderValue::from(0))
             .header(RESET, HeaderValue::from(self.seconds()))
@@ -143,18 +143,21 @@ impl CallLimits {
     pub(crate) fn check_rate(&self, caller: &Identity) -> Result<(), ApiError> {
         if let Some(rate) = caller.access.calls_per_second {
             let key = (caller.tenant, caller.access.key);
-            self.key_rates.take(key, rate, rate, Code::KeyLimit)?;
+            let taken = self.key_rates.take(key, rate, rate);
+            taken.map_err(|status| status.refuse(ApiError::key_limit(rate)))?;
         }
         let limits = caller.access.limits;
-        let rate = (limits.calls_per_second, limits.burst);
         self.tenant_rates
-            .take(caller.tenant, rate.0, rate.1, Code::BurstLimit)
+            .take(caller.tenant, limits.calls_per_second, limits.burst)
+            .map_err(|status| status.refuse(ApiError::burst_limit(&limits)))
     }
 
     /// Applies the rate limit of a tenant's audited changes to one change.
     pub(crate) fn check_change_rate(&self, tenant: TenantId) -> Result<(), ApiError> {
+        let (rate, burst) = CHANGE_RATE;
         self.change_rates
-            .take(tenant, CHANGE_RATE.0, CHANGE_RATE.1, Code::BurstLimit)
+            .take(tenant, rate, burst)
+            .map_err(|status| status.refuse(ApiError::change_limit(rate, burst)))
     }
 
     /// Takes one call from the day of a tenant with this daily limit.
@@ -194,9 +197,9 @@ impl CallLimits {
                 return Err(refused);
             }
             let key = (caller.tenant, caller.access.key);
-            let own =
-                self.control_rates
-                    .take(key, CONTROL_CALLS.0, CONTROL_CALLS.1, refused.code());
+            let own = self
+                .control_rates
+                .take(key, CONTROL_CALLS.0, CONTROL_CALLS.1);
             own.map_err(|_used_up| refused)?;
             Ok(Admitted {
                 daily_call: None,

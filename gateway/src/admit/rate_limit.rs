@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::RateLimitStatus;
-use crate::error::{ApiError, Code};
 
 /// Most stored buckets. When there are so many, the full ones are dropped, at most once in each `SWEEP_INTERVAL`.
 const MAX_BUCKETS: usize = 65_536;
@@ -37,14 +36,8 @@ impl<W> Default for RateLimiter<W> {
 
 impl<W: Copy + Eq + Hash> RateLimiter<W> {
     /// Takes one call out of the caller's bucket, which holds `burst` calls and refills by `rate` calls a second. If
-    /// the bucket is empty, the call is refused with `code`. With a `burst` of `u32::MAX` there is no limit.
-    pub(crate) fn take(
-        &self,
-        caller: W,
-        rate: u32,
-        burst: u32,
-        code: Code,
-    ) -> Result<(), ApiError> {
+    /// the bucket is empty, the error is the state of the limit. With a `burst` of `u32::MAX` there is no limit.
+    pub(crate) fn take(&self, caller: W, rate: u32, burst: u32) -> Result<(), RateLimitStatus> {
         if burst == u32::MAX {
             return Ok(());
         }
@@ -68,12 +61,11 @@ impl<W: Copy + Eq + Hash> RateLimiter<W> {
             *at = then;
             return Ok(());
         }
-        let rate = RateLimitStatus {
+        Err(RateLimitStatus {
             limit: burst,
             remaining: 0,
             reset: over,
-        };
-        Err(rate.error(code))
+        })
     }
 }
 
@@ -84,7 +76,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_number_of_buckets_is_limited() {
         let bursts = RateLimiter::default();
-        let take = |caller: usize| bursts.take(caller, 1, 1, Code::BurstLimit).is_ok();
+        let take = |caller: usize| bursts.take(caller, 1, 1).is_ok();
         assert!((0..MAX_BUCKETS + 10).all(take));
         assert!(!take(0), "a caller with a bucket is limited");
         assert!(take(MAX_BUCKETS + 5), "a caller without one is not");
@@ -97,7 +89,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_bucket_refills_over_time() {
         let bursts = RateLimiter::default();
-        let take = |caller: u32| bursts.take(caller, 10, 5, Code::BurstLimit).is_ok();
+        let take = |caller: u32| bursts.take(caller, 10, 5).is_ok();
         assert_eq!((0..7).filter(|_| take(1)).count(), 5);
         assert!(take(2), "another caller has its own bucket");
         tokio::time::advance(Duration::from_millis(200)).await;
@@ -105,10 +97,6 @@ mod tests {
         tokio::time::advance(Duration::from_secs(60)).await;
         assert_eq!((0..7).filter(|_| take(1)).count(), 5);
         let without = (u32::MAX, u32::MAX);
-        assert!((0..1000).all(|_| {
-            bursts
-                .take(3, without.0, without.1, Code::BurstLimit)
-                .is_ok()
-        }));
+        assert!((0..1000).all(|_| { bursts.take(3, without.0, without.1).is_ok() }));
     }
 }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::as_not_carried_out;
-use crate::error::{ApiError, Code};
+use crate::error::ApiError;
 use crate::tenancy;
 
 /// For how long a computed amount is used.
@@ -50,10 +50,7 @@ impl SpendingCaps {
         if spent < cap {
             return Ok(());
         }
-        let error = ApiError::from(Code::SpendingCap);
-        Err(error
-            .field("capMicroDollars", cap)
-            .field("spentMicroDollars", spent))
+        Err(ApiError::spending_cap(cap, spent))
     }
 
     /// The stored amount, if it is fresh. The first request that finds it too old gets `None` and computes it anew; the

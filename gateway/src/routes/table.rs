@@ -10,7 +10,7 @@ use super::{
     tenants, v1, watch,
 };
 use crate::auth::{Identity, Permission};
-use crate::error::{ApiError, Code};
+use crate::error::ApiError;
 
 /// The scope that a key must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +21,17 @@ pub enum Scope {
     Sessions,
     /// The whole tenant. A key for a tag does not have this scope either.
     Tenant,
+}
+
+impl Scope {
+    /// The name of the scope in errors.
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Session => "session",
+            Self::Sessions => "tag",
+            Self::Tenant => "tenant",
+        }
+    }
 }
 
 /// The permissions that a route needs.
@@ -50,21 +61,28 @@ impl RequiredPermissions {
     /// Checks that the caller may use the route. Its handler checks that the session in the path is in the key's scope.
     ///
     /// # Errors
-    /// [`Code::Forbidden`].
+    /// `forbidden`, with the role and the scope that the key lacks.
     pub(crate) fn check(self, caller: &Identity) -> Result<(), ApiError> {
         let Self::Key(access, reach) = self else {
             return Ok(());
         };
-        caller.permits(access)?;
+        let role = caller.permits(access);
         let reaches = match (&caller.access.session, &caller.access.tag) {
             (Some(_), _) => Scope::Session,
             (None, Some(_)) => Scope::Sessions,
             (None, None) => Scope::Tenant,
         };
-        if reaches < reach {
-            return Err(Code::Forbidden.into());
+        if reaches >= reach {
+            return role;
         }
-        Ok(())
+        let needed = match reach {
+            Scope::Tenant => "a key without `session` and `tag`",
+            Scope::Session | Scope::Sessions => "a key without `session`",
+        };
+        let error = ApiError::missing_scope(&caller.access, needed, role.err());
+        Err(error
+            .field("scope", reaches.name())
+            .field("requiredScope", reach.name()))
     }
 }
 

@@ -12,8 +12,8 @@ use model::document::{self, CleanReport, DocumentError, PreparedDocument};
 use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::service::{
     Consistency, Cursor, Failure, ListReply, ListRequest, ListedSession, ReadReply, ReadRequest,
-    Receipt, Refused, RunPermit, Sessions, StoredSession, Watch, WatchEvent, WriteOp, WriteReply,
-    WriteRequest,
+    Receipt, Refused, RegionOutages, RunPermit, Sessions, StoredSession, Watch, WatchEvent,
+    WriteOp, WriteReply, WriteRequest,
 };
 use model::time::{Clock, UnixMillis};
 use parking_lot::Mutex;
@@ -35,6 +35,8 @@ pub(crate) struct MemoryStore {
     changes: broadcast::Sender<(SessionId, WatchEvent)>,
     /// While this is set, calls wait until it notifies them.
     pub(crate) gate: Mutex<Option<Arc<Notify>>>,
+    /// The regions that the store reports as away.
+    pub(crate) outages: Mutex<RegionOutages>,
 }
 
 #[derive(Default)]
@@ -66,6 +68,7 @@ impl MemoryStore {
             state: Mutex::default(),
             changes,
             gate: Mutex::default(),
+            outages: Mutex::default(),
         }
     }
 
@@ -220,6 +223,10 @@ impl State {
 impl Sessions for MemoryStore {
     fn own_region(&self) -> RegionId {
         RegionId::new(0).expect("in range")
+    }
+
+    fn outages(&self, _among: &dyn Fn(RegionId) -> bool) -> RegionOutages {
+        self.outages.lock().clone()
     }
 
     async fn write(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use model::id::{GroupId, RegionId, SessionKey, TenantId};
 use model::meta::{MetaState, RegionState, tenants};
 use model::placement;
-use model::service::{GatewayInfo, Refused};
+use model::service::{GatewayInfo, Refused, RegionOutages};
 use model::shard::FeedPosition;
 use model::tenant::Residency;
 use parking_lot::{Mutex, RwLock};
@@ -102,6 +102,27 @@ impl Regions {
                 false => may.next().unwrap_or(self.node.region),
             }
         })
+    }
+
+    /// See [`model::service::Sessions::outages`].
+    pub(crate) fn outages(&self, among: &dyn Fn(RegionId) -> bool) -> RegionOutages {
+        let mut outages = RegionOutages::default();
+        let links = self.node.links().ok();
+        let Some(links) = links.filter(|links| links.directory.has_other_regions()) else {
+            return outages;
+        };
+        let nodes = links.directory.gateways();
+        let healthy = order(&nodes, self.node.region, false);
+        let storing = nodes.into_iter().filter(|node| !node.is_edge);
+        let names: BTreeMap<RegionId, String> = storing.map(|node| node.region).collect();
+        for (region, name) in names.into_iter().filter(|(region, _)| among(*region)) {
+            if self.is_lost(region) {
+                outages.lost.push(name);
+            } else if !healthy.contains(&region) {
+                outages.unreachable.push(name);
+            }
+        }
+        outages
     }
 
     /// Whether a region accepts sessions: it is neither lost nor being evacuated.

@@ -8,7 +8,8 @@ use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::placement;
 use model::service::{
     ConflictChoice, ConflictSummary, Failure, GatewayInfo, ListReply, ListRequest, NamedSessions,
-    ReadReply, ReadRequest, Receipt, RunPermit, Sessions, Watch, WriteReply, WriteRequest,
+    ReadReply, ReadRequest, Receipt, RegionOutages, RunPermit, Sessions, Watch, WriteReply,
+    WriteRequest,
 };
 use model::shard::Revision;
 use model::tenant::Policy;
@@ -37,6 +38,10 @@ impl Sessions for Service {
     fn successor(&self, region: RegionId, tenant: TenantId) -> Option<RegionId> {
         let successor = self.parts.core.successors.successor_of(region, tenant);
         successor.unwrap_or(Some(region))
+    }
+
+    fn outages(&self, among: &dyn Fn(RegionId) -> bool) -> RegionOutages {
+        self.parts.core.regions.outages(among)
     }
 
     fn gateways(&self) -> Vec<GatewayInfo> {

@@ -86,7 +86,10 @@ impl Feed {
         let change = tokio::select! {
             biased;
             () = self.app.draining.cancelled() => return None,
-            code = self.key_end.wait() => return Some(self.final_event(&code.into())),
+            code = self.key_end.wait() => {
+                let why = self.caller.stream_error(&*self.app.tenancy, code);
+                return Some(self.final_event(&why));
+            }
             change = changes.next() => change?,
             _ = self.heartbeat.tick() => return Some((Ok(Bytes::from_static(HEARTBEAT)), self)),
         };

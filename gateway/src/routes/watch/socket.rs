@@ -124,7 +124,7 @@ impl Watcher {
 
     /// Tells the client why its key is no longer valid, and ends the connection.
     async fn key_ended(&mut self, code: Code) -> Result<(), Closed> {
-        let why = ApiError::from(code);
+        let why = self.caller.stream_error(&*self.app.tenancy, code);
         drop(timeout(FINAL_SEND_TIMEOUT, self.refuse(&why, None)).await);
         Err(Closed(Some((close_code::POLICY, code.word()))))
     }
@@ -301,7 +301,7 @@ impl Watcher {
     }
 
     async fn refuse(&mut self, error: &ApiError, session: Option<SessionId>) -> Result<(), Closed> {
-        let mut members = error.members();
+        let mut members = self.app.explain(&self.caller, error.clone()).members();
         members.insert("type".to_owned(), "error".into());
         if let Some(session) = session {
             members.insert("sessionId".to_owned(), session.to_string().into());

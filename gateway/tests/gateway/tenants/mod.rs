@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `keys.rs` | roles, scopes and expiry of keys; the operator's key |
 //! | `limits.rs` | limits of sessions, calls and spending |
+//! | `refusals.rs` | refusals say which limit, key, role or region is the cause, and what to do |
 //! | `usage.rs` | exports and invoices |
 //! | `audit.rs` | audit logs |
 //! | `isolation.rs` | no route shows anything of another tenant |
@@ -14,6 +15,7 @@ mod audit;
 mod isolation;
 mod keys;
 mod limits;
+mod refusals;
 mod routes;
 mod streams;
 mod usage;

@@ -57,6 +57,7 @@ async fn open_streams_end_within_a_second_of_their_key() {
         let received = socket.receive().await;
         let expected = (&json!("error"), &json!("unauthorized"));
         assert_eq!((&received["type"], &received["code"]), expected, "{how}");
+        assert!(received["reason"].is_string(), "{how}: {received}");
         assert_eq!(socket.close_code().await, 1008, "{how}");
         read_until(&mut stream, &mut seen, "event: ended\ndata: {").await;
         read_until(&mut stream, &mut seen, "\"unauthorized\"").await;

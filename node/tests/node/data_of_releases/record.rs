@@ -1,6 +1,7 @@
 //! What a release answered to all requests that change nothing, and whether another release gives the same answers.
 //!
 //! A later release may answer more: a new member of an object is no difference. A missing or changed one is.
+//! Only the text of a 401 may change: earlier releases did not say why a key has ended.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -123,9 +124,13 @@ impl Record {
 fn compare(place: &str, before: &Value, now: &Value, found: &mut Vec<String>) {
     match (before, now) {
         (Value::Object(before), Value::Object(now)) => {
+            let is_unauthorized = before
+                .get("code")
+                .is_some_and(|code| code == "unauthorized");
             for (name, before) in before {
                 let place = format!("{place} .{name}");
                 match now.get(name) {
+                    Some(Value::String(_)) if is_unauthorized && name == "error" => {}
                     Some(now) => compare(&place, before, now, found),
                     None => found.push(format!("{place}: is gone, was {before}")),
                 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use model::id::{RegionId, TenantId};
 use model::meta::tenants;
 use model::tenant::service::{Access, KeyLookup};
-use model::tenant::{ApiKey, KeyHash, KeyId, Plans, Retention, Role};
+use model::tenant::{ApiKey, KeyEnd, KeyHash, KeyId, Plans, Retention, Role};
 use model::time::UnixMillis;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
@@ -204,6 +204,20 @@ impl Authenticator {
             return KeyLookup::Unknown;
         }
         KeyLookup::Known(access)
+    }
+
+    /// See [`model::tenant::service::Tenancy::key_end`]. A record that cannot be read gives no reason.
+    pub(super) fn key_end(&self, hash: &KeyHash) -> Option<KeyEnd> {
+        if self.identities.is_denied(hash) {
+            return Some(KeyEnd::Revoked);
+        }
+        let own = self.node.read_directory(|view| ApiKey::load(view, *hash));
+        let own = own.ok().flatten();
+        let mut records = own.into_iter().chain(self.remote_keys.record(hash));
+        records.find_map(|key| {
+            let tenant = self.node.read_meta(|view| tenants::load(view, key.tenant));
+            KeyEnd::of(&key, &tenant.ok()??, self.node.clock.now())
+        })
     }
 
     /// See [`model::tenant::service::Tenancy::own_retention`].

@@ -41,7 +41,7 @@ use model::shard::{
 };
 use model::tenant::analytics::SessionAnalytics;
 use model::tenant::service::{CallGrant, DayUsage, KeyLookup, NewKey, Propagation, Tenancy};
-use model::tenant::{ApiKey, KeyHash, KeyId, Plan, Plans, Retention, Tenant};
+use model::tenant::{ApiKey, KeyEnd, KeyHash, KeyId, Plan, Plans, Retention, Tenant};
 
 use crate::Service;
 use crate::error::TryError;
@@ -62,6 +62,10 @@ fn fail(error: TryError) -> Failure {
 impl Tenancy for Service {
     fn identify(&self, hash: &KeyHash) -> KeyLookup {
         self.parts.authenticator.identify(hash)
+    }
+
+    fn key_end(&self, hash: &KeyHash) -> Option<KeyEnd> {
+        self.parts.authenticator.key_end(hash)
     }
 
     fn own_retention(&self) -> Retention {

@@ -55,6 +55,8 @@ pub(crate) struct RemoteKeyCache {
     known: Mutex<HashMap<KeyHash, CachedKey>>,
     /// Keys that do not exist or were revoked, and when this node learned that.
     invalid: Mutex<HashMap<KeyHash, Instant>>,
+    /// The records of revoked and expired keys. They only explain a refusal, and never admit a request.
+    ended: Mutex<HashMap<KeyHash, ApiKey>>,
     /// The hashes of keys that were named by their ids. A hash never changes.
     hashes: Mutex<HashMap<(TenantId, KeyId), KeyHash>>,
     lookups: Semaphore,
@@ -65,6 +67,7 @@ impl Default for RemoteKeyCache {
         Self {
             known: Mutex::default(),
             invalid: Mutex::default(),
+            ended: Mutex::default(),
             hashes: Mutex::default(),
             lookups: Semaphore::new(MAX_LOOKUPS),
         }
@@ -120,6 +123,24 @@ impl RemoteKeyCache {
         }
         known.insert(hash, cached);
         Some(key)
+    }
+
+    /// The last record that another region sent of a key, valid or not.
+    pub(super) fn record(&self, hash: &KeyHash) -> Option<ApiKey> {
+        let known = self.known.lock().get(hash).map(|cached| cached.key.clone());
+        known.or_else(|| self.ended.lock().get(hash).cloned())
+    }
+
+    /// Keeps the record of a key that has ended. `None` drops it: the key is valid, or its region has purged it.
+    fn set_ended(&self, hash: KeyHash, key: Option<ApiKey>) {
+        let mut ended = self.ended.lock();
+        ended.remove(&hash);
+        if let Some(key) = key {
+            if ended.len() >= MAX_CACHED {
+                ended.clear();
+            }
+            ended.insert(hash, key);
+        }
     }
 
     fn hash_of(&self, key: (TenantId, KeyId)) -> Option<KeyHash> {
@@ -289,7 +310,11 @@ impl Authenticator {
         // A revoked record comes first: one region may have missed the revocation.
         keys.sort_by_key(|(_, key)| key.revoked.is_none());
         let key = keys.into_iter().map(|(_, key)| key).next();
-        let key = key.filter(|key| key.is_valid(self.node.clock.now()));
+        let (key, ended) = match key {
+            Some(key) if key.is_valid(self.node.clock.now()) => (Some(key), None),
+            ended => (None, ended),
+        };
+        self.remote_keys.set_ended(hash, ended);
         Ok(self.remote_keys.store_answer(hash, key, asked))
     }
 

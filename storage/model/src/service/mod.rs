@@ -245,6 +245,15 @@ pub struct GatewayInfo {
     pub reachable: bool,
 }
 
+/// The names of the regions that are away, as one node sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RegionOutages {
+    /// Regions that are declared lost, and have not finished their return.
+    pub lost: Vec<String>,
+    /// Other regions in which the node reaches no majority of the nodes that store sessions.
+    pub unreachable: Vec<String>,
+}
+
 /// The replicated store, as the gateway sees it. A method that takes the request's [`RunPermit`] releases it while it
 /// waits for another region.
 #[async_trait]
@@ -267,6 +276,11 @@ pub trait Sessions: Send + Sync + 'static {
     /// itself. `None` if there is no such region.
     fn successor(&self, region: RegionId, _tenant: TenantId) -> Option<RegionId> {
         Some(region)
+    }
+
+    /// The regions that are away, of those that `among` accepts. None in a cluster of one region. It never waits.
+    fn outages(&self, _among: &dyn Fn(RegionId) -> bool) -> RegionOutages {
+        RegionOutages::default()
     }
 
     /// The gateways of all regions, as this node sees them.

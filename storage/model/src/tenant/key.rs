@@ -12,7 +12,7 @@ use crate::codec;
 use crate::format::Format;
 use crate::id::{InvalidId, SessionId, TenantId};
 use crate::state::{self, Key, StateError, StateRead};
-use crate::tenant::{is_title, is_title_in};
+use crate::tenant::{Tenant, is_title, is_title_in};
 use crate::time::UnixMillis;
 
 /// Maximum number of a tenant's API keys that are not for a single session, including revoked and expired ones that are
@@ -190,5 +190,50 @@ impl ApiKey {
     #[must_use]
     pub fn is_valid(&self, now: UnixMillis) -> bool {
         self.revoked.is_none() && self.expires.is_none_or(|end| now < end)
+    }
+}
+
+/// Why an API key that exists is refused. It is derived from records, and is neither stored nor sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyEnd {
+    /// The key was revoked.
+    Revoked,
+    /// The key has expired.
+    Expired {
+        /// Since when it is refused.
+        at: UnixMillis,
+    },
+    /// Another key has replaced it, and its grace period is over.
+    Rotated {
+        /// Since when it is refused.
+        at: UnixMillis,
+    },
+    /// The key's member was removed.
+    MemberRemoved,
+    /// The key's tenant is suspended.
+    TenantSuspended,
+}
+
+impl KeyEnd {
+    /// Why a key of this tenant is refused. Lasting reasons come before a suspension, whose end would not help. `None`
+    /// if the key is valid, or if the tenant was erased: nothing is told about an erased tenant.
+    #[must_use]
+    pub fn of(key: &ApiKey, tenant: &Tenant, now: UnixMillis) -> Option<Self> {
+        if tenant.erased.is_some() {
+            return None;
+        }
+        if key.revoked.is_some() {
+            return Some(Self::Revoked);
+        }
+        if let Some(at) = key.expires.filter(|end| *end <= now) {
+            return Some(match key.replaced_by {
+                Some(_) => Self::Rotated { at },
+                None => Self::Expired { at },
+            });
+        }
+        if tenant.role_of(key).is_none() {
+            return Some(Self::MemberRemoved);
+        }
+        tenant.suspended.then_some(Self::TenantSuspended)
     }
 }

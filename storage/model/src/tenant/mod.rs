@@ -26,7 +26,7 @@ mod residency;
 pub mod service;
 pub mod sla;
 
-pub use key::{ApiKey, KeyHash, KeyId, Role};
+pub use key::{ApiKey, KeyEnd, KeyHash, KeyId, Role};
 pub use limits::Limits;
 pub use plan::{Fee, MAX_REVISIONS, Per, Plan, Plans, Retention, SessionPrice, Tier};
 pub use replication::{ReplicationKind, ReplicationSettings};

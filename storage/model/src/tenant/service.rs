@@ -18,8 +18,8 @@ use crate::shard::{
 };
 use crate::tenant::analytics::SessionAnalytics;
 use crate::tenant::{
-    ApiKey, KeyHash, KeyId, Limits, Plan, Plans, Policy, ReplicationKind, Residency, Retention,
-    Role, Tenant,
+    ApiKey, KeyEnd, KeyHash, KeyId, Limits, Plan, Plans, Policy, ReplicationKind, Residency,
+    Retention, Role, Tenant,
 };
 use crate::time::UnixMillis;
 
@@ -206,6 +206,9 @@ pub struct CallGrant {
 pub trait Tenancy: Send + Sync + 'static {
     /// Finds an API key by the hash of its text. It never waits.
     fn identify(&self, hash: &KeyHash) -> KeyLookup;
+
+    /// Why the API key with this hash is refused, if this node has or has cached its record. It never waits.
+    fn key_end(&self, hash: &KeyHash) -> Option<KeyEnd>;
 
     /// The retention of the cluster's own tenant. It never waits.
     fn own_retention(&self) -> Retention {

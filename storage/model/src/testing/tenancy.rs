@@ -27,7 +27,7 @@ use crate::tenant::key::MAX_SESSION_KEYS;
 use crate::tenant::service::{
     Access, CallGrant, DayUsage, KeyLookup, NewKey, Propagation, Tenancy, minutes_of,
 };
-use crate::tenant::{ApiKey, KeyHash, KeyId, Plan, Plans, Tenant};
+use crate::tenant::{ApiKey, KeyEnd, KeyHash, KeyId, Plan, Plans, Tenant};
 use crate::time::{Clock, UnixMillis};
 
 /// A cluster's tenants in memory.
@@ -204,6 +204,13 @@ impl Tenancy for MemoryTenancy {
             _ if state.stale => KeyLookup::Stale,
             Ok(Some(access)) => KeyLookup::Known(Arc::new(access)),
             Ok(None) | Err(_) => KeyLookup::Unknown,
+        })
+    }
+
+    fn key_end(&self, hash: &KeyHash) -> Option<KeyEnd> {
+        self.with(|state, now| {
+            let key = ApiKey::load(&state.shard, *hash).ok()??;
+            KeyEnd::of(&key, &state.tenant(key.tenant).ok()??, now)
         })
     }
 

@@ -12,6 +12,7 @@
 //! | `names.rs` | sessions by name |
 //! | `permits.rs` | requests release their run permits while they wait for other regions |
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
+//! | `refusals.rs` | what a node can tell a refused client: regions that are away, and why a key has ended |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
 //! | `expiry.rs` | a session with copies expires |
@@ -30,6 +31,7 @@ mod operator;
 mod permits;
 mod quorum;
 mod reads;
+mod refusals;
 mod successor;
 
 use std::collections::BTreeMap;

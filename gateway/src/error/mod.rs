@@ -7,7 +7,10 @@
 //! - Only 500 and 504 leave open whether a write was applied. After every other error, nothing was changed.
 //! - No text contains a value from a document, or a credential.
 //!
-//! The layers below the gateway know no HTTP status.
+//! The layers below the gateway know no HTTP status. `refusals.rs` has the errors whose texts depend on a limit, a key
+//! or a region.
+
+mod refusals;
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -60,9 +63,9 @@ codes! {
     Unauthorized 401 "unauthorized" "A valid API key is required"
     SessionLimit 402 "session_limit" "The plan permits no more live sessions"
     StorageLimit 402 "storage_limit" "The limit of stored bytes is reached: delete sessions, or make this one smaller"
-    SpendingCap 402 "spending_cap" "The tenant's spending cap for this month is reached"
+    SpendingCap 402 "spending_cap" "The invoice of this month would exceed the spending cap"
     Forbidden 403 "forbidden" "The API key does not permit this"
-    OutOfScope 403 "out_of_scope" "The session would be outside the API key's scope"
+    OutOfScope 403 "out_of_scope" "The session would be outside the API key's scope: keep the key's tag in `tags`"
     RouteNotFound 404 "route_not_found" "No such route"
     SessionNotFound 404 "session_not_found" "Session not found"
     BrowserNotFound 404 "browser_not_found" "Browser not found"
@@ -136,15 +139,18 @@ impl ApiError {
         error
     }
 
-    /// An error with `Retry-After`, in whole seconds: rounded up, at least one.
-    ///
-    /// # Panics
-    /// Never: digits are a header value.
+    /// An error with its default text and `Retry-After`.
     #[must_use]
     pub fn retry(code: Code, after: Duration) -> Self {
+        Self::from(code).retry_after(after)
+    }
+
+    /// Adds `Retry-After`, in whole seconds: rounded up, at least one.
+    #[must_use]
+    pub(crate) fn retry_after(self, after: Duration) -> Self {
         let seconds = after.as_millis().div_ceil(1000).max(1);
         let value = HeaderValue::from_str(&seconds.to_string()).expect("digits are a header value");
-        Self::from(code).header(header::RETRY_AFTER, value)
+        self.header(header::RETRY_AFTER, value)
     }
 
     /// Adds a member to the body.
@@ -234,8 +240,8 @@ impl From<Refused> for ApiError {
             }
             Refused::NoRevision => Code::RevisionNotFound.into(),
             Refused::BranchLost => Code::BranchLost.into(),
-            Refused::SessionLimit { cap } => Self::from(Code::SessionLimit).field("limit", cap),
-            Refused::StorageLimit { bytes } => Self::from(Code::StorageLimit).field("limit", bytes),
+            Refused::SessionLimit { cap } => Self::session_limit(cap),
+            Refused::StorageLimit { bytes } => Self::storage_limit(bytes),
             Refused::OutOfScope => Code::OutOfScope.into(),
             Refused::Residency => Code::Residency.into(),
             Refused::Erased => Code::TenantNotFound.into(),

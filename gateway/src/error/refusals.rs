@@ -1,0 +1,318 @@
+//! Refusals that tell the caller what to do: limits, ended API keys, missing roles, and regions that are away.
+//!
+//! Each text says what was refused, when the refusal ends, and which role can change its cause with which request or
+//! command. Members of the body repeat these facts for programs; docs/api.md lists them.
+//!
+//! This file decides nothing, and sets no header.
+
+use model::calendar::Month;
+use model::document::format_date;
+use model::service::RegionOutages;
+use model::tenant::service::Access;
+use model::tenant::{KeyEnd, Limits, Role};
+use model::time::UnixMillis;
+
+use super::{ApiError, Code};
+
+/// The command with which the operator changes a tenant.
+const SET_TENANT: &str = "pspd tenant set";
+/// The request with which an owner changes the tenant.
+const CHANGE_TENANT: &str = "PATCH /api/v2/tenant";
+/// The request with which an owner creates an API key.
+const CREATE_KEY: &str = "POST /api/v2/keys";
+
+impl ApiError {
+    /// The tenant has `limit` live sessions already.
+    pub(crate) fn session_limit(limit: u32) -> Self {
+        let text = format!(
+            "The tenant's limit of live sessions ({limit}) is reached. Delete a session to make room; an expired one \
+             counts until it is deleted or purged"
+        );
+        Self::new(Code::SessionLimit, text).with_tenant_limit("liveSessions", limit.into())
+    }
+
+    /// The tenant's live sessions would have more than `limit` bytes.
+    pub(crate) fn storage_limit(limit: u64) -> Self {
+        let text = format!(
+            "This write would exceed the tenant's limit of stored bytes ({limit}). Delete sessions, or make this one \
+             smaller"
+        );
+        Self::new(Code::StorageLimit, text).with_tenant_limit("storedBytes", limit)
+    }
+
+    /// The tenant has used its `limit` calls of the day that ends at `midnight`.
+    pub(crate) fn daily_limit(limit: u32, midnight: UnixMillis) -> Self {
+        let midnight = format_date(midnight);
+        let text = format!(
+            "The tenant's limit of calls a day ({limit}) is reached. The count starts again at midnight UTC, {midnight}"
+        );
+        Self::new(Code::DailyLimit, text)
+            .with_tenant_limit("callsPerDay", limit.into())
+            .field("resetsAt", midnight)
+    }
+
+    /// The tenant calls this node faster than its limits permit.
+    pub(crate) fn burst_limit(limits: &Limits) -> Self {
+        let (burst, rate) = (limits.burst, limits.calls_per_second);
+        let text = format!(
+            "The tenant's limit of calls on this node ({burst} at once, then {rate} a second) is reached. Wait for \
+             Retry-After"
+        );
+        Self::new(Code::BurstLimit, text)
+            .with_tenant_limit("burst", burst.into())
+            .field("callsPerSecond", rate)
+    }
+
+    /// The tenant makes audited changes faster than the fixed limit permits: `burst` at once, then `rate` a second.
+    pub(crate) fn change_limit(rate: u32, burst: u32) -> Self {
+        let text = format!(
+            "The limit of changes of the tenant, its members and keys, and of erasures on this node ({burst} at once, \
+             then {rate} a second) is reached. Wait for Retry-After. This limit is fixed"
+        );
+        Self::new(Code::BurstLimit, text)
+            .with_limit("auditedChanges", burst.into())
+            .field("callsPerSecond", rate)
+    }
+
+    /// The API key calls this node more than `limit` times a second.
+    pub(crate) fn key_limit(limit: u32) -> Self {
+        let text = format!(
+            "The API key's limit of calls a second on this node ({limit}) is reached. Wait for Retry-After. An owner \
+             creates a key with a higher `callsPerSecond` with {CREATE_KEY}"
+        );
+        Self::new(Code::KeyLimit, text)
+            .with_limit("callsPerSecond", limit.into())
+            .changed_by_owner(CREATE_KEY)
+    }
+
+    /// The client's address sends this node more than `limit` requests a second.
+    pub(crate) fn address_limit(limit: u32) -> Self {
+        let setting = "gateway.requests_per_address";
+        let text = format!(
+            "The limit of requests a second from this address ({limit}) is reached. Wait for Retry-After. The operator \
+             sets it with `{setting}` in the node's configuration"
+        );
+        Self::new(Code::AddressLimit, text)
+            .with_limit("requestsPerAddress", limit.into())
+            .changed_by_operator(setting)
+    }
+
+    /// The request would take the month's invoice past the spending cap. Both amounts are in micro-dollars. The text
+    /// fits a new session and the first use of an old one in a month.
+    ///
+    /// It needs no clock: the gateway adds the end of the month as `resetsAt` before it answers.
+    #[must_use]
+    pub fn spending_cap(cap: i64, spent: i64) -> Self {
+        let text = format!(
+            "The invoice of this month would exceed the spending cap of {} ({} so far). The refusal ends with the \
+             month (UTC). An owner raises or removes `spendingCapMicroDollars` with {CHANGE_TENANT}",
+            dollars(cap),
+            dollars(spent),
+        );
+        Self::new(Code::SpendingCap, text)
+            .field("limitName", "spendingCapMicroDollars")
+            .field("capMicroDollars", cap)
+            .field("spentMicroDollars", spent)
+            .changed_by_owner(CHANGE_TENANT)
+    }
+
+    /// Adds the end of the running month as the time at which the refusal ends.
+    pub(crate) fn until_end_of_month(self, now: UnixMillis) -> Self {
+        self.field("resetsAt", format_date(Month::of(now).end()))
+    }
+
+    /// The API key exists, but is refused. Only a caller that presented the key's full text may get this error.
+    pub(crate) fn key_ended(end: KeyEnd) -> Self {
+        let ended = |reason: &str, text: String| {
+            let error = Self::new(Code::Unauthorized, text);
+            error.field("reason", reason)
+        };
+        let needs_new_key = |reason: &str, cause: &str| {
+            let text = format!("{cause}. An owner creates a new key with {CREATE_KEY}");
+            ended(reason, text).changed_by_owner(CREATE_KEY)
+        };
+        match end {
+            KeyEnd::Revoked => needs_new_key("key_revoked", "The API key was revoked"),
+            KeyEnd::Expired { at } => {
+                let at = format_date(at);
+                let cause = format!("The API key expired at {at}");
+                needs_new_key("key_expired", &cause).field("expired", at)
+            }
+            KeyEnd::Rotated { at } => {
+                let at = format_date(at);
+                let text = format!(
+                    "The API key was rotated, and expired at {at}. Use the key that replaced it"
+                );
+                ended("key_rotated", text).field("expired", at)
+            }
+            KeyEnd::MemberRemoved => needs_new_key(
+                "member_removed",
+                "The API key's member was removed from the tenant, which ended the key for good",
+            ),
+            KeyEnd::TenantSuspended => {
+                let text = format!(
+                    "The tenant is suspended, so all its API keys are refused. Its sessions are kept. The operator \
+                     ends the suspension with `{SET_TENANT} NAME --suspended false`"
+                );
+                ended("tenant_suspended", text).changed_by_operator(SET_TENANT)
+            }
+        }
+    }
+
+    /// A key for a single session is refused because the key that created it is. The text does not say why: the caller
+    /// has not presented that key.
+    pub(crate) fn creator_ended() -> Self {
+        let text = "The API key that created this key is no longer valid. Create a new key with a valid one: \
+                    POST /api/v2/sessions/{id}/keys";
+        Self::new(Code::Unauthorized, text).field("reason", "creator_ended")
+    }
+
+    /// The API key has a lower role than the request needs.
+    pub(crate) fn missing_role(access: &Access, required: Role) -> Self {
+        let (role, required) = (role_name(access.role), role_name(required));
+        let text = format!(
+            "This request needs the role `{required}`, and the API key has the role `{role}`. An owner creates a key \
+             with that role with {CREATE_KEY}"
+        );
+        let error = Self::new(Code::Forbidden, text)
+            .field("role", role)
+            .field("requiredRole", required)
+            .changed_by_owner(CREATE_KEY);
+        if access.member.is_none() {
+            return error;
+        }
+        error.with_sentence(
+            "A member's key has at most the member's role, which an owner changes with PUT /api/v2/members",
+        )
+    }
+
+    /// The API key is for fewer sessions than the request concerns. `needed` describes the key that would do.
+    /// `role_error` is the result of the role check, if that failed too: the caller then learns both at once.
+    pub(crate) fn missing_scope(access: &Access, needed: &str, role_error: Option<Self>) -> Self {
+        let limited_to = match access.session {
+            Some(_) => "one session",
+            None => "the sessions with one tag",
+        };
+        let text =
+            format!("The API key is limited to {limited_to}, and this request needs {needed}");
+        match role_error {
+            Some(error) => error.with_sentence(&text),
+            None => Self::new(Code::Forbidden, text)
+                .with_sentence(&format!("An owner creates one with {CREATE_KEY}"))
+                .changed_by_owner(CREATE_KEY),
+        }
+    }
+
+    /// Adds the tag to which the API key is limited. The tag comes from the key's record, not from a document.
+    pub(crate) fn with_key_tag(self, tag: &str) -> Self {
+        let sentence = format!(
+            "The key is limited to the tag `{tag}`; an owner creates a key without `tag` with {CREATE_KEY}"
+        );
+        self.with_sentence(&sentence)
+            .field("tag", tag)
+            .changed_by_owner(CREATE_KEY)
+    }
+
+    /// Adds the regions that are away. The text does not claim that they are the cause, which the store does not say.
+    pub(crate) fn with_outages(mut self, outages: RegionOutages) -> Self {
+        let RegionOutages { lost, unreachable } = outages;
+        if lost.is_empty() && unreachable.is_empty() {
+            return self;
+        }
+        for name in &lost {
+            self = self.with_sentence(&format!("Region `{name}` is lost"));
+        }
+        for name in &unreachable {
+            self = self.with_sentence(&format!("This node does not reach region `{name}`"));
+        }
+        let advice = "Requests that need such a region fail until it is back or another region has taken over: wait \
+                      for Retry-After, try another node, or tell the operator";
+        self.with_sentence(advice)
+            .field("lostRegions", lost)
+            .field("unreachableRegions", unreachable)
+    }
+
+    /// Appends a sentence to the text. Texts have no final period.
+    fn with_sentence(mut self, sentence: &str) -> Self {
+        self.0.text = format!("{}. {sentence}", self.0.text).into();
+        self
+    }
+
+    fn with_limit(self, name: &str, limit: u64) -> Self {
+        self.field("limitName", name).field("limit", limit)
+    }
+
+    /// Adds a limit that comes from the tenant's plan or from its own limits, and how the operator changes it.
+    fn with_tenant_limit(self, name: &str, limit: u64) -> Self {
+        let sentence = format!(
+            "The operator raises `{name}` with `{SET_TENANT} NAME` and `--plan` or `--limits`"
+        );
+        self.with_sentence(&sentence)
+            .with_limit(name, limit)
+            .changed_by_operator(SET_TENANT)
+    }
+
+    fn changed_by_owner(self, request: &str) -> Self {
+        self.field("changedBy", "owner")
+            .field("changeWith", request)
+    }
+
+    fn changed_by_operator(self, setting: &str) -> Self {
+        self.field("changedBy", "operator")
+            .field("changeWith", setting)
+    }
+}
+
+/// The name of a role in the API.
+const fn role_name(role: Role) -> &'static str {
+    match role {
+        Role::Reader => "reader",
+        Role::Member => "member",
+        Role::Owner => "owner",
+    }
+}
+
+/// An exact amount in dollars, with two to six decimals.
+fn dollars(micro_dollars: i64) -> String {
+    let sign = if micro_dollars < 0 { "-" } else { "" };
+    let amount = micro_dollars.unsigned_abs();
+    let decimals = format!("{:06}", amount % 1_000_000);
+    let decimals = decimals.trim_end_matches('0');
+    format!("{sign}${}.{decimals:0<2}", amount / 1_000_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amounts_are_shown_exactly() {
+        for (micro_dollars, shown) in [
+            (0, "$0.00"),
+            (1, "$0.000001"),
+            (8_000, "$0.008"),
+            (5_500_000, "$5.50"),
+            (-250_000, "-$0.25"),
+            (i64::MIN, "-$9223372036854.775808"),
+        ] {
+            assert_eq!(dollars(micro_dollars), shown);
+        }
+    }
+
+    #[test]
+    fn the_fixed_limit_of_changes_names_no_role_that_changes_it() {
+        let error = ApiError::change_limit(10, 2000);
+        assert_eq!(error.code(), Code::BurstLimit);
+        assert!(error.text().contains("2000 at once, then 10 a second"));
+        let members = error.members();
+        assert_eq!(members["limitName"], "auditedChanges");
+        assert!(!members.contains_key("changedBy"));
+    }
+
+    #[test]
+    fn the_limit_of_an_address_names_its_setting() {
+        let members = ApiError::address_limit(50).members();
+        assert_eq!(members["limit"], 50);
+        assert_eq!(members["changeWith"], "gateway.requests_per_address");
+    }
+}
