@@ -113,11 +113,6 @@ impl App {
         }
     }
 
-    /// Whether the cluster has more than one region.
-    pub(crate) fn has_several_regions(&self) -> bool {
-        self.sessions.regions().len() > 1
-    }
-
     /// Adds facts to an error that its source does not have: the end of the month, the tag of the caller's key, and
     /// those of the tenant's regions that are away.
     pub(crate) fn explain(&self, caller: &Identity, error: ApiError) -> ApiError {

@@ -3,6 +3,7 @@
 //! A handler that takes a [`Call`] runs only for a request that was admitted (`admit`), and before any byte of the body
 //! is read. Headers and the query are parsed here, and a session's name in the path is resolved.
 
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -12,10 +13,10 @@ use http::request::Parts;
 use model::id::{RequestId, SessionId, Version};
 use model::limits::MAX_DOCUMENT_BYTES;
 use model::name::SessionName;
-use model::service::{Consistency, Released, RunPermit};
+use model::service::{Consistency, LOCAL_WORK_TIME, RunPermit, release_after};
 use model::shard::IdempotencyTag;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::address::{self, Address, BadAddress};
 use crate::admit::fair_queue::TenantPermit;
@@ -95,9 +96,9 @@ impl Call {
         &*self.permit
     }
 
-    /// Releases the run permit for a wait that may be one for another region.
-    pub(crate) fn release_for_regions(&self) -> Option<Released<'_>> {
-        (self.app.has_several_regions()).then(|| Released::new(self.permit()))
+    /// Waits for something that may be in another region: see [`wait_for_regions`].
+    pub(crate) async fn wait_for_regions<T>(&self, wait: impl Future<Output = T>) -> T {
+        wait_for_regions(&self.app, self.permit(), wait).await
     }
 
     /// The version, key or month in the path.
@@ -108,8 +109,8 @@ impl Call {
     /// Looks up the session that the name in the path stands for. Does nothing if the path has no name.
     pub(crate) async fn resolve_name(&self) -> Result<(), ApiError> {
         if let Ok(name @ Address::Name(_)) = &self.address {
-            let _released = self.release_for_regions();
-            self.set_resolved(self.app.resolve(name, &self.caller).await?);
+            let resolved = self.app.resolve(name, &self.caller);
+            self.set_resolved(Box::pin(self.wait_for_regions(resolved)).await?);
         }
         Ok(())
     }
@@ -369,6 +370,20 @@ pub(crate) struct Deadline {
     pub(crate) at: Instant,
     /// The deadline for a change of the largest possible document. Only the store knows the size of a stored document.
     pub(crate) latest: Instant,
+}
+
+/// Waits for something. With several regions, the permit is released once the wait takes longer than work within a
+/// region does.
+pub(crate) async fn wait_for_regions<T>(
+    app: &App,
+    permit: &dyn RunPermit,
+    wait: impl Future<Output = T>,
+) -> T {
+    let wait = pin!(wait);
+    if app.sessions.regions().len() < 2 {
+        return wait.await;
+    }
+    release_after(sleep(LOCAL_WORK_TIME), permit, wait).await
 }
 
 /// A random id for a write. All retries within the cluster use the same one.

@@ -22,14 +22,13 @@ use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::uri::{PathAndQuery, Uri};
 use http::{Method, Request, StatusCode, Version};
-use model::service::Released;
 use secrecy::SecretString;
 use tokio::time::Instant;
 
 use crate::admit::{Admitted, RateLimitStatus};
 use crate::app::App;
 use crate::auth::{Identity, explain_ended_key};
-use crate::call::Call;
+use crate::call::{Call, wait_for_regions};
 use crate::config::LimitsConfig;
 use crate::cors;
 use crate::error::{ApiError, Code};
@@ -155,16 +154,24 @@ impl Server {
             route.needs.check(&caller)?;
             let handler = handler?;
             let call = Call::new(&self.app, caller, parts, body, matched.parameters, permit);
-            let waits = route.waits && self.app.has_several_regions();
-            let _released = waits.then(|| Released::new(&**permit));
-            if route.control && !method.is_safe() {
-                // In a task of its own, a change is completed and audited even if the client disconnects. The rate limit
-                // of audited changes limits the number of these tasks.
-                let task = self.app.tasks.spawn(Box::pin(handler.run(call)));
-                return task.await.map_err(|_panic| Code::Internal)?;
+            if !route.waits {
+                // Pinned for the same reason as in `answer`: awaiting it by value would copy it.
+                return pin!(handler.run(call)).await;
             }
-            // Pinned for the same reason as in `answer`: awaiting it by value would copy it.
-            pin!(handler.run(call)).await
+            let (app, permit) = (Arc::clone(&self.app), Arc::clone(permit));
+            let waited =
+                async move { wait_for_regions(&app, &*permit, Box::pin(handler.run(call))).await };
+            if route.control && !method.is_safe() {
+                // In a task of its own, a change is completed and audited even if the client disconnects. The rate
+                // limit of audited changes limits the number of these tasks.
+                return self
+                    .app
+                    .tasks
+                    .spawn(waited)
+                    .await
+                    .map_err(|_panic| Code::Internal)?;
+            }
+            waited.await
         });
         // Panics are caught here, so that the call counts as failed and is given back to the tenant's day.
         let outcome = catch_panic(carried_out).await;

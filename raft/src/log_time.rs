@@ -10,9 +10,9 @@
 //! log time.
 //!
 //! The median is *trusted* if a minority of wrong clocks cannot decide it: all clocks are known, or a majority of all
-//! clocks agrees to within a second. A leader without a trusted median starts from the last log time, and steps to the
-//! first one that it learns. Until then it does not say whether a session has expired if that depends on which clock is
-//! right ([`TimeStatus`]).
+//! clocks agrees to within a second. A leader without a trusted median starts from the last log time
+//! ([`NodeClocks::continue_from`]), and steps to the first median that it learns. Until then it does not say whether a
+//! session has expired if that depends on which clock is right ([`TimeStatus`]).
 //!
 //! [`ClusterClock`] stamps the requests that a node sends to others. It follows the median at once, but never falls
 //! below the newest known log time.

@@ -46,7 +46,8 @@ pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     let view = View::of(&call)?;
     let Ok(version) = call.item().parse() else {
         // A key must not learn from the error whether a session outside its scope exists.
-        check_exists(&call.app, &call.caller, session).await?;
+        call.wait_for_regions(check_exists(&call.app, &call.caller, session))
+            .await?;
         return Err(Code::RevisionNotFound.into());
     };
     let deadline = call.deadline(0);

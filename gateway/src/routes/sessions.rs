@@ -79,10 +79,8 @@ async fn check_spending(call: &Call) -> Result<(), ApiError> {
     match call.caller.access.spending_cap {
         Some(cap) => {
             let (app, tenant) = (&call.app, call.caller.tenant);
-            let _released = call.release_for_regions();
-            app.spending
-                .check(&*app.tenancy, &*app.clock, tenant, cap)
-                .await
+            let checked = app.spending.check(&*app.tenancy, &*app.clock, tenant, cap);
+            Box::pin(call.wait_for_regions(checked)).await
         }
         None => Ok(()),
     }

@@ -99,8 +99,8 @@ pub struct Route {
     /// allowance of their own when the tenant's limits are used up. Their changes are completed and audited even if the
     /// client disconnects.
     pub control: bool,
-    /// Whether its calls mostly wait for other nodes. In a cluster with several regions they wait for a run permit, but
-    /// release it when they begin. Other routes pass their permit to the store.
+    /// Whether its calls mostly wait for other nodes. With several regions, they release their run permit after a few
+    /// milliseconds. Other routes pass their permit to the store.
     pub(crate) waits: bool,
     pub(super) handler: Handler,
 }

@@ -3,6 +3,8 @@
 //! | the request waits for | its permit is released |
 //! |---|---|
 //! | a node of another region, or the successor of a `geo-sync` tenant | at once |
+//! | a node of this region, for a `geo-sync` write | after [`LOCAL_WORK_TIME`](model::service::LOCAL_WORK_TIME) |
+//! | rights below a spending cap | at once |
 //! | room for a large document, or the transfer of one | at once |
 //! | anything else, in a cluster with several regions | after [`USUAL_TIME`] |
 
@@ -10,8 +12,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use model::id::GroupId;
-use model::service::{Released, RunPermit};
-use tokio::time::timeout;
+use model::service::{Released, RunPermit, release_after};
+use tokio::time::sleep;
 
 use crate::local_node::LocalNode;
 
@@ -32,14 +34,10 @@ pub(crate) fn release_if_far<'a>(
 pub(crate) async fn release_when_slow<T>(
     node: &LocalNode,
     permit: &dyn RunPermit,
-    mut request: Pin<&mut impl Future<Output = T>>,
+    request: Pin<&mut impl Future<Output = T>>,
 ) -> T {
     if !node.has_other_regions() {
         return request.await;
     }
-    if let Ok(answer) = timeout(USUAL_TIME, request.as_mut()).await {
-        return answer;
-    }
-    let _released = Released::new(permit);
-    request.await
+    release_after(sleep(USUAL_TIME), permit, request).await
 }

@@ -11,7 +11,10 @@ use std::time::Duration;
 
 use model::id::{GroupId, NodeId, SessionKey, Version};
 use model::limits::MAX_NOT_AFTER;
-use model::service::{Failure, NameState, Refused, Released, RunPermit, WriteReply, WriteRequest};
+use model::service::{
+    Failure, LOCAL_WORK_TIME, NameState, Refused, Released, RunPermit, WriteReply, WriteRequest,
+    release_after,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::access_log::AccessLog;
@@ -202,16 +205,22 @@ impl Writes {
             }
             Target::Node(node) => {
                 let is_long = deadline > Instant::now() + 2 * self.node.config.try_timeout;
-                let _released = if is_long || self.replication.must_ask_leader(key.tenant)? {
+                let _released = if is_long {
                     Some(Released::new(permit))
                 } else {
                     release_if_far(&self.node, group, permit)
                 };
-                let tried = self.write_there(&links, node, group, request, name, deadline);
-                let result = self
-                    .homes
-                    .or_search(key, group, lookup, TryError::Unknown, tried)
-                    .await;
+                let tried = pin!(self.write_there(&links, node, group, request, name, deadline));
+                let tried =
+                    pin!(
+                        self.homes
+                            .or_search(key, group, lookup, TryError::Unknown, tried)
+                    );
+                let result = if self.replication.must_ask_leader(key.tenant)? {
+                    release_after(sleep(LOCAL_WORK_TIME), permit, tried).await
+                } else {
+                    tried.await
+                };
                 match &result {
                     Ok(_) => self.router.learn_leader(group, Some(node)),
                     Err(TryError::NotLeader(leader)) => {

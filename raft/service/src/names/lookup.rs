@@ -123,9 +123,7 @@ impl<'a> NameLookup<'a> {
             // No name is bound anew during the loss, so the session's own name counts.
             return Ok(renewed);
         }
-        let stored = self
-            .names
-            .binding(self.tenant, self.name, None, self.deadline);
+        let stored = self.binding(None);
         let stored = stored.await?;
         self.names.name_cache.remove(self.tenant, self.name);
         self.is_cached = false;
@@ -151,15 +149,20 @@ impl<'a> NameLookup<'a> {
         Some(Swap { expected, new })
     }
 
-    /// The stored binding after a swap. One whose session cannot be asked, but is known to have ended, is replaced.
-    async fn stored(&self, mut swap: Option<Swap>) -> Result<NameBinding, Failure> {
+    /// Reads or swaps the binding. The permit is released if it is stored in another region.
+    async fn binding(&self, swap: Option<Swap>) -> Result<Option<NameBinding>, Failure> {
         let region = self.names.binding_region(self.tenant);
         let is_far = region.is_ok_and(|(region, _)| region != self.names.node.region);
         let _released = is_far.then(|| Released::new(self.permit));
+        self.names
+            .binding(self.tenant, self.name, swap, self.deadline)
+            .await
+    }
+
+    /// The stored binding after a swap. One whose session cannot be asked, but is known to have ended, is replaced.
+    async fn stored(&self, mut swap: Option<Swap>) -> Result<NameBinding, Failure> {
         loop {
-            let stored = self
-                .names
-                .binding(self.tenant, self.name, swap, self.deadline);
+            let stored = self.binding(swap);
             let next = match stored.await? {
                 Some(binding) if self.has_ended_in_lost_region(&binding).await => {
                     let previous = self.names.predecessor(&binding, &NameState::Ended);

@@ -11,7 +11,7 @@ mod permit;
 pub use failure::{Failure, Refused};
 pub use list::{Cursor, ListReply, ListRequest, ListedSession};
 pub use names::{NameState, NamedRead, NamedSessions, NamedWrite};
-pub use permit::{NoPermit, Released, RunPermit, wait_released};
+pub use permit::{LOCAL_WORK_TIME, NoPermit, Released, RunPermit, release_after, wait_released};
 
 use std::pin::Pin;
 use std::time::Duration;

@@ -1,12 +1,18 @@
 //! Run permits. A request that waits for another region releases its permit meanwhile, so that others can run.
 //!
-//! The gateway limits how many requests run at a time. Only the store knows where a session lives, so the gateway passes
-//! a request's permit to it, as an argument of each read and write.
+//! The gateway limits how many requests run at a time. Only the store knows where a session lives, so the gateway
+//! passes a request's permit to it, as an argument of each read and write.
 
 use std::fmt;
 use std::pin::pin;
+use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::future::{Either, select};
+
+/// Work within a region usually takes less than this. A request that may wait for another region keeps its permit so
+/// long, or a tenant's many quick requests would all run at once.
+pub const LOCAL_WORK_TIME: Duration = Duration::from_millis(5);
 
 /// A request's permit to run on its node. Calls of `release` and `resume` come in pairs, which may overlap.
 pub trait RunPermit: Send + Sync {
@@ -59,6 +65,22 @@ pub async fn wait_released<T>(permit: &dyn RunPermit, wait: impl Future<Output =
     wait.await
 }
 
+/// Waits for something. If `grace` ends first, the permit is released for the rest of the wait. If the caller has
+/// pinned `wait`, it is not moved.
+pub async fn release_after<T>(
+    grace: impl Future<Output = ()>,
+    permit: &dyn RunPermit,
+    wait: impl Future<Output = T>,
+) -> T {
+    match select(pin!(wait), pin!(grace)).await {
+        Either::Left((ready, _)) => ready,
+        Either::Right(((), wait)) => {
+            let _released = Released::new(permit);
+            wait.await
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};
@@ -97,5 +119,16 @@ mod tests {
             [1, 1],
             "a cancelled request gives its permit back"
         );
+    }
+
+    #[test]
+    fn a_permit_is_kept_until_the_grace_ends() {
+        let permit = Counts::default();
+        let mut within = Box::pin(release_after(pending(), &permit, pending::<()>()));
+        assert!(within.as_mut().now_or_never().is_none());
+        assert_eq!(permit.released.load(Ordering::Relaxed), 0);
+        let mut past = Box::pin(release_after(ready(()), &permit, pending::<()>()));
+        assert!(past.as_mut().now_or_never().is_none());
+        assert_eq!(permit.released.load(Ordering::Relaxed), 1);
     }
 }
