@@ -21,6 +21,7 @@
 use bytes::Bytes;
 use http::Method;
 use http::header::{self, HeaderValue};
+use model::calendar::Month;
 use model::id::{RequestId, TenantId};
 use model::meta::{TenantChange, TenantCommand};
 use model::tenant::{MAX_TITLE, Plan, Tenant, is_title};
@@ -117,7 +118,13 @@ fn plans(app: &App) -> Result<Value, ApiError> {
         Some((name.clone(), json!(newest)))
     };
     let shown: Map<String, Value> = plans.0.iter().filter_map(shown).collect();
-    Ok(json!({ "plans": shown }))
+    let next = Month::of(app.clock.now()).next();
+    let pending = plans
+        .0
+        .iter()
+        .filter(|(_, versions)| versions.contains_key(&next));
+    let pending = pending.map(|(name, _)| (name.clone(), next.to_string().into()));
+    Ok(json!({"plans": shown, "pricesFrom": pending.collect::<Map<String, Value>>()}))
 }
 
 async fn list(app: &App, asked: &OperatorRequest<'_>) -> Result<(u16, Value), ApiError> {
@@ -224,33 +231,40 @@ async fn of_tenant(
             Ok((200, invoice))
         }
         (&Method::GET, ["audit"]) => audit(app, asked, tenant.id).await,
-        (&Method::POST, ["corrections"]) => {
-            let request: CorrectionRequest = tenancy::parse_json(asked.body)?;
-            let mut id: [u8; 16] = rand::random();
-            if let Some(text) = &request.id {
-                let bad = "`id` must have 32 hexadecimal digits";
-                hex::decode_to_slice(text, &mut id)
-                    .map_err(|_malformed| ApiError::new(Code::InvalidRequest, bad))?;
-            }
-            if !is_title(&request.text) {
-                let why =
-                    format!("`text` must have 1 to {MAX_TITLE} bytes and no control characters");
-                return Err(ApiError::new(Code::InvalidRequest, why));
-            }
-            let amount = request.micro_dollars;
-            let on = format!("{amount} micro-dollars, {}", request.text);
-            let correct = app.tenancy.correct(tenant.id, id, amount, request.text);
-            admin
-                .grant(tenant.id, "ledger.correct", &on, correct)
-                .await?;
-            Ok((201, json!({"id": hex::encode(id), "microDollars": amount})))
-        }
+        (&Method::POST, ["corrections"]) => correct(app, tenant.id, asked.body).await,
         (_, [what @ ("erase" | "sealing-key")]) => erase_or_rotate(app, asked, tenant, what).await,
         (_, []) => Err(method_not_allowed("GET, PATCH")),
         (_, ["members"]) => Err(method_not_allowed("PUT, DELETE")),
         (_, ["usage"] | ["audit"] | ["invoices", _]) => Err(method_not_allowed("GET")),
         (_, ["corrections"]) => Err(method_not_allowed("POST")),
         _ => Err(Code::RouteNotFound.into()),
+    }
+}
+
+/// Books a correction, once for each id.
+async fn correct(app: &App, tenant: TenantId, body: &Bytes) -> Result<(u16, Value), ApiError> {
+    let request: CorrectionRequest = tenancy::parse_json(body)?;
+    let mut id: [u8; 16] = rand::random();
+    if let Some(text) = &request.id {
+        let bad = "`id` must have 32 hexadecimal digits";
+        hex::decode_to_slice(text, &mut id)
+            .map_err(|_malformed| ApiError::new(Code::InvalidRequest, bad))?;
+    }
+    if !is_title(&request.text) {
+        let why = format!("`text` must have 1 to {MAX_TITLE} bytes and no control characters");
+        return Err(ApiError::new(Code::InvalidRequest, why));
+    }
+    let amount = request.micro_dollars;
+    let on = format!("{amount} micro-dollars, {}", request.text);
+    let correct = app.tenancy.correct(tenant, id, amount, request.text);
+    match app
+        .operator_admin()
+        .grant(tenant, "ledger.correct", &on, correct)
+        .await
+    {
+        Ok(()) => Ok((201, json!({"id": hex::encode(id), "microDollars": amount}))),
+        Err(error) if error.code() == Code::KeyReused => Err(Code::CorrectionExists.into()),
+        Err(error) => Err(error),
     }
 }
 

@@ -49,7 +49,7 @@ impl HostAdmin {
     /// Whether the node started a short time ago and still refuses all API keys, because it does not know yet whether
     /// its copy of them is complete.
     fn knows_no_key(&self) -> bool {
-        self.since.elapsed() < KEY_AGE_GRACE && self.service.copy_age().is_none()
+        self.since.elapsed() < KEY_AGE_GRACE && self.service.tenancy().copy_age().is_none()
     }
 }
 
@@ -88,7 +88,7 @@ impl AdminApi for HostAdmin {
             action: what.to_owned(),
             target: on.to_owned(),
         };
-        if let Err(error) = self.service.audit(TenantId::OPERATOR, act).await {
+        if let Err(error) = self.service.tenancy().audit(TenantId::OPERATOR, act).await {
             tracing::error!(%error, on, "an administrative act could not be written to the audit log");
         }
     }

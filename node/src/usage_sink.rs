@@ -212,7 +212,12 @@ impl UsageSink {
             return None;
         }
         let most = refused.map_or(MAX_BATCH_RECORDS, |refused| refused.most);
-        let tenant = self.service.stored_tenant(unsent.tenant).ok().flatten()?;
+        let tenant = self
+            .service
+            .tenancy()
+            .stored_tenant(unsent.tenant)
+            .ok()
+            .flatten()?;
         let records = self.service.unsent_records(unsent, most).ok()?;
         let last = records.last()?.number;
         match self.send(&tenant.name, &records).await {

@@ -118,6 +118,7 @@ impl ShardGroup for ShardReplica {
             | Command::Sweep
             | Command::Activate { .. }
             | Command::Book(_)
+            | Command::Billing(_)
             | Command::DropBooked(_)
             | Command::Correct { .. }
             | Command::GrantCalls(_)

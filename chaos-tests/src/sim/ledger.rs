@@ -21,7 +21,7 @@ use std::time::Duration;
 use model::calendar::{Day, Month};
 use model::id::{GroupId, RequestId, SessionId};
 use model::shard::{Charge, LedgerHead, LedgerRecord};
-use model::tenant::invoice::{MonthUsage, invoice};
+use model::tenant::invoice::{MonthUsage, Terms};
 use model::tenant::service::Tenancy as _;
 use model::tenant::{Plans, ReplicationSettings, Residency, Tenant, Term};
 use model::time::UnixMillis;
@@ -127,7 +127,7 @@ async fn records(
 ) -> Result<(Vec<LedgerRecord>, LedgerHead), Violation> {
     let mut last = String::new();
     for _ in 0..MAX_TRIES {
-        match service.records(TENANT, after, PAGE_RECORDS).await {
+        match service.tenancy().records(TENANT, after, PAGE_RECORDS).await {
             Ok(page) => return Ok(page),
             Err(failure) => last = failure.to_string(),
         }
@@ -197,17 +197,25 @@ fn invoice_total(month: Month, sessions: usize) -> i64 {
         limits: None,
         retention: None,
         members: Vec::new(),
+        periods: Vec::new(),
         spending_cap: None,
+        cap_refuses_use: false,
         alerts: Vec::new(),
         residency: Residency::new(&[], |_| true, region()).expect("no region is named"),
         replication: ReplicationSettings::default(),
         version: 1,
     };
     let used = MonthUsage {
+        month,
         sessions: u64::try_from(sessions).unwrap_or(u64::MAX),
         ..MonthUsage::default()
     };
-    invoice(&tenant, &plans, month, &used).map_or(-1, |invoice| invoice.total)
+    let terms = Terms {
+        tenant,
+        plans,
+        periods_since: Some(Month(0)),
+    };
+    terms.invoice(&used).map_or(-1, |invoice| invoice.total)
 }
 
 /// Checks that no shard has more live sessions of the tenant than the highest limit that requests have named.
@@ -216,7 +224,7 @@ async fn check_session_limit(lab: &Lab, service: &Arc<Service>) -> Result<(), Vi
         return Ok(());
     }
     let today = Day::of(lab.true_time().plus(CLOCK_TOLERANCE));
-    let days = service.daily_figures(TENANT, Day(0), today).await;
+    let days = service.tenancy().daily_figures(TENANT, Day(0), today).await;
     let days = days.map_err(|failure| violation(failure.to_string()))?;
     let live = days.last().map_or(0, |day| day.figures.live);
     let most = u64::try_from(lab.plan.sessions.saturating_sub(1)).unwrap_or(u64::MAX);
@@ -252,7 +260,7 @@ pub(super) async fn check(lab: &Arc<Lab>) -> Result<(), Violation> {
     let used: BTreeSet<Month> = bounds.may.iter().map(|(month, _)| *month).collect();
     for month in used {
         let of = |set: &Billed| set.iter().filter(|(it, _)| *it == month).count();
-        let total = endpoint.service.month(TENANT, month).await;
+        let total = endpoint.service.tenancy().month(TENANT, month).await;
         let total = total.map_err(|failure| violation(failure.to_string()))?;
         let sessions = usize::try_from(total.sessions).unwrap_or(usize::MAX);
         if sessions != of(&billed) {

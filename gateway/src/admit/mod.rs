@@ -6,7 +6,7 @@
 //! | `daily_limit.rs` | calls of a tenant in a day, over all nodes |
 //! | `fair_queue.rs` | fair scheduling when several tenants use this node |
 //! | `call_counts.rs` | counts of answered calls |
-//! | `spending_cap.rs` | the spending cap, checked when a session is created |
+//! | `spending_cap.rs` | the spending cap before format 13, checked when a session is created |
 //!
 //! The limits apply in the order of this table, so that refused calls cost other tenants nothing. A request that is
 //! refused here was not carried out. `RateLimit-*` headers show the daily limit in the answer to each admitted

@@ -1,4 +1,5 @@
-//! The spending cap: a tenant that has reached it in this month cannot create sessions.
+//! The spending cap in a cluster that does not write format 13 yet: a tenant that has reached it in this month cannot
+//! create sessions. From that format on, the shards enforce the cap exactly.
 //!
 //! Each node computes the amount spent every few seconds while the tenant creates sessions. Sessions that are created
 //! in between can exceed the cap. Existing sessions continue, and are billed as they are used.

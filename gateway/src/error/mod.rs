@@ -77,6 +77,7 @@ codes! {
     MethodNotAllowed 405 "method_not_allowed" "The method is not allowed here"
     RequestTimeout 408 "request_timeout" "The body did not arrive in time"
     BranchLost 409 "branch_lost" "The version in PSP-Consistency was lost with a region: drop the token, and read again"
+    CorrectionExists 409 "correction_exists" "A correction with this id has another amount or text: repeat that one unchanged, or choose another id"
     NameTaken 409 "name_taken" "Another session has this name: delete that one first, or choose another name"
     AlreadyNamed 409 "already_named" "The session has another name, and a name cannot be changed: save the session under the new name"
     SessionExpired 410 "session_expired" "Session has expired"
@@ -218,6 +219,7 @@ impl From<Refused> for ApiError {
     fn from(refused: Refused) -> Self {
         match refused {
             Refused::NotFound | Refused::OutdatedBinding(_) => Code::SessionNotFound.into(),
+            Refused::SpendingCap { cap, spent } => Self::spending_cap(cap, spent),
             Refused::NameTaken => Code::NameTaken.into(),
             Refused::AlreadyNamed => Code::AlreadyNamed.into(),
             Refused::Expired { at } => {

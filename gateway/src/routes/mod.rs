@@ -50,7 +50,7 @@ use model::service::{Consistency, NoPermit, ReadRequest};
 
 use crate::app::App;
 use crate::auth::Identity;
-use crate::error::ApiError;
+use crate::error::{ApiError, Code};
 
 pub(crate) use lookup::{Action, Matched, find, labels};
 pub use table::{ROUTES, RequiredPermissions, Route, Scope};
@@ -58,6 +58,15 @@ pub use table::{ROUTES, RequiredPermissions, Route, Scope};
 /// Checks that the session exists and that the caller may see it. For streams, and for routes that have released
 /// their run permit.
 async fn check_exists(app: &App, caller: &Identity, session: SessionId) -> Result<(), ApiError> {
+    match read_latest(app, caller, session).await {
+        // The cap is checked last, so the caller may see the session.
+        Err(error) if error.code() == Code::SpendingCap => Ok(()),
+        read => read,
+    }
+}
+
+/// Reads a session, which makes it active in this month.
+async fn read_latest(app: &App, caller: &Identity, session: SessionId) -> Result<(), ApiError> {
     let request = ReadRequest {
         tenant: caller.tenant,
         session,

@@ -8,6 +8,7 @@ use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
 use model::codec::Blob;
 use model::document::forms::{Form, Imported};
+use model::format::Format as DataFormat;
 use model::id::Version;
 use model::name::SessionName;
 use model::service::{Failure, NamedWrite, Refused, WriteOp, WriteReply, WriteRequest};
@@ -74,16 +75,20 @@ pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Resp
     AppliedWrite { warnings, ..done }.created(&call, form).await
 }
 
-/// Fails if the tenant's spending cap permits no new session.
+/// The tenant's spending cap, while the gateway must check it. From format 13 on, the store does.
+fn cap_to_check(call: &Call) -> Option<i64> {
+    let cap = call.caller.access.spending_cap;
+    cap.filter(|_| call.app.tenancy.format() < DataFormat::PLAN_PERIODS)
+}
+
+/// Fails if the gateway finds that the tenant's spending cap permits no new session.
 async fn check_spending(call: &Call) -> Result<(), ApiError> {
-    match call.caller.access.spending_cap {
-        Some(cap) => {
-            let (app, tenant) = (&call.app, call.caller.tenant);
-            let checked = app.spending.check(&*app.tenancy, &*app.clock, tenant, cap);
-            Box::pin(call.wait_for_regions(checked)).await
-        }
-        None => Ok(()),
-    }
+    let Some(cap) = cap_to_check(call) else {
+        return Ok(());
+    };
+    let (app, tenant) = (&call.app, call.caller.tenant);
+    let checked = app.spending.check(&*app.tenancy, &*app.clock, tenant, cap);
+    Box::pin(call.wait_for_regions(checked)).await
 }
 
 pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
@@ -374,7 +379,7 @@ async fn write_named(
     let is_put = call.parts.method == Method::PUT;
     let condition = call.condition(&header::IF_MATCH)?;
     let may_create = is_put && condition.is_none();
-    let has_cap = call.caller.access.spending_cap.is_some();
+    let has_cap = cap_to_check(call).is_some();
     let write = NamedWrite {
         name,
         request,

@@ -101,16 +101,38 @@ impl<'a> AuditedAdmin<'a> {
         on: &str,
         act: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, ApiError> {
-        let done = match write(&**self.tenancy, tenant, &self.by, what, on).await {
-            Ok(()) => act.await.map_err(ApiError::from),
-            // The log may have the record, but the grant has not begun.
-            Err(Failure::Unknown) => {
-                Err(ApiError::retry(Code::Unavailable, Duration::from_secs(1)))
+        self.grant_all(tenant, what, &[on.to_owned()], act).await
+    }
+
+    /// The same for a grant with several targets, which gets a record for each.
+    pub(crate) async fn grant_all<T>(
+        &self,
+        tenant: TenantId,
+        what: &str,
+        targets: &[String],
+        act: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, ApiError> {
+        // The number of records that the log may have.
+        let mut recorded = 0;
+        let done = async {
+            for on in targets {
+                match write(&**self.tenancy, tenant, &self.by, what, on).await {
+                    Ok(()) => recorded += 1,
+                    Err(Failure::Unknown) => {
+                        recorded += 1;
+                        // The grant has not begun, so its outcome is known.
+                        return Err(ApiError::retry(Code::Unavailable, Duration::from_secs(1)));
+                    }
+                    Err(failure) => return Err(failure.into()),
+                }
             }
-            Err(failure) => return Err(failure.into()),
+            Ok(act.await?)
         };
+        let done = done.await;
         if let Err(error) = &done {
-            self.record_failure(tenant, what, on, error).await;
+            for on in &targets[..recorded] {
+                self.record_failure(tenant, what, on, error).await;
+            }
         }
         done
     }

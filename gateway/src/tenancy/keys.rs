@@ -102,7 +102,7 @@ pub(crate) async fn make_key(
         }
     };
     if let Some(member) = &request.member
-        && of.member(member).is_none()
+        && of.member_like(member).is_none()
         // Sealed names mean that the ledger region does not answer. Then the store refuses the key.
         && !of.has_sealed_members()
     {
@@ -127,7 +127,10 @@ pub(crate) async fn make_key(
         hash,
         name: request.name,
         role: request.role,
-        member: request.member,
+        member: request.member.map(|name| {
+            of.member_like(&name)
+                .map_or(name, |known| known.name.clone())
+        }),
         tag: request.tag,
         session,
         calls_per_second: request.calls_per_second,

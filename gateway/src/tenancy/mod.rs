@@ -6,13 +6,16 @@
 //! | `audited_admin.rs` | changes of tenants, with audit records |
 //! | `keys.rs` | creates, replaces and revokes keys |
 //! | `regions.rs` | names of regions |
-//! | `usage.rs` | usage and invoices |
+//! | `changes.rs` | checks and makes changes of a tenant |
+//! | `usage.rs`, `invoices.rs` | usage and invoices |
 //! | `reports.rs` | SLA report and analytics |
 //!
 //! A key's text is shown once, in the answer to its creation. All amounts of money are whole micro-dollars.
 
 mod audit;
 mod audited_admin;
+mod changes;
+mod invoices;
 mod keys;
 mod regions;
 mod reports;
@@ -20,19 +23,18 @@ mod usage;
 
 pub(crate) use audit::{log, log_of_default};
 pub(crate) use audited_admin::{AuditedAdmin, Denials};
+pub(crate) use changes::change;
+pub(crate) use invoices::{invoice_of, spent};
 pub(crate) use keys::{
     KeyRequest, RotateRequest, SessionKeyRequest, key_id, key_json, make_key, make_session_key,
     revoke_key, rotate_key,
 };
 pub(crate) use regions::RegionNames;
 pub(crate) use reports::{analytics, sla_of};
-pub(crate) use usage::{
-    audit_record_json, days, invoice_of, ledger_record_json, month, spent, usage,
-};
+pub(crate) use usage::{audit_record_json, days, ledger_record_json, month, usage};
 
 use model::document::format_date;
-use model::id::TenantId;
-use model::meta::{TenantChange, TenantCommand};
+use model::meta::TenantChange;
 use model::service::{Receipt, Sessions};
 use model::tenant::{Limits, Plans, ReplicationSettings, Retention, Role, Tenant};
 use serde::Deserialize;
@@ -67,6 +69,7 @@ pub(crate) struct OwnerUpdate {
     title: Option<String>,
     #[serde(default, deserialize_with = "given")]
     spending_cap_micro_dollars: Option<Option<i64>>,
+    spending_cap_refuses_use: Option<bool>,
     alerts_micro_dollars: Option<Vec<i64>>,
 }
 
@@ -84,6 +87,7 @@ pub(crate) struct OperatorUpdate {
     suspended: Option<bool>,
     #[serde(default, deserialize_with = "given")]
     spending_cap_micro_dollars: Option<Option<i64>>,
+    spending_cap_refuses_use: Option<bool>,
     alerts_micro_dollars: Option<Vec<i64>>,
     /// The names of regions. `null` or an empty list means all.
     #[serde(default, deserialize_with = "given")]
@@ -107,7 +111,15 @@ impl OwnerUpdate {
         let cap = self.spending_cap_micro_dollars;
         let alerts = self.alerts_micro_dollars.map(TenantChange::Alerts);
         let cap = cap.map(TenantChange::SpendingCap);
-        title.into_iter().chain(cap).chain(alerts).collect()
+        let refuses = self
+            .spending_cap_refuses_use
+            .map(TenantChange::CapRefusesUse);
+        title
+            .into_iter()
+            .chain(cap)
+            .chain(refuses)
+            .chain(alerts)
+            .collect()
     }
 }
 
@@ -116,6 +128,7 @@ impl OperatorUpdate {
         let own = OwnerUpdate {
             title: self.title,
             spending_cap_micro_dollars: self.spending_cap_micro_dollars,
+            spending_cap_refuses_use: self.spending_cap_refuses_use,
             alerts_micro_dollars: self.alerts_micro_dollars,
         };
         let mut changes = own.changes();
@@ -150,98 +163,6 @@ pub(crate) fn receipt_json(sessions: &dyn Sessions, receipt: &Receipt) -> Value 
     json!({"status": status, "missing": {"regions": regions, "nodes": nodes}})
 }
 
-/// Describes a change for the audit log.
-fn text_of(change: &TenantChange) -> String {
-    match change {
-        TenantChange::Title(title) => format!("title {title}"),
-        TenantChange::Plan(plan) => format!("plan {plan}"),
-        TenantChange::Teams(teams) => format!("teams {teams}"),
-        TenantChange::Limits(limits) => format!("limits {}", json!(limits)),
-        TenantChange::Retention(retention) => format!("retention {}", json!(retention)),
-        TenantChange::Suspended(suspended) => format!("suspended {suspended}"),
-        TenantChange::SetMember(name, role) => format!("member {name}, {}", json!(role)),
-        TenantChange::RemoveMember(name) => format!("no member {name}"),
-        TenantChange::SpendingCap(cap) => format!("spending cap {}", json!(cap)),
-        TenantChange::Alerts(alerts) => format!("alerts {}", json!(alerts)),
-        TenantChange::Replication(copies) => format!("copies {}", json!(copies)),
-        TenantChange::Erase => "erased".to_owned(),
-        TenantChange::Regions(regions) => {
-            let regions: Vec<u16> = regions.iter().map(|region| region.get()).collect();
-            format!("regions {}", json!(regions))
-        }
-    }
-}
-
-/// Whether a change only removes permissions.
-fn is_removal(tenant: &Tenant, change: &TenantChange) -> bool {
-    match change {
-        TenantChange::RemoveMember(_) | TenantChange::Suspended(true) | TenantChange::Erase => true,
-        TenantChange::SetMember(name, role) => {
-            let member = tenant.member(name);
-            member.is_some_and(|before| *role < before.role)
-        }
-        _ => false,
-    }
-}
-
-/// Fails if the change would be refused.
-async fn check(
-    admin: &AuditedAdmin<'_>,
-    tenant: TenantId,
-    change: &TenantChange,
-) -> Result<(), ApiError> {
-    let change = change.clone();
-    let command = TenantCommand::Change { tenant, change };
-    admin.tenancy.check_change(&command).await?;
-    Ok(())
-}
-
-/// Fails if any of the changes would be refused.
-async fn check_all(
-    admin: &AuditedAdmin<'_>,
-    tenant: &Tenant,
-    changes: &[TenantChange],
-) -> Result<(), ApiError> {
-    // How many regions are needed depends on the copies that are set in the same request.
-    let sets_copies = changes
-        .iter()
-        .any(|change| matches!(change, TenantChange::Replication(_)));
-    for change in changes {
-        let depends = sets_copies && matches!(change, TenantChange::Regions(_));
-        if !depends && !is_removal(tenant, change) {
-            check(admin, tenant.id, change).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Makes the changes one after another, and returns the tenant's new state. Removals come first, because grants may
-/// have to wait for a log.
-pub(crate) async fn change(
-    admin: &AuditedAdmin<'_>,
-    mut tenant: Tenant,
-    mut changes: Vec<TenantChange>,
-) -> Result<Tenant, ApiError> {
-    changes.sort_by_key(|change| !is_removal(&tenant, change));
-    if changes.len() > 1 {
-        check_all(admin, &tenant, &changes).await?;
-    }
-    for change in changes {
-        let (id, text, is_removal) = (tenant.id, text_of(&change), is_removal(&tenant, &change));
-        let act = ("tenant.change", text.as_str());
-        tenant = if is_removal {
-            let changed = admin.tenancy.change_tenant(id, change);
-            admin.revoke(id, act.0, act.1, changed).await?
-        } else {
-            // Check again: the change may depend on those that were made before it.
-            check(admin, id, &change).await?;
-            let changed = admin.tenancy.change_tenant(id, change);
-            admin.grant(id, act.0, act.1, changed).await?
-        };
-    }
-    Ok(tenant)
-}
-
 /// A tenant as JSON.
 pub(crate) fn tenant_json(tenant: &Tenant, plans: &Plans, names: &RegionNames) -> Value {
     let residency = &tenant.residency;
@@ -271,6 +192,7 @@ pub(crate) fn tenant_json(tenant: &Tenant, plans: &Plans, names: &RegionNames) -
         "terms": tenant.terms,
         "members": tenant.members.iter().map(member).collect::<Vec<_>>(),
         "spendingCapMicroDollars": tenant.spending_cap,
+        "spendingCapRefusesUse": tenant.cap_refuses_use,
         "alertsMicroDollars": tenant.alerts,
         "regions": pinned,
         "ledgerRegion": names.name_of(residency.ledger_region),

@@ -6,7 +6,7 @@ use model::id::{RegionId, TenantId};
 use model::shard::{CallCounts, OTHER_KEYS};
 use model::tenant::KeyId;
 use model::tenant::analytics::{DAYS, SIZES, SessionAnalytics};
-use model::tenant::invoice::{self, Item};
+use model::tenant::invoice::Calls;
 use model::tenant::service::Tenancy;
 use model::tenant::sla;
 use model::time::UnixMillis;
@@ -25,22 +25,18 @@ pub(crate) async fn sla_of(
         return Err(Code::InvoiceNotFound.into());
     }
     let record = tenancy.stored_tenant(tenant)?.ok_or(Code::TenantNotFound)?;
-    let plans = tenancy.plans()?;
     let term = record.term(month).ok_or(Code::InvoiceNotFound)?;
-    let plan = plans.at(&term.plan, month).ok_or(Code::InvoiceNotFound)?;
+    let invoice = tenancy.invoice(tenant, month).await?;
+    let invoice = invoice.ok_or(Code::InvoiceNotFound)?;
     let (first, last) = (Day::of(month.start()), Day(Day::of(month.end()).0 - 1));
     let days = tenancy.daily_calls(tenant, first, last).await?;
-    let good: u64 = days.iter().map(|(_, counted)| counted.good).sum();
-    let total: u64 = days.iter().map(|(_, counted)| counted.total).sum();
-    let kept = sla::evaluate(good, total, plan.availability_ppm);
-    let made = invoice::invoice(&record, &plans, month, &invoice::MonthUsage::default());
-    let fee: i64 = made.map_or(0, |made| {
-        let fees = made
-            .lines
-            .iter()
-            .filter(|line| matches!(line.item, Item::Fee(_)));
-        fees.map(|line| line.amount).sum()
-    });
+    let counted = Calls {
+        good: days.iter().map(|(_, counted)| counted.good).sum(),
+        total: days.iter().map(|(_, counted)| counted.total).sum(),
+    };
+    // Counts that have arrived after the invoice was stored, or are no longer kept, change nothing.
+    let Calls { good, total } = invoice.calls.unwrap_or(counted);
+    let kept = sla::evaluate(good, total, invoice.promised_ppm);
     let bad = tenancy.failed_minutes(tenant, month).await?;
     let regions = tenancy.daily_figures(tenant, first, last).await?;
     let regions = regions.iter().map(|usage| usage.figures);
@@ -58,7 +54,7 @@ pub(crate) async fn sla_of(
     Ok(json!({
         "month": month.to_string(),
         "plan": term.plan,
-        "promisedPpm": plan.availability_ppm,
+        "promisedPpm": invoice.promised_ppm,
         "goodCalls": good,
         "totalCalls": total,
         "goodPpm": kept.good_ppm,
@@ -75,7 +71,7 @@ pub(crate) async fn sla_of(
         },
         "credit": {
             "percentOfFee": kept.credit_percent,
-            "microDollars": fee / 100 * i64::from(kept.credit_percent),
+            "microDollars": invoice.credit(kept.credit_percent),
         },
     }))
 }

@@ -1,14 +1,12 @@
-//! Usage and invoices as JSON.
+//! Usage, and the records of ledgers and audit logs, as JSON.
 
 use std::collections::BTreeMap;
 
 use model::calendar::{Day, Month};
 use model::document::format_date;
 use model::id::{RegionId, TenantId};
-use model::shard::{AuditRecord, Charge, DailyFigures, LedgerRecord, MonthTotal};
-use model::tenant::invoice::{self, Invoice, Item, MonthUsage};
+use model::shard::{AuditRecord, Charge, DailyFigures, LedgerRecord};
 use model::tenant::service::{DayUsage, Tenancy};
-use model::tenant::{Per, Plans, Tenant};
 use model::time::UnixMillis;
 use serde_json::{Value, json};
 
@@ -104,106 +102,6 @@ pub(crate) async fn usage(
     }))
 }
 
-/// The invoice of a month.
-pub(crate) async fn invoice_of(
-    tenancy: &dyn Tenancy,
-    tenant: TenantId,
-    month: Month,
-    now: UnixMillis,
-) -> Result<Value, ApiError> {
-    if month > Month::of(now) {
-        return Err(Code::InvoiceNotFound.into());
-    }
-    let total = tenancy.month(tenant, month).await?;
-    let record = tenancy.stored_tenant(tenant)?.ok_or(Code::TenantNotFound)?;
-    let plans = tenancy.plans()?;
-    let used = used_of(&total);
-    let made = invoice::invoice(&record, &plans, month, &used);
-    let made = made.ok_or(Code::InvoiceNotFound)?;
-    let mut shape = invoice(&made, &total);
-    shape["tenant"] = record.name.as_str().into();
-    shape["spendingCapMicroDollars"] = record.spending_cap.into();
-    let reached = record.alerts.iter().filter(|at| **at <= made.total);
-    shape["alertsReachedMicroDollars"] = reached.copied().collect::<Vec<i64>>().into();
-    if month == Month::of(now) {
-        shape["forecast"] = forecast(&record, &plans, month, now, &used);
-    }
-    Ok(shape)
-}
-
-/// The total of a tenant's invoice for a month, in micro-dollars.
-pub(crate) async fn spent(
-    tenancy: &dyn Tenancy,
-    tenant: TenantId,
-    month: Month,
-) -> Result<i64, ApiError> {
-    let total = tenancy.month(tenant, month).await?;
-    let record = tenancy.stored_tenant(tenant)?.ok_or(Code::TenantNotFound)?;
-    let plans = tenancy.plans()?;
-    let made = invoice::invoice(&record, &plans, month, &used_of(&total));
-    Ok(made.map_or(0, |made| made.total))
-}
-
-const fn used_of(total: &MonthTotal) -> MonthUsage {
-    MonthUsage {
-        sessions: total.sessions,
-        corrections: total.corrections,
-        corrected: total.corrected,
-    }
-}
-
-/// Estimates the invoice at the end of the current month, if usage continues at the same rate.
-fn forecast(
-    tenant: &Tenant,
-    plans: &Plans,
-    month: Month,
-    now: UnixMillis,
-    used: &MonthUsage,
-) -> Value {
-    let whole = month.end().since(month.start()).as_millis();
-    let over = now.since(month.start()).as_millis().max(1);
-    let sessions = u128::from(used.sessions).saturating_mul(whole) / over;
-    let used = MonthUsage {
-        sessions: u64::try_from(sessions).unwrap_or(u64::MAX),
-        ..*used
-    };
-    let total = invoice::invoice(tenant, plans, month, &used).map(|invoice| invoice.total);
-    json!({"activeSessions": used.sessions, "totalMicroDollars": total})
-}
-
-fn invoice(made: &Invoice, total: &MonthTotal) -> Value {
-    let line = |line: &invoice::Line| {
-        let mut shape = match &line.item {
-            Item::Fee(per) => {
-                let per = match per {
-                    Per::Developer => "developer",
-                    Per::Team => "team",
-                };
-                json!({"item": "fee", "per": per})
-            }
-            Item::Sessions { from, to } => json!({"item": "sessions", "from": from, "to": to}),
-            Item::Included => json!({"item": "includedSessions"}),
-            Item::Corrections => json!({"item": "corrections"}),
-        };
-        shape["quantity"] = line.quantity.into();
-        shape["unitMicroDollars"] = line.unit.into();
-        shape["microDollars"] = line.amount.into();
-        shape
-    };
-    json!({
-        "month": made.month.to_string(),
-        "status": if total.closed { "closed" } else { "open" },
-        "currency": "USD",
-        "plan": made.term.plan,
-        "developers": made.term.developers,
-        "teams": made.term.teams,
-        "pricing": made.price,
-        "activeSessions": total.sessions,
-        "lines": made.lines.iter().map(line).collect::<Vec<_>>(),
-        "totalMicroDollars": made.total,
-    })
-}
-
 /// A record of a ledger as JSON.
 pub(crate) fn ledger_record_json(record: &LedgerRecord) -> Value {
     let mut shape = json!({
@@ -247,7 +145,9 @@ pub(crate) fn audit_record_json(record: &AuditRecord) -> Value {
     })
 }
 
-/// Parses the month in a path.
+/// Parses the month in a path or query.
 pub(crate) fn month(text: &str) -> Result<Month, ApiError> {
-    text.parse().map_err(|_bad| Code::InvoiceNotFound.into())
+    let why = "A month has four digits for the year and two for the month, as in 2026-01";
+    text.parse()
+        .map_err(|_bad| ApiError::new(Code::InvalidRequest, why))
 }

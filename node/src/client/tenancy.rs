@@ -236,7 +236,7 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
             let rows: Vec<Value> = named
                 .into_iter()
                 .flatten()
-                .map(|(name, plan)| json!({"name": name, "plan": plan}))
+                .map(|(name, plan)| json!({"name": name, "plan": plan, "from": plans["pricesFrom"][name]}))
                 .collect();
             let heads = [
                 "NAME",
@@ -245,6 +245,7 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
                 "FEE",
                 "PER",
                 "SESSION PRICE",
+                "PRICES FROM",
             ];
             table(heads, &rows.into(), |it| {
                 let plan = &it["plan"];
@@ -255,6 +256,7 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
                     plan["fee"]["microDollars"].clone(),
                     plan["fee"]["per"].clone(),
                     plan["sessions"]["model"].clone(),
+                    it["from"].clone(),
                 ]
             })
         }

@@ -12,7 +12,7 @@ use super::Context;
 use super::account::{Account, path_of};
 use super::args::tenancy::{AuditCommand, UsageCommand};
 use super::file::read_text;
-use super::http::{Call, Http, get, json_of, percent_encode, send};
+use super::http::{Call, Http, get, json_of, percent_encode};
 use super::output::{self, Output, cell, columns, pretty, print, table};
 use crate::clock::SystemClock;
 use crate::console;
@@ -61,11 +61,18 @@ pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<()
             tenant,
             micro_dollars,
             text,
+            id,
         } => {
             let path = path_of(&tenant) + "/corrections";
-            let settings = json!({"microDollars": micro_dollars, "text": text});
-            let booked = send(&context.operator()?, Method::POST, &path, &settings).await?;
-            pretty(&booked, context.output())
+            let id = id.unwrap_or_else(|| hex::encode(rand::random::<[u8; 16]>()));
+            let operator = context.operator()?;
+            console::note(&format!(
+                "To repeat this correction without booking it twice, add --id {id}"
+            ));
+            let settings = json!({"id": id, "microDollars": micro_dollars, "text": text});
+            let call = Call::new(Method::POST, &path).json(settings.to_string().into_bytes());
+            let booked = operator.exchange_twice(&call).await?;
+            pretty(&json_of(&booked.body)?, context.output())
         }
         UsageCommand::Export { format } => {
             export(context, &format!("/api/v2/usage/export?format={format}")).await
@@ -112,10 +119,32 @@ fn print_invoice(invoice: &Value, output: Output) -> Result<(), Problem> {
     if output == Output::Json {
         return pretty(invoice, None);
     }
-    let heads = ["ITEM", "QUANTITY", "UNIT MICRO-DOLLARS", "MICRO-DOLLARS"];
-    table(heads, &invoice["lines"], |it| {
-        ["item", "quantity", "unitMicroDollars", "microDollars"].map(|name| it[name].clone())
-    })?;
+    let heads = [
+        "ITEM",
+        "PLAN",
+        "DAYS",
+        "QUANTITY",
+        "UNIT MICRO-DOLLARS",
+        "MICRO-DOLLARS",
+    ];
+    let names = [
+        "item",
+        "plan",
+        "days",
+        "quantity",
+        "unitMicroDollars",
+        "microDollars",
+    ];
+    columns(heads, &invoice["lines"], names)?;
+    let mut lines = invoice["lines"].as_array().into_iter().flatten();
+    if let Some(corrections) = lines.find_map(|line| line.get("corrections")) {
+        print("")?;
+        columns(
+            ["CORRECTION", "MICRO-DOLLARS", "REASON"],
+            corrections,
+            ["id", "microDollars", "text"],
+        )?;
+    }
     let (total, status) = (&invoice["totalMicroDollars"], cell(&invoice["status"]));
     print(&format!("\ntotal {total} micro-dollars, {status}"))
 }

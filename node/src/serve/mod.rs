@@ -24,7 +24,7 @@ use raft::error::Fatal;
 use raft::host::Host;
 use raft::log_time::ClusterClock;
 use secrecy::SecretBox;
-use service::{KeyRing, MasterKey, Service, ServiceConfig};
+use service::{KeyRing, MasterKey, Service, ServiceConfig, TenantStore};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use crate::admin::Hooks;
@@ -111,7 +111,7 @@ impl Node {
         let service = Service::new(service_config(config), region, keys, time);
 
         let sessions = Arc::<Service>::clone(&service);
-        let tenancy = Arc::<Service>::clone(&service);
+        let tenancy = Arc::<TenantStore>::clone(service.tenancy());
         let gateway = Gateway::start(
             gateway_config(config),
             secrets,

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::calendar::Month;
-use model::id::SessionKey;
+use model::id::{SessionKey, TenantId};
 use model::service::ReadRequest;
-use model::shard::{Command, Live};
+use model::shard::{Command, Live, Outcome, Rejection};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::deadline::time_left;
 use crate::error::{NotReadyReason, TryError};
 use crate::local_node::LocalNode;
+use crate::spending_caps::{Activity, SpendingCaps};
 use raft::log_time::TimeStatus;
 use raft::shard::{ProposeError, ShardGroup};
 
@@ -42,14 +44,16 @@ impl PendingActivations {
 /// Records the first read of a session in a month.
 pub(crate) struct Activations {
     node: Arc<LocalNode>,
+    spending_caps: Arc<SpendingCaps>,
     /// Sessions that must still be recorded as active in this month.
     pub(crate) active: PendingActivations,
 }
 
 impl Activations {
-    pub(crate) fn new(node: &Arc<LocalNode>) -> Self {
+    pub(crate) fn new(node: &Arc<LocalNode>, spending_caps: &Arc<SpendingCaps>) -> Self {
         Self {
             node: Arc::clone(node),
+            spending_caps: Arc::clone(spending_caps),
             active: PendingActivations::default(),
         }
     }
@@ -58,6 +62,11 @@ impl Activations {
     pub(crate) fn month_may_be_over(&self, live: &Live) -> bool {
         let end = live.active_months.newest().map(Month::end);
         end.is_none_or(|end| end <= self.node.clock.now())
+    }
+
+    /// Whether only the session's leader may answer a read, because the tenant's spending cap may refuse it.
+    pub(crate) fn needs_leader(&self, tenant: TenantId, live: &Live) -> bool {
+        self.month_may_be_over(live) && self.spending_caps.may_refuse_use(tenant)
     }
 
     /// Whether a read makes the session active in a further month. A follower that cannot decide this sends the request
@@ -85,8 +94,8 @@ impl Activations {
         }
     }
 
-    /// Records in the log that a session is read. While the disk is full, the read is answered all the same, and
-    /// recorded later.
+    /// Records in the log that a session is read, if the tenant's spending cap permits it. While the disk is full, the
+    /// read is answered all the same, and recorded later.
     pub(crate) async fn activate(
         &self,
         group: &Arc<dyn ShardGroup>,
@@ -98,14 +107,25 @@ impl Activations {
             tenant: key.tenant,
             session: key.session,
         };
-        match group.propose(command, deadline).await {
-            Ok(_) => Ok(()),
-            Err(ProposeError::DiskFull) => {
-                self.active.note(key);
-                Ok(())
+        loop {
+            let caps = &self.spending_caps;
+            caps.prepare(group, key.tenant, Activity::Use, deadline)
+                .await?;
+            match group.propose(command.clone(), deadline).await {
+                Ok(Outcome::Rejected(Rejection::NoActivationRight)) => {
+                    time_left(deadline)?;
+                    caps.prepare_again(group, key.tenant, deadline).await?;
+                }
+                Ok(_) => return Ok(()),
+                Err(ProposeError::DiskFull) => {
+                    self.active.note(key);
+                    return Ok(());
+                }
+                Err(ProposeError::Unknown) => {
+                    return Err(TryError::NotReady(NotReadyReason::NoQuorum));
+                }
+                Err(error) => return Err(error.into()),
             }
-            Err(ProposeError::Unknown) => Err(TryError::NotReady(NotReadyReason::NoQuorum)),
-            Err(error) => Err(error.into()),
         }
     }
 }

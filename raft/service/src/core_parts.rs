@@ -9,6 +9,7 @@ use crate::activations::Activations;
 use crate::documents::Documents;
 use crate::homes::Homes;
 use crate::leases::Leases;
+use crate::ledgers::Ledgers;
 use crate::local_node::LocalNode;
 use crate::proposer::Proposer;
 use crate::queue::SessionQueues;
@@ -16,6 +17,7 @@ use crate::regions::Regions;
 use crate::replication::Replication;
 use crate::router::Router;
 use crate::session_sizes::SessionSizes;
+use crate::spending_caps::SpendingCaps;
 use crate::storage_limits::StorageLimits;
 use crate::successors::Successors;
 
@@ -34,6 +36,8 @@ pub(crate) struct Core {
     pub(crate) activations: Arc<Activations>,
     pub(crate) access_log: Arc<AccessLog>,
     pub(crate) proposer: Arc<Proposer>,
+    pub(crate) ledgers: Arc<Ledgers>,
+    pub(crate) spending_caps: Arc<SpendingCaps>,
     /// The queues of sessions: a move waits in them like a write.
     pub(crate) queues: Arc<SessionQueues>,
 }
@@ -50,7 +54,6 @@ impl Core {
         let documents = Arc::new(Documents::new(&node));
         let sizes = Arc::new(SessionSizes::new(&node, &router, &homes, &documents));
         let storage_limits = Arc::new(StorageLimits::new(&node, &router, &regions));
-        let activations = Arc::new(Activations::new(&node));
         let access_log = Arc::new(AccessLog::new(&node));
         let proposer = Arc::new(Proposer::new(
             &node,
@@ -59,6 +62,9 @@ impl Core {
             &replication,
             &storage_limits,
         ));
+        let ledgers = Arc::new(Ledgers::new(&node, &router, &regions, &proposer));
+        let spending_caps = Arc::new(SpendingCaps::new(&node, &router, &proposer, &ledgers));
+        let activations = Arc::new(Activations::new(&node, &spending_caps));
         let config = &node.config;
         Self {
             queues: SessionQueues::new(config.max_waiters),
@@ -76,6 +82,8 @@ impl Core {
             activations,
             access_log,
             proposer,
+            ledgers,
+            spending_caps,
         }
     }
 }

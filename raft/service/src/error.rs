@@ -155,6 +155,7 @@ const fn is_lasting(refused: &Refused) -> bool {
         | Refused::TooManyRequests { .. }
         | Refused::SessionLimit { .. }
         | Refused::StorageLimit { .. }
+        | Refused::SpendingCap { .. }
         | Refused::OutOfScope
         | Refused::NoRevision
         | Refused::Residency

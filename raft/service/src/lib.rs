@@ -25,9 +25,11 @@
 //! | `Documents` | `documents.rs` | opens stored documents |
 //! | `SessionSizes` | `session_sizes.rs` | gives requests for large sessions more time |
 //! | `StorageLimits` | `storage_limits.rs` | limits the bytes that a tenant stores |
-//! | `Activations` | `activations.rs` | records a session's first read in a month |
 //! | `AccessLog` | `access_log.rs` | notes from which regions a session is used |
 //! | `Proposer` | `proposer/` | proposes commands other than clients' writes to any group |
+//! | `Ledgers` | `ledgers/` | books activations, and makes invoices |
+//! | `SpendingCaps` | `spending_caps/` | gets shards the rights to activate sessions below a tenant's cap |
+//! | `Activations` | `activations.rs` | records a session's first read in a month |
 //! | `ShardWriter` | `shard_writer/` | a write on the leader's node: read, modify, seal, propose |
 //! | `Writes` | `writes.rs` | a client's write: sent to the leader's node, retried until it has an outcome |
 //! | `Reads` | `reads/` | linearizable and local reads, older versions |
@@ -43,8 +45,8 @@
 //! | `Authenticator`, `SealedNames`, `Tenants`, `ApiKeys`, `Usage` | `tenancy/` | tenants, API keys, usage |
 //! | `Backups` | `backup/` | exports a group, and restores it |
 //!
-//! Calls come in through `sessions.rs` from the gateway, and through `inbound/` from other nodes. `session_counts.rs`
-//! reports on the regions to operators.
+//! Calls come in through `sessions.rs` and `tenant_store.rs` from the gateway, and through `inbound/` from other nodes.
+//! `session_counts.rs` reports on the regions to operators.
 //!
 //! No body, name or key of a session is ever logged. Everything that is stored or proposed is sealed.
 
@@ -70,6 +72,7 @@ mod index_tokens;
 mod key_rotation;
 mod keys;
 mod leases;
+mod ledgers;
 mod links;
 mod list;
 mod local_node;
@@ -93,10 +96,12 @@ mod session_counts;
 mod session_sizes;
 mod sessions;
 mod shard_writer;
+mod spending_caps;
 mod storage_limits;
 mod successors;
 mod tenancy;
 mod tenant_keys;
+mod tenant_store;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -113,6 +118,7 @@ pub use config::ServiceConfig;
 pub use keys::{KeyRing, MasterKey};
 pub use secret::KEY_BYTES;
 pub use tenancy::UnsentLedger;
+pub use tenant_store::TenantStore;
 
 use std::sync::Arc;
 
@@ -134,7 +140,8 @@ use raft::shard::{EventSink, Peers, ServiceHandler, Topology};
 /// ([`EventSink`]), and attached when they are open ([`Service::attach`]). Before that, and when it is closed, requests
 /// get "unavailable".
 pub struct Service {
-    parts: Parts,
+    parts: Arc<Parts>,
+    tenancy: Arc<TenantStore>,
 }
 
 impl Service {
@@ -146,8 +153,17 @@ impl Service {
         keys: KeyRing,
         clock: Arc<dyn Clock>,
     ) -> Arc<Self> {
-        let parts = Parts::new(LocalNode::new(config, region, keys, clock));
-        Arc::new(Self { parts })
+        let parts = Arc::new(Parts::new(LocalNode::new(config, region, keys, clock)));
+        let tenancy = Arc::new(TenantStore {
+            parts: Arc::clone(&parts),
+        });
+        Arc::new(Self { parts, tenancy })
+    }
+
+    /// The service's tenants, API keys and usage.
+    #[must_use]
+    pub const fn tenancy(&self) -> &Arc<TenantStore> {
+        &self.tenancy
     }
 
     /// Starts to serve. The service keeps both arguments until it is closed.

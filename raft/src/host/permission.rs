@@ -54,7 +54,8 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
             // The edge's gateway sends these for tenants' owners and for the operator.
             TenantCommand::PutPlan { .. }
             | TenantCommand::Create { .. }
-            | TenantCommand::Change { .. } => true,
+            | TenantCommand::Change { .. }
+            | TenantCommand::ChangeAll { .. } => true,
             // A restored record is stored without checks.
             TenantCommand::RestorePlans(_) | TenantCommand::Restore(_) => false,
         },

@@ -101,6 +101,20 @@ impl Month {
         Self(self.0.saturating_add(1))
     }
 
+    /// The month before.
+    #[must_use]
+    pub const fn previous(self) -> Self {
+        Self(self.0.saturating_sub(1))
+    }
+
+    /// The number of its days.
+    #[must_use]
+    pub fn days(self) -> u32 {
+        Day::of(self.end())
+            .0
+            .saturating_sub(Day::of(self.start()).0)
+    }
+
     fn civil(self) -> (i64, i64) {
         let months = i64::from(self.0);
         let year = months.div_euclid(12).saturating_add(1970);

@@ -10,6 +10,7 @@
 //! | 10 | pspd 0.5.0 | removal of failed writes' chunks ([`Command::DropChunks`](crate::shard::Command::DropChunks)) |
 //! | 11 | pspd 0.6.0 | names of sessions ([`Command::Name`](crate::shard::Command::Name)) |
 //! | 12 | pspd 0.7.0 | targets of groups, draining nodes, join tokens for several nodes |
+//! | 13 | pspd 0.8.0 | periods of plans, stored invoices, exact spending caps |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -37,7 +38,7 @@ impl Format {
     /// The oldest format that this program reads and writes.
     pub const OLDEST: Self = Self(6);
     /// The newest format that this program reads and writes.
-    pub const NEWEST: Self = Self(12);
+    pub const NEWEST: Self = Self(13);
     /// The first format that counts the bytes of older versions and deleted sessions ([`Key::RetainedBytes`]), and in
     /// which plans may limit stored bytes.
     pub const RETAINED_BYTES: Self = Self(8);
@@ -68,6 +69,10 @@ impl Format {
     /// The first format in which groups have targets ([`Key::Target`]), nodes can be drained, a join token can admit
     /// several nodes ([`Key::TokenUses`]), and a node deletes a replica that has moved away.
     pub const TARGETS: Self = Self(12);
+    /// The first format in which tenants have periods of plans, closed invoices are stored, and shards enforce spending
+    /// caps ([`Command::Billing`](crate::shard::Command::Billing)). Also from then on, several changes of a tenant are
+    /// one command, new prices begin with the next month, and a restore leaves existing plans as they are.
+    pub const PLAN_PERIODS: Self = Self(13);
 
     /// The format's number in log entries, in their field `apply_version`.
     #[must_use]
@@ -117,6 +122,6 @@ mod tests {
     fn entries_of_the_first_released_program_name_format_six() {
         assert_eq!(Format::of_apply_version(1), Format(6));
         assert_eq!(Format(6).apply_version(), 1);
-        assert_eq!(Format::NEWEST.apply_version(), 7);
+        assert_eq!(Format::NEWEST.apply_version(), 8);
     }
 }

@@ -37,6 +37,8 @@
 //! - **U-3** A tenant with a limit of live sessions never has more: the same `apply` checks the limit, creates, deletes
 //!   and counts.
 //! - **U-4** The usage sink is known to have each ledger up to a certain record, and that position never goes back.
+//! - **U-5** A shard with rights to activate a tenant's sessions creates one only by spending a right, and no right is
+//!   spent twice.
 
 #![warn(
     clippy::float_arithmetic,

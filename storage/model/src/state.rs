@@ -133,6 +133,16 @@ pub enum Key {
     /// How many more nodes a join token admits, by the token's hash (a `u32`), in the meta group. Missing for a token
     /// that admits one more.
     TokenUses([u8; 32]),
+    /// The first month that is billed by periods of plans (a `Month`), in the meta group.
+    PeriodsSince,
+    /// A month's sessions by plan, and its corrections (`shard::MonthDetails`).
+    MonthDetails(TenantId, Month),
+    /// A closed invoice (`tenant::invoice::Invoice`).
+    Invoice(TenantId, Month),
+    /// The rights to activate sessions that a tenant's ledger has granted to shards (`shard::GrantedRights`).
+    GrantedRights(TenantId),
+    /// This shard's rights to activate sessions of a tenant with a spending cap (`shard::ActivationRights`).
+    ActivationRights(TenantId),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.

@@ -84,6 +84,11 @@ mod kind {
     pub(super) const NAME_ERASURE: u8 = 0x32;
     pub(super) const TARGET: u8 = 0x33;
     pub(super) const TOKEN_USES: u8 = 0x34;
+    pub(super) const PERIODS_SINCE: u8 = 0x35;
+    pub(super) const MONTH_DETAILS: u8 = 0x36;
+    pub(super) const INVOICE: u8 = 0x37;
+    pub(super) const GRANTED_RIGHTS: u8 = 0x38;
+    pub(super) const ACTIVATION_RIGHTS: u8 = 0x39;
 
     pub(super) const DUE_EXPIRE: u8 = 0x01;
     pub(super) const DUE_PURGE: u8 = 0x02;
@@ -181,14 +186,17 @@ pub fn encode(key: &Key) -> KeyBytes {
             of_tenant(kind::DAILY_FIGURES, *tenant).and(&day.0.to_be_bytes())
         }
         Key::Ledger(tenant, number) => of_tenant(kind::LEDGER, *tenant).and(&number.to_be_bytes()),
-        Key::BookedActivation(tenant, month, id) => of_tenant(kind::BOOKED_ACTIVATION, *tenant)
-            .and(&month.0.to_be_bytes())
-            .and(id.as_bytes()),
+        Key::BookedActivation(tenant, month, id) => {
+            of_month(kind::BOOKED_ACTIVATION, *tenant, *month).and(id.as_bytes())
+        }
         Key::Correction(tenant, id) => of_tenant(kind::CORRECTION, *tenant).and(id),
         Key::LedgerHead(tenant) => of_tenant(kind::LEDGER_HEAD, *tenant),
-        Key::MonthTotal(tenant, month) => {
-            of_tenant(kind::MONTH_TOTAL, *tenant).and(&month.0.to_be_bytes())
-        }
+        Key::MonthTotal(tenant, month) => of_month(kind::MONTH_TOTAL, *tenant, *month),
+        Key::PeriodsSince => KeyBytes::new(kind::PERIODS_SINCE),
+        Key::MonthDetails(tenant, month) => of_month(kind::MONTH_DETAILS, *tenant, *month),
+        Key::Invoice(tenant, month) => of_month(kind::INVOICE, *tenant, *month),
+        Key::GrantedRights(tenant) => of_tenant(kind::GRANTED_RIGHTS, *tenant),
+        Key::ActivationRights(tenant) => of_tenant(kind::ACTIVATION_RIGHTS, *tenant),
         Key::GrantedCalls(tenant) => of_tenant(kind::GRANTED_CALLS, *tenant),
         Key::MinuteCalls(tenant, minute, reporter) => of_tenant(kind::MINUTE_CALLS, *tenant)
             .and(&minute.to_be_bytes())
@@ -269,6 +277,10 @@ fn of_tenant(kind: u8, tenant: TenantId) -> KeyBytes {
 }
 
 /// Encodes a key that begins with a tenant and a session, or its first part.
+fn of_month(kind: u8, tenant: TenantId, month: Month) -> KeyBytes {
+    of_tenant(kind, tenant).and(&month.0.to_be_bytes())
+}
+
 fn of_session(kind: u8, tenant: TenantId, id: &SessionId) -> KeyBytes {
     session(KeyBytes::new(kind), tenant, id)
 }
@@ -290,7 +302,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
-pub fn first_of_kinds() -> [Key; 52] {
+pub fn first_of_kinds() -> [Key; 57] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version {
@@ -351,6 +363,11 @@ pub fn first_of_kinds() -> [Key; 52] {
         Key::NameErasure(tenant, id),
         Key::Target(GroupId::Meta),
         Key::TokenUses(hash),
+        Key::PeriodsSince,
+        Key::MonthDetails(tenant, Month(0)),
+        Key::Invoice(tenant, Month(0)),
+        Key::GrantedRights(tenant),
+        Key::ActivationRights(tenant),
     ]
 }
 
@@ -383,5 +400,7 @@ fn in_slot(out: KeyBytes, tenant: TenantId, slot: Slot) -> KeyBytes {
         .and(&slot.get().to_be_bytes())
 }
 
+#[cfg(test)]
+mod stored_bytes;
 #[cfg(test)]
 mod tests;

@@ -184,6 +184,11 @@ impl Reader<'_> {
             kind::NAME_ERASURE => self.of_session(Key::NameErasure)?,
             kind::TARGET => Key::Target(GroupId::from_raw(u32::from_be_bytes(self.take()?))?),
             kind::TOKEN_USES => Key::TokenUses(self.take()?),
+            kind::PERIODS_SINCE => Key::PeriodsSince,
+            kind::MONTH_DETAILS => Key::MonthDetails(self.tenant()?, self.month()?),
+            kind::INVOICE => Key::Invoice(self.tenant()?, self.month()?),
+            kind::GRANTED_RIGHTS => Key::GrantedRights(self.tenant()?),
+            kind::ACTIVATION_RIGHTS => Key::ActivationRights(self.tenant()?),
             _ => return None,
         })
     }

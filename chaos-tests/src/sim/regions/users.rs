@@ -64,12 +64,13 @@ enum End {
 pub(super) async fn make_tenants(lab: &Lab, endpoint: &Endpoint) -> Result<(), Failure> {
     for (place, mode) in TENANTS.into_iter().enumerate() {
         let name = format!("tenant-{place}");
-        let tenant = match endpoint.service.tenant_named(&name).await? {
+        let tenant = match endpoint.service.tenancy().tenant_named(&name).await? {
             Some(tenant) => tenant,
             None => {
                 let (title, plan) = (name.clone(), "payg".to_owned());
                 endpoint
                     .service
+                    .tenancy()
                     .make_tenant(name, title, plan, Vec::new())
                     .await?
             }
@@ -83,7 +84,11 @@ pub(super) async fn make_tenants(lab: &Lab, endpoint: &Endpoint) -> Result<(), F
             },
         };
         let change = TenantChange::Replication(copies);
-        endpoint.service.change_tenant(tenant.id, change).await?;
+        endpoint
+            .service
+            .tenancy()
+            .change_tenant(tenant.id, change)
+            .await?;
         let mut tenants = lab.regions.tenants.lock();
         if tenants.len() == place {
             tenants.push(tenant.id);

@@ -26,7 +26,7 @@ use model::id::{SessionId, Version};
 use model::service::{StoredSession, Watch, WatchEvent};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 
-use super::check_exists;
+use super::{check_exists, read_latest};
 use crate::api;
 use crate::app::App;
 use crate::auth::Identity;
@@ -62,8 +62,8 @@ impl Drop for WatchPermit {
 }
 
 /// Counts a delivered session as a read: it uses a call of the tenant's day, and makes the session active in this
-/// month. If that fails for another reason than the daily limit, the session is delivered all the same, because no
-/// later change might make up for it.
+/// month. If that fails for another reason than the daily limit or the spending cap, the session is delivered all the
+/// same, because no later change might make up for it.
 async fn count_read(app: &App, caller: &Identity, stored: &StoredSession) -> Result<(), ApiError> {
     if let Some(limit) = caller.access.limits.calls_per_day {
         match app.call_limits.take_daily_call(caller.tenant, limit).await {
@@ -75,8 +75,11 @@ async fn count_read(app: &App, caller: &Identity, stored: &StoredSession) -> Res
     let now = app.clock.now();
     app.call_counts.record(caller, &Method::GET, true, now);
     // A write in this month has made the session active already.
-    if Month::of(stored.updated) != Month::of(now) {
-        drop(check_exists(app, caller, stored.session).await);
+    if Month::of(stored.updated) != Month::of(now)
+        && let Err(error) = read_latest(app, caller, stored.session).await
+        && error.code() == Code::SpendingCap
+    {
+        return Err(error);
     }
     Ok(())
 }

@@ -117,8 +117,12 @@ async fn calls_above_the_limit_of_a_key_do_not_count_for_its_tenant() {
 }
 
 #[tokio::test]
-async fn the_spending_cap_prevents_only_new_sessions() {
+async fn before_format_13_the_gateway_checks_the_spending_cap_for_new_sessions() {
     let setup = Setup::new().await;
+    setup
+        .tenancy
+        .write_format(model::format::Format::TARGETS)
+        .expect("applies");
     let owner = create_tenant(&setup, "acme", "payg").await;
     let id = id_of(&setup, "acme").await;
     let cap = json!({"spendingCapMicroDollars": 20_000});

@@ -6,6 +6,7 @@
 //! | `limits.rs` | limits of sessions, calls and spending |
 //! | `refusals.rs` | refusals say which limit, key, role or region is the cause, and what to do |
 //! | `usage.rs` | exports and invoices |
+//! | `oracle/` | a year of random use, against invoices computed from the manual |
 //! | `audit.rs` | audit logs |
 //! | `isolation.rs` | no route shows anything of another tenant |
 //! | `routes.rs` | the permissions that each route needs, with every kind of key |
@@ -15,6 +16,7 @@ mod audit;
 mod isolation;
 mod keys;
 mod limits;
+mod oracle;
 mod refusals;
 mod routes;
 mod streams;

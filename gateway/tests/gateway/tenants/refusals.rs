@@ -3,13 +3,10 @@
 use std::time::Duration;
 
 use http::Method;
-use model::id::SessionId;
 use model::service::{Failure, Refused, RegionOutages};
 use serde_json::{Value, json};
 
-use super::{
-    SESSIONS, ask, create, create_key, create_tenant, get, id_of, operator, set_limits, text,
-};
+use super::{SESSIONS, ask, create, create_key, create_tenant, get, operator, set_limits, text};
 use crate::client::Reply;
 use crate::setup::Setup;
 
@@ -73,13 +70,10 @@ async fn the_limits_of_sessions_and_bytes_name_their_value_and_the_operators_com
 #[tokio::test]
 async fn the_spending_cap_names_its_amount_the_end_of_the_month_and_the_owners_request() {
     let (setup, owner) = acme().await;
-    let tenant = id_of(&setup, "acme").await;
-    for _ in 0..3 {
-        let session = SessionId::from_bytes(rand::random());
-        setup.tenancy.activate(tenant, session).expect("books");
-    }
-    let cap = json!({"spendingCapMicroDollars": 20_000});
-    ask(&setup, &owner, Method::PATCH, "/api/v2/tenant", cap).await;
+    let (cap, spent) = (20_000, 30_000);
+    setup
+        .fake
+        .fail_next(Refused::SpendingCap { cap, spent }.into());
     let members = json!({
         "code": "spending_cap", "capMicroDollars": 20_000, "spentMicroDollars": 30_000,
         "resetsAt": "2026-02-01T00:00:00.000Z", "changedBy": "owner", "changeWith": "PATCH /api/v2/tenant",

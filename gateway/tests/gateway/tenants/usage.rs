@@ -8,7 +8,7 @@ use model::id::SessionId;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::{create_tenant, get, id_of, operator, text};
+use super::{create_key, create_tenant, get, id_of, operator, text};
 use crate::setup::Setup;
 
 /// Recomputes a ledger's hash from its export, as a customer's script does.
@@ -51,6 +51,12 @@ async fn an_export_is_complete_and_signed_and_the_invoice_is_its_sum() {
         let made = operator(&setup, Method::POST, path, body.clone()).await;
         assert_eq!(made.status, StatusCode::CREATED);
     }
+    let other = json!({"id": "ab".repeat(16), "microDollars": -1, "text": "another"});
+    let other = operator(&setup, Method::POST, "tenants/acme/corrections", other).await;
+    assert_eq!(
+        (other.status.as_u16(), other.code().as_str()),
+        (409, "correction_exists")
+    );
     let exported = get(&setup, &owner, "/api/v2/usage/export").await;
     let whole = String::from_utf8(exported.body.to_vec()).expect("text");
     let mut lines: Vec<Value> = whole
@@ -81,7 +87,7 @@ async fn an_export_is_complete_and_signed_and_the_invoice_is_its_sum() {
     };
     assert_eq!(of("2026-02").await, 404, "the month has not begun");
     assert_eq!(of("2025-12").await, 404, "the tenant did not exist yet");
-    assert_eq!(of("soon").await, 404);
+    assert_eq!([of("soon").await, of("2026-1").await], [400, 400]);
     for wrong in ["format=xml", "after=-1", "after=x"] {
         let path = format!("/api/v2/usage/export?{wrong}");
         assert_eq!(
@@ -106,6 +112,10 @@ async fn other_formats_have_the_same_records(setup: &Setup, owner: &str) {
         .map(|event| text(&event["id"]))
         .collect();
     assert_eq!(ids.len(), 1202, "each has an id of its own");
+    assert_eq!(
+        [&events[0]["subject"], &events[1201]["subject"]],
+        ["acme"; 2]
+    );
     let table = get(setup, owner, "/api/v2/usage/export?format=csv").await;
     let table = String::from_utf8(table.body.to_vec()).expect("text");
     assert!(table.contains(",-700,\"sorry, \"\"again\"\"\","), "{table}");
@@ -113,4 +123,55 @@ async fn other_formats_have_the_same_records(setup: &Setup, owner: &str) {
     let head = table.lines().next_back().expect("a head");
     assert!(head.starts_with(",,,,head,,,,,\"{"), "{head}");
     assert!(table.ends_with("\r\n"), "{head}");
+}
+
+#[tokio::test]
+async fn one_person_is_one_member_however_the_name_is_spelled() {
+    let setup = Setup::new().await;
+    let owner = create_tenant(&setup, "acme", "professional").await;
+    let members = "tenants/acme/members";
+    for name in [" Dev@Example.com", "dev@example.com "] {
+        let member = json!({"name": name, "role": "member"});
+        let tenant = operator(&setup, Method::PUT, members, member).await.json();
+        assert_eq!(
+            (&tenant["developers"], &tenant["members"][0]["name"]),
+            (&json!(1), &json!("Dev@Example.com"))
+        );
+    }
+    let key = create_key(
+        &setup,
+        &owner,
+        json!({"name": "k", "member": "DEV@example.com"}),
+    )
+    .await;
+    assert_eq!(key["member"], "Dev@Example.com");
+    let path = format!("{members}?name=dev@example.com");
+    let tenant = operator(&setup, Method::DELETE, &path, Value::Null)
+        .await
+        .json();
+    assert_eq!(tenant["members"], json!([]));
+}
+
+#[tokio::test]
+async fn a_patch_with_one_bad_field_changes_nothing() {
+    let setup = Setup::new().await;
+    create_tenant(&setup, "acme", "free").await;
+    for bad in [
+        json!({"teams": 0}),
+        json!({"copies": {"mode": "geo-async"}}),
+    ] {
+        let mut body = bad;
+        (body["plan"], body["suspended"]) = ("enterprise".into(), true.into());
+        let refused = operator(&setup, Method::PATCH, "tenants/acme", body).await;
+        assert_eq!(refused.status, StatusCode::BAD_REQUEST);
+    }
+    let body = json!({"title": "Acme", "teams": 2});
+    let tenant = operator(&setup, Method::PATCH, "tenants/acme", body)
+        .await
+        .json();
+    let expected = [json!("free"), json!(false), json!(2), json!(2)];
+    assert_eq!(
+        ["plan", "suspended", "teams", "version"].map(|name| tenant[name].clone()),
+        expected
+    );
 }

@@ -367,6 +367,10 @@ pub(crate) enum UsageCommand {
         /// Reason for the correction, for the ledger.
         #[arg(long)]
         text: String,
+        /// Id of the correction: 32 hexadecimal digits. With the id of an earlier run, nothing is booked twice. Without
+        /// it, a new id is made and printed.
+        #[arg(long)]
+        id: Option<String>,
     },
     /// Print the ledger of the API key's tenant: the records behind its invoices.
     Export {

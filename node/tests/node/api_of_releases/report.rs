@@ -38,6 +38,9 @@ struct Correction {
     release: String,
     place: String,
     reason: String,
+    /// Whether there is no difference on some days of a month.
+    #[serde(default)]
+    depends_on_day: bool,
 }
 
 /// `corrections.toml`: a list for each kind of difference.
@@ -91,6 +94,7 @@ impl Report {
             release,
             place,
             reason,
+            depends_on_day,
         } in &self.corrections
         {
             let differences = self.by_release.entry(release.clone()).or_default();
@@ -100,7 +104,7 @@ impl Report {
                 None => it.place == *place,
             };
             differences.retain(|it| !is_corrected(it));
-            if differences.len() == before {
+            if differences.len() == before && !depends_on_day {
                 lines.push(format!(
                     "{release} | {place} | does not differ: remove this entry from corrections.toml ({reason})"
                 ));

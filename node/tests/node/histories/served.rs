@@ -55,7 +55,10 @@ impl Served {
             cluster: SecretBox::new(Box::new([7; 32])),
         };
         let clock: Arc<dyn Clock> = Arc::clone(&region.clock) as _;
-        let stores = (Arc::clone(&service) as _, Arc::clone(&service) as _);
+        let stores = (
+            Arc::clone(&service) as _,
+            Arc::clone(service.tenancy()) as _,
+        );
         let hooks = Arc::new(Hooks::new(Arc::clone(&service), region.region()));
         let gateway = Gateway::start(
             config,

@@ -44,6 +44,7 @@ pub(crate) const fn is_idempotent(command: &Command) -> bool {
     match command {
         Command::Activate { .. }
         | Command::Book(_)
+        | Command::Billing(_)
         | Command::DropBooked(_)
         | Command::Correct { .. }
         | Command::GrantCalls(_)

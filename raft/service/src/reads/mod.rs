@@ -260,32 +260,35 @@ impl Reads {
                 self.leases.may_serve(group.id(), live.feed_position)?;
                 // Activate last, because a refused read is not billed.
                 if activates {
-                    self.activations.activate(group, request, deadline).await?;
+                    Box::pin(self.activations.activate(group, request, deadline)).await?;
                 }
                 Ok(answer)
             }
             Consistency::Local => {
                 match self.read_local(group, request, deadline).await {
                     // These answers do not say how old they are, so a linearizable read confirms them.
-                    Err(TryError::Refused(Refused::NotFound | Refused::Expired { .. })) => {
+                    Ok(None)
+                    | Err(TryError::Refused(Refused::NotFound | Refused::Expired { .. })) => {
                         let request = ReadRequest {
                             consistency: Consistency::Linearizable,
                             ..request.clone()
                         };
                         Box::pin(self.read_here(group, &request, deadline, permit)).await
                     }
-                    end => end,
+                    Ok(Some(reply)) => Ok(reply),
+                    Err(error) => Err(error),
                 }
             }
         }
     }
 
+    /// `None` if the read must be linearizable, because a spending cap may refuse it.
     async fn read_local(
         &self,
         group: &Arc<dyn ShardGroup>,
         request: &ReadRequest,
         deadline: Instant,
-    ) -> Result<ReadReply, TryError> {
+    ) -> Result<Option<ReadReply>, TryError> {
         wait_for_version(group, request, deadline).await?;
         // Take the age before the view. The view is then newer than its age says, and never older.
         let age = group
@@ -293,6 +296,9 @@ impl Reads {
             .ok_or(TryError::NotReady(NotReadyReason::Stale))?;
         let view = View::of(group)?;
         let live = live(&view, request)?;
+        if self.activations.needs_leader(request.tenant, &live) {
+            return Ok(None);
+        }
         let age = age.max(self.leases.extra_staleness(live.feed_position)?);
         let answer = self.answer(&view, &live, request, Some(age)).await?;
         if self.activations.month_may_be_over(&live) {
@@ -300,7 +306,7 @@ impl Reads {
                 .active
                 .note(SessionKey::new(request.tenant, request.session));
         }
-        Ok(answer)
+        Ok(Some(answer))
     }
 
     /// The session's record. If it is not there, waits until its deletion is acknowledged.

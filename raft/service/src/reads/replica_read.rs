@@ -179,6 +179,9 @@ impl Reads {
         {
             return Ok(None);
         }
+        if self.activations.needs_leader(key.tenant, live) {
+            return Ok(None);
+        }
         let seen = request.at_least;
         if seen.is_some_and(|seen| covers(live.version, &live.lost_branches, seen) != Coverage::Yes)
         {

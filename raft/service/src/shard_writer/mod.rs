@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use model::calendar::Month;
 use model::document::{CleanReport, Sections};
 use model::id::{RequestId, SessionKey, TenantId, Version};
 use model::service::{Refused, RunPermit, WriteOp, WriteReply, WriteRequest, wait_released};
@@ -42,6 +43,7 @@ use crate::queue::{LockError, SessionQueues, WriteLock};
 use crate::regions::Regions;
 use crate::replication::Replication;
 use crate::retry::retry_pause;
+use crate::spending_caps::{Activity, SpendingCaps};
 use crate::storage_limits::StorageLimits;
 use crate::view::View;
 use crate::wire::name_check::NameCheck;
@@ -134,6 +136,7 @@ pub(crate) struct ShardWriter {
     replication: Arc<Replication>,
     documents: Arc<Documents>,
     storage_limits: Arc<StorageLimits>,
+    spending_caps: Arc<SpendingCaps>,
     proposer: Arc<Proposer>,
     queues: Arc<SessionQueues>,
     uploads: Arc<Uploads>,
@@ -148,6 +151,7 @@ impl ShardWriter {
             replication: Arc::clone(&core.replication),
             documents: Arc::clone(&core.documents),
             storage_limits: Arc::clone(&core.storage_limits),
+            spending_caps: Arc::clone(&core.spending_caps),
             proposer: Arc::clone(&core.proposer),
             queues: Arc::clone(&core.queues),
             uploads: Arc::default(),
@@ -254,6 +258,19 @@ impl ShardWriter {
         }
     }
 
+    /// Creates the session from a body, which is one of API version 1 if `v1`.
+    async fn create(
+        &self,
+        job: &WriteJob<'_>,
+        body: Bytes,
+        v1: bool,
+        write_lock: WriteLock,
+    ) -> Result<RoundResult, TryError> {
+        let change = self.new_session(job, body, v1).await?;
+        self.propose_activating(job, change, write_lock, Activity::Create)
+            .await
+    }
+
     /// Makes one attempt. `fresh`: the view shows everything that was acknowledged before, because a refusal is checked
     /// again.
     async fn round(
@@ -291,8 +308,7 @@ impl ShardWriter {
         }
         if let WriteOp::Create(body) | WriteOp::CreateV1(body) = &job.request.op {
             let v1 = matches!(job.request.op, WriteOp::CreateV1(_));
-            let change = self.new_session(job, body.0.clone(), v1).await?;
-            return self.propose(job, change, write_lock).await;
+            return Box::pin(self.create(job, body.0.clone(), v1, write_lock)).await;
         }
         if let Some(name) = job.name {
             let checked = self.check_name(job, name, &view, record.as_ref(), now);
@@ -300,8 +316,7 @@ impl ShardWriter {
                 return Ok(end);
             }
             if let (None, WriteOp::Put(body)) = (&record, &job.request.op) {
-                let change = self.new_session(job, body.0.clone(), false).await?;
-                return self.propose(job, change, write_lock).await;
+                return Box::pin(self.create(job, body.0.clone(), false, write_lock)).await;
             }
         }
         let Some(live) = find_live(&view, job.session_key(), record)? else {
@@ -342,6 +357,9 @@ impl ShardWriter {
                     clean: change.clean,
                     replayed: false,
                 })))
+            }
+            Ok(change) if !live.active_months.contains(Month::of(now)) => {
+                Box::pin(self.propose_activating(job, change, write_lock, Activity::Use)).await
             }
             Ok(change) => self.propose(job, change, write_lock).await,
             Err(refused) => Ok(RoundResult::Refuse(refused)),

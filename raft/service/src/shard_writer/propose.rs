@@ -2,15 +2,17 @@
 //!
 //! A small change releases its session's write lock as soon as it is in the group's queue, so that the next change can
 //! build on it (`queue.rs`). A change with chunks (`chunks.rs`) keeps the lock until it ends. Before the proposal, only
-//! the tenant's limits of stored bytes (`storage_limits.rs`) and of chunks without a reference can refuse a change.
+//! the tenant's spending cap (`spending_caps/`) and its limits of stored bytes (`storage_limits.rs`) and of chunks
+//! without a reference can refuse a change.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::FutureExt as _;
 use model::codec::Blob;
 use model::document::{CleanReport, Summary};
 use model::id::{SessionId, SessionKey, TenantId, Version};
-use model::service::{Refused, StoredSession, WriteOp, WriteReply};
+use model::service::{Refused, StoredSession, WriteOp, WriteReply, wait_released};
 use model::shard::{Command, IndexToken, Live, Outcome, Record, Rejection};
 use model::tenant::Policy;
 
@@ -22,10 +24,29 @@ use crate::content::{ContentError, SealedDocument};
 use crate::error::{NotReadyReason, TryError};
 use crate::index_tokens::IndexTokenizer;
 use crate::queue::{ChangeInProgress, Pipelined, WriteLock};
+use crate::spending_caps::Activity;
 use crate::view::View;
 use raft::shard::ShardGroup;
 
 impl ShardWriter {
+    /// Proposes a change that makes its session active in this month, if the tenant's spending cap permits it.
+    pub(super) async fn propose_activating(
+        &self,
+        job: &WriteJob<'_>,
+        change: Change,
+        write_lock: WriteLock,
+        activity: Activity,
+    ) -> Result<RoundResult, TryError> {
+        let (caps, tenant) = (&self.spending_caps, job.request.tenant);
+        let prepared = pin!(caps.prepare(job.group, tenant, activity, job.deadline));
+        match wait_released(job.permit, prepared).await {
+            Ok(()) => self.propose(job, change, write_lock).await,
+            // An earlier try of the request may have made the last session below the cap.
+            Err(TryError::Refused(refused)) => Ok(RoundResult::Refuse(refused)),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Proposes a change, if the tenant's storage limit permits it.
     pub(super) async fn propose(
         &self,
@@ -238,10 +259,16 @@ impl ShardWriter {
             }
             Outcome::Done { .. }
             | Outcome::CallsGranted(_)
+            | Outcome::RightsGranted { .. }
             | Outcome::FeedReceived { .. }
             | Outcome::Prepared(_) => Err(TryError::Unknown),
             // Another leader has created or deleted the session. The next round finds out what the name means now.
             Outcome::Rejected(Rejection::Exists | Rejection::NotFound) if job.name.is_some() => {
+                Ok(RoundResult::Again)
+            }
+            Outcome::Rejected(Rejection::NoActivationRight) => {
+                let caps = &self.spending_caps;
+                Box::pin(caps.prepare_again(job.group, tenant, job.deadline)).await?;
                 Ok(RoundResult::Again)
             }
             Outcome::Rejected(rejection) => rejected(&rejection),
@@ -299,7 +326,7 @@ fn deleted_version(job: &WriteJob<'_>, session: SessionId) -> Result<Version, Tr
 /// What follows from a rejected command: another round, a refusal, or another error.
 fn rejected(rejection: &Rejection) -> Result<RoundResult, TryError> {
     match rejection {
-        Rejection::VersionMismatch { .. } => Ok(RoundResult::Again),
+        Rejection::VersionMismatch { .. } | Rejection::NoActivationRight => Ok(RoundResult::Again),
         Rejection::NotFound => Err(Refused::NotFound.into()),
         Rejection::KeyReused => Err(Refused::KeyReused.into()),
         Rejection::TooManyRequests

@@ -50,7 +50,7 @@ impl Tenants {
 
     /// Makes a tenant. A title is sealed under the tenant's number, which does not exist before. So the title of a
     /// pinned tenant is set by a second change.
-    pub(super) async fn make_tenant(
+    pub(crate) async fn make_tenant(
         &self,
         name: String,
         title: String,
@@ -101,7 +101,8 @@ impl Tenants {
 
     /// Refuses a change of tenants or plans that the meta group would refuse. This node's copy may be behind, so it is
     /// brought up to date before it refuses anything.
-    pub(super) async fn check_change(&self, command: &TenantCommand) -> Result<(), TryError> {
+    pub(crate) async fn check_change(&self, command: &TenantCommand) -> Result<(), TryError> {
+        self.node.needs_format(command.format())?;
         let refusal = |view: &View| meta::refusal(view, command);
         if self.node.read_meta(refusal)?.is_none() {
             return Ok(());
@@ -114,7 +115,7 @@ impl Tenants {
     }
 
     /// Changes tenants or plans. When this returns, every node that can be reached has the change.
-    pub(super) async fn change_meta(
+    pub(crate) async fn change_meta(
         &self,
         command: TenantCommand,
     ) -> Result<MetaOutcome, TryError> {
@@ -134,7 +135,7 @@ impl Tenants {
     }
 
     /// Changes a tenant, and returns its new record.
-    pub(super) async fn changed_tenant(&self, command: TenantCommand) -> Result<Tenant, TryError> {
+    pub(crate) async fn changed_tenant(&self, command: TenantCommand) -> Result<Tenant, TryError> {
         let MetaOutcome::Tenant(id) = self.change_meta(command).await? else {
             return Err(TryError::Unknown);
         };

@@ -6,27 +6,24 @@
 //! The leader of a shard sends the shard's activations to the ledgers, and removes them when the ledgers have them.
 //! After a crash between the two steps, they are sent again, which changes nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
-use model::calendar::Month;
-use model::id::{GroupId, SessionId, SessionKey, TenantId};
+use model::id::{GroupId, SessionKey};
 use model::limits::MAX_BOOKED_ACTIVATIONS;
 use model::placement;
-use model::shard::{self, Activation, Command};
+use model::shard::{self, Command, Outcome, Rejection};
 use tokio::time::Instant;
 
 use super::usage::Usage;
 use crate::background::Job;
 use crate::error::TryError;
+use crate::ledgers::DELIVERY_TIMEOUT;
 use crate::links::Links;
 use crate::view::View;
 use raft::shard::ShardGroup;
 
-/// How long one delivery is tried.
-pub(crate) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pages of a shard's activations that are delivered at a time. There are many after the region of a ledger was lost.
 const CONCURRENT_PAGES: usize = 4;
 
@@ -61,23 +58,36 @@ impl Usage {
     /// next round.
     async fn deliver_pending_activations(&self, links: &Links) {
         let mut failing = BTreeSet::new();
-        for SessionKey { tenant, session } in self.activations.active.take() {
-            let Ok(group) = self.homes.group_of(links, session) else {
+        for key in self.activations.active.take() {
+            let Ok(group) = self.homes.group_of(links, key.session) else {
                 continue;
             };
-            let command = Command::Activate { tenant, session };
-            let deadline = Instant::now() + DELIVERY_TIMEOUT;
-            if failing.contains(&group)
-                || self
-                    .proposer
-                    .propose_to_group(group, &command, deadline)
-                    .await
-                    .is_err()
-            {
+            if failing.contains(&group) || self.activate(group, key).await.is_err() {
                 failing.insert(group);
-                self.activations.active.note(SessionKey { tenant, session });
+                self.activations.active.note(key);
             }
         }
+    }
+
+    /// Records a read that was answered already.
+    async fn activate(&self, group: GroupId, key: SessionKey) -> Result<(), TryError> {
+        let SessionKey { tenant, session } = key;
+        let command = Command::Activate { tenant, session };
+        let deadline = Instant::now() + DELIVERY_TIMEOUT;
+        let outcome = self
+            .proposer
+            .propose_to_group(group, &command, deadline)
+            .await?;
+        // The shard may not know yet that the tenant's cap no longer refuses reads.
+        if outcome == Outcome::Rejected(Rejection::NoActivationRight)
+            && self
+                .spending_caps
+                .allow_use(group, tenant, deadline)
+                .await?
+        {
+            self.activations.active.note(key);
+        }
+        Ok(())
     }
 
     /// Brings all activations of a shard that this node leads into their ledgers.
@@ -100,59 +110,8 @@ impl Usage {
             }
             let until = Instant::now() + DELIVERY_TIMEOUT;
             let booked = pages.into_iter();
-            let booked = booked.map(|rows| self.book(group.id(), rows, until));
+            let booked = booked.map(|rows| self.ledgers.book(group.id(), rows, until));
             end = join_all(booked).await.into_iter().fold(end, Result::and);
-        }
-        end
-    }
-
-    /// Brings a shard's activations into their ledgers, then removes them from the shard.
-    pub(super) async fn book(
-        &self,
-        from: GroupId,
-        rows: Vec<Activation>,
-        deadline: Instant,
-    ) -> Result<(), TryError> {
-        let links = self.node.links()?;
-        let (mut done, mut end) = (Vec::new(), Ok(()));
-        let mut ledgers: BTreeMap<GroupId, Vec<Activation>> = BTreeMap::new();
-        // Rows are sorted by tenant.
-        let mut known: Option<(TenantId, GroupId)> = None;
-        for row in rows {
-            let ledger = match known {
-                Some((tenant, ledger)) if tenant == row.tenant => Ok(ledger),
-                _ => self.regions.ledger_of(&links, row.tenant),
-            };
-            known = ledger.as_ref().ok().map(|ledger| (row.tenant, *ledger));
-            match ledger {
-                Ok(ledger) => ledgers.entry(ledger).or_default().push(row),
-                // The row is booked once this node knows its tenant.
-                Err(error) => end = Err(error),
-            }
-        }
-        let booked = ledgers.into_iter().map(|(ledger, rows)| async move {
-            let keys: Vec<(TenantId, SessionId, Month)> = rows
-                .iter()
-                .map(|row| (row.tenant, row.session, row.month))
-                .collect();
-            let booked = self
-                .proposer
-                .propose_accepted(ledger, Command::Book(rows), deadline)
-                .await;
-            booked.map(|()| keys)
-        });
-        for booked in join_all(booked).await {
-            match booked {
-                Ok(keys) => done.extend(keys),
-                Err(error) => end = Err(error),
-            }
-        }
-        if !done.is_empty() {
-            // A ledger that does not answer may have used up the time.
-            let deadline = deadline.max(Instant::now() + DELIVERY_TIMEOUT);
-            self.proposer
-                .propose_accepted(from, Command::DropBooked(done), deadline)
-                .await?;
         }
         end
     }

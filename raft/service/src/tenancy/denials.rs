@@ -12,10 +12,10 @@ use model::shard::{Command, KeyCommand};
 use model::tenant::{KeyHash, KeyId};
 use tokio::time::Instant;
 
-use super::delivery::DELIVERY_TIMEOUT;
 use super::keys::ApiKeys;
 use crate::background::Job;
 use crate::error::TryError;
+use crate::ledgers::DELIVERY_TIMEOUT;
 
 /// Revocations that are delivered at a time.
 const CONCURRENT_DENIALS: usize = 16;

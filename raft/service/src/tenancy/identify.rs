@@ -181,7 +181,7 @@ impl Authenticator {
     }
 
     /// See [`model::tenant::service::Tenancy::identify`].
-    pub(super) fn identify(&self, hash: &KeyHash) -> KeyLookup {
+    pub(crate) fn identify(&self, hash: &KeyHash) -> KeyLookup {
         let now = Instant::now();
         let access = match self.identities.find(hash, now) {
             Some(access) => access,
@@ -207,7 +207,7 @@ impl Authenticator {
     }
 
     /// See [`model::tenant::service::Tenancy::key_end`]. A record that cannot be read gives no reason.
-    pub(super) fn key_end(&self, hash: &KeyHash) -> Option<KeyEnd> {
+    pub(crate) fn key_end(&self, hash: &KeyHash) -> Option<KeyEnd> {
         if self.identities.is_denied(hash) {
             return Some(KeyEnd::Revoked);
         }
@@ -221,7 +221,7 @@ impl Authenticator {
     }
 
     /// See [`model::tenant::service::Tenancy::own_retention`].
-    pub(super) fn own_retention(&self) -> Retention {
+    pub(crate) fn own_retention(&self) -> Retention {
         let now = Instant::now();
         if let Some(access) = self.identities.find(&CONFIGURED_KEY, now) {
             return access.retention;
@@ -247,7 +247,7 @@ impl Authenticator {
     }
 
     /// See [`model::tenant::service::Tenancy::copy_age`].
-    pub(super) fn metadata_age(&self) -> Option<Duration> {
+    pub(crate) fn metadata_age(&self) -> Option<Duration> {
         let staleness = self.node.meta().ok().and_then(|meta| meta.staleness());
         let meta = self.identities.meta.age(staleness);
         let directory = self.directory_age().ok().flatten();

@@ -69,7 +69,7 @@ impl ApiKeys {
         }
     }
 
-    pub(super) async fn make_key(
+    pub(crate) async fn make_key(
         &self,
         mut new: NewKey,
     ) -> Result<(ApiKey, Propagation), TryError> {
@@ -95,7 +95,7 @@ impl ApiKeys {
 
     /// See [`model::tenant::service::Tenancy::check_session_key`]. Before format 8, all of a tenant's keys are counted
     /// together. Then [`RESERVED_KEYS`] of them cannot be for single sessions.
-    pub(super) async fn check_session_key(&self, tenant: TenantId) -> Result<(), TryError> {
+    pub(crate) async fn check_session_key(&self, tenant: TenantId) -> Result<(), TryError> {
         let is_full = if self.node.read_meta(Format::load)? < Format::SESSION_KEY_COUNTS {
             let keys = self.authenticator.keys(tenant).await?;
             let count = keys.iter().filter(|(_, key)| key.session.is_some()).count();
@@ -112,7 +112,7 @@ impl ApiKeys {
         }
     }
 
-    pub(super) async fn replace_key(
+    pub(crate) async fn replace_key(
         &self,
         tenant: TenantId,
         old: KeyId,
@@ -149,7 +149,7 @@ impl ApiKeys {
         Ok((key, spread))
     }
 
-    pub(super) async fn revoke_key(
+    pub(crate) async fn revoke_key(
         &self,
         tenant: TenantId,
         key: KeyId,

@@ -173,7 +173,7 @@ impl RemoteKeyCache {
 
 impl Authenticator {
     /// See [`model::tenant::service::Tenancy::identify_in`].
-    pub(super) async fn identify_in(&self, region: RegionId, hash: &KeyHash) -> KeyLookup {
+    pub(crate) async fn identify_in(&self, region: RegionId, hash: &KeyHash) -> KeyLookup {
         let is_there = self.node.links().is_ok_and(|links| {
             let mut regions = links.directory.regions().into_iter();
             regions.any(|(there, _)| there == region)
@@ -201,7 +201,7 @@ impl Authenticator {
     }
 
     /// See [`model::tenant::service::Tenancy::identify_id`].
-    pub(super) async fn identify_id(
+    pub(crate) async fn identify_id(
         &self,
         region: Option<RegionId>,
         tenant: TenantId,
@@ -331,7 +331,7 @@ impl Authenticator {
     }
 
     /// All of a tenant's keys. If the region that has them all does not answer, those that are known here.
-    pub(super) async fn keys(&self, tenant: TenantId) -> Result<Vec<(KeyHash, ApiKey)>, TryError> {
+    pub(crate) async fn keys(&self, tenant: TenantId) -> Result<Vec<(KeyHash, ApiKey)>, TryError> {
         let own = || self.node.read_directory(|view| api_keys_of(view, tenant));
         match self.regions.ledger_region_of(tenant)? {
             ledger_region if ledger_region == self.node.region => own(),

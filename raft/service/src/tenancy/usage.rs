@@ -1,7 +1,4 @@
 //! Usage of tenants: ledgers, days, corrections, audit logs, and grants of daily calls.
-//!
-//! Before a ledger is read, everything unbooked that the shards have of its tenant is brought there. So the answer
-//! shows all usage that was acknowledged before.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -10,12 +7,11 @@ use bincode::{Decode, Encode};
 use futures::future::{join_all, try_join_all};
 use model::calendar::{Day, Month};
 use model::format::Format;
-use model::id::{GroupId, TenantId};
-use model::limits::MAX_BOOKED_ACTIVATIONS;
+use model::id::TenantId;
 use model::service::Refused;
 use model::shard::{
     AuditEvent, AuditRecord, CallCounts, CallRequest, Command, DailyFigures, LedgerHead,
-    LedgerRecord, MonthTotal, Outcome, Rejection, Report,
+    LedgerRecord, Outcome, Rejection, Report,
 };
 use model::tenant::analytics::SessionAnalytics;
 use model::tenant::service::{CallGrant, DayUsage, HeldCalls};
@@ -25,18 +21,19 @@ use super::CHANGE_TIMEOUT;
 use super::analytics::AnalyticsQuery;
 use super::identify::Authenticator;
 use super::usage_queries::{
-    AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, MonthQuery,
-    RecordsQuery, UnbookedQuery,
+    AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, RecordsQuery,
 };
 use crate::activations::Activations;
 use crate::core_parts::Core;
 use crate::error::TryError;
 use crate::homes::Homes;
+use crate::ledgers::Ledgers;
 use crate::local_node::LocalNode;
 use crate::proposer::Proposer;
 use crate::regions::Regions;
 use crate::router::Router;
 use crate::router::query::NodeRequest;
+use crate::spending_caps::SpendingCaps;
 
 /// Most records in one answer.
 const MAX_RECORDS: usize = 1000;
@@ -49,6 +46,8 @@ pub(crate) struct Usage {
     pub(super) homes: Arc<Homes>,
     pub(super) activations: Arc<Activations>,
     pub(super) proposer: Arc<Proposer>,
+    pub(super) ledgers: Arc<Ledgers>,
+    pub(super) spending_caps: Arc<SpendingCaps>,
     pub(super) authenticator: Arc<Authenticator>,
     /// The gateway's granted calls of tenants with a daily limit.
     pub(crate) allowances: OnceLock<Arc<dyn HeldCalls>>,
@@ -63,67 +62,21 @@ impl Usage {
             homes: Arc::clone(&core.homes),
             activations: Arc::clone(&core.activations),
             proposer: Arc::clone(&core.proposer),
+            ledgers: Arc::clone(&core.ledgers),
+            spending_caps: Arc::clone(&core.spending_caps),
             authenticator: Arc::clone(authenticator),
             allowances: OnceLock::new(),
         }
     }
 
-    /// The group of a tenant's ledger, and the groups that have its sessions.
-    fn ledger_and_shards(&self, tenant: TenantId) -> Result<(GroupId, Vec<GroupId>), TryError> {
-        let links = self.node.links()?;
-        let ledger = self.regions.ledger_of(&links, tenant)?;
-        Ok((ledger, self.regions.shards_of(&links, tenant)?))
-    }
-
-    /// Brings everything unbooked of a tenant into its ledger, and returns the ledger's group.
-    async fn book_all(&self, tenant: TenantId, deadline: Instant) -> Result<GroupId, TryError> {
-        let (ledger, shards) = self.ledger_and_shards(tenant)?;
-        let booked = shards
-            .into_iter()
-            .map(|shard| self.book_shard(shard, tenant, deadline));
-        try_join_all(booked).await?;
-        Ok(ledger)
-    }
-
-    async fn book_shard(
-        &self,
-        shard: GroupId,
-        tenant: TenantId,
-        deadline: Instant,
-    ) -> Result<(), TryError> {
-        loop {
-            let rows = self
-                .router
-                .query(shard, UnbookedQuery(tenant), deadline)
-                .await?;
-            let last = rows.len() < MAX_BOOKED_ACTIVATIONS;
-            self.book(shard, rows, deadline).await?;
-            if last {
-                return Ok(());
-            }
-        }
-    }
-
-    pub(super) async fn month(
-        &self,
-        tenant: TenantId,
-        month: Month,
-    ) -> Result<MonthTotal, TryError> {
-        let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let ledger = self.book_all(tenant, deadline).await?;
-        self.router
-            .query(ledger, MonthQuery { tenant, month }, deadline)
-            .await
-    }
-
-    pub(super) async fn records(
+    pub(crate) async fn records(
         &self,
         tenant: TenantId,
         after: u64,
         limit: usize,
     ) -> Result<(Vec<LedgerRecord>, LedgerHead), TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let ledger = self.book_all(tenant, deadline).await?;
+        let ledger = self.ledgers.book_all(tenant, deadline).await?;
         let limit = limit.min(MAX_RECORDS);
         self.router
             .query(
@@ -139,14 +92,14 @@ impl Usage {
     }
 
     /// See [`model::tenant::service::Tenancy::daily_figures`].
-    pub(super) async fn days(
+    pub(crate) async fn days(
         &self,
         tenant: TenantId,
         from: Day,
         to: Day,
     ) -> Result<Vec<DayUsage>, TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let (_, shards) = self.ledger_and_shards(tenant)?;
+        let (_, shards) = self.ledgers.ledger_and_shards(tenant)?;
         let queries = shards.into_iter().map(|shard| {
             self.router
                 .query(shard, DaysQuery { tenant, from, to }, deadline)
@@ -155,14 +108,14 @@ impl Usage {
         Ok(sum_of_shards(&of_shards, from))
     }
 
-    pub(super) async fn correct(
+    pub(crate) async fn correct(
         &self,
         tenant: TenantId,
         id: [u8; 16],
         micro_dollars: i64,
         text: String,
     ) -> Result<(), TryError> {
-        let (ledger, _) = self.ledger_and_shards(tenant)?;
+        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let correct = Command::Correct {
             tenant,
             id,
@@ -174,15 +127,21 @@ impl Usage {
             .propose_to_group(ledger, &correct, Instant::now() + CHANGE_TIMEOUT)
             .await?
         {
+            Outcome::Done { .. } if micro_dollars > 0 => {
+                // The charge is booked. A repeated request takes the rights back.
+                let taken = self.spending_caps.take_back_rights(tenant).await;
+                taken.map_err(|_kept| TryError::Unknown)
+            }
             Outcome::Done { .. } => Ok(()),
+            Outcome::Rejected(Rejection::KeyReused) => Err(Refused::KeyReused.into()),
             Outcome::Rejected(Rejection::Invalid(why)) => Err(Refused::Invalid(why).into()),
             _ => Err(TryError::Unknown),
         }
     }
 
     /// See [`model::tenant::service::Tenancy::audit`].
-    pub(super) async fn audit(&self, tenant: TenantId, act: AuditEvent) -> Result<(), TryError> {
-        let (ledger, _) = self.ledger_and_shards(tenant)?;
+    pub(crate) async fn audit(&self, tenant: TenantId, act: AuditEvent) -> Result<(), TryError> {
+        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let command = Command::Audit(tenant, act);
         match self
             .proposer
@@ -196,13 +155,13 @@ impl Usage {
     }
 
     /// See [`model::tenant::service::Tenancy::audit_records`].
-    pub(super) async fn audited(
+    pub(crate) async fn audited(
         &self,
         tenant: TenantId,
         after: u64,
         limit: usize,
     ) -> Result<(Vec<AuditRecord>, LedgerHead), TryError> {
-        let (ledger, _) = self.ledger_and_shards(tenant)?;
+        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let limit = limit.min(MAX_RECORDS);
         let query = AuditQuery {
             tenant,
@@ -215,19 +174,19 @@ impl Usage {
     }
 
     /// See [`model::tenant::service::Tenancy::removed_audit_records`].
-    pub(super) async fn audit_ended(&self, tenant: TenantId) -> Result<LedgerHead, TryError> {
+    pub(crate) async fn audit_ended(&self, tenant: TenantId) -> Result<LedgerHead, TryError> {
         if self.node.read_meta(Format::load)? < Format::BOUNDED_AUDIT_LOGS {
             return Ok(LedgerHead::default());
         }
-        let (ledger, _) = self.ledger_and_shards(tenant)?;
+        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let query = AuditRemovedQuery(tenant);
         self.router
             .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
             .await
     }
 
-    pub(super) async fn report(&self, report: Report) -> Result<(), TryError> {
-        let (ledger, _) = self.ledger_and_shards(report.tenant)?;
+    pub(crate) async fn report(&self, report: Report) -> Result<(), TryError> {
+        let (ledger, _) = self.ledgers.ledger_and_shards(report.tenant)?;
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         self.proposer
             .propose_accepted(ledger, Command::ReportCalls(report), deadline)
@@ -235,13 +194,13 @@ impl Usage {
     }
 
     /// See [`model::tenant::service::Tenancy::daily_calls`].
-    pub(super) async fn calls(
+    pub(crate) async fn calls(
         &self,
         tenant: TenantId,
         from: Day,
         to: Day,
     ) -> Result<Vec<(Day, CallCounts)>, TryError> {
-        let (ledger, _) = self.ledger_and_shards(tenant)?;
+        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let query = CallsQuery { tenant, from, to };
         self.router
             .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
@@ -249,21 +208,21 @@ impl Usage {
     }
 
     /// See [`model::tenant::service::Tenancy::failed_minutes`].
-    pub(super) async fn bad_minutes(
+    pub(crate) async fn bad_minutes(
         &self,
         tenant: TenantId,
         month: Month,
     ) -> Result<Vec<(u32, u64, u64)>, TryError> {
-        let (ledger, _) = self.ledger_and_shards(tenant)?;
+        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let query = BadMinutesQuery { tenant, month };
         self.router
             .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
             .await
     }
 
-    pub(super) async fn analytics(&self, tenant: TenantId) -> Result<SessionAnalytics, TryError> {
+    pub(crate) async fn analytics(&self, tenant: TenantId) -> Result<SessionAnalytics, TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let (_, shards) = self.ledger_and_shards(tenant)?;
+        let (_, shards) = self.ledgers.ledger_and_shards(tenant)?;
         let queries = shards
             .into_iter()
             .map(|shard| self.router.query(shard, AnalyticsQuery(tenant), deadline));
@@ -275,8 +234,8 @@ impl Usage {
     }
 
     /// See [`model::tenant::service::Tenancy::grant_calls`]. `limit` is the tenant's limit of calls in a day.
-    pub(super) async fn allow(&self, tenant: TenantId, limit: u32) -> Result<CallGrant, TryError> {
-        let (ledger, _) = self.ledger_and_shards(tenant)?;
+    pub(crate) async fn allow(&self, tenant: TenantId, limit: u32) -> Result<CallGrant, TryError> {
+        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let links = self.node.links()?;
         let (me, nodes) = (links.directory.me(), links.directory.nodes());
         let ask = CallRequest {

@@ -1,64 +1,17 @@
 //! Queries of a tenant's usage, ledger and audit log.
 
-use std::sync::Arc;
-
 use bincode::{Decode, Encode};
 use model::calendar::{Day, Month};
 use model::id::TenantId;
-use model::limits::{INVOICE_CLOSE_DELAY, MAX_BOOKED_ACTIVATIONS};
-use model::shard::{
-    self, Activation, AuditRecord, CallCounts, DailyFigures, LedgerHead, LedgerRecord, MonthTotal,
-    ShardHead,
-};
+use model::shard::{self, AuditRecord, CallCounts, DailyFigures, LedgerHead, LedgerRecord};
 use model::tenant::service::minutes_of;
-use tokio::time::Instant;
 
-use crate::error::{TryError, from_tick_error};
+use crate::error::TryError;
 use crate::local_node::LocalNode;
 use crate::router::query::{GroupQuery, LARGE_QUERY, Queried};
-use crate::view::View;
-use raft::log_time::TimeStatus;
-use raft::shard::ShardGroup;
 
 /// Failed minutes in one reply.
 const MAX_MINUTES: usize = 1000;
-
-/// Activations of a tenant's sessions that are not in its ledger yet.
-#[derive(Encode, Decode)]
-pub(crate) struct UnbookedQuery(pub(crate) TenantId);
-
-impl GroupQuery for UnbookedQuery {
-    const NUMBER: u8 = 0;
-    type Answer = Vec<Activation>;
-    type Part = LocalNode;
-
-    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        Ok(shard::unbooked_activations(
-            &at.view,
-            Some(self.0),
-            None,
-            MAX_BOOKED_ACTIVATIONS,
-        )?)
-    }
-}
-
-/// The figures of a month that its invoice counts.
-#[derive(Encode, Decode)]
-pub(crate) struct MonthQuery {
-    pub(crate) tenant: TenantId,
-    pub(crate) month: Month,
-}
-
-impl GroupQuery for MonthQuery {
-    const NUMBER: u8 = 1;
-    type Answer = MonthTotal;
-    type Part = LocalNode;
-
-    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        let view = view_with_month_closed(at.group, at.view, self.month, at.deadline).await?;
-        month_total(&view, self.tenant, self.month)
-    }
-}
 
 /// Records of a ledger after a number, at most `limit`, and the ledger's head.
 #[derive(Encode, Decode)]
@@ -178,33 +131,4 @@ impl GroupQuery for AuditRemovedQuery {
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(shard::removed_audit_records(&at.view, self.0)?)
     }
-}
-
-/// The totals of a month, and whether it is closed.
-fn month_total(view: &View, tenant: TenantId, month: Month) -> Result<MonthTotal, TryError> {
-    let now = ShardHead::load(view)?.log_time;
-    Ok(MonthTotal {
-        closed: shard::is_closed(month, now),
-        ..MonthTotal::load(view, tenant, month)?
-    })
-}
-
-/// A view in which the month is closed if it is over by the leader's time. Rows that are applied later then belong to
-/// another invoice. A follower may show the month as open a little longer.
-async fn view_with_month_closed(
-    group: &Arc<dyn ShardGroup>,
-    view: View,
-    month: Month,
-    deadline: Instant,
-) -> Result<View, TryError> {
-    let end = month.end().plus(INVOICE_CLOSE_DELAY);
-    let is_over = group.is_leader() && group.time_status(end) == TimeStatus::Passed;
-    if !is_over || ShardHead::load(&view)?.log_time >= end {
-        return Ok(view);
-    }
-    group
-        .advance(end, deadline)
-        .await
-        .map_err(from_tick_error)?;
-    View::of(group)
 }

@@ -109,10 +109,15 @@ async fn a_tenants_key_is_changed_and_every_session_is_read_throughout() {
         sessions.push(create_session(&region, &format!(r#"{{"name":"{number}"}}"#)).await);
     }
     assert_eq!(under(&region, TENANT), [1; 40 + 3]);
-    region.service(2).rotate_keys(TENANT).await.unwrap();
+    region
+        .service(2)
+        .tenancy()
+        .rotate_keys(TENANT)
+        .await
+        .unwrap();
     // The old keys still exist, and new sessions are under the new ones.
     sessions.push(create_session(&region, r#"{"name":"40"}"#).await);
-    let (shards, pending) = region.service(1).old_keys(TENANT).await.unwrap();
+    let (shards, pending) = region.service(1).tenancy().old_keys(TENANT).await.unwrap();
     assert_eq!((shards, pending), (3, 3));
     for session in &sessions {
         read(&region, 2, *session).await.unwrap();
@@ -133,7 +138,10 @@ async fn a_tenants_key_is_changed_and_every_session_is_read_throughout() {
 async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
     let region = region(2, 2);
     let service = region.service(1);
-    let made = service.make_tenant("acme".into(), "Acme".into(), "payg".into(), Vec::new());
+    let made =
+        service
+            .tenancy()
+            .make_tenant("acme".into(), "Acme".into(), "payg".into(), Vec::new());
     let tenant = made.await.unwrap().id;
     for _ in 0..30 {
         let session = new_session(&region);
@@ -144,9 +152,15 @@ async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
         service.write(request, &NoPermit).await.unwrap();
     }
     let other = create_session(&region, r#"{"name":"another tenant's"}"#).await;
-    let own = service.change_tenant(TENANT, TenantChange::Erase).await;
+    let own = service
+        .tenancy()
+        .change_tenant(TENANT, TenantChange::Erase)
+        .await;
     assert!(own.is_err(), "the cluster's own stays");
-    let erased = service.change_tenant(tenant, TenantChange::Erase).await;
+    let erased = service
+        .tenancy()
+        .change_tenant(tenant, TenantChange::Erase)
+        .await;
     assert!(erased.unwrap().erased.is_some());
     let is_gone = || {
         let mut groups = region.groups().map(|group| group.stored(NodeId(2)));
@@ -158,7 +172,14 @@ async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
         })
     };
     run_background_until(&region, is_gone).await;
-    assert!(service.erased(tenant).await.unwrap().is_complete());
+    assert!(
+        service
+            .tenancy()
+            .erased(tenant)
+            .await
+            .unwrap()
+            .is_complete()
+    );
     let request = WriteRequest {
         tenant,
         ..write(&region, new_session(&region), WriteOp::Create(blob("{}")))
@@ -167,7 +188,9 @@ async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
         service.write(request, &NoPermit).await.map(|_| ()),
         Err(Refused::Erased.into())
     );
-    let back = service.change_tenant(tenant, TenantChange::Suspended(false));
+    let back = service
+        .tenancy()
+        .change_tenant(tenant, TenantChange::Suspended(false));
     assert!(back.await.is_err());
     read(&region, 2, other).await.unwrap();
     let kept = region.group(other).stored(NodeId(1));

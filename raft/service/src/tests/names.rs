@@ -21,7 +21,9 @@ const KEY: &str = "of the vault";
 async fn bank(regions: &FakeRegions) -> TenantId {
     let (name, plan) = ("bank".to_owned(), "payg".to_owned());
     let service = regions.service(EU);
-    let made = service.make_tenant(name, TITLE.to_owned(), plan, vec![US]);
+    let made = service
+        .tenancy()
+        .make_tenant(name, TITLE.to_owned(), plan, vec![US]);
     let made = made.await.unwrap();
     assert_eq!(made.title, TITLE);
     made.id
@@ -46,8 +48,8 @@ fn key_of_member(tenant: TenantId) -> NewKey {
 async fn role(regions: &FakeRegions, at: RegionId, hash: &KeyHash) -> Option<Role> {
     let service = regions.service(at);
     let known = match at {
-        US => service.identify(hash),
-        _ => service.identify_in(US, hash).await,
+        US => service.tenancy().identify(hash),
+        _ => service.tenancy().identify_in(US, hash).await,
     };
     match known {
         KeyLookup::Known(access) => Some(access.role),
@@ -56,7 +58,13 @@ async fn role(regions: &FakeRegions, at: RegionId, hash: &KeyHash) -> Option<Rol
 }
 
 async fn until_erased(service: &Service, tenant: TenantId) {
-    while !service.erased(tenant).await.unwrap().is_complete() {
+    while !service
+        .tenancy()
+        .erased(tenant)
+        .await
+        .unwrap()
+        .is_complete()
+    {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -75,20 +83,34 @@ fn has(regions: &FakeRegions, region: RegionId, text: &str) -> bool {
 async fn a_member_of_a_pinned_tenant_has_a_name_everywhere_and_no_region_stores_it() {
     let regions = FakeRegions::new([1.0; 3]);
     let tenant = bank(&regions).await;
-    let change = async |change| regions.service(AP).change_tenant(tenant, change).await;
+    let change = async |change| {
+        regions
+            .service(AP)
+            .tenancy()
+            .change_tenant(tenant, change)
+            .await
+    };
     let member = |role| TenantChange::SetMember(MEMBER.to_owned(), role);
     let changed = change(member(Role::Owner)).await.unwrap();
     assert_eq!(changed.members[0].name, MEMBER);
     let new = key_of_member(tenant);
-    let (made, _) = regions.service(EU).make_key(new.clone()).await.unwrap();
+    let (made, _) = regions
+        .service(EU)
+        .tenancy()
+        .make_key(new.clone())
+        .await
+        .unwrap();
     assert_eq!((&*made.name, made.member.as_deref()), (KEY, Some(MEMBER)));
     for region in [EU, US, AP] {
         assert_eq!(role(&regions, region, &new.hash).await, Some(Role::Owner));
         let service = regions.service(region);
-        let shown = service.tenant(tenant).await.unwrap().unwrap();
+        let shown = service.tenancy().tenant(tenant).await.unwrap().unwrap();
         assert_eq!((&*shown.title, &*shown.members[0].name), (TITLE, MEMBER));
-        assert_eq!(service.tenant_named("bank").await.unwrap(), Some(shown));
-        let keys = service.keys(tenant).await.unwrap();
+        assert_eq!(
+            service.tenancy().tenant_named("bank").await.unwrap(),
+            Some(shown)
+        );
+        let keys = service.tenancy().keys(tenant).await.unwrap();
         assert_eq!(keys, std::slice::from_ref(&made));
         for text in [TITLE, MEMBER, KEY] {
             assert!(!has(&regions, region, text), "{text}");
@@ -112,15 +134,15 @@ async fn names_are_shown_sealed_and_not_changed_while_the_ledger_region_does_not
     let tenant = bank(&regions).await;
     regions.kill(US);
     let service = regions.service(EU);
-    let shown = service.tenants(None, 10).await.unwrap();
+    let shown = service.tenancy().tenants(None, 10).await.unwrap();
     let shown = shown.into_iter().find(|it| it.id == tenant).unwrap();
     assert!(is_sealed(&shown.title), "{}", shown.title);
     let change = TenantChange::Title("Another".to_owned());
-    let failed = service.change_tenant(tenant, change).await;
+    let failed = service.tenancy().change_tenant(tenant, change).await;
     assert!(matches!(failed, Err(Failure::Unavailable { .. })));
     assert!(!has(&regions, EU, "Another"));
     regions.start(US).await;
-    let shown = service.tenant(tenant).await.unwrap().unwrap();
+    let shown = service.tenancy().tenant(tenant).await.unwrap().unwrap();
     assert_eq!(shown.title, TITLE);
 }
 
@@ -135,7 +157,10 @@ async fn the_names_of_an_erased_tenant_open_nowhere() {
     };
     assert!(has_key());
     let service = regions.service(EU);
-    let erased = service.change_tenant(tenant, TenantChange::Erase).await;
+    let erased = service
+        .tenancy()
+        .change_tenant(tenant, TenantChange::Erase)
+        .await;
     assert!(erased.unwrap().erased.is_some());
     let limit = Duration::from_mins(5);
     let erased = until_erased(&service, tenant);
@@ -149,7 +174,9 @@ async fn before_format_eight_and_without_regions_names_are_stored_as_they_are() 
     let service = region.service(1);
     let make = async |name: &str, regions| {
         let (title, plan) = (TITLE.to_owned(), "payg".to_owned());
-        let made = service.make_tenant(name.to_owned(), title, plan, regions);
+        let made = service
+            .tenancy()
+            .make_tenant(name.to_owned(), title, plan, regions);
         made.await.unwrap().id
     };
     let directory = region.group_by_id(placement::directory_group(region.region()));
@@ -163,9 +190,13 @@ async fn before_format_eight_and_without_regions_names_are_stored_as_they_are() 
     assert!(!has_key(old));
     // A name from before stays in plain text, so that the keys of its member go on working.
     let member = TenantChange::SetMember(MEMBER.to_owned(), Role::Member);
-    service.change_tenant(old, member.clone()).await.unwrap();
+    service
+        .tenancy()
+        .change_tenant(old, member.clone())
+        .await
+        .unwrap();
     region.write_format(Format::NEWEST);
-    let changed = service.change_tenant(old, member).await.unwrap();
+    let changed = service.tenancy().change_tenant(old, member).await.unwrap();
     assert_eq!((changed.members.len(), has_key(old)), (1, false));
     assert!(has_key(make("new", vec![region.region()]).await));
 }
@@ -175,7 +206,9 @@ async fn the_key_of_names_is_wrapped_anew_with_all_others() {
     let region = region(1, 1);
     let service = region.service(1);
     let (name, title) = ("bank".to_owned(), TITLE.to_owned());
-    let made = service.make_tenant(name, title, "payg".to_owned(), vec![region.region()]);
+    let made = service
+        .tenancy()
+        .make_tenant(name, title, "payg".to_owned(), vec![region.region()]);
     let tenant = made.await.unwrap().id;
     let directory = region.group_by_id(placement::directory_group(region.region()));
     let is_under = |master| {
@@ -190,6 +223,6 @@ async fn the_key_of_names_is_wrapped_anew_with_all_others() {
     service.parts.core.node.keys.replace_file_keys(keys.into());
     service.use_master_key(2).await.unwrap();
     run_background_until(&region, || is_under(2)).await;
-    let shown = service.tenant(tenant).await.unwrap().unwrap();
+    let shown = service.tenancy().tenant(tenant).await.unwrap().unwrap();
     assert_eq!(shown.title, TITLE);
 }

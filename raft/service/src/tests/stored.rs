@@ -22,7 +22,11 @@ async fn limit(region: &FakeRegion, stored_bytes: u64) -> Result<(), Failure> {
         ..Limits::NONE
     };
     let change = TenantChange::Limits(Some(limits));
-    let changed = region.service(1).change_tenant(TENANT, change).await;
+    let changed = region
+        .service(1)
+        .tenancy()
+        .change_tenant(TENANT, change)
+        .await;
     changed.map(drop)
 }
 

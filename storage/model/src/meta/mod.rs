@@ -211,6 +211,7 @@ pub fn apply(
         }
         outcomes.push(outcome.unwrap_or_else(|reason| MetaOutcome::Refused(reason.to_owned())));
     }
+    tenants::begin_periods(state, &meta)?;
     // Targets change often, and each node saves the cluster map whenever this value changes.
     let sets_targets = |command: &MetaCommand| matches!(command, MetaCommand::SetTargets(_));
     if entry.commands.is_empty() || !entry.commands.iter().all(sets_targets) {

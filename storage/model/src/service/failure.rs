@@ -85,6 +85,14 @@ pub enum Refused {
     /// The session is not what the name's binding says. The store handles this itself.
     #[error("the name's binding is out of date")]
     OutdatedBinding(NameState),
+    /// One more active session would take the month's invoice above the tenant's spending cap. Since format 13.
+    #[error("the spending cap is reached")]
+    SpendingCap {
+        /// The cap, in micro-dollars.
+        cap: i64,
+        /// The invoice's total, in micro-dollars.
+        spent: i64,
+    },
 }
 
 /// Why a call has no result.

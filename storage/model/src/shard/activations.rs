@@ -11,7 +11,7 @@ use crate::calendar::{Month, MonthSet};
 use crate::codec;
 use crate::id::{SessionId, SessionKey, TenantId};
 use crate::shard::record::Record;
-use crate::shard::{Outcome, Rejection, replication};
+use crate::shard::{Outcome, Rejection, activation_rights, replication};
 use crate::state::{Key, StateError, StateRead, StateWrite};
 use crate::time::UnixMillis;
 
@@ -54,6 +54,9 @@ pub(super) fn activate(
     // The read gets an error, because the session has expired.
     if live.expires.is_some_and(|end| end <= now) {
         return Ok(Outcome::Done { changed: 0 });
+    }
+    if !activation_rights::spend(state, tenant, Some(&live.active_months), now)? {
+        return Ok(Outcome::Rejected(Rejection::NoActivationRight));
     }
     if !live.active_months.contains(Month::of(now)) {
         record_activity(

@@ -13,9 +13,9 @@ use crate::codec;
 use crate::id::{SessionId, TenantId};
 use crate::limits::INVOICE_CLOSE_DELAY;
 use crate::shard::activations::Activation;
-use crate::shard::{Outcome, Rejection, counter};
+use crate::shard::{Outcome, counter};
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
-use crate::tenant::is_title;
+use crate::tenant::invoice::MonthUsage;
 use crate::time::UnixMillis;
 
 /// What a ledger record is for.
@@ -124,6 +124,19 @@ impl MonthTotal {
     ) -> Result<Self, StateError> {
         Ok(state::load(state, &Key::MonthTotal(tenant, month))?.unwrap_or_default())
     }
+
+    /// The usage of a month, as far as its sums show it.
+    #[must_use]
+    pub fn usage(self, month: Month) -> MonthUsage {
+        MonthUsage {
+            month,
+            closed: self.closed,
+            sessions: self.sessions,
+            corrections: self.corrections,
+            corrected: self.corrected,
+            ..MonthUsage::default()
+        }
+    }
 }
 
 /// The month whose invoice gets an activity of `month` that is added at this log time.
@@ -138,12 +151,12 @@ pub fn is_closed(month: Month, now: UnixMillis) -> bool {
     invoice_month(month, now) != month
 }
 
-/// Adds the activations that the ledger lacks.
-pub(super) fn book(
+/// Adds the activations that the ledger lacks, and returns their number.
+pub(super) fn add_activations(
     state: &mut impl StateWrite,
     activations: &[Activation],
     now: UnixMillis,
-) -> Result<Outcome, StateError> {
+) -> Result<u32, StateError> {
     let mut added: u32 = 0;
     for activation in activations {
         let key = Key::BookedActivation(activation.tenant, activation.month, activation.session);
@@ -156,37 +169,11 @@ pub(super) fn book(
         state.put(key, codec::encode(&number));
         added = added.saturating_add(1);
     }
-    Ok(Outcome::Done { changed: added })
-}
-
-/// Adds a correction to the invoice of the current month.
-pub(super) fn correct(
-    state: &mut impl StateWrite,
-    tenant: TenantId,
-    id: [u8; 16],
-    micro_dollars: i64,
-    text: &str,
-    now: UnixMillis,
-) -> Result<Outcome, StateError> {
-    if !is_title(text) {
-        let reason = "a correction's text has 1 to 200 bytes and no control characters".to_owned();
-        return Ok(Outcome::Rejected(Rejection::Invalid(reason)));
-    }
-    let key = Key::Correction(tenant, id);
-    if state.get(&key)?.is_none() {
-        let charge = Charge::Correction {
-            id,
-            micro_dollars,
-            text: text.to_owned(),
-        };
-        let number = append(state, tenant, Month::of(now), now, charge, now)?;
-        state.put(key, codec::encode(&number));
-    }
-    Ok(Outcome::Done { changed: 0 })
+    Ok(added)
 }
 
 /// Adds a record to the invoice of `month`, or of a later month if that invoice is closed. Returns the record's number.
-fn append(
+pub(super) fn append(
     state: &mut impl StateWrite,
     tenant: TenantId,
     month: Month,

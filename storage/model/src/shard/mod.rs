@@ -18,7 +18,8 @@
 //! | `retained.rs` | `TrimRetained`: keeps older versions and deleted sessions within their budget |
 //! | `remembered_requests.rs` | the request ids that a session remembers |
 //! | `activations.rs` | `Activate`, `DropBooked`: the months in which a session was active |
-//! | `ledger.rs` | `Book`, `Correct`, `SinkAcknowledged`: a tenant's ledger |
+//! | `ledger.rs` | `Book`, `SinkAcknowledged`: a tenant's ledger |
+//! | `billing.rs`, `invoices.rs`, `activation_rights.rs` | `Billing`, `Correct`: invoices and spending caps |
 //! | `call_grants.rs` | `GrantCalls`: shares of a tenant's daily calls |
 //! | `call_reports.rs` | `ReportCalls`: calls that gateways counted |
 //! | `tenant_counters.rs` | session counts and daily figures of a tenant |
@@ -32,9 +33,11 @@
 //!
 //! The crate's header lists the invariants S-1 to S-7.
 
+mod activation_rights;
 mod activations;
 mod api_keys;
 mod audit;
+mod billing;
 mod blind_index;
 mod call_grants;
 mod call_reports;
@@ -42,6 +45,7 @@ mod chunk;
 mod encryption_keys;
 mod erase;
 mod idempotency;
+mod invoices;
 mod ledger;
 mod moves;
 mod names;
@@ -61,11 +65,13 @@ mod tombstone;
 mod transfer;
 mod write;
 
+pub use activation_rights::{ActivationRights, GrantedRights, RightsRequest, RightsStep};
 pub use activations::{Activation, unbooked_activations};
 pub use api_keys::{KeyCommand, KeyCounts, expiring_keys, session_key_count};
 pub use audit::{
     AuditEvent, AuditRecord, MAX_AUDIT_RECORDS, audit_head, audit_records, removed_audit_records,
 };
+pub use billing::BillingStep;
 pub use blind_index::{INDEX_KEY_ID, IndexToken, sessions_with_token};
 pub use call_grants::{CallRequest, GrantedCalls};
 pub use call_reports::{
@@ -77,6 +83,7 @@ pub use encryption_keys::{
 };
 pub use erase::{Erase, Erasure, erasure, has_remains};
 pub use idempotency::{IdempotencyOutcome, IdempotencyTag};
+pub use invoices::InvoiceSource;
 pub use ledger::{
     Charge, LedgerHead, LedgerRecord, MonthTotal, invoice_month, is_closed, ledger_records,
     unsent_ledgers,
@@ -270,6 +277,8 @@ pub enum Command {
     },
     /// Changes the bindings of a tenant's names. Since format 11.
     Name(TenantId, NameStep),
+    /// A step for invoices or spending caps. Since format 13.
+    Billing(BillingStep),
 }
 
 impl Command {
@@ -286,6 +295,7 @@ impl Command {
             Self::DropChunks { chunks, .. } => chunks.len().saturating_mul(16),
             Self::RewrapKeys(keys) => keys.len().saturating_mul(256),
             Self::Replicate(step) => step.weight(),
+            Self::Billing(step) => step.weight(),
             Self::ApiKey(_) | Self::ReportCalls(_) | Self::Audit(..) | Self::TenantKey(..) => 512,
             Self::Move(_, _, MoveStep::Stage(arrival)) | Self::Restore(.., arrival) => {
                 arrival.weight()
@@ -366,14 +376,17 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
             Command::Activate { tenant, session } => {
                 activations::activate(state, SessionKey::new(*tenant, *session), now)?
             }
-            Command::Book(rows) => ledger::book(state, rows, now)?,
+            Command::Book(rows) => Outcome::Done {
+                changed: ledger::add_activations(state, rows, now)?,
+            },
+            Command::Billing(step) => step.apply(state, now)?,
             Command::DropBooked(rows) => activations::drop_booked(state, rows),
             Command::Correct {
                 tenant,
                 id,
                 micro_dollars,
                 text,
-            } => ledger::correct(state, *tenant, *id, *micro_dollars, text, now)?,
+            } => invoices::correct(state, *tenant, *id, *micro_dollars, text, now)?,
             Command::GrantCalls(ask) => call_grants::grant(state, ask, now)?,
             Command::ApiKey(command) => api_keys::apply(state, command, now)?,
             Command::ReportCalls(report) => call_reports::apply(state, report, now)?,

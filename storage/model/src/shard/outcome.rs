@@ -42,6 +42,13 @@ pub enum Outcome {
     /// Nothing was changed. Only a rejected [`FeedBatch`](crate::shard::FeedBatch) may have stored some of its
     /// sessions.
     Rejected(Rejection),
+    /// The shard may activate as many sessions as there are rights between these numbers. Since format 13.
+    RightsGranted {
+        /// The number before the first right.
+        after: u64,
+        /// The number of the last right.
+        up_to: u64,
+    },
 }
 
 /// Why a command changed nothing.
@@ -62,7 +69,7 @@ pub enum Rejection {
     TooManyRequests,
     /// The tenant already has the maximum number of idempotency keys in this slot, or of API keys for single sessions.
     TooManyKeys,
-    /// The idempotency key was used for another request.
+    /// The idempotency key, or the id of a correction, was used for another request.
     KeyReused,
     /// These chunks are missing or belong to another tenant.
     ChunksMissing(Vec<ChunkId>),
@@ -86,6 +93,8 @@ pub enum Rejection {
     Erased,
     /// The batch belongs to an earlier round of the other region's feed.
     OutdatedRound,
+    /// The tenant has a spending cap, and the shard has no right to activate a session. Since format 13.
+    NoActivationRight,
 }
 
 /// A committed change of a session, for its watches.

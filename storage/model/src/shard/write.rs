@@ -15,8 +15,8 @@ use crate::limits::PURGE_AFTER;
 use crate::shard::record::{Content, Live, Record, RequestOutcome};
 use crate::shard::{
     Command, Event, EventKind, IdempotencyTag, Outcome, Rejection, RememberedRequest,
-    RememberedRequests, RequestTag, TenantCounters, activations, blind_index, chunk,
-    encryption_keys, idempotency, live_sessions, replication, revision,
+    RememberedRequests, RequestTag, TenantCounters, activation_rights, activations, blind_index,
+    chunk, encryption_keys, idempotency, live_sessions, replication, revision,
 };
 use crate::state::{Due, Key, StateError, StateRead, StateWrite};
 use crate::tenant::{Policy, ReplicationKind};
@@ -218,6 +218,9 @@ fn create(
     if let Some(refusal) = encryption_keys::refusal(state, target.tenant, key)? {
         return Ok(Outcome::Rejected(refusal));
     }
+    if !activation_rights::spend(state, target.tenant, None, target.now)? {
+        return Ok(Outcome::Rejected(Rejection::NoActivationRight));
+    }
     state.put(
         Key::WrappedKey(target.tenant, target.session),
         key.0.clone(),
@@ -260,6 +263,9 @@ fn update(
     }
     if live.remembered.is_full(target.now) {
         return Ok(Outcome::Rejected(Rejection::TooManyRequests));
+    }
+    if !activation_rights::spend(state, target.tenant, Some(&live.active_months), target.now)? {
+        return Ok(Outcome::Rejected(Rejection::NoActivationRight));
     }
     let key = SessionKey::new(target.tenant, target.session);
     let loose = revision::archive_current(state, key, &mut live, policy.retention, target.now)?;

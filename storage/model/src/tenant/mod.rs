@@ -4,8 +4,10 @@
 //! |---|---|
 //! | `limits.rs` | a tenant's limits |
 //! | `plan.rs` | plans with fees, prices and retention; the plans of a new cluster |
-//! | `key.rs` | API keys and their permissions |
-//! | `invoice.rs` | the invoice of a month |
+//! | `key.rs`, `access.rs` | API keys and their permissions |
+//! | `periods.rs` | which plan a tenant had when, with how many seats |
+//! | `encoding.rs` | the stored form of a tenant |
+//! | `invoice/` | the invoice of a month, the room below a spending cap, and the forecast |
 //! | `replication.rs` | settings for copies in other regions, and the choice of the successor |
 //! | `residency.rs` | the regions that may have a tenant's data |
 //! | `analytics.rs` | statistics about a tenant's sessions |
@@ -13,13 +15,15 @@
 //! | `service.rs` | the interface between gateway and store for all of this |
 //!
 //! Tenants and plans are in the meta group (`meta::tenants`), API keys in each region's directory (`shard::keys`),
-//! usage in each tenant's ledger (`shard::ledger`). A month is priced by the plan and the terms at its end, so a later
-//! change never affects it.
+//! usage in each tenant's ledger (`shard::ledger`). A change of terms or prices never affects an earlier month.
 
+mod access;
 pub mod analytics;
+mod encoding;
 pub mod invoice;
 pub mod key;
 mod limits;
+mod periods;
 pub mod plan;
 pub mod replication;
 mod residency;
@@ -28,6 +32,7 @@ pub mod sla;
 
 pub use key::{ApiKey, KeyEnd, KeyHash, KeyId, Role};
 pub use limits::Limits;
+pub use periods::{MAX_PERIODS_PER_MONTH, PlanPeriod};
 pub use plan::{Fee, MAX_REVISIONS, Per, Plan, Plans, Retention, SessionPrice, Tier};
 pub use replication::{ReplicationKind, ReplicationSettings};
 pub use residency::Residency;
@@ -87,7 +92,7 @@ pub struct Member {
 }
 
 /// A customer of the store.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tenant {
     /// Its number.
     pub id: TenantId,
@@ -105,14 +110,18 @@ pub struct Tenant {
     pub erased: Option<UnixMillis>,
     /// Its terms, oldest first: one for each month in which they changed.
     pub terms: Vec<Term>,
+    /// Its plans within the months in which its terms changed, oldest first. Since format 13.
+    pub periods: Vec<PlanPeriod>,
     /// Limits that replace those of its plan.
     pub limits: Option<Limits>,
     /// Retention that replaces that of its plan.
     pub retention: Option<Retention>,
     /// Its members.
     pub members: Vec<Member>,
-    /// Micro-dollars in a month above which no session is created.
+    /// Micro-dollars in a month above which new sessions do not take the invoice.
     pub spending_cap: Option<i64>,
+    /// Whether the spending cap also refuses the first read or write of an older session in a month. Since format 13.
+    pub cap_refuses_use: bool,
     /// Micro-dollars in a month at which the tenant is alerted.
     pub alerts: Vec<i64>,
     /// The regions that may have its data.
@@ -172,6 +181,15 @@ impl Tenant {
         self.members.iter().find(|member| member.name == name)
     }
 
+    /// The member with this name, else one whose name differs only in letter case or in spaces around it.
+    #[must_use]
+    pub fn member_like(&self, name: &str) -> Option<&Member> {
+        let person = person_of(name);
+        let is_alike = |member: &&Member| person_of(&member.name) == person;
+        self.member(name)
+            .or_else(|| self.members.iter().find(is_alike))
+    }
+
     /// Whether names of members are sealed. Then a plain name may belong to one of them, too.
     #[must_use]
     pub fn has_sealed_members(&self) -> bool {
@@ -211,6 +229,12 @@ pub fn is_title_in(text: &str, format: Format) -> bool {
     let may_be_long = format >= Format::SEALED_NAMES && is_sealed(text);
     let most = if may_be_long { MAX_SEALED } else { MAX_TITLE };
     (1..=most).contains(&text.len()) && !text.chars().any(char::is_control)
+}
+
+/// A member's name in the form in which two spellings of it are equal.
+#[must_use]
+pub fn person_of(name: &str) -> String {
+    name.trim().to_lowercase()
 }
 
 /// Whether a name is sealed.

@@ -153,7 +153,7 @@ pub enum SessionPrice {
 }
 
 impl SessionPrice {
-    const fn tiers(&self) -> &[Tier] {
+    pub(super) const fn tiers(&self) -> &[Tier] {
         match self {
             Self::Included => &[],
             Self::Volume { tiers } | Self::Graduated { tiers } => tiers.as_slice(),

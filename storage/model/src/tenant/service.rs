@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use bincode::{Decode, Encode};
 
 use crate::calendar::{Day, Month};
+use crate::format::Format;
 use crate::id::{NodeId, RegionId, SessionId, TenantId};
 use crate::meta::{TenantChange, TenantCommand};
 use crate::service::{Failure, Receipt};
@@ -17,101 +18,11 @@ use crate::shard::{
     AuditEvent, AuditRecord, CallCounts, DailyFigures, LedgerHead, LedgerRecord, MonthTotal, Report,
 };
 use crate::tenant::analytics::SessionAnalytics;
-use crate::tenant::{
-    ApiKey, KeyEnd, KeyHash, KeyId, Limits, Plan, Plans, Policy, ReplicationKind, Residency,
-    Retention, Role, Tenant,
-};
+use crate::tenant::invoice::Invoice;
+use crate::tenant::{ApiKey, KeyEnd, KeyHash, KeyId, Plan, Plans, Retention, Role, Tenant};
 use crate::time::UnixMillis;
 
-/// What an API key permits now, by its own record, its member, its tenant and the tenant's plan.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Access {
-    /// The tenant.
-    pub tenant: TenantId,
-    /// The key's id.
-    pub key: KeyId,
-    /// The key's role, limited by that of its member.
-    pub role: Role,
-    /// The member to whom the key belongs. The name is as in the tenant's record, so it may be sealed.
-    pub member: Option<String>,
-    /// If set, the key can only see sessions with this tag.
-    pub tag: Option<String>,
-    /// If set, the key can only see this session.
-    pub session: Option<SessionId>,
-    /// Maximum number of calls in a second with the key on one node.
-    pub calls_per_second: Option<u32>,
-    /// The time from which the key is refused.
-    pub expires: Option<UnixMillis>,
-    /// The tenant's limits.
-    pub limits: Limits,
-    /// How long the tenant's sessions are kept.
-    pub retention: Retention,
-    /// Micro-dollars in a month above which no session is created.
-    pub spending_cap: Option<i64>,
-    /// The tenant's regions. `None` for the cluster's own tenant, which can use all.
-    pub residency: Option<Residency>,
-    /// The version of the tenant's record.
-    pub version: u64,
-}
-
-impl Access {
-    /// What a valid key permits. `None` if its tenant is suspended or its member was removed. A member who was removed
-    /// and added again does not get the earlier keys back.
-    #[must_use]
-    pub fn of(key: ApiKey, tenant: &Tenant, plans: &Plans) -> Option<Self> {
-        if tenant.suspended {
-            return None;
-        }
-        let role = tenant.role_of(&key)?;
-        Some(Self {
-            tenant: key.tenant,
-            key: key.id,
-            role,
-            member: key.member,
-            tag: key.tag,
-            session: key.session,
-            calls_per_second: key.calls_per_second,
-            expires: key.expires,
-            limits: tenant.limits(plans),
-            retention: tenant.retention(plans),
-            spending_cap: tenant.spending_cap,
-            residency: Some(tenant.residency.clone()),
-            version: tenant.version,
-        })
-    }
-
-    /// The access of a role to all of a tenant's sessions, without limits.
-    #[must_use]
-    pub const fn unlimited(tenant: TenantId, key: KeyId, role: Role) -> Self {
-        Self {
-            tenant,
-            key,
-            role,
-            member: None,
-            tag: None,
-            session: None,
-            calls_per_second: None,
-            expires: None,
-            limits: Limits::NONE,
-            retention: Retention::NONE,
-            spending_cap: None,
-            residency: None,
-            version: 0,
-        }
-    }
-
-    /// The settings for commands of this tenant.
-    #[must_use]
-    pub const fn policy(&self) -> Policy {
-        Policy {
-            version: self.version,
-            session_limit: self.limits.live_sessions,
-            retention: self.retention,
-            // The leader sets this.
-            replication_kind: ReplicationKind::None,
-        }
-    }
-}
+pub use super::access::Access;
 
 /// What a node knows of an API key.
 #[derive(Clone, Debug)]
@@ -235,6 +146,9 @@ pub trait Tenancy: Send + Sync + 'static {
     /// if it never was.
     fn copy_age(&self) -> Option<Duration>;
 
+    /// The format that the cluster writes, from this node's copy. It never waits.
+    fn format(&self) -> Format;
+
     /// The plans, from this node's copy.
     ///
     /// # Errors
@@ -302,6 +216,16 @@ pub trait Tenancy: Send + Sync + 'static {
         change: TenantChange,
     ) -> Result<Tenant, Failure>;
 
+    /// Makes all of these changes or none, and returns the new record. It needs [`Format::PLAN_PERIODS`].
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn change_tenant_at_once(
+        &self,
+        tenant: TenantId,
+        changes: Vec<TenantChange>,
+    ) -> Result<Tenant, Failure>;
+
     /// A tenant's API keys, including those that were revoked or have expired within the last day. They come from this
     /// node's copy, or from a node of another region if this one does not store them.
     ///
@@ -348,6 +272,12 @@ pub trait Tenancy: Send + Sync + 'static {
     /// See [`Failure`].
     async fn month(&self, tenant: TenantId, month: Month) -> Result<MonthTotal, Failure>;
 
+    /// The invoice of a month, with all usage before the call. `None` if the tenant had no terms and no usage in it.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn invoice(&self, tenant: TenantId, month: Month) -> Result<Option<Invoice>, Failure>;
+
     /// The figures of a period, with a row for each day with changes.
     ///
     /// # Errors
@@ -373,7 +303,7 @@ pub trait Tenancy: Send + Sync + 'static {
     /// Adds a correction to a tenant's ledger, once for each id.
     ///
     /// # Errors
-    /// See [`Failure`].
+    /// See [`Failure`]; [`Refused::KeyReused`](crate::service::Refused::KeyReused) if the id has other content.
     async fn correct(
         &self,
         tenant: TenantId,

@@ -1,5 +1,6 @@
 //! State and tenants in memory, for tests of `apply` and of the code that uses it.
 
+mod groups;
 mod tenancy;
 
 pub use tenancy::MemoryTenancy;

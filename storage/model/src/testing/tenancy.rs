@@ -9,20 +9,20 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::MemoryState;
+use super::groups::State;
 use crate::calendar::{Day, Month};
 use crate::format::Format;
 use crate::id::{NodeId, RegionId, RequestId, SessionId, TenantId};
 use crate::meta::{
-    self, MetaCommand, MetaEntry, MetaOutcome, NodeAddress, RegionRecord, TenantChange,
-    TenantCommand, tenants,
+    self, MetaCommand, MetaOutcome, NodeAddress, RegionRecord, TenantChange, TenantCommand, tenants,
 };
 use crate::service::{Failure, Refused};
 use crate::shard::{
     self, Activation, AuditEvent, AuditRecord, CallCounts, CallRequest, Command, KeyCommand,
-    LedgerHead, LedgerRecord, MonthTotal, Outcome, Rejection, Report, ShardEntry,
+    LedgerHead, LedgerRecord, MonthTotal, Outcome, Report,
 };
 use crate::tenant::analytics::SessionAnalytics;
+use crate::tenant::invoice::Invoice;
 use crate::tenant::key::MAX_SESSION_KEYS;
 use crate::tenant::service::{
     Access, CallGrant, DayUsage, KeyLookup, NewKey, Propagation, Tenancy, minutes_of,
@@ -39,56 +39,9 @@ pub struct MemoryTenancy {
     held: Mutex<Option<BoxFuture<'static, ()>>>,
 }
 
-#[derive(Default)]
-struct State {
-    meta: MemoryState,
-    shard: MemoryState,
-    stale: bool,
-    loses_answer: bool,
-}
-
 impl std::fmt::Debug for MemoryTenancy {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("MemoryTenancy").finish_non_exhaustive()
-    }
-}
-
-impl State {
-    fn change(&mut self, now: UnixMillis, command: MetaCommand) -> Result<MetaOutcome, Failure> {
-        let entry = MetaEntry {
-            apply_version: Format::NEWEST.apply_version(),
-            log_time: now,
-            commands: vec![command],
-        };
-        let outcomes = meta::apply(&mut self.meta, &entry).map_err(|_never| Failure::Damaged)?;
-        match outcomes.into_iter().next() {
-            Some(MetaOutcome::Refused(why)) => Err(Refused::Invalid(why).into()),
-            Some(outcome) => Ok(outcome),
-            None => Err(Failure::Unknown),
-        }
-    }
-
-    fn apply(&mut self, now: UnixMillis, command: Command) -> Result<Outcome, Failure> {
-        let entry = ShardEntry {
-            apply_version: Format::NEWEST.apply_version(),
-            log_time: now,
-            commands: vec![command],
-        };
-        let applied = shard::apply(&mut self.shard, &entry).map_err(|_never| Failure::Damaged)?;
-        match applied.outcomes.into_iter().next() {
-            Some(Outcome::Rejected(Rejection::NotFound)) => Err(Refused::NotFound.into()),
-            Some(Outcome::Rejected(Rejection::Invalid(why))) => Err(Refused::Invalid(why).into()),
-            Some(Outcome::Rejected(Rejection::TooManyKeys)) => {
-                let retry_after = Duration::from_secs(1);
-                Err(Refused::TooManyRequests { retry_after }.into())
-            }
-            Some(outcome) => Ok(outcome),
-            None => Err(Failure::Unknown),
-        }
-    }
-
-    fn tenant(&self, tenant: TenantId) -> Result<Option<Tenant>, Failure> {
-        tenants::load(&self.meta, tenant).map_err(|_never| Failure::Damaged)
     }
 }
 
@@ -99,7 +52,19 @@ impl MemoryTenancy {
     /// Never.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        let mut state = State::default();
+        Self::with_format(clock, Format::NEWEST)
+    }
+
+    /// The tenants of a new cluster that writes this format.
+    ///
+    /// # Panics
+    /// Never.
+    #[must_use]
+    pub fn with_format(clock: Arc<dyn Clock>, format: Format) -> Self {
+        let mut state = State {
+            format,
+            ..State::default()
+        };
         let bootstrap = MetaCommand::Bootstrap {
             cluster: [1; 16],
             region: RegionId::new(0).expect("in range"),
@@ -123,6 +88,24 @@ impl MemoryTenancy {
         let now = self.clock.now();
         let mut state = self.state.lock();
         act(&mut state, now)
+    }
+
+    /// Makes the cluster write this format from now on.
+    ///
+    /// # Errors
+    /// Never.
+    pub fn write_format(&self, format: Format) -> Result<(), Failure> {
+        self.with(|state, now| {
+            state.format = format;
+            let entry = meta::MetaEntry {
+                apply_version: format.apply_version(),
+                log_time: now,
+                commands: Vec::new(),
+            };
+            meta::apply(&mut state.meta, &entry)
+                .map(drop)
+                .map_err(|_never| Failure::Damaged)
+        })
     }
 
     /// Sets whether the node has no contact to the cluster.
@@ -152,7 +135,7 @@ impl MemoryTenancy {
                 month: Month::of(now),
                 at: now,
             };
-            state.apply(now, Command::Book(vec![row])).map(drop)
+            state.book(now, row)
         })
     }
 
@@ -231,6 +214,10 @@ impl Tenancy for MemoryTenancy {
         self.with(|state, _| Some(Duration::from_secs(if state.stale { 60 } else { 0 })))
     }
 
+    fn format(&self) -> Format {
+        self.with(|state, _| state.format)
+    }
+
     fn plans(&self) -> Result<Plans, Failure> {
         self.with(|state, _| Plans::load(&state.meta).map_err(|_never| Failure::Damaged))
     }
@@ -296,6 +283,14 @@ impl Tenancy for MemoryTenancy {
         self.changed(TenantCommand::Change { tenant, change })
     }
 
+    async fn change_tenant_at_once(
+        &self,
+        tenant: TenantId,
+        changes: Vec<TenantChange>,
+    ) -> Result<Tenant, Failure> {
+        self.changed(TenantCommand::ChangeAll { tenant, changes })
+    }
+
     async fn keys(&self, tenant: TenantId) -> Result<Vec<ApiKey>, Failure> {
         self.with(|state, _| {
             ApiKey::of_tenant(&state.shard, tenant, 1000).map_err(|_never| Failure::Damaged)
@@ -352,6 +347,10 @@ impl Tenancy for MemoryTenancy {
             let closed = shard::is_closed(month, now);
             Ok(MonthTotal { closed, ..total })
         })
+    }
+
+    async fn invoice(&self, tenant: TenantId, month: Month) -> Result<Option<Invoice>, Failure> {
+        self.with(|state, now| state.invoice(now, tenant, month))
     }
 
     async fn daily_figures(

@@ -13,6 +13,7 @@
 //! | `permits.rs` | requests release their run permits while they wait for other regions |
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
 //! | `refusals.rs` | what a node can tell a refused client: regions that are away, and why a key has ended |
+//! | `spending_caps.rs` | a spending cap holds over all regions |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
 //! | `expiry.rs` | a session with copies expires |
@@ -32,6 +33,7 @@ mod permits;
 mod quorum;
 mod reads;
 mod refusals;
+mod spending_caps;
 mod successor;
 
 use std::collections::BTreeMap;
@@ -109,10 +111,16 @@ async fn make_tenant(
 ) -> TenantId {
     let (name, plan) = (name.to_owned(), "payg".to_owned());
     let service = regions.service(EU);
-    let made = service.make_tenant(name.clone(), name, plan, allowed.to_vec());
+    let made = service
+        .tenancy()
+        .make_tenant(name.clone(), name, plan, allowed.to_vec());
     let tenant = made.await.unwrap().id;
     let copies = TenantChange::Replication(copies);
-    service.change_tenant(tenant, copies).await.unwrap();
+    service
+        .tenancy()
+        .change_tenant(tenant, copies)
+        .await
+        .unwrap();
     tenant
 }
 
@@ -230,7 +238,12 @@ impl Clients {
     /// An id for a new session, by the rules of the gateway.
     async fn id(&self, from: RegionId, tag: Option<&IdempotencyTag>) -> SessionId {
         let service = self.regions.service(from);
-        let tenant = service.tenant(self.tenant).await.unwrap().unwrap();
+        let tenant = service
+            .tenancy()
+            .tenant(self.tenant)
+            .await
+            .unwrap()
+            .unwrap();
         let allows = |region: RegionId| tenant.residency.allows(region);
         let born = tag.and_then(|tag| {
             let mut regions = service.regions();

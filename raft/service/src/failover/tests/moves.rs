@@ -129,7 +129,9 @@ async fn copies_that_are_wanted_again_before_all_were_dropped_are_sent_anew() {
     }
     let change = async |copies| {
         let service = users.regions.service(EU);
-        let changed = service.change_tenant(users.tenant, TenantChange::Replication(copies));
+        let changed = service
+            .tenancy()
+            .change_tenant(users.tenant, TenantChange::Replication(copies));
         changed.await.unwrap();
     };
     // The home region cannot see that no other region has copies any more.

@@ -32,9 +32,12 @@ fn new_key(tenant: TenantId, lifetime: Option<Duration>) -> NewKey {
 async fn until_ended(regions: &FakeRegions, hash: &KeyHash, reason: KeyEnd) {
     until("both regions give the reason", async || {
         let (own, other) = (regions.service(US), regions.service(EU));
-        let lookups = [own.identify(hash), other.identify_in(US, hash).await];
+        let lookups = [
+            own.tenancy().identify(hash),
+            other.tenancy().identify_in(US, hash).await,
+        ];
         let is_refused = lookups.iter().all(|it| matches!(it, KeyLookup::Unknown));
-        let reasons = [own.key_end(hash), other.key_end(hash)];
+        let reasons = [own.tenancy().key_end(hash), other.tenancy().key_end(hash)];
         (is_refused && reasons == [Some(reason); 2]).then_some(())
     })
     .await;
@@ -47,19 +50,25 @@ async fn every_region_says_why_a_key_of_a_pinned_tenant_has_ended() {
     let service = regions.service(US);
     let lifetimes = [Some(Duration::from_secs(20)), None, None];
     let [brief, revoked, lasting] = lifetimes.map(|lifetime| new_key(tenant, lifetime));
-    let (record, _) = service.make_key(brief.clone()).await.unwrap();
-    service.make_key(revoked.clone()).await.unwrap();
-    service.make_key(lasting.clone()).await.unwrap();
-    assert_eq!(service.key_end(&lasting.hash), None);
-    assert_eq!(service.key_end(&KeyHash(random())), None);
+    let (record, _) = service.tenancy().make_key(brief.clone()).await.unwrap();
+    service.tenancy().make_key(revoked.clone()).await.unwrap();
+    service.tenancy().make_key(lasting.clone()).await.unwrap();
+    assert_eq!(service.tenancy().key_end(&lasting.hash), None);
+    assert_eq!(service.tenancy().key_end(&KeyHash(random())), None);
 
-    service.revoke_key(tenant, revoked.id).await.unwrap();
+    service
+        .tenancy()
+        .revoke_key(tenant, revoked.id)
+        .await
+        .unwrap();
     until_ended(&regions, &revoked.hash, KeyEnd::Revoked).await;
     until_passed(Duration::from_secs(20)).await;
     let at = record.expires.unwrap();
     until_ended(&regions, &brief.hash, KeyEnd::Expired { at }).await;
 
-    let suspended = service.change_tenant(tenant, TenantChange::Suspended(true));
+    let suspended = service
+        .tenancy()
+        .change_tenant(tenant, TenantChange::Suspended(true));
     suspended.await.unwrap();
     until_ended(&regions, &lasting.hash, KeyEnd::TenantSuspended).await;
     // The denial in memory is gone by now, so the reason comes from the record. It outranks the suspension.

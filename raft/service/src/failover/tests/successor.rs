@@ -41,7 +41,12 @@ async fn must_be_whole(users: &Clients, ids: &[SessionId]) {
         assert_eq!(conflicts, Ok(Vec::new()));
     }
     let month = Month::of(users.regions.clock.now());
-    let total = users.regions.service(AP).month(users.tenant, month).await;
+    let total = users
+        .regions
+        .service(AP)
+        .tenancy()
+        .month(users.tenant, month)
+        .await;
     let keyed = 24;
     assert_eq!(total.unwrap().sessions, ids.len() as u64 + keyed);
 }

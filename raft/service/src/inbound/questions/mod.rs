@@ -15,6 +15,7 @@ use crate::failover::conflicts::{ConflictingQuery, ConflictsQuery};
 use crate::homes::LocationQuery;
 use crate::key_rotation::queries::{HasMasterKey, KeysChanged, TenantKeysQuery};
 use crate::leases::continuity::KnowsRegionState;
+use crate::ledgers::queries::{InvoiceQuery, MonthQuery, RightsQuery, UnbookedQuery};
 use crate::list::merge::IdsQuery;
 use crate::moves::LocationAfterMoveQuery;
 use crate::names::cleanup::NameErasureQuery;
@@ -32,8 +33,7 @@ use crate::tenancy::names::NamesQuery;
 use crate::tenancy::remote_keys::{ApiKeyQuery, ApiKeysQuery};
 use crate::tenancy::usage::ReleaseCalls;
 use crate::tenancy::usage_queries::{
-    AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, MonthQuery,
-    RecordsQuery, UnbookedQuery,
+    AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, RecordsQuery,
 };
 use crate::wire::{Encoded, NotUnderstood};
 use raft::shard::ShardGroup;
@@ -81,6 +81,8 @@ impl Parts {
             NamesQuery: node,
             IdsQuery: node,
             NameErasureQuery: node,
+            InvoiceQuery: node,
+            RightsQuery: node,
         };
         answer.await
     }

@@ -114,6 +114,14 @@ fn queries_have_the_bytes_that_released_programs_know() {
         21,
     );
     is_query(&NameErasureQuery(key), 25, (tenant, session), 22);
+    let first_stored = Month(3);
+    let invoice = InvoiceQuery {
+        tenant,
+        month,
+        first_stored,
+    };
+    is_query(&invoice, 26, (tenant, month, first_stored), 26);
+    is_query(&RightsQuery(tenant), 27, tenant, 27);
 }
 
 #[test]

@@ -194,9 +194,27 @@ impl SealedNames {
         &self,
         command: TenantCommand,
     ) -> Result<TenantCommand, TryError> {
-        let TenantCommand::Change { tenant, change } = command else {
-            return Ok(command);
-        };
+        match command {
+            TenantCommand::Change { tenant, change } => {
+                let change = self.stored_change(tenant, change).await?;
+                Ok(TenantCommand::Change { tenant, change })
+            }
+            TenantCommand::ChangeAll { tenant, changes } => {
+                let stored = changes
+                    .into_iter()
+                    .map(|change| self.stored_change(tenant, change));
+                let changes = futures::future::try_join_all(stored).await?;
+                Ok(TenantCommand::ChangeAll { tenant, changes })
+            }
+            command => Ok(command),
+        }
+    }
+
+    async fn stored_change(
+        &self,
+        tenant: TenantId,
+        change: TenantChange,
+    ) -> Result<TenantChange, TryError> {
         let has_name = matches!(
             change,
             TenantChange::Title(_) | TenantChange::SetMember(..) | TenantChange::RemoveMember(_)
@@ -207,13 +225,13 @@ impl SealedNames {
             None
         };
         let Some(record) = record else {
-            return Ok(TenantCommand::Change { tenant, change });
+            return Ok(change);
         };
         if record.erased.is_some() {
             // If it were proposed, the log would have the name, although the command is refused.
             return Err(tenant_erased());
         }
-        let change = match change {
+        Ok(match change {
             TenantChange::Title(title) => {
                 TenantChange::Title(self.stored_title(&record, &title).await?)
             }
@@ -224,8 +242,7 @@ impl SealedNames {
                 TenantChange::RemoveMember(self.stored_member(&record, &name).await?)
             }
             change => change,
-        };
-        Ok(TenantCommand::Change { tenant, change })
+        })
     }
 
     /// Replaces the names of a new key by their stored form.

@@ -2,6 +2,8 @@
 //!
 //! Changes that depend on the cluster's regions are in `mod.rs`.
 
+use std::collections::BTreeSet;
+
 use super::{OWN_PLAN, TenantChange};
 use crate::calendar::Month;
 use crate::format::Format;
@@ -40,16 +42,19 @@ impl Tenant {
             TenantChange::SetMember(name, _) if !tenant::is_title_in(name, format) => {
                 return Err("a member's name has 1 to 200 bytes and no control characters");
             }
-            TenantChange::SetMember(name, role) => self.put_member(name, *role, now)?,
+            TenantChange::SetMember(name, role) => {
+                self.put_member(name, *role, format, now)?;
+            }
             TenantChange::RemoveMember(name) => {
                 if self.member(name).is_none() {
                     return Err("there is no such member");
                 }
                 self.members.retain(|member| member.name != *name);
-                self.count_developers(now);
+                self.count_developers(format, now);
             }
             TenantChange::SpendingCap(Some(..0)) => return Err("a spending cap is at least 0"),
             TenantChange::SpendingCap(cap) => self.spending_cap = *cap,
+            TenantChange::CapRefusesUse(refuses) => self.cap_refuses_use = *refuses,
             TenantChange::Alerts(alerts) => {
                 if alerts.len() > MAX_ALERTS || alerts.iter().any(|at| *at < 0) {
                     return Err("a tenant has at most 16 alerts, and none is negative");
@@ -71,8 +76,18 @@ impl Tenant {
         Ok(())
     }
 
-    fn put_member(&mut self, name: &str, role: Role, now: UnixMillis) -> Result<(), &'static str> {
-        if let Some(member) = self.members.iter_mut().find(|member| member.name == name) {
+    fn put_member(
+        &mut self,
+        name: &str,
+        role: Role,
+        format: Format,
+        now: UnixMillis,
+    ) -> Result<(), &'static str> {
+        let alike = self
+            .member_like(name)
+            .filter(|_| format >= Format::PLAN_PERIODS);
+        let known = alike.map_or(name, |member| &member.name).to_owned();
+        if let Some(member) = self.members.iter_mut().find(|member| member.name == known) {
             member.role = role;
         } else if self.members.len() >= MAX_MEMBERS {
             return Err("the tenant has 1000 members, the most that it may have");
@@ -83,17 +98,24 @@ impl Tenant {
                 added: now,
             });
         }
-        self.count_developers(now);
+        self.count_developers(format, now);
         Ok(())
     }
 
-    /// Updates the number of developers that are paid for: members with a role above `reader`, at least 1.
-    fn count_developers(&mut self, now: UnixMillis) {
+    /// Updates the number of developers that are paid for: members with a role above `reader`, at least 1. Since
+    /// format 13, two spellings of a name are one developer.
+    fn count_developers(&mut self, format: Format, now: UnixMillis) {
         let writers = self
             .members
             .iter()
             .filter(|member| member.role != Role::Reader);
-        let developers = u32::try_from(writers.count()).unwrap_or(u32::MAX).max(1);
+        let count = if format >= Format::PLAN_PERIODS {
+            let people = writers.map(|member| tenant::person_of(&member.name));
+            people.collect::<BTreeSet<_>>().len()
+        } else {
+            writers.count()
+        };
+        let developers = u32::try_from(count).unwrap_or(u32::MAX).max(1);
         if self
             .current()
             .is_some_and(|term| term.developers != developers)

@@ -1,9 +1,12 @@
 //! Tenants and plans in the meta group. Each tenant has a key of its own, so changing one does not rewrite the others.
 //!
-//! A change of a plan or of a tenant's terms holds for the current month of log time and later ones. Past months keep
-//! what they had.
+//! A change of a tenant's terms holds from its log time on, and a change of a plan's prices from the next month on.
+//! Past months keep what they had.
 
 mod change;
+mod plans;
+
+use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
@@ -13,7 +16,6 @@ use crate::codec;
 use crate::format::Format;
 use crate::id::{RegionId, RequestId, TenantId};
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
-use crate::tenant::plan::MAX_PLANS;
 use crate::tenant::replication::{ReplicationKind, ReplicationMode};
 use crate::tenant::{
     self, Limits, Plan, Plans, ReplicationSettings, Residency, Retention, Role, Tenant, Term,
@@ -22,6 +24,8 @@ use crate::time::UnixMillis;
 
 /// The plan of the cluster's own tenant.
 const OWN_PLAN: &str = "enterprise";
+/// For how long after its creation a cluster counts as new.
+const NEW_CLUSTER_PERIOD: Duration = Duration::from_mins(5);
 
 /// A change of tenants or plans.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -57,6 +61,13 @@ pub enum TenantCommand {
     RestorePlans(Plans),
     /// Adds a tenant from a backup, unless another one has its number or name.
     Restore(Box<Tenant>),
+    /// Makes several changes of a tenant in this order, all or none. Since format 13.
+    ChangeAll {
+        /// The tenant.
+        tenant: TenantId,
+        /// The changes.
+        changes: Vec<TenantChange>,
+    },
 }
 
 impl TenantCommand {
@@ -74,10 +85,12 @@ impl TenantCommand {
                 let formats = plans.map(|plan| plan.limits.format());
                 formats.max().unwrap_or(Format::OLDEST)
             }
-            Self::Restore(tenant) => {
-                let limits = tenant.limits;
-                limits.map_or(Format::OLDEST, |limits| limits.format())
+            Self::Restore(tenant) => tenant.format(),
+            Self::Change {
+                change: TenantChange::CapRefusesUse(_),
+                ..
             }
+            | Self::ChangeAll { .. } => Format::PLAN_PERIODS,
             Self::Create { .. } | Self::Change { .. } => Format::OLDEST,
         }
     }
@@ -102,7 +115,7 @@ pub enum TenantChange {
     SetMember(String, Role),
     /// Removes a member.
     RemoveMember(String),
-    /// Micro-dollars in a month above which no session is created.
+    /// Micro-dollars in a month above which new sessions do not take the invoice.
     SpendingCap(Option<i64>),
     /// Micro-dollars in a month at which the tenant is alerted.
     Alerts(Vec<i64>),
@@ -112,6 +125,8 @@ pub enum TenantChange {
     Replication(ReplicationSettings),
     /// Erases everything of the tenant for good. Its usage is still billed.
     Erase,
+    /// Whether the spending cap also refuses the first use of older sessions in a month. Since format 13.
+    CapRefusesUse(bool),
 }
 
 /// A tenant's record.
@@ -196,10 +211,12 @@ fn fresh(
             developers: 1,
             teams: 1,
         }],
+        periods: Vec::new(),
         limits: None,
         retention: None,
         members: Vec::new(),
         spending_cap: None,
+        cap_refuses_use: false,
         alerts: Vec::new(),
         residency,
         replication: ReplicationSettings::default(),
@@ -220,7 +237,7 @@ impl MetaState {
         reason = "all others change the record alone"
     )]
     fn change_tenant(
-        &mut self,
+        &self,
         record: &mut Tenant,
         change: &TenantChange,
         plans: &Plans,
@@ -240,7 +257,10 @@ impl MetaState {
                 record.residency.change(regions, there)?;
                 self.has_room_for(record.replication, &record.residency)
             }
-            TenantChange::Replication(copies) => self.copy(record, *copies),
+            TenantChange::Replication(copies) => {
+                record.replication = *copies;
+                self.has_room_for(*copies, &record.residency)
+            }
             _ => record.change(change, format, plans, self.log_time),
         }
     }
@@ -258,18 +278,6 @@ impl MetaState {
             false => Err("copies need a second region that the tenant may use"),
         }
     }
-
-    /// Changes a tenant's settings for copies.
-    fn copy(
-        &mut self,
-        tenant: &mut Tenant,
-        copies: ReplicationSettings,
-    ) -> Result<(), &'static str> {
-        self.has_room_for(copies, &tenant.residency)?;
-        self.uses_leases |= copies.replication_kind() == ReplicationKind::Leased;
-        tenant.replication = copies;
-        Ok(())
-    }
 }
 
 fn put(state: &mut impl StateWrite, tenant: &Tenant) {
@@ -285,7 +293,7 @@ pub(super) fn apply(
     let plans = Plans::load(state)?;
     Ok(match command {
         TenantCommand::PutPlan { name, plan } => {
-            put_plan(state, plans, name, plan, Month::of(meta.log_time))
+            plans::put(state, plans, name, plan, Month::of(meta.log_time))
         }
         TenantCommand::Create {
             request,
@@ -330,36 +338,69 @@ pub(super) fn apply(
             Ok(MetaOutcome::Tenant(id))
         }
         TenantCommand::Change { tenant, change } => {
-            let Some(mut record) = load(state, *tenant)? else {
-                return Ok(Err("there is no such tenant"));
-            };
-            if record.erased.is_some() {
-                return Ok(Err("the tenant was erased"));
-            }
-            let changed = meta.change_tenant(&mut record, change, &plans, state.format());
-            changed.map(|()| {
-                record.version = record.version.saturating_add(1);
-                put(state, &record);
-                MetaOutcome::Tenant(record.id)
-            })
+            change_all(state, meta, *tenant, std::slice::from_ref(change), &plans)?
+        }
+        TenantCommand::ChangeAll { tenant, changes } => {
+            change_all(state, meta, *tenant, changes, &plans)?
         }
         TenantCommand::RestorePlans(kept) => {
-            state.put(Key::Plans, codec::encode(&with_missing_of(plans, kept)));
+            let has_tenants = meta.next_tenant > TenantId::DEFAULT.0.saturating_add(1);
+            plans::restore(state, plans, kept, has_tenants);
             Ok(MetaOutcome::Done)
         }
         TenantCommand::Restore(tenant) => restore(state, meta, tenant)?,
     })
 }
 
-/// Adds the versions of plans that `plans` lacks and `others` has.
-fn with_missing_of(mut plans: Plans, others: &Plans) -> Plans {
-    for (name, versions) in &others.0 {
-        let own = plans.0.entry(name.clone()).or_default();
-        for (month, plan) in versions {
-            own.entry(*month).or_insert_with(|| plan.clone());
-        }
+/// Makes all changes of a tenant, or none.
+fn change_all(
+    state: &mut impl StateWrite,
+    meta: &mut MetaState,
+    tenant: TenantId,
+    changes: &[TenantChange],
+    plans: &Plans,
+) -> Result<Result<MetaOutcome, &'static str>, StateError> {
+    let Some(mut record) = load(state, tenant)? else {
+        return Ok(Err("there is no such tenant"));
+    };
+    if record.erased.is_some() {
+        return Ok(Err("the tenant was erased"));
     }
-    plans
+    let format = state.format();
+    let before = record.current().cloned();
+    let change = |change| meta.change_tenant(&mut record, change, plans, format);
+    let mut changed = changes.iter().try_for_each(change);
+    if let Some(before) = before.filter(|_| format >= Format::PLAN_PERIODS) {
+        changed = changed.and_then(|()| record.record_period(&before, meta.log_time));
+    }
+    Ok(changed.map(|()| {
+        let sets_copies = |change| matches!(change, &TenantChange::Replication(_));
+        if changes.iter().any(sets_copies) {
+            meta.uses_leases |= record.replication.replication_kind() == ReplicationKind::Leased;
+        }
+        record.version = record.version.saturating_add(1);
+        put(state, &record);
+        MetaOutcome::Tenant(record.id)
+    }))
+}
+
+/// Stores the first month that is billed by periods of plans, when the cluster reaches their format: the next month, or
+/// this one in a new cluster.
+pub(super) fn begin_periods(
+    state: &mut impl StateWrite,
+    meta: &MetaState,
+) -> Result<(), StateError> {
+    if state.format() < Format::PLAN_PERIODS || state.get(&Key::PeriodsSince)?.is_some() {
+        return Ok(());
+    }
+    let Some(own) = load(state, TenantId::DEFAULT)? else {
+        return Ok(());
+    };
+    let is_new = meta.log_time.since(own.created) <= NEW_CLUSTER_PERIOD;
+    let month = Month::of(meta.log_time);
+    let since = if is_new { month } else { month.next() };
+    state.put(Key::PeriodsSince, codec::encode(&since));
+    Ok(())
 }
 
 fn restore(
@@ -389,26 +430,6 @@ fn restore(
     put(state, tenant);
     state.put(name_key(&tenant.name), codec::encode(&tenant.id));
     Ok(Ok(MetaOutcome::Tenant(tenant.id)))
-}
-
-fn put_plan(
-    state: &mut impl StateWrite,
-    mut plans: Plans,
-    name: &str,
-    plan: &Plan,
-    month: Month,
-) -> Result<MetaOutcome, &'static str> {
-    plan.check()?;
-    if !tenant::is_name(name) {
-        return Err("a name has 1 to 40 of a-z, 0-9 and inner hyphens");
-    }
-    if !plans.0.contains_key(name) && plans.0.len() >= MAX_PLANS {
-        return Err("there are 64 plans, the most that there may be");
-    }
-    let versions = plans.0.entry(name.to_owned()).or_default();
-    versions.insert(month, plan.clone());
-    state.put(Key::Plans, codec::encode(&plans));
-    Ok(MetaOutcome::Done)
 }
 
 #[cfg(test)]

@@ -284,3 +284,29 @@ fn a_tenant_with_copies_keeps_a_second_region() {
     );
     assert_eq!(change(&mut state, now, id, alone()), done);
 }
+
+#[test]
+fn a_restore_replaces_no_plan_of_a_cluster_with_tenants() {
+    let now = at("2026-11-28T00:00:00Z");
+    let mut other = Plans::of_a_new_cluster(Month(600));
+    let versions = other.0.get("payg").expect("is there").clone();
+    other.0.insert("studio".to_owned(), versions);
+    let restore = MetaEntry {
+        apply_version: Format::PLAN_PERIODS.apply_version(),
+        log_time: now,
+        commands: vec![MetaCommand::Tenants(TenantCommand::RestorePlans(
+            other.clone(),
+        ))],
+    };
+    let restored = |mut state: MemoryState| {
+        meta::apply(&mut state, &restore).expect("memory does not fail");
+        Plans::load(&state).expect("reads")
+    };
+    let mut state = cluster(now);
+    assert_eq!(restored(state.clone()), other, "a new cluster takes all");
+    make(&mut state, now, 1, "acme");
+    let before = Plans::load(&state).expect("reads");
+    let mut after = restored(state);
+    assert!(after.0.remove("studio").is_some());
+    assert_eq!(after, before);
+}

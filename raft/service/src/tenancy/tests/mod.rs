@@ -1,6 +1,8 @@
 //! Tenants over three fake nodes: API keys known everywhere at once, revocations without a leader, ledgers under
 //! faults.
 
+mod keys;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +38,7 @@ fn region() -> FakeRegion {
 async fn tenant(region: &FakeRegion, name: &str, plan: &str) -> TenantId {
     let made = region
         .service(1)
+        .tenancy()
         .make_tenant(
             name.to_owned(),
             name.to_owned(),
@@ -62,7 +65,10 @@ fn new_key(tenant: TenantId) -> NewKey {
 }
 
 fn knows(region: &FakeRegion, node: u64, hash: &KeyHash) -> bool {
-    matches!(region.service(node).identify(hash), KeyLookup::Known(_))
+    matches!(
+        region.service(node).tenancy().identify(hash),
+        KeyLookup::Known(_)
+    )
 }
 
 fn known(region: &FakeRegion, hash: &KeyHash) -> [bool; 3] {
@@ -112,7 +118,7 @@ fn read_request(tenant: TenantId, session: SessionId, consistency: Consistency) 
 }
 
 async fn total(region: &FakeRegion, node: u64, tenant: TenantId, month: Month) -> u64 {
-    let total = region.service(node).month(tenant, month).await;
+    let total = region.service(node).tenancy().month(tenant, month).await;
     total.unwrap().sessions
 }
 
@@ -133,116 +139,17 @@ async fn until(service: Arc<Service>, so: impl Fn() -> bool) {
 }
 
 #[tokio::test]
-async fn a_new_key_is_accepted_on_every_node_and_a_revoked_one_on_none() {
-    let region = region();
-    let tenant = tenant(&region, "acme", "payg").await;
-    for node in 1..=3 {
-        let new = new_key(tenant);
-        let (key, spread) = region.service(node).make_key(new.clone()).await.unwrap();
-        assert_eq!(spread.confirmed.len(), 3);
-        assert_eq!(known(&region, &new.hash), [true; 3]);
-        let other = region.service(node % 3 + 1);
-        let spread = other.revoke_key(tenant, key.id).await.unwrap();
-        assert!(spread.committed);
-        assert_eq!(known(&region, &new.hash), [false; 3]);
-    }
-    let unknown = region.service(1).revoke_key(tenant, KeyId([1; 8])).await;
-    assert_eq!(unknown.err(), Some(Refused::NotFound.into()));
-}
-
-#[tokio::test]
-async fn a_key_is_refused_everywhere_while_no_log_takes_its_revocation_and_for_good_once_one_does()
-{
-    let region = region();
-    let tenant = tenant(&region, "acme", "payg").await;
-    let new = new_key(tenant);
-    let (key, _) = region.service(1).make_key(new.clone()).await.unwrap();
-    let directory = region.group_by_id(placement::directory_group(region.region()));
-    directory.lead(None);
-    region.kill(3);
-    let spread = region.service(2).revoke_key(tenant, key.id).await.unwrap();
-    assert!(!spread.committed);
-    assert_eq!(
-        spread.missing,
-        [NodeId(3)],
-        "the answer names the node that was not reached"
-    );
-    assert_eq!(known(&region, &new.hash), [false, false, true]);
-    // The node that took the revocation is gone. Another one delivers it to the log.
-    directory.lead(Some(NodeId(1)));
-    region.kill(2);
-    until(region.service(1), || !knows(&region, 3, &new.hash)).await;
-    assert!(
-        region
-            .service(1)
-            .parts
-            .authenticator
-            .identities
-            .denied()
-            .is_empty()
-            || !knows(&region, 1, &new.hash)
-    );
-}
-
-#[tokio::test]
-async fn a_node_that_is_cut_off_for_too_long_accepts_no_key() {
-    let config = ServiceConfig {
-        auth_max_age: Duration::from_millis(500),
-        ..config()
-    };
-    let region = FakeRegion::new(3, 3, 6, &config);
-    let tenant = tenant(&region, "acme", "payg").await;
-    let new = new_key(tenant);
-    region.service(1).make_key(new.clone()).await.unwrap();
-    let directory = region.group_by_id(placement::directory_group(region.region()));
-    directory.lag(NodeId(2), true);
-    region.service(2).parts.authenticator.identities.clear();
-    assert!(matches!(
-        region.service(2).identify(&new.hash),
-        KeyLookup::Stale
-    ));
-    assert!(knows(&region, 1, &new.hash));
-    directory.lag(NodeId(2), false);
-    assert!(knows(&region, 2, &new.hash));
-}
-
-#[tokio::test]
-async fn what_a_key_permits_follows_its_tenant_and_its_member() {
-    use model::meta::TenantChange;
-    let region = region();
-    let id = tenant(&region, "acme", "free").await;
-    let service = region.service(2);
-    let mut new = new_key(id);
-    new.member = Some("ann".to_owned());
-    service.make_key(new.clone()).await.unwrap();
-    assert!(!knows(&region, 3, &new.hash), "there is no such member");
-    let change = |change| service.change_tenant(id, change);
-    let member = TenantChange::SetMember("ann".to_owned(), Role::Reader);
-    change(member).await.unwrap();
-    let access = |node| match region.service(node).identify(&new.hash) {
-        KeyLookup::Known(access) => access,
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(access(3).role, Role::Reader);
-    assert_eq!(access(3).policy().session_limit, Some(10));
-    change(TenantChange::Plan("payg".to_owned())).await.unwrap();
-    assert_eq!(access(1).policy().session_limit, None);
-    change(TenantChange::Suspended(true)).await.unwrap();
-    assert_eq!(known(&region, &new.hash), [false; 3]);
-}
-
-#[tokio::test]
 async fn the_clusters_own_tenant_keeps_what_its_record_says() {
     let service = region().service(1);
-    assert_eq!(service.own_retention(), Retention::NONE);
+    assert_eq!(service.tenancy().own_retention(), Retention::NONE);
     let retention = Retention {
         revisions: Some(3),
         ..Retention::NONE
     };
     let change = TenantChange::Retention(Some(retention));
-    let changed = service.change_tenant(TenantId::DEFAULT, change);
+    let changed = service.tenancy().change_tenant(TenantId::DEFAULT, change);
     changed.await.unwrap();
-    assert_eq!(service.own_retention(), retention);
+    assert_eq!(service.tenancy().own_retention(), retention);
 }
 
 #[tokio::test]
@@ -291,7 +198,12 @@ async fn a_ledger_has_each_session_once_although_answers_are_lost() {
     }
     assert_eq!(total(&region, 2, tenant, month).await, 30);
     assert_eq!(total(&region, 1, other, month).await, 0);
-    let (records, head) = region.service(2).records(tenant, 0, 1000).await.unwrap();
+    let (records, head) = region
+        .service(2)
+        .tenancy()
+        .records(tenant, 0, 1000)
+        .await
+        .unwrap();
     assert_eq!((records.len(), head.records), (30, 30));
 }
 
@@ -452,7 +364,12 @@ async fn when_a_days_calls_are_given_out_other_nodes_give_up_their_allowance() {
         .set_allowances(Arc::<Holder>::clone(&holder));
     let mut served = 0;
     loop {
-        let allowed = region.service(2).grant_calls(tenant, 1000).await.unwrap();
+        let allowed = region
+            .service(2)
+            .tenancy()
+            .grant_calls(tenant, 1000)
+            .await
+            .unwrap();
         if allowed.granted == 0 {
             break;
         }
@@ -460,6 +377,7 @@ async fn when_a_days_calls_are_given_out_other_nodes_give_up_their_allowance() {
         if served < 500 {
             *holder.0.lock() += region
                 .service(3)
+                .tenancy()
                 .grant_calls(tenant, 1000)
                 .await
                 .unwrap()
@@ -480,10 +398,14 @@ async fn the_operators_audit_log_is_one_for_all_regions() {
         target: "gold".to_owned(),
     };
     let us = regions.service(US);
-    us.audit(TenantId::OPERATOR, act.clone()).await.unwrap();
+    us.tenancy()
+        .audit(TenantId::OPERATOR, act.clone())
+        .await
+        .unwrap();
     for region in [EU, US, AP] {
         let service = regions.service(region);
         let (records, _) = service
+            .tenancy()
             .audit_records(TenantId::OPERATOR, 0, 10)
             .await
             .unwrap();

@@ -1,0 +1,126 @@
+//! API keys are known everywhere at once, and are revoked without a leader.
+
+use super::*;
+
+#[tokio::test]
+async fn a_new_key_is_accepted_on_every_node_and_a_revoked_one_on_none() {
+    let region = region();
+    let tenant = tenant(&region, "acme", "payg").await;
+    for node in 1..=3 {
+        let new = new_key(tenant);
+        let (key, spread) = region
+            .service(node)
+            .tenancy()
+            .make_key(new.clone())
+            .await
+            .unwrap();
+        assert_eq!(spread.confirmed.len(), 3);
+        assert_eq!(known(&region, &new.hash), [true; 3]);
+        let other = region.service(node % 3 + 1);
+        let spread = other.tenancy().revoke_key(tenant, key.id).await.unwrap();
+        assert!(spread.committed);
+        assert_eq!(known(&region, &new.hash), [false; 3]);
+    }
+    let unknown = region
+        .service(1)
+        .tenancy()
+        .revoke_key(tenant, KeyId([1; 8]))
+        .await;
+    assert_eq!(unknown.err(), Some(Refused::NotFound.into()));
+}
+
+#[tokio::test]
+async fn a_key_is_refused_everywhere_while_no_log_takes_its_revocation_and_for_good_once_one_does()
+{
+    let region = region();
+    let tenant = tenant(&region, "acme", "payg").await;
+    let new = new_key(tenant);
+    let (key, _) = region
+        .service(1)
+        .tenancy()
+        .make_key(new.clone())
+        .await
+        .unwrap();
+    let directory = region.group_by_id(placement::directory_group(region.region()));
+    directory.lead(None);
+    region.kill(3);
+    let spread = region
+        .service(2)
+        .tenancy()
+        .revoke_key(tenant, key.id)
+        .await
+        .unwrap();
+    assert!(!spread.committed);
+    assert_eq!(
+        spread.missing,
+        [NodeId(3)],
+        "the answer names the node that was not reached"
+    );
+    assert_eq!(known(&region, &new.hash), [false, false, true]);
+    // The node that took the revocation is gone. Another one delivers it to the log.
+    directory.lead(Some(NodeId(1)));
+    region.kill(2);
+    until(region.service(1), || !knows(&region, 3, &new.hash)).await;
+    assert!(
+        region
+            .service(1)
+            .parts
+            .authenticator
+            .identities
+            .denied()
+            .is_empty()
+            || !knows(&region, 1, &new.hash)
+    );
+}
+
+#[tokio::test]
+async fn a_node_that_is_cut_off_for_too_long_accepts_no_key() {
+    let config = ServiceConfig {
+        auth_max_age: Duration::from_millis(500),
+        ..config()
+    };
+    let region = FakeRegion::new(3, 3, 6, &config);
+    let tenant = tenant(&region, "acme", "payg").await;
+    let new = new_key(tenant);
+    region
+        .service(1)
+        .tenancy()
+        .make_key(new.clone())
+        .await
+        .unwrap();
+    let directory = region.group_by_id(placement::directory_group(region.region()));
+    directory.lag(NodeId(2), true);
+    region.service(2).parts.authenticator.identities.clear();
+    assert!(matches!(
+        region.service(2).tenancy().identify(&new.hash),
+        KeyLookup::Stale
+    ));
+    assert!(knows(&region, 1, &new.hash));
+    directory.lag(NodeId(2), false);
+    assert!(knows(&region, 2, &new.hash));
+}
+
+#[tokio::test]
+async fn what_a_key_permits_follows_its_tenant_and_its_member() {
+    use model::meta::TenantChange;
+    let region = region();
+    let id = tenant(&region, "acme", "free").await;
+    let service = region.service(2);
+    let mut new = new_key(id);
+    new.member = Some("ann".to_owned());
+    service.tenancy().make_key(new.clone()).await.unwrap();
+    assert!(!knows(&region, 3, &new.hash), "there is no such member");
+    let change = |change| service.tenancy().change_tenant(id, change);
+    let member = TenantChange::SetMember("ann".to_owned(), Role::Reader);
+    change(member).await.unwrap();
+    let access = |node| match region.service(node).tenancy().identify(&new.hash) {
+        KeyLookup::Known(access) => access,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(access(3).role, Role::Reader);
+    assert_eq!(access(3).policy().session_limit, Some(10));
+    change(TenantChange::Plan("payg".to_owned())).await.unwrap();
+    assert_eq!(access(1).policy().session_limit, None);
+    change(TenantChange::Suspended(true)).await.unwrap();
+    assert_eq!(known(&region, &new.hash), [false; 3]);
+}

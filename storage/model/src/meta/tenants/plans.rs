@@ -1,0 +1,81 @@
+//! Changes plans, and restores them from a backup.
+
+use super::MetaOutcome;
+use crate::calendar::Month;
+use crate::codec;
+use crate::format::Format;
+use crate::state::{Key, StateWrite};
+use crate::tenant::plan::MAX_PLANS;
+use crate::tenant::{self, Plan, Plans};
+
+/// Adds a plan or its next version. Since format 13, the running month keeps the prices and the promise that it has.
+pub(super) fn put(
+    state: &mut impl StateWrite,
+    mut plans: Plans,
+    name: &str,
+    plan: &Plan,
+    month: Month,
+) -> Result<MetaOutcome, &'static str> {
+    plan.check()?;
+    if !tenant::is_name(name) {
+        return Err("a name has 1 to 40 of a-z, 0-9 and inner hyphens");
+    }
+    if !plans.0.contains_key(name) && plans.0.len() >= MAX_PLANS {
+        return Err("there are 64 plans, the most that there may be");
+    }
+    let running = plans.at(name, month).cloned();
+    let versions = plans.0.entry(name.to_owned()).or_default();
+    if let Some(running) = running.filter(|_| state.format() >= Format::PLAN_PERIODS) {
+        let running = Plan {
+            limits: plan.limits,
+            retention: plan.retention,
+            ..running
+        };
+        versions.retain(|from, _| *from < month);
+        if running != *plan {
+            versions.insert(month.next(), plan.clone());
+        }
+        versions.insert(month, running);
+    } else {
+        versions.insert(month, plan.clone());
+    }
+    state.put(Key::Plans, codec::encode(&plans));
+    Ok(MetaOutcome::Done)
+}
+
+/// Adds the plans of a backup that the cluster lacks. A cluster without tenants of its own also takes those that it has
+/// with their first prices and limits. Before format 13, missing versions are added to all plans.
+pub(super) fn restore(
+    state: &mut impl StateWrite,
+    mut plans: Plans,
+    kept: &Plans,
+    has_tenants: bool,
+) {
+    for (name, versions) in &kept.0 {
+        if state.format() < Format::PLAN_PERIODS {
+            let own = plans.0.entry(name.clone()).or_default();
+            for (month, plan) in versions {
+                own.entry(*month).or_insert_with(|| plan.clone());
+            }
+        } else if !plans.0.contains_key(name) || !has_tenants && is_unchanged(&plans, name) {
+            plans.0.insert(name.clone(), versions.clone());
+        }
+    }
+    state.put(Key::Plans, codec::encode(&plans));
+}
+
+/// Whether a plan has always had the prices and limits that a new cluster gives it.
+fn is_unchanged(plans: &Plans, name: &str) -> bool {
+    let new = Plans::of_a_new_cluster(Month(0));
+    let (Some(first), Some(versions)) = (new.newest(name), plans.0.get(name)) else {
+        return false;
+    };
+    // A new cluster changes the retention by itself.
+    let retention = first.retention;
+    versions.values().all(|plan| {
+        Plan {
+            retention,
+            ..plan.clone()
+        } == *first
+    })
+}

@@ -1,0 +1,212 @@
+//! What a ledger keeps for invoices: each month's sessions by plan, its corrections, and the closed invoice.
+//!
+//! A closed invoice is stored once and never changes. Invoices are stored in the order of their months, because each
+//! takes the credit that the one before could not use.
+
+use std::collections::BTreeMap;
+
+use bincode::{Decode, Encode};
+
+use super::ledger::{self, Charge, LedgerRecord, MonthTotal, invoice_month, is_closed};
+use super::{Activation, Outcome, Rejection, daily_calls};
+use crate::calendar::{Day, Month};
+use crate::codec;
+use crate::format::Format;
+use crate::id::TenantId;
+use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::tenant::invoice::{Calls, Correction, Invoice, MonthUsage};
+use crate::tenant::is_title;
+use crate::time::UnixMillis;
+
+/// Most corrections whose reasons an invoice shows.
+const MAX_LISTED_CORRECTIONS: usize = 100;
+
+/// What a month's invoice needs beside its [`MonthTotal`].
+#[derive(Debug, Default, Encode, Decode)]
+struct MonthDetails {
+    sessions_by_plan: BTreeMap<String, u64>,
+    /// The numbers of the first corrections' records.
+    corrections: Vec<u64>,
+}
+
+impl MonthDetails {
+    fn load(state: &impl StateRead, tenant: TenantId, month: Month) -> Result<Self, StateError> {
+        Ok(state::load(state, &Key::MonthDetails(tenant, month))?.unwrap_or_default())
+    }
+
+    fn change(
+        state: &mut impl StateWrite,
+        tenant: TenantId,
+        month: Month,
+        change: impl FnOnce(&mut Self),
+    ) -> Result<(), StateError> {
+        let mut details = Self::load(state, tenant, month)?;
+        change(&mut details);
+        state.put(Key::MonthDetails(tenant, month), codec::encode(&details));
+        Ok(())
+    }
+}
+
+/// Adds the activations that the ledger lacks, each under its plan.
+pub(super) fn book(
+    state: &mut impl StateWrite,
+    by_plan: &BTreeMap<String, Vec<Activation>>,
+    now: UnixMillis,
+) -> Result<Outcome, StateError> {
+    for (plan, rows) in by_plan {
+        for rows in rows.chunk_by(|one, next| (one.tenant, one.month) == (next.tenant, next.month))
+        {
+            let added = ledger::add_activations(state, rows, now)?;
+            let Some(row) = rows.first().filter(|_| added > 0) else {
+                continue;
+            };
+            MonthDetails::change(
+                state,
+                row.tenant,
+                invoice_month(row.month, now),
+                |details| {
+                    let count = details.sessions_by_plan.entry(plan.clone()).or_default();
+                    *count = count.saturating_add(added.into());
+                },
+            )?;
+        }
+    }
+    Ok(Outcome::Done { changed: 0 })
+}
+
+/// Adds a correction to the invoice of the current month, once for each id. Since format 13, other content under the
+/// same id is refused.
+pub(super) fn correct(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    id: [u8; 16],
+    micro_dollars: i64,
+    text: &str,
+    now: UnixMillis,
+) -> Result<Outcome, StateError> {
+    if !is_title(text) {
+        let reason = "a correction's text has 1 to 200 bytes and no control characters".to_owned();
+        return Ok(Outcome::Rejected(Rejection::Invalid(reason)));
+    }
+    let is_detailed = state.format() >= Format::PLAN_PERIODS;
+    let (key, month) = (Key::Correction(tenant, id), Month::of(now));
+    let text = text.to_owned();
+    let charge = Charge::Correction {
+        id,
+        micro_dollars,
+        text,
+    };
+    if let Some(number) = state::load(state, &key)? {
+        let earlier: Option<LedgerRecord> = state::load(state, &Key::Ledger(tenant, number))?;
+        if is_detailed && earlier.is_some_and(|earlier| earlier.charge != charge) {
+            return Ok(Outcome::Rejected(Rejection::KeyReused));
+        }
+        return Ok(Outcome::Done { changed: 0 });
+    }
+    let number = ledger::append(state, tenant, month, now, charge, now)?;
+    state.put(key, codec::encode(&number));
+    if is_detailed {
+        MonthDetails::change(state, tenant, month, |details| {
+            if details.corrections.len() < MAX_LISTED_CORRECTIONS {
+                details.corrections.push(number);
+            }
+        })?;
+    }
+    Ok(Outcome::Done { changed: 0 })
+}
+
+/// Stores the invoice of a closed month, unless one is stored.
+pub(super) fn store(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    invoice: &Invoice,
+    now: UnixMillis,
+) -> Result<Outcome, StateError> {
+    let key = Key::Invoice(tenant, invoice.month);
+    if is_closed(invoice.month, now) && state.get(&key)?.is_none() {
+        state.put(key, codec::encode(invoice));
+    }
+    Ok(Outcome::Done { changed: 0 })
+}
+
+/// The next step on the way to a month's invoice.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum InvoiceSource {
+    /// The invoice is stored.
+    Stored(Box<Invoice>),
+    /// This closed month must be stored first. It may be the month that was asked for.
+    Unstored(MonthUsage),
+    /// The invoice is computed from this, and not stored.
+    Computed(MonthUsage),
+}
+
+impl InvoiceSource {
+    /// The step for a month at this log time. Invoices from the month `first_stored` on are stored.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn load(
+        state: &impl StateRead,
+        tenant: TenantId,
+        month: Month,
+        first_stored: Month,
+        now: UnixMillis,
+    ) -> Result<Self, StateError> {
+        if let Some(invoice) = state::load(state, &Key::Invoice(tenant, month))? {
+            return Ok(Self::Stored(invoice));
+        }
+        let mut oldest = month;
+        while oldest > first_stored
+            && state
+                .get(&Key::Invoice(tenant, oldest.previous()))?
+                .is_none()
+        {
+            oldest = oldest.previous();
+        }
+        if oldest >= first_stored && is_closed(oldest, now) {
+            return Ok(Self::Unstored(usage(state, tenant, oldest, now)?));
+        }
+        Ok(Self::Computed(usage(state, tenant, month, now)?))
+    }
+}
+
+fn usage(
+    state: &impl StateRead,
+    tenant: TenantId,
+    month: Month,
+    now: UnixMillis,
+) -> Result<MonthUsage, StateError> {
+    let details = MonthDetails::load(state, tenant, month)?;
+    let before: Option<Invoice> = state::load(state, &Key::Invoice(tenant, month.previous()))?;
+    let mut used = MonthUsage {
+        closed: is_closed(month, now),
+        sessions_by_plan: details.sessions_by_plan,
+        carried_over: before.map_or(0, |before| before.carried_forward()),
+        ..MonthTotal::load(state, tenant, month)?.usage(month)
+    };
+    for number in details.corrections {
+        let record: Option<LedgerRecord> = state::load(state, &Key::Ledger(tenant, number))?;
+        if let Some(Charge::Correction {
+            id,
+            micro_dollars,
+            text,
+        }) = record.map(|record| record.charge)
+        {
+            used.listed_corrections.push(Correction {
+                id,
+                micro_dollars,
+                text,
+            });
+        }
+    }
+    if used.closed {
+        let last = Day(Day::of(month.end()).0.saturating_sub(1));
+        for (_, day) in daily_calls(state, tenant, Day::of(month.start()), last)? {
+            used.calls = Calls {
+                good: used.calls.good.saturating_add(day.good),
+                total: used.calls.total.saturating_add(day.total),
+            };
+        }
+    }
+    Ok(used)
+}

@@ -1,0 +1,97 @@
+//! What an API key permits.
+
+use super::{
+    ApiKey, KeyId, Limits, Plans, Policy, ReplicationKind, Residency, Retention, Role, Tenant,
+};
+use crate::id::{SessionId, TenantId};
+use crate::time::UnixMillis;
+
+/// What an API key permits now, by its own record, its member, its tenant and the tenant's plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Access {
+    /// The tenant.
+    pub tenant: TenantId,
+    /// The key's id.
+    pub key: KeyId,
+    /// The key's role, limited by that of its member.
+    pub role: Role,
+    /// The member to whom the key belongs. The name is as in the tenant's record, so it may be sealed.
+    pub member: Option<String>,
+    /// If set, the key can only see sessions with this tag.
+    pub tag: Option<String>,
+    /// If set, the key can only see this session.
+    pub session: Option<SessionId>,
+    /// Maximum number of calls in a second with the key on one node.
+    pub calls_per_second: Option<u32>,
+    /// The time from which the key is refused.
+    pub expires: Option<UnixMillis>,
+    /// The tenant's limits.
+    pub limits: Limits,
+    /// How long the tenant's sessions are kept.
+    pub retention: Retention,
+    /// Micro-dollars in a month above which no session is created.
+    pub spending_cap: Option<i64>,
+    /// The tenant's regions. `None` for the cluster's own tenant, which can use all.
+    pub residency: Option<Residency>,
+    /// The version of the tenant's record.
+    pub version: u64,
+}
+
+impl Access {
+    /// What a valid key permits. `None` if its tenant is suspended or its member was removed. A member who was removed
+    /// and added again does not get the earlier keys back.
+    #[must_use]
+    pub fn of(key: ApiKey, tenant: &Tenant, plans: &Plans) -> Option<Self> {
+        if tenant.suspended {
+            return None;
+        }
+        let role = tenant.role_of(&key)?;
+        Some(Self {
+            tenant: key.tenant,
+            key: key.id,
+            role,
+            member: key.member,
+            tag: key.tag,
+            session: key.session,
+            calls_per_second: key.calls_per_second,
+            expires: key.expires,
+            limits: tenant.limits(plans),
+            retention: tenant.retention(plans),
+            spending_cap: tenant.spending_cap,
+            residency: Some(tenant.residency.clone()),
+            version: tenant.version,
+        })
+    }
+
+    /// The access of a role to all of a tenant's sessions, without limits.
+    #[must_use]
+    pub const fn unlimited(tenant: TenantId, key: KeyId, role: Role) -> Self {
+        Self {
+            tenant,
+            key,
+            role,
+            member: None,
+            tag: None,
+            session: None,
+            calls_per_second: None,
+            expires: None,
+            limits: Limits::NONE,
+            retention: Retention::NONE,
+            spending_cap: None,
+            residency: None,
+            version: 0,
+        }
+    }
+
+    /// The settings for commands of this tenant.
+    #[must_use]
+    pub const fn policy(&self) -> Policy {
+        Policy {
+            version: self.version,
+            session_limit: self.limits.live_sessions,
+            retention: self.retention,
+            // The leader sets this.
+            replication_kind: ReplicationKind::None,
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! The stored form of a [`Tenant`]. A record that uses nothing of format 13 has the bytes of format 6.
+
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+use bincode::{Decode, Encode};
+
+use super::{PlanPeriod, Tenant};
+use crate::format::Format;
+
+/// Stands where format 6 has the spending cap. The first two variants are encoded like its `Option<i64>`.
+#[derive(Encode, Decode)]
+enum Billing {
+    NoCap,
+    Cap(i64),
+    Extended {
+        cap: Option<i64>,
+        cap_refuses_use: bool,
+        periods: Vec<PlanPeriod>,
+    },
+}
+
+impl Tenant {
+    /// The oldest format in which this record can be stored.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        if self.is_extended() {
+            return Format::PLAN_PERIODS;
+        }
+        self.limits.map_or(Format::OLDEST, |limits| limits.format())
+    }
+
+    const fn is_extended(&self) -> bool {
+        self.cap_refuses_use || !self.periods.is_empty()
+    }
+}
+
+impl Encode for Tenant {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let billing = if self.is_extended() {
+            Billing::Extended {
+                cap: self.spending_cap,
+                cap_refuses_use: self.cap_refuses_use,
+                periods: self.periods.clone(),
+            }
+        } else {
+            self.spending_cap.map_or(Billing::NoCap, Billing::Cap)
+        };
+        self.id.encode(encoder)?;
+        self.name.encode(encoder)?;
+        self.title.encode(encoder)?;
+        self.created.encode(encoder)?;
+        self.made_by.encode(encoder)?;
+        self.suspended.encode(encoder)?;
+        self.erased.encode(encoder)?;
+        self.terms.encode(encoder)?;
+        self.limits.encode(encoder)?;
+        self.retention.encode(encoder)?;
+        self.members.encode(encoder)?;
+        billing.encode(encoder)?;
+        self.alerts.encode(encoder)?;
+        self.residency.encode(encoder)?;
+        self.replication.encode(encoder)?;
+        self.version.encode(encoder)
+    }
+}
+
+impl<C> Decode<C> for Tenant {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let id = Decode::decode(decoder)?;
+        let name = Decode::decode(decoder)?;
+        let title = Decode::decode(decoder)?;
+        let created = Decode::decode(decoder)?;
+        let made_by = Decode::decode(decoder)?;
+        let suspended = Decode::decode(decoder)?;
+        let erased = Decode::decode(decoder)?;
+        let terms = Decode::decode(decoder)?;
+        let limits = Decode::decode(decoder)?;
+        let retention = Decode::decode(decoder)?;
+        let members = Decode::decode(decoder)?;
+        let (spending_cap, cap_refuses_use, periods) = match Billing::decode(decoder)? {
+            Billing::NoCap => (None, false, Vec::new()),
+            Billing::Cap(cap) => (Some(cap), false, Vec::new()),
+            Billing::Extended {
+                cap,
+                cap_refuses_use,
+                periods,
+            } => (cap, cap_refuses_use, periods),
+        };
+        Ok(Self {
+            id,
+            name,
+            title,
+            created,
+            made_by,
+            suspended,
+            erased,
+            terms,
+            limits,
+            retention,
+            members,
+            periods,
+            spending_cap,
+            cap_refuses_use,
+            alerts: Decode::decode(decoder)?,
+            residency: Decode::decode(decoder)?,
+            replication: Decode::decode(decoder)?,
+            version: Decode::decode(decoder)?,
+        })
+    }
+}
+
+bincode::impl_borrow_decode!(Tenant);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec;
+
+    #[test]
+    fn a_spending_cap_alone_is_encoded_as_in_format_six() {
+        assert_eq!(codec::encode(&Billing::NoCap), codec::encode(&None::<i64>));
+        assert_eq!(
+            codec::encode(&Billing::Cap(500_000)),
+            codec::encode(&Some(500_000_i64))
+        );
+    }
+}

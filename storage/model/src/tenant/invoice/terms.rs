@@ -1,0 +1,230 @@
+//! Computes an invoice from a tenant's terms and a month's usage.
+//!
+//! From the first full month after a cluster has reached format 13, each plan of a month has its own fee and its own
+//! sessions. In earlier months, the terms at the month's end count for all of it, and no credit is booked or carried.
+
+use super::{Invoice, Item, Line, MonthUsage, sessions, sum};
+use crate::calendar::{Day, Month};
+use crate::id::TenantId;
+use crate::meta::tenants;
+use crate::state::{self, Key, StateError, StateRead};
+use crate::tenant::plan::{Fee, Per, Plans};
+use crate::tenant::{PlanPeriod, Tenant, Term, sla};
+use crate::time::UnixMillis;
+
+/// Everything in the meta group that prices a tenant's usage.
+#[derive(Clone, Debug)]
+pub struct Terms {
+    /// The tenant.
+    pub tenant: Tenant,
+    /// All plans.
+    pub plans: Plans,
+    /// The first month that is billed by periods of plans. `None` before format 13.
+    pub periods_since: Option<Month>,
+}
+
+impl Terms {
+    /// The terms of a tenant, from the meta group's state. `None` if there is no such tenant.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn load(state: &impl StateRead, tenant: TenantId) -> Result<Option<Self>, StateError> {
+        let Some(tenant) = tenants::load(state, tenant)? else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            tenant,
+            plans: Plans::load(state)?,
+            periods_since: state::load(state, &Key::PeriodsSince)?,
+        }))
+    }
+
+    /// The first month whose invoice is stored when it is closed. `None` before format 13.
+    #[must_use]
+    pub fn first_stored_month(&self) -> Option<Month> {
+        let first = self.tenant.terms.first()?.from;
+        Some(self.periods_since?.max(first))
+    }
+
+    fn is_by_periods(&self, month: Month) -> bool {
+        self.first_stored_month()
+            .is_some_and(|first| first <= month)
+    }
+
+    /// The terms of a month. Usage from before the tenant's first terms gets these.
+    fn term(&self, month: Month) -> Option<&Term> {
+        self.tenant
+            .term(month)
+            .or_else(|| self.tenant.terms.first())
+    }
+
+    /// The periods by which a month is billed.
+    fn periods(&self, month: Month) -> Vec<PlanPeriod> {
+        if self.is_by_periods(month) {
+            return self.tenant.periods_in(month);
+        }
+        let whole = |term| PlanPeriod::new(month.start(), term);
+        self.term(month).map(whole).into_iter().collect()
+    }
+
+    /// The plan that prices a session that became active in a month, at this time. A takeover records a later time than
+    /// the month has; the month's last plan counts then.
+    #[must_use]
+    pub fn plan_at(&self, month: Month, at: UnixMillis) -> Option<String> {
+        let periods = self.periods(month);
+        let period = periods.iter().rfind(|period| period.from <= at);
+        Some(period.or_else(|| periods.first())?.plan.clone())
+    }
+
+    /// The invoice of a month. `None` for a month before the tenant's first terms, unless it has usage.
+    #[must_use]
+    pub fn invoice(&self, used: &MonthUsage) -> Option<Invoice> {
+        let month = used.month;
+        if self.tenant.term(month).is_none() && used.sessions == 0 && used.corrections == 0 {
+            return None;
+        }
+        let term = self.term(month)?.clone();
+        let mut invoice = Invoice {
+            month,
+            closed: used.closed,
+            price: self.plans.at(&term.plan, month)?.sessions.clone(),
+            term,
+            periods: self.periods(month),
+            sessions: used.sessions,
+            promised_ppm: None,
+            calls: None,
+            credit_base: 0,
+            lines: Vec::new(),
+            total: 0,
+        };
+        for (plan, count) in self.sessions_by_plan(&invoice.periods, used) {
+            self.add_plan(&mut invoice, &plan, count)?;
+        }
+        if used.corrections > 0 {
+            let item = Item::Corrections(used.listed_corrections.clone());
+            invoice
+                .lines
+                .push(Line::lump_sum(item, used.corrections, used.corrected));
+        }
+        if self.is_by_periods(month) {
+            add_credits(&mut invoice, used);
+        }
+        invoice.total = sum(&invoice.lines);
+        Some(invoice)
+    }
+
+    /// Each plan of the month with its sessions, in the order of the periods. Plans that only have sessions from
+    /// earlier months come last.
+    fn sessions_by_plan(&self, periods: &[PlanPeriod], used: &MonthUsage) -> Vec<(String, u64)> {
+        let mut counts: Vec<(String, u64)> = Vec::new();
+        let mut add = |plan: &str, more: u64| match counts.iter_mut().find(|(name, _)| name == plan)
+        {
+            Some((_, count)) => *count = count.saturating_add(more),
+            None => counts.push((plan.to_owned(), more)),
+        };
+        for period in periods {
+            add(&period.plan, 0);
+        }
+        let mut rest = used.sessions;
+        if self.is_by_periods(used.month) {
+            for (plan, count) in &used.sessions_by_plan {
+                add(plan, *count);
+                rest = rest.saturating_sub(*count);
+            }
+        }
+        if let Some(first) = periods.first() {
+            add(&first.plan, rest);
+        }
+        counts
+    }
+
+    /// Adds the fee and the sessions of one plan.
+    fn add_plan(&self, invoice: &mut Invoice, name: &str, count: u64) -> Option<()> {
+        let plan = self.plans.at(name, invoice.month)?;
+        let days = self.days_with(name, invoice);
+        let fee = plan.fee.filter(|_| days > 0);
+        let fee = fee.map(|fee| fee_line(name, fee, days, invoice));
+        let used = sessions::lines(name, &plan.sessions, count);
+        let is_by_periods = self.is_by_periods(invoice.month);
+        if plan.availability_ppm.is_some() && (days > 0 || count > 0 || !is_by_periods) {
+            invoice.promised_ppm = invoice.promised_ppm.max(plan.availability_ppm);
+            let base = if plan.fee.is_none() && is_by_periods {
+                sum(&used)
+            } else {
+                sum(&fee)
+            };
+            invoice.credit_base = invoice.credit_base.saturating_add(base);
+        }
+        invoice.lines.extend(fee.into_iter().chain(used));
+        Some(())
+    }
+
+    /// The number of the month's days at whose end the tenant has this plan, and is not erased.
+    fn days_with(&self, plan: &str, invoice: &Invoice) -> u32 {
+        let month = invoice.month;
+        let erased = self.tenant.erased;
+        if !self.is_by_periods(month) {
+            // The month of the upgrade is still open, so a tenant that was erased before it need not pay for it.
+            let was_open = self.periods_since == Some(month.next());
+            let is_free = was_open && erased.is_some_and(|at| at < month.start());
+            return if is_free { 0 } else { month.days() };
+        }
+        let has_plan = |day: &u32| {
+            let end = Day(*day).next().start();
+            let period = invoice.periods.iter().rfind(|period| period.from < end);
+            period.is_some_and(|period| period.plan == plan) && erased.is_none_or(|at| at >= end)
+        };
+        let days = Day::of(month.start()).0..Day::of(month.end()).0;
+        u32::try_from(days.filter(has_plan).count()).unwrap_or(0)
+    }
+}
+
+/// Price x the most seats at one time under the plan x its days / the days of the month, rounded once, half up.
+fn fee_line(plan: &str, fee: Fee, days: u32, invoice: &Invoice) -> Line {
+    let periods = invoice.periods.iter().filter(|period| period.plan == plan);
+    let seats = periods.map(|period| match fee.per {
+        Per::Developer => period.developers,
+        Per::Team => period.teams,
+    });
+    let item = Item::Fee { per: fee.per, days };
+    let whole = Line::priced(
+        item,
+        plan,
+        seats.max().unwrap_or(0).into(),
+        fee.micro_dollars,
+    );
+    let of_month = i64::from(invoice.month.days());
+    let share = whole.amount.saturating_mul(days.into());
+    let rounded = share.saturating_add(of_month / 2).checked_div(of_month);
+    Line {
+        amount: rounded.unwrap_or(0),
+        ..whole
+    }
+}
+
+/// Adds the credit for a broken promise, and credits that pass from month to month.
+fn add_credits(invoice: &mut Invoice, used: &MonthUsage) {
+    let calls = used.calls;
+    invoice.calls = used.closed.then_some(calls);
+    let percent = sla::evaluate(calls.good, calls.total, invoice.promised_ppm).credit_percent;
+    let credit = invoice.credit(percent);
+    if credit > 0 {
+        let item = Item::SlaCredit { percent };
+        invoice
+            .lines
+            .push(Line::lump_sum(item, 1, credit.saturating_neg()));
+    }
+    if used.carried_over > 0 {
+        let amount = used.carried_over.saturating_neg();
+        invoice
+            .lines
+            .push(Line::lump_sum(Item::CarriedOver, 1, amount));
+    }
+    let balance = sum(&invoice.lines);
+    if balance < 0 {
+        let amount = balance.saturating_neg();
+        invoice
+            .lines
+            .push(Line::lump_sum(Item::CarriedForward, 1, amount));
+    }
+}
