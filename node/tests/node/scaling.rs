@@ -16,6 +16,8 @@ use crate::support::{Cluster, until};
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// Clients that each write up to 100 times a second during the peak.
 const PEAK_CLIENTS: usize = 8;
+/// The time between two writes outside the peak.
+const STEADY_PERIOD: Duration = Duration::from_millis(200);
 
 /// The operator's program. Its argument is `pspd`, and the link `dev` beside it leads to the folder of `pspd dev`.
 const PROGRAM: &str = r#"
@@ -110,6 +112,28 @@ async fn write(
     written
 }
 
+/// The processors that one of three nodes uses outside the peak, on this machine and now.
+async fn processors_outside_the_peak() -> f64 {
+    let mut cluster = Cluster::start_with(&["scale.cores=1", "scale.window=3s"]).await;
+    let is_over = Cell::new(false);
+    let measured = async {
+        // The window must not have the cluster's start.
+        let settled = Instant::now() + Duration::from_secs(7);
+        let thousandths = until("all nodes report their load", async || {
+            (Instant::now() >= settled).then_some(())?;
+            let found = decision(&cluster, 0).await?;
+            let nodes = ["1", "2", "3"].map(|node| found["load"][node]["cpu"].as_f64());
+            nodes.into_iter().sum::<Option<f64>>()
+        });
+        let processors = thousandths.await / 3000.0;
+        is_over.set(true);
+        processors
+    };
+    let (_, processors) = tokio::join!(write(&cluster, 0, STEADY_PERIOD, &is_over), measured);
+    assert!(cluster.stop().await.success());
+    processors
+}
+
 #[tokio::test]
 async fn without_a_provider_every_node_explains_the_wish_and_nothing_changes() {
     let settings = [
@@ -165,13 +189,14 @@ async fn three_nodes_become_five_under_load_and_three_after_it_and_no_request_fa
     let folder = tempfile::tempdir().expect("a folder");
     let program = folder.path().join("scale");
     std::fs::write(&program, PROGRAM).expect("the program is written");
+    // Outside the peak, a node is at half of its target, however fast the machine is.
+    let cores = processors_outside_the_peak().await / 0.3;
     let command = json!(["sh", program, env!("CARGO_BIN_EXE_pspd")]);
     let mut cluster = Cluster::start_with(&[
         "scale.provider=exec",
         &format!("scale.command={command}"),
         "scale.max_nodes=5",
-        // An idle node of a test's build uses about 0.03 processors.
-        "scale.cores=0.15",
+        &format!("scale.cores={cores:.3}"),
         "scale.window=3s",
         "scale.pause=4s",
         "stop.notice=1s",
@@ -180,7 +205,7 @@ async fn three_nodes_become_five_under_load_and_three_after_it_and_no_request_fa
     std::os::unix::fs::symlink(cluster.folder(), folder.path().join("dev")).expect("a link");
 
     let (peak_is_over, is_over) = (Cell::new(false), Cell::new(false));
-    let steady = write(&cluster, 0, Duration::from_millis(200), &is_over);
+    let steady = write(&cluster, 0, STEADY_PERIOD, &is_over);
     let peak = |client| write(&cluster, client, Duration::from_millis(10), &peak_is_over);
     let day = async {
         until_nodes(&cluster, 5).await;
