@@ -73,6 +73,12 @@ impl Tenant {
         // A tenant from another cluster's backup may be ahead of this log. Its periods stay in order.
         let now = now.max(self.periods.last().map_or(self.created, |last| last.from));
         let month = Month::of(now);
+        if now == month.start() {
+            // The earlier terms have had no time in this month.
+            self.periods.retain(|period| period.from < now);
+            self.periods.push(PlanPeriod::new(now, &after));
+            return Ok(());
+        }
         let count = self.stored_periods(month).len();
         if count == 0 {
             self.periods
