@@ -118,6 +118,10 @@ impl App {
     pub(crate) fn explain(&self, caller: &Identity, error: ApiError) -> ApiError {
         let access = &caller.access;
         match (error.code(), &access.tag) {
+            // A key for a single session is given to others, and must not show what the tenant owes.
+            (Code::SpendingCap, _) if access.session.is_some() => {
+                ApiError::from(Code::SpendingCap).until_end_of_month(self.clock.now())
+            }
             (Code::SpendingCap, _) => error.until_end_of_month(self.clock.now()),
             (Code::OutOfScope, Some(tag)) => error.with_key_tag(tag),
             (Code::Unavailable | Code::RegionLease, _) => {

@@ -1,12 +1,13 @@
 //! Records a session's first read in a month, for which it is billed.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::calendar::Month;
 use model::id::{SessionKey, TenantId};
-use model::service::ReadRequest;
+use model::service::{ReadRequest, RunPermit, wait_released};
 use model::shard::{Command, Live, Outcome, Rejection};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -101,6 +102,7 @@ impl Activations {
         group: &Arc<dyn ShardGroup>,
         request: &ReadRequest,
         deadline: Instant,
+        permit: &dyn RunPermit,
     ) -> Result<(), TryError> {
         let key = SessionKey::new(request.tenant, request.session);
         let command = Command::Activate {
@@ -109,8 +111,8 @@ impl Activations {
         };
         loop {
             let caps = &self.spending_caps;
-            caps.prepare(group, key.tenant, Activity::Use, deadline)
-                .await?;
+            let prepared = pin!(caps.prepare(group, key.tenant, Activity::Use, deadline));
+            wait_released(permit, prepared).await?;
             match group.propose(command.clone(), deadline).await {
                 Ok(Outcome::Rejected(Rejection::NoActivationRight)) => {
                     time_left(deadline)?;

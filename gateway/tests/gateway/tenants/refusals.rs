@@ -288,3 +288,26 @@ async fn an_unavailable_store_names_the_regions_that_are_away() {
         assert_eq!(refused.header("retry-after"), "1");
     }
 }
+
+#[tokio::test]
+async fn a_key_for_one_session_learns_no_amount_from_the_spending_cap() {
+    let (setup, owner) = acme().await;
+    let session = create(&setup, &owner, json!({})).await;
+    let key = create_key(
+        &setup,
+        &owner,
+        json!({"name": "k", "session": session.to_string()}),
+    )
+    .await;
+    let (cap, spent) = (20_000, 30_000);
+    setup
+        .fake
+        .fail_next(Refused::SpendingCap { cap, spent }.into());
+    let refused = get(&setup, text(&key["key"]), &format!("{SESSIONS}/{session}")).await;
+    assert_eq!(refused.code(), "spending_cap");
+    let body = refused.json().to_string();
+    assert!(
+        !body.contains("MicroDollars") && !body.contains('$'),
+        "{body}"
+    );
+}

@@ -260,7 +260,7 @@ impl Reads {
                 self.leases.may_serve(group.id(), live.feed_position)?;
                 // Activate last, because a refused read is not billed.
                 if activates {
-                    Box::pin(self.activations.activate(group, request, deadline)).await?;
+                    Box::pin(self.activations.activate(group, request, deadline, permit)).await?;
                 }
                 Ok(answer)
             }
