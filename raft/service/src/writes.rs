@@ -5,6 +5,7 @@
 //! and no node has confirmed it, the answer is [`Failure::Unknown`], never "not applied". The bytes of writes in
 //! progress are bounded; past the bound, a write is refused at once.
 
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -216,11 +217,16 @@ impl Writes {
                         self.homes
                             .or_search(key, group, lookup, TryError::Unknown, tried)
                     );
-                let result = if self.replication.must_ask_leader(key.tenant)? {
-                    release_after(sleep(LOCAL_WORK_TIME), permit, tried).await
-                } else {
-                    tried.await
+                // One `await` for both cases: with two, `tried` would add to the size of every write's future.
+                let is_geo_sync = self.replication.must_ask_leader(key.tenant)?;
+                let grace = async {
+                    if is_geo_sync {
+                        sleep(LOCAL_WORK_TIME).await;
+                    } else {
+                        pending::<()>().await;
+                    }
                 };
+                let result = release_after(grace, permit, tried).await;
                 match &result {
                     Ok(_) => self.router.learn_leader(group, Some(node)),
                     Err(TryError::NotLeader(leader)) => {
