@@ -8,16 +8,20 @@ use tokio::time::Instant;
 use super::lab::Lab;
 use super::machine::{Image, Machine};
 
-/// A byte of the log that was durable when it was chosen, with the block around it.
+/// A byte of the log that was written when it was chosen, with the block around it.
 #[derive(Clone, Debug)]
 pub(super) struct LogByte {
     file: String,
     offset: usize,
     block: Vec<u8>,
+    /// The content of the watermark's file at that time. Any later watermark covers the byte.
+    watermark: Vec<u8>,
 }
 
 /// Size of a block, in bytes. A chosen byte is damaged only if its block is unchanged.
 const BLOCK: usize = 4096;
+/// The file of the log's watermark.
+const WATERMARK: &str = "watermark";
 
 impl Machine {
     /// Replaces the disks by empty ones.
@@ -41,8 +45,8 @@ impl Machine {
         image
     }
 
-    /// Chooses a byte of the log by the random number `at`. It is damaged some time later, when it is certainly durable
-    /// and the log's watermark covers it.
+    /// Chooses a byte of the log by the random number `at`. A fault may damage it once the log's watermark covers
+    /// it.
     pub(super) fn choose_log_byte(&mut self, at: u64) {
         // A full disk does not take the watermark either, so the last writes may not be covered.
         self.chosen_byte = (!self.full).then(|| self.find_spot(at)).flatten();
@@ -68,6 +72,7 @@ impl Machine {
             file,
             offset,
             block,
+            watermark: self.log.content(WATERMARK).ok()?,
         })
     }
 
@@ -86,6 +91,11 @@ impl Machine {
         if lose {
             self.log.lose_file(&spot.file);
             return true;
+        }
+        // No log can tell a damaged last batch beyond the watermark from a torn one. Time does not prove that the
+        // watermark has moved on: it waits behind a stalled sync.
+        if self.log.content(WATERMARK).ok() == Some(spot.watermark) {
+            return false;
         }
         self.log.flip_bits(&spot.file, spot.offset, 0x10).is_ok()
     }

@@ -103,7 +103,8 @@ found! {
     a_reopened_replica_acknowledges_entries_that_are_not_durable: 4289;
     a_closed_replica_shows_an_older_state: 7091;
     the_log_time_of_an_entry_with_targets_is_not_stored: 111;
-    the_simulation_itself_was_wrong: 3225 6808;
+    a_postponed_purge_is_never_resumed: 1891;
+    the_simulation_itself_was_wrong: 3225 6808 3696;
 }
 
 #[test]

@@ -22,8 +22,8 @@
 //! - After a crash, each group has a prefix of its operations, in the order of the calls. Batches are complete or
 //!   missing.
 //! - A log that lost or changed an acknowledged operation does not open ([`OpenError::Damaged`]). It cannot detect two
-//!   losses itself, only other nodes can: a loss after the last watermark (at most 100 ms before the crash) that left
-//!   no trace in a file, and an old image of the whole disk ([`crate::incarnation`] exists for that).
+//!   losses itself, only other nodes can: a loss after the last watermark (at most 100 ms of batches) that no valid
+//!   batch follows, and an old image of the whole disk ([`crate::incarnation`] exists for that).
 //! - Reading a damaged entry is an error. The entry is never served.
 //! - After a write or sync error other than a full disk, nothing is acknowledged any more. The process should end then.
 //!

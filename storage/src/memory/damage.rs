@@ -34,7 +34,12 @@ impl MemoryDisk {
         let mut shared = tablet.shared.write();
         let present =
             |(key, versions): (&Key, &Versions)| at(versions, shared.now).is_some().then_some(*key);
-        let keys: Vec<Key> = shared.values.iter().filter_map(present).collect();
+        let mut keys: Vec<Key> = shared.values.iter().filter_map(present).collect();
+        // Tokens depend on random secrets, so their order would differ between two runs of a seed.
+        keys.sort_by_key(|key| match *key {
+            Key::IndexToken(tenant, _, session) => Key::IndexToken(tenant, [0; 8], session),
+            key => key,
+        });
         let count = u64::try_from(keys.len()).ok()?;
         let place = usize::try_from(number.checked_rem(count)?).ok()?;
         let key = *keys.get(place)?;
