@@ -96,6 +96,12 @@ groups:
         annotations:
           summary: "The usage sink lacks {{ $value }} records that {{ $labels.instance }} has for it"
           description: "It fails or refuses them: the node's log says which. Nothing is lost, they wait in the ledgers."
+      - alert: PspdUsageEventsRefused
+        expr: increase(psp_usage_sink_refused_events_total[1h]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "The usage sink has refused events of {{ $labels.instance }} for good"
+          description: "They are set aside, and not billed yet. The node's log names their tenants; pspd usage refused TENANT lists and resends them."
       - alert: PspdDiskFull
         expr: psp_log_no_room == 1 or psp_disk_short == 1
         labels: { severity: page }

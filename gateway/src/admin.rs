@@ -28,10 +28,8 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use model::backup::{ExportRequest, MAX_SELECTED_SESSIONS};
-use model::id::{SessionId, SessionKey, TenantId};
+use model::backup::ExportRequest;
 use model::service::{Failure, Refused};
-use model::time::UnixMillis;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -44,8 +42,8 @@ use crate::admin_route::AdminRoute;
 use crate::app::App;
 use crate::auth::unauthorized;
 use crate::error::{ApiError, Code};
+use crate::export_request;
 use crate::operator::{self, OperatorRequest};
-use crate::query::Query;
 use crate::tenancy;
 
 /// Most open admin connections.
@@ -106,41 +104,6 @@ struct ProofRequest {
     hash: String,
     /// The number of the master key. Without it, the key in use is taken.
     key: Option<u32>,
-}
-
-/// The body of a request to export single sessions.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct OnlyRequest {
-    sessions: Vec<SessionName>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SessionName {
-    tenant: u32,
-    session: String,
-}
-
-impl OnlyRequest {
-    fn read(body: &[u8]) -> Result<ExportRequest, ApiError> {
-        let asked: Self = tenancy::parse_json(body)?;
-        if asked.sessions.len() > MAX_SELECTED_SESSIONS {
-            let text = format!("`sessions` must have at most {MAX_SELECTED_SESSIONS} entries");
-            return Err(ApiError::new(Code::InvalidRequest, text));
-        }
-        let named = asked.sessions.iter().map(|name| {
-            let session: SessionId = name.session.parse().map_err(|_bad| {
-                let text = format!("`{}` is not a session id", name.session);
-                ApiError::new(Code::InvalidRequest, text)
-            })?;
-            Ok(SessionKey::new(TenantId(name.tenant), session))
-        });
-        Ok(ExportRequest {
-            only: Some(named.collect::<Result<_, ApiError>>()?),
-            ..ExportRequest::default()
-        })
-    }
 }
 
 /// A long answer, streamed while it is produced.
@@ -420,8 +383,8 @@ impl Admin {
         body: &Bytes,
     ) -> Response<Body> {
         let request = match *method {
-            Method::GET => export_request(query),
-            Method::POST => OnlyRequest::read(body),
+            Method::GET => export_request::from_query(query),
+            Method::POST => export_request::from_body(body),
             _ => return refused(Code::MethodNotAllowed, Some("GET, POST")),
         };
         let request = match request {
@@ -449,21 +412,6 @@ impl Admin {
             Err(error) => refused(error, None),
         }
     }
-}
-
-/// Reads the export request for a whole group from the query.
-fn export_request(query: &str) -> Result<ExportRequest, ApiError> {
-    let query = Query::parse(query).map_err(|_bad| ApiError::from(Code::InvalidQuery))?;
-    let time = |name| {
-        let time = query.get(name).map(str::parse).transpose();
-        let time = time.map_err(|_not_a_number| ApiError::from(Code::InvalidQuery));
-        Ok::<_, ApiError>(time?.map(UnixMillis))
-    };
-    Ok(ExportRequest {
-        since: time("since")?,
-        moved_since: time("moved")?,
-        only: None,
-    })
 }
 
 const fn status_of(reasons: &[String]) -> StatusCode {

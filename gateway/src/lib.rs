@@ -35,6 +35,7 @@ mod discard;
 pub mod error;
 pub mod etag;
 mod export;
+mod export_request;
 mod guard;
 mod head_timer;
 mod http3;
@@ -49,6 +50,7 @@ pub mod openapi;
 mod operator;
 pub mod path;
 pub mod query;
+mod refused_events;
 mod respond;
 pub mod routes;
 mod server;
@@ -75,7 +77,9 @@ use tokio_util::task::TaskTracker;
 
 pub use crate::admin::{AdminHooks, AdminReply, AdminRequest, ByteStream};
 pub use crate::config::{GatewayConfig, LimitsConfig, Secrets, TlsConfig};
-pub use crate::export::{Verified, VerifyError, event_of, verify as verify_export};
+pub use crate::export::{
+    InvalidWebhookSecret, Verified, VerifyError, WebhookSigner, event_of, verify as verify_export,
+};
 pub use crate::tls::TlsError;
 
 use crate::admin::Admin;

@@ -13,6 +13,7 @@
 //! | `GET tenants/NAME/audit?after=N` | its audit log; that of `default` includes the operator's |
 //! | `GET audit?after=N` | the operator's audit log, for what concerns no single tenant |
 //! | `POST tenants/NAME/corrections` | books a correction in its ledger |
+//! | `GET` and `DELETE tenants/NAME/refused-events`, `POST` of its `resend` | lists, discards and resends what the usage sink refused |
 //! | `POST tenants/NAME/erase`, `GET` of the same | erases a tenant; shows the receipt |
 //! | `POST tenants/NAME/sealing-key`, `GET` of the same | replaces its encryption keys; shows how far that is |
 //!
@@ -24,6 +25,7 @@ use http::header::{self, HeaderValue};
 use model::calendar::Month;
 use model::id::{RequestId, TenantId};
 use model::meta::{TenantChange, TenantCommand};
+use model::shard::RefusedAction;
 use model::tenant::{MAX_TITLE, Plan, Tenant, is_title};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -31,6 +33,7 @@ use serde_json::{Map, Value, json};
 use crate::app::App;
 use crate::error::{ApiError, Code};
 use crate::query::Query;
+use crate::refused_events;
 use crate::tenancy::{self, KeyRequest, MemberRequest, OperatorUpdate, RegionNames, RotateRequest};
 
 /// Most tenants in one answer.
@@ -219,10 +222,9 @@ async fn of_tenant(
         (&Method::GET, ["usage"]) => {
             let query = query(asked)?;
             let days = tenancy::days(query.get("from"), query.get("to"), app.clock.now())?;
-            let region = app.sessions.own_region();
             Ok((
                 200,
-                tenancy::usage(tenancy, tenant.id, region, days.0, days.1).await?,
+                tenancy::usage(tenancy, tenant.id, &names, days.0, days.1).await?,
             ))
         }
         (&Method::GET, ["invoices", month]) => {
@@ -232,6 +234,9 @@ async fn of_tenant(
         }
         (&Method::GET, ["audit"]) => audit(app, asked, tenant.id).await,
         (&Method::POST, ["corrections"]) => correct(app, tenant.id, asked.body).await,
+        (_, ["refused-events", rest @ ..]) => {
+            refused_events(app, asked.method, &tenant, rest).await
+        }
         (_, [what @ ("erase" | "sealing-key")]) => erase_or_rotate(app, asked, tenant, what).await,
         (_, []) => Err(method_not_allowed("GET, PATCH")),
         (_, ["members"]) => Err(method_not_allowed("PUT, DELETE")),
@@ -239,6 +244,28 @@ async fn of_tenant(
         (_, ["corrections"]) => Err(method_not_allowed("POST")),
         _ => Err(Code::RouteNotFound.into()),
     }
+}
+
+async fn refused_events(
+    app: &App,
+    method: &Method,
+    tenant: &Tenant,
+    rest: &[&str],
+) -> Result<(u16, Value), ApiError> {
+    let action = match (method, rest) {
+        (&Method::GET, []) => {
+            return Ok((200, refused_events::list(&*app.tenancy, tenant).await?));
+        }
+        (&Method::DELETE, []) => RefusedAction::Discard,
+        (&Method::POST, ["resend"]) => RefusedAction::Resend,
+        (_, []) => return Err(method_not_allowed("GET, DELETE")),
+        (_, ["resend"]) => return Err(method_not_allowed("POST")),
+        _ => return Err(Code::RouteNotFound.into()),
+    };
+    Ok((
+        200,
+        refused_events::clear(&app.operator_admin(), tenant, action).await?,
+    ))
 }
 
 /// Books a correction, once for each id.

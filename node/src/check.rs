@@ -10,8 +10,8 @@ use raft::transport::ca::Identity;
 
 use crate::config::Config;
 use crate::exit::{Exit, OrProblem as _, Problem};
-use crate::secrets::{read_api_key, read_master_keys, read_token};
-use crate::{join, serve, telemetry};
+use crate::secrets::{read_master_keys, read_token};
+use crate::{join, serve, telemetry, usage_sink};
 
 /// Checks all files that a start reads.
 ///
@@ -25,10 +25,7 @@ pub(crate) fn check(config: &Config) -> Result<(), Problem> {
         let keys = read_master_keys(&secrets.master_key);
         keys.or_problem(Exit::Config, || "cannot read the master key".to_owned())?;
     }
-    if let Some(token) = &secrets.usage_sink_token {
-        let token = read_api_key(token);
-        token.or_problem(Exit::Config, || "cannot read a secret".to_owned())?;
-    }
+    drop(usage_sink::Credentials::read(config)?);
     if let Some((certificate, key)) = secrets.tls_certificate.clone().zip(secrets.tls_key.clone()) {
         let checked = gateway::check_certificate(TlsConfig {
             certificate,

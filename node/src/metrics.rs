@@ -24,10 +24,12 @@ pub const NAMES: [&str; 8] = [
 ];
 
 /// Names of the usage sink's metrics. Only a node with a configured sink has them.
-pub const SINK_NAMES: [&str; 3] = [
+pub const SINK_NAMES: [&str; 5] = [
     "psp_usage_sink_behind_records",
     "psp_usage_sink_failures_total",
+    "psp_usage_sink_ledger_reads_total",
     "psp_usage_sink_records_total",
+    "psp_usage_sink_refused_events_total",
 ];
 
 /// Names of the autoscaler's metrics: the wanted nodes and edges. They are 0 on nodes that do not decide.

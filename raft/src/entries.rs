@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use model::codec;
 use model::format::Format;
+use model::id::TenantId;
 use model::meta::{self, MetaEntry};
 use model::shard::{self, Event, ShardEntry};
 use model::state::{StateError, StateWrite};
@@ -24,6 +25,7 @@ pub(crate) struct Effects {
     /// One reply for each entry, in order.
     pub(crate) replies: Vec<ApplyReply>,
     pub(crate) events: Vec<Event>,
+    pub(crate) active_tenants: Vec<TenantId>,
     pub(crate) log_time: UnixMillis,
     /// The last entry applied.
     pub(crate) applied: Option<LogId>,
@@ -91,6 +93,7 @@ fn apply_data(
             let applied = shard::apply(txn, &entry)?;
             effects.log_time = effects.log_time.max(entry.log_time);
             effects.events.extend(applied.events);
+            effects.active_tenants.extend(applied.active_tenants);
             Ok(ApplyReply::Shard(applied.outcomes))
         }
         GroupEntry::Meta(mut entry) => {

@@ -8,7 +8,8 @@ use async_trait::async_trait;
 use model::id::{GroupId, NodeId};
 use model::meta::{MetaCommand, MetaOutcome, MetaState};
 use model::shard::{
-    Command, KeyCommand, MoveStep, NameStep, Outcome, ReplicationStep, ShardHead, next_due,
+    BillingStep, Command, KeyCommand, MoveStep, NameStep, Outcome, ReplicationStep, ShardHead,
+    next_due,
 };
 use model::state::StateRead;
 use model::time::UnixMillis;
@@ -108,6 +109,7 @@ impl ShardGroup for ShardReplica {
             Command::Move(_, _, step) => !matches!(step, MoveStep::Stage(_)),
             Command::Replicate(step) => !matches!(step, ReplicationStep::ApplyBatch(_)),
             Command::Name(_, step) => !matches!(step, NameStep::Swap { new: Some(_), .. }),
+            Command::Billing(step) => !matches!(step, BillingStep::RestoreLedger(..)),
             Command::ApiKey(change) => {
                 matches!(
                     change,
@@ -118,7 +120,6 @@ impl ShardGroup for ShardReplica {
             | Command::Sweep
             | Command::Activate { .. }
             | Command::Book(_)
-            | Command::Billing(_)
             | Command::DropBooked(_)
             | Command::Correct { .. }
             | Command::GrantCalls(_)

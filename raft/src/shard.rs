@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use model::id::{GroupId, NodeId};
+use model::id::{GroupId, NodeId, TenantId};
 use model::meta::{MetaCommand, MetaOutcome};
 use model::shard::{Command, Event, Outcome};
 use model::state::StateRead;
@@ -145,6 +145,9 @@ pub trait MetaGroup: Send + Sync + 'static {
 pub trait EventSink: Send + Sync + 'static {
     /// These events were committed in this group.
     fn committed(&self, group: GroupId, events: Vec<Event>);
+
+    /// The ledgers of these tenants in this group may have new events for the usage sink. A view shows them by now.
+    fn ledgers_changed(&self, _group: GroupId, _tenants: &[TenantId]) {}
 
     /// A snapshot replaced the group's state, or the replica has moved away. The events of some entries are not
     /// delivered.

@@ -328,6 +328,11 @@ impl StateMachine {
                 .events
                 .committed(self.parts.group, effects.events);
         }
+        if !effects.active_tenants.is_empty() {
+            self.parts
+                .events
+                .ledgers_changed(self.parts.group, &effects.active_tenants);
+        }
         for ((_, responder), reply) in batch.into_iter().zip(effects.replies) {
             if let Some(responder) = responder {
                 responder.send(reply);

@@ -21,7 +21,7 @@ use std::time::Duration;
 use model::calendar::{Day, Month};
 use model::id::{GroupId, RequestId, SessionId};
 use model::shard::{Charge, LedgerHead, LedgerRecord};
-use model::tenant::invoice::{MonthUsage, Terms};
+use model::tenant::invoice::{KeysByPlan, MonthUsage, Terms};
 use model::tenant::service::Tenancy as _;
 use model::tenant::{Plans, ReplicationSettings, Residency, Tenant, Term};
 use model::time::UnixMillis;
@@ -215,7 +215,9 @@ fn invoice_total(month: Month, sessions: usize) -> i64 {
         plans,
         periods_since: Some(Month(0)),
     };
-    terms.invoice(&used).map_or(-1, |invoice| invoice.total)
+    terms
+        .invoice(&used, &KeysByPlan::new())
+        .map_or(-1, |invoice| invoice.total)
 }
 
 /// Checks that no shard has more live sessions of the tenant than the highest limit that requests have named.
@@ -226,7 +228,8 @@ async fn check_session_limit(lab: &Lab, service: &Arc<Service>) -> Result<(), Vi
     let today = Day::of(lab.true_time().plus(CLOCK_TOLERANCE));
     let days = service.tenancy().daily_figures(TENANT, Day(0), today).await;
     let days = days.map_err(|failure| violation(failure.to_string()))?;
-    let live = days.last().map_or(0, |day| day.figures.live);
+    let last_days = days.values().filter_map(|region| region.last());
+    let live: u64 = last_days.map(|day| day.figures.live).sum();
     let most = u64::try_from(lab.plan.sessions.saturating_sub(1)).unwrap_or(u64::MAX);
     if live > most.saturating_mul(lab.plan.shards.into()) {
         let text =

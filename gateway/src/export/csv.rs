@@ -57,7 +57,7 @@ fn text_cell(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use model::calendar::Month;
-    use model::shard::{Charge, LedgerHead, LedgerRecord};
+    use model::shard::{Charge, LedgerHead, LedgerRecord, RecordSources};
     use model::time::UnixMillis;
     use secrecy::SecretBox;
 
@@ -114,7 +114,7 @@ mod tests {
                 },
                 hash: [5; 32],
             };
-            export.push_str(&ExportFormat::Csv.record("acme", &record));
+            export.push_str(&ExportFormat::Csv.record("acme", &record, &RecordSources::default()));
         }
         let last = LedgerHead {
             records: texts.len() as u64,
@@ -122,7 +122,7 @@ mod tests {
         };
         let signer = Signer::new(&SecretBox::new(Box::new([9; 32])));
         let head = signer.head("usage", "acme", &last, &LedgerHead::default());
-        export.push_str(&ExportFormat::Csv.head("acme", &head));
+        export.push_str(&ExportFormat::Csv.head("acme", &head, &RecordSources::default()));
         (export, head)
     }
 

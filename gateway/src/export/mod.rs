@@ -10,17 +10,20 @@
 //! 2`, and ends with a line for each of these two.
 
 mod csv;
+mod events;
 mod verify;
+mod webhook;
 
+pub use events::event_of;
 pub use verify::{Verified, VerifyError, verify};
+pub use webhook::{InvalidWebhookSecret, WebhookSigner};
 
 use std::io;
 use std::sync::Arc;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use bytes::Bytes;
-use model::document::format_date;
-use model::shard::{AuditRecord, LedgerHead, LedgerRecord};
+use model::shard::{AuditRecord, LedgerHead, LedgerRecord, RecordSources};
 use model::tenant::Tenant;
 use model::tenant::service::Tenancy;
 use secrecy::{ExposeSecret, SecretBox};
@@ -72,48 +75,27 @@ impl ExportFormat {
         }
     }
 
-    fn record(self, tenant: &str, record: &LedgerRecord) -> String {
+    fn record(self, tenant: &str, record: &LedgerRecord, sources: &RecordSources) -> String {
         let shape = tenancy::ledger_record_json(record);
         match self {
             Self::JsonLines => format!("{shape}\n"),
             Self::Csv => csv::row(&shape),
-            Self::CloudEvents => format!("{},\n", event_of(tenant, record)),
+            Self::CloudEvents => format!("{},\n", events::record_event(tenant, record, sources)),
         }
     }
 
-    fn head(self, tenant: &str, head: &Value) -> String {
+    fn head(self, tenant: &str, head: &Value, sources: &RecordSources) -> String {
         match self {
             Self::JsonLines => format!("{}\n", json!({ "head": head })),
             Self::Csv => csv::head_row(head),
             Self::CloudEvents => {
-                let event = json!({
-                    "specversion": "1.0",
-                    "id": format!("{tenant}/head/{}", head["records"]),
-                    "source": format!("/tenants/{tenant}/usage"),
-                    "subject": tenant,
-                    "type": "dev.psp.usage.head",
-                    "datacontenttype": "application/json",
-                    "data": head,
-                });
+                let id = format!("head/{}", head["records"]);
+                let event =
+                    events::envelope(tenant, sources.current, "usage.head", &id, head.clone());
                 format!("{event}\n]\n")
             }
         }
     }
-}
-
-/// A record of a tenant's ledger as a CloudEvent. The event's id is always the same for the same record.
-#[must_use]
-pub fn event_of(tenant: &str, record: &LedgerRecord) -> Value {
-    json!({
-        "specversion": "1.0",
-        "id": format!("{tenant}/{}", record.number),
-        "source": format!("/tenants/{tenant}/usage"),
-        "subject": tenant,
-        "type": "dev.psp.usage.record",
-        "time": format_date(record.at),
-        "datacontenttype": "application/json",
-        "data": tenancy::ledger_record_json(record),
-    })
 }
 
 /// The log that is exported.
@@ -232,12 +214,14 @@ async fn rows(
     store: &dyn Tenancy,
     tenant: &Tenant,
     chain: ExportedLog,
+    sources: &RecordSources,
     after: u64,
 ) -> Result<(Vec<(u64, String)>, LedgerHead), ApiError> {
     match chain {
         ExportedLog::Usage(form) => {
             let (page, head) = store.records(tenant.id, after, PAGE).await?;
-            let row = |record: &LedgerRecord| (record.number, form.record(&tenant.name, record));
+            let row =
+                |record: &LedgerRecord| (record.number, form.record(&tenant.name, record, sources));
             Ok((page.iter().map(row).collect(), head))
         }
         ExportedLog::Audit => {
@@ -265,6 +249,8 @@ pub(crate) struct Export {
     signer: Arc<Signer>,
     tenant: Tenant,
     chain: ExportedLog,
+    /// The clusters that the events of a ledger name.
+    sources: RecordSources,
     /// The log's length and hash when the export began.
     head: LedgerHead,
     /// The last record that was removed from an audit log.
@@ -285,6 +271,10 @@ impl Export {
         chain: ExportedLog,
         after: u64,
     ) -> Result<Self, ApiError> {
+        let mut sources = RecordSources::default();
+        if chain.form() == ExportFormat::CloudEvents {
+            sources = store.record_sources(tenant.id).await?;
+        }
         let (mut ended, mut page, mut head);
         loop {
             ended = match chain {
@@ -292,7 +282,7 @@ impl Export {
                 ExportedLog::Audit => store.removed_audit_records(tenant.id).await?,
             };
             let next = after.max(ended.records);
-            (page, head) = rows(&*store, &tenant, chain, next).await?;
+            (page, head) = rows(&*store, &tenant, chain, &sources, next).await?;
             // The oldest records may have been removed between the two reads.
             if follows(next, &page) {
                 break;
@@ -304,6 +294,7 @@ impl Export {
             signer,
             tenant,
             chain,
+            sources,
             head,
             ended,
             after,
@@ -330,7 +321,7 @@ impl Export {
             let head = self
                 .signer
                 .head(chain.name(), name, &self.head, &self.ended);
-            text.push_str(&chain.form().head(name, &head));
+            text.push_str(&chain.form().head(name, &head, &self.sources));
         }
         text
     }
@@ -343,7 +334,13 @@ impl Export {
         if self.is_at_end() {
             return None;
         }
-        let page = rows(&*self.store, &self.tenant, self.chain, self.after);
+        let page = rows(
+            &*self.store,
+            &self.tenant,
+            self.chain,
+            &self.sources,
+            self.after,
+        );
         let mut page = page.await.map(|(page, _)| page).unwrap_or_default();
         if !follows(self.after, &page) {
             // The client was so slow that the next records were removed meanwhile.

@@ -149,9 +149,9 @@ pub(super) async fn remove_member(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn usage(call: Call) -> Result<Response, ApiError> {
-    let region = call.app.sessions.own_region();
+    let names = RegionNames::known(&*call.app.sessions);
     let (from, to) = days(&call)?;
-    let usage = tenancy::usage(&*call.app.tenancy, call.caller.tenant, region, from, to);
+    let usage = tenancy::usage(&*call.app.tenancy, call.caller.tenant, &names, from, to);
     send_json(&call, StatusCode::OK, &usage.await?).await
 }
 
@@ -161,14 +161,15 @@ pub(super) async fn sla(call: Call) -> Result<Response, ApiError> {
         None | Some("") => Month::of(now),
         Some(text) => tenancy::month(text)?,
     };
-    let sla = tenancy::sla_of(&*call.app.tenancy, call.caller.tenant, month, now);
+    let names = RegionNames::known(&*call.app.sessions);
+    let sla = tenancy::sla_of(&*call.app.tenancy, call.caller.tenant, &names, month, now);
     send_json(&call, StatusCode::OK, &sla.await?).await
 }
 
 pub(super) async fn analytics(call: Call) -> Result<Response, ApiError> {
-    let region = call.app.sessions.own_region();
+    let names = RegionNames::known(&*call.app.sessions);
     let (from, to) = days(&call)?;
-    let analytics = tenancy::analytics(&*call.app.tenancy, call.caller.tenant, region, from, to);
+    let analytics = tenancy::analytics(&*call.app.tenancy, call.caller.tenant, &names, from, to);
     send_json(&call, StatusCode::OK, &analytics.await?).await
 }
 

@@ -66,7 +66,8 @@ async fn forecast(
     Ok(shape)
 }
 
-fn invoice_json(made: &Invoice) -> Value {
+/// An invoice without what depends on the tenant's present settings.
+pub(crate) fn invoice_json(made: &Invoice) -> Value {
     let period = |period: &PlanPeriod| {
         json!({
             "plan": period.plan,
@@ -95,8 +96,29 @@ fn line_json(invoice: &Invoice, line: &Line) -> Value {
     let correction = |it: &Correction| json!({"id": hex::encode(it.id), "microDollars": it.micro_dollars, "text": it.text});
     let mut shape = match &line.item {
         Item::Fee { per, days } => {
-            json!({"item": "fee", "per": per, "days": days, "daysOfMonth": invoice.month.days()})
+            let has_key_fee =
+                |other: &Line| other.plan == line.plan && matches!(other.item, Item::KeyFee { .. });
+            json!({
+                "item": "fee",
+                "per": per,
+                "keysWithoutMember": if invoice.lines.iter().any(has_key_fee) { "keyFee" } else { "free" },
+                "days": days,
+                "daysOfMonth": invoice.month.days(),
+            })
         }
+        Item::KeyFee {
+            keys,
+            keys_per_seat,
+            days,
+        } => json!({
+            "item": "keyFee",
+            "keys": keys.ids.len(),
+            "keysAt": keys.at.0,
+            "keyIds": keys.ids.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            "keysPerSeat": keys_per_seat,
+            "days": days,
+            "daysOfMonth": invoice.month.days(),
+        }),
         Item::Sessions { from, to } => json!({"item": "sessions", "from": from, "to": to}),
         Item::Included => json!({"item": "includedSessions"}),
         Item::Corrections(listed) => {

@@ -9,6 +9,7 @@
 //! | `changes.rs` | checks and makes changes of a tenant |
 //! | `usage.rs`, `invoices.rs` | usage and invoices |
 //! | `reports.rs` | SLA report and analytics |
+//! | `regional_calls.rs` | calls by region, for usage and analytics |
 //!
 //! A key's text is shown once, in the answer to its creation. All amounts of money are whole micro-dollars.
 
@@ -17,6 +18,7 @@ mod audited_admin;
 mod changes;
 mod invoices;
 mod keys;
+mod regional_calls;
 mod regions;
 mod reports;
 mod usage;
@@ -24,7 +26,7 @@ mod usage;
 pub(crate) use audit::{log, log_of_default};
 pub(crate) use audited_admin::{AuditedAdmin, Denials};
 pub(crate) use changes::change;
-pub(crate) use invoices::{invoice_of, spent};
+pub(crate) use invoices::{invoice_json, invoice_of, spent};
 pub(crate) use keys::{
     KeyRequest, RotateRequest, SessionKeyRequest, key_id, key_json, make_key, make_session_key,
     revoke_key, rotate_key,

@@ -1,15 +1,18 @@
 //! Usage, and the records of ledgers and audit logs, as JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::calendar::{Day, Month};
 use model::document::format_date;
 use model::id::{RegionId, TenantId};
 use model::shard::{AuditRecord, Charge, DailyFigures, LedgerRecord};
-use model::tenant::service::{DayUsage, Tenancy};
+use model::tenant::DayUsage;
+use model::tenant::service::Tenancy;
 use model::time::UnixMillis;
 use serde_json::{Value, json};
 
+use super::RegionNames;
+use super::regional_calls::RegionalCalls;
 use crate::error::{ApiError, Code};
 
 /// Most days in one answer.
@@ -43,7 +46,7 @@ pub(crate) fn days(
 pub(crate) async fn usage(
     tenancy: &dyn Tenancy,
     tenant: TenantId,
-    region: RegionId,
+    names: &RegionNames,
     from: Day,
     to: Day,
 ) -> Result<Value, ApiError> {
@@ -58,48 +61,48 @@ pub(crate) async fn usage(
         }));
         month = month.next();
     }
-    let calls: BTreeMap<Day, u64> = tenancy
-        .daily_calls(tenant, from, to)
-        .await?
-        .into_iter()
-        .map(|(day, counted)| (day, counted.total))
-        .collect();
-    let mut days = tenancy.daily_figures(tenant, from, to).await?;
-    // Days with calls but without changes are missing here. They have the sessions and bytes of the day before.
-    for day in calls.keys() {
-        let before = days.iter().rposition(|usage| usage.day <= *day);
-        let last = before.and_then(|at| days.get(at).copied());
-        if last.is_none_or(|usage| usage.day != *day) {
-            let figures = DailyFigures {
-                live: last.map_or(0, |usage| usage.figures.live),
-                bytes: last.map_or(0, |usage| usage.figures.bytes),
-                ..DailyFigures::default()
-            };
-            let day = DayUsage { day: *day, figures };
-            days.insert(before.map_or(0, |at| at + 1), day);
-        }
-    }
-    let day = |usage: &DayUsage| {
-        let figures = usage.figures;
+    let regions = tenancy.daily_figures(tenant, from, to).await?;
+    let calls =
+        RegionalCalls::load(tenancy, tenant, regions.keys().copied().collect(), from, to).await?;
+    let totals = DayUsage::sum(regions.values(), from);
+    let mut days: BTreeSet<Day> = totals.iter().map(|row| row.day).collect();
+    days.extend(calls.days.keys());
+    let day = |day: Day| {
+        let by_region = calls.by_region(day);
+        let of_region = |(region, calls): (&RegionId, &Option<u64>)| {
+            let figures = DayUsage::on(regions.get(region).map_or(&[], Vec::as_slice), day);
+            json!({"region": region.get(), "name": names.name_of(*region), "meters": meters(figures, *calls)})
+        };
+        let total = calls.days.get(&day).map_or(0, |counted| counted.total);
         json!({
-            "day": usage.day.to_string(),
-            "region": region.get(),
-            "meters": {
-                "sessionsCreated": figures.created,
-                "sessionsDeleted": figures.deleted,
-                "writes": figures.writes,
-                "liveSessions": figures.live,
-                "storedBytes": figures.bytes,
-                "calls": calls.get(&usage.day).copied().unwrap_or(0),
-            },
+            "day": day.to_string(),
+            "region": first_region(&by_region),
+            "meters": meters(DayUsage::on(&totals, day), Some(total)),
+            "regions": by_region.iter().map(of_region).collect::<Vec<_>>(),
         })
     };
     Ok(json!({
         "from": from.to_string(),
         "to": to.to_string(),
         "months": months,
-        "days": days.iter().map(day).collect::<Vec<_>>(),
+        "days": days.into_iter().map(day).collect::<Vec<_>>(),
     }))
+}
+
+/// The number of the first region. Programs from before `regions` existed expect a number in a day's `region`.
+pub(super) fn first_region(by_region: &BTreeMap<RegionId, Option<u64>>) -> u16 {
+    by_region.keys().next().map_or(0, |region| region.get())
+}
+
+fn meters(figures: DailyFigures, calls: Option<u64>) -> Value {
+    json!({
+        "sessionsCreated": figures.created,
+        "sessionsDeleted": figures.deleted,
+        "writes": figures.writes,
+        "liveSessions": figures.live,
+        "storedBytes": figures.bytes,
+        "calls": calls,
+    })
 }
 
 /// A record of a ledger as JSON.

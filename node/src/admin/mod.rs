@@ -329,7 +329,7 @@ impl AdminHooks for Hooks {
 
     async fn export(&self, group: &str, request: ExportRequest) -> Result<ByteStream, Failure> {
         let store = self.store.get().ok_or_else(starting)?;
-        if request.since.is_none_or(|since| since.0 == 0) {
+        if request.since.is_none_or(|since| since.0 == 0) && request.ledgers.is_none() {
             store.write_audit_record("backup", group).await;
         }
         store.export(group, request).await

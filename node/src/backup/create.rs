@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use model::format::Format;
 use model::id::{RegionId, SessionKey, TenantId};
 use model::status::GroupStatus;
 use tokio::time::sleep;
 
 use super::cluster_tenants::{ClusterTenants, read_tenants};
 use super::keys::{self, KeyChanges, KeyFile, NAME_KEYS, current_keys};
+use super::ledgers;
 use super::moved_sessions::{MovedSessions, newest, without_older};
 use super::proof::Proof;
-use super::set::{self, BackupSet, FORMAT, Group};
+use super::set::{self, BackupSet, FORMAT, FORMAT_WITH_LEDGERS, Group};
 use super::shard::ShardReader;
 use super::source::{SourceCluster, with_retries};
 use super::store::BackupStore;
@@ -46,7 +48,9 @@ pub(super) async fn create(
     let source = SourceCluster::open(servers).await?;
     match source.missing() {
         Some(text) if wanted.partial => {
-            console::note(&format!("{text}: the backup does not have their sessions"));
+            console::note(&format!(
+                "{text}: the backup does not have their sessions and ledgers"
+            ));
         }
         Some(text) => {
             let hint = "try again when they answer; --partial continues without their sessions, except those that other regions have taken over";
@@ -54,21 +58,27 @@ pub(super) async fn create(
         }
         None => {}
     }
-    let last = match set::list(place).await?.last() {
-        Some(name) if !wanted.full => Some(BackupSet::load(place, Some(name)).await?),
-        _ => None,
-    };
-    let base = match last.filter(|last| last.cluster == source.cluster.cluster) {
-        Some(last) if is_authentic(servers, &last).await? => Some(last),
-        _ => None,
+    let base = if wanted.full {
+        None
+    } else {
+        base_of(servers, place, &source).await?
     };
     let name = new_name(place).await?;
-    let (groups, missing) = read_shards(&source, place, &name, base.as_ref()).await?;
+    let (mut groups, missing) = read_shards(&source, place, &name, base.as_ref()).await?;
+    // Ledgers are read after the shards, so that they have all use of the sessions in the backup.
+    let has_ledgers = Format(source.cluster.format) >= Format::LEDGER_EVENTS;
+    if has_ledgers {
+        ledgers::back_up(&source, place, &name, base.as_ref(), &mut groups).await?;
+    }
     // Tenants are read after the shards, so that every session's tenant is in the backup.
     let (found, _) = update_name_keys(&source, place).await?;
     let object = format!("tenants/{name}");
     let mut set = BackupSet {
-        format: FORMAT,
+        format: if has_ledgers {
+            FORMAT_WITH_LEDGERS
+        } else {
+            FORMAT
+        },
         tenants: place.put(&object, found.frames.into()).await?,
         name,
         cluster: source.cluster.cluster.clone(),
@@ -85,6 +95,20 @@ pub(super) async fn create(
     set.store(place).await?;
     place.flush().await?;
     Ok(set)
+}
+
+/// The last backup in this place, if it is an authentic one of this cluster.
+async fn base_of(
+    servers: &Http,
+    place: &BackupStore,
+    source: &SourceCluster<'_>,
+) -> Result<Option<BackupSet>, Problem> {
+    let Some(name) = set::list(place).await?.pop() else {
+        return Ok(None);
+    };
+    let last = BackupSet::load(place, Some(&name)).await?;
+    let fits = last.cluster == source.cluster.cluster && is_authentic(servers, &last).await?;
+    Ok(fits.then_some(last))
 }
 
 /// Reserves a name that no other backup has.

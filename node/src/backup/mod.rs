@@ -5,6 +5,7 @@
 //! | `sets/SET.json` | a backup: its groups, and the packs of each with their hashes. It is written last |
 //! | `data/SET/GROUP-N` | a pack: frames of encrypted sessions. It never changes, and later sets use it, too |
 //! | `lists/SET/GROUP` | the sessions of a shard, with their versions and the hashes of their content |
+//! | `ledgers/SET/GROUP`, `ledgers/SET/GROUP-N` | the summaries of a shard's ledgers; a pack of their records and closed invoices, which later sets use, too |
 //! | `keys/GROUP` | the keys of all sessions of all sets, without erased ones. Each backup replaces it |
 //! | `keys/names` | the name keys of tenants that are pinned to regions, in the same way |
 //! | `new/N` | in a folder only: an object that is being written. It is renamed when it is complete |
@@ -16,16 +17,18 @@
 //! - Each group is in the state of one moment. A session that moves meanwhile is in one of them (`moved_sessions.rs`),
 //!   or the set counts it as missing.
 //! - A set that exists is complete. `verify` reads all of it.
-//! - Nothing in it can be decrypted without the cluster's master key. That key also authenticates the set (`proof.rs`).
+//! - No session in it can be decrypted without the cluster's master key. That key also authenticates the set
+//!   (`proof.rs`).
 //! - The next backup, or `pspd backup forget`, removes the keys of erased sessions from `keys`. Then no older set can
 //!   decrypt them. So the store must not keep old versions of the objects in `keys`.
 //!
-//! Ledgers and audit logs are not part of a backup: they have their own exports.
+//! Audit logs are not part of a backup: they have their own exports.
 
 pub(crate) mod args;
 mod cluster_tenants;
 mod create;
 mod keys;
+mod ledgers;
 mod lists;
 mod moved_sessions;
 mod proof;
@@ -109,6 +112,7 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
                 "restored": restored.sessions,
                 "erased": restored.erased,
                 "leftOut": restored.left_out(),
+                "ledgersLeftOut": restored.ledgers_left_out,
                 "missing": restored.missing,
             });
             output::compact(&shape, output)?;

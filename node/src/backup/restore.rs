@@ -9,12 +9,14 @@ use http::Method;
 use model::backup::Frame;
 use model::codec::Blob;
 use model::id::{SessionKey, TenantId};
+use model::meta::history::BillingStart;
 use model::tenant::Tenant;
 use serde_json::Value;
 
 use super::cluster_tenants::read_tenants;
 use super::create::sessions_of;
 use super::keys::{KeyFile, NAME_KEYS, current_keys};
+use super::ledgers;
 use super::lists::{KeyList, SessionList, decode_entry, name_key_row};
 use super::moved_sessions::{newest, without_older};
 use super::set::{BackupSet, Group};
@@ -27,7 +29,7 @@ use crate::console;
 use crate::exit::{Exit, OrProblem as _, Problem, chain};
 
 /// The size of a batch, in bytes, from which it is sent.
-const BATCH: usize = 2 << 20;
+pub(super) const BATCH: usize = 2 << 20;
 /// Most batches that are sent at a time.
 const MAX_CONCURRENT_BATCHES: usize = 4;
 
@@ -50,6 +52,8 @@ pub(super) struct Restored {
     /// The number of sessions that the backup lacks: they were moving whenever it looked for them, or are listed but in
     /// no pack.
     pub(super) missing: u64,
+    /// The names of restored tenants that did not get their ledgers.
+    pub(super) ledgers_left_out: Vec<String>,
     /// The tenants that were left out.
     left_out: BTreeMap<TenantId, SkippedTenant>,
     /// The tenants in the backup.
@@ -110,7 +114,7 @@ const PATH: &str = "/admin/v1/backup";
 
 /// Sends a batch to a node, and returns how many sessions were restored. `place`, the number of the batch, chooses the
 /// node.
-async fn send(servers: &Http, place: usize, frames: Vec<u8>) -> Result<u64, Problem> {
+pub(super) async fn send(servers: &Http, place: usize, frames: Vec<u8>) -> Result<u64, Problem> {
     let call = Call {
         body: frames,
         ..Call::new(Method::POST, PATH)
@@ -168,6 +172,7 @@ pub(super) async fn restore(
     let is_new = fits && is_first_restore(&source, place, set).await?;
     let mut restored = Restored::default();
     let mut new = BTreeSet::new();
+    let summaries = ledgers::summaries(place, set).await?;
     for tenant in kept.all.values() {
         let taken = if tenant.id == TenantId::DEFAULT {
             let own = match is_same || wanted.default {
@@ -180,13 +185,25 @@ pub(super) async fn restore(
             Ok(())
         } else {
             new.insert(tenant.id);
-            make(servers, tenant).await?
+            make(
+                servers,
+                tenant,
+                summaries.get(&tenant.id).map(|summary| summary.start),
+            )
+            .await?
         };
         if let Err(why) = taken {
             restored.leave_out(tenant.id, tenant.name.clone(), why);
         }
     }
     restored.known = kept.all.keys().copied().collect();
+    // Ledgers come before keys and sessions, with which clients could add records.
+    let taken = kept
+        .all
+        .values()
+        .filter(|tenant| !restored.left_out.contains_key(&tenant.id));
+    restored.ledgers_left_out =
+        ledgers::restore(servers, place, set, summaries, taken.collect()).await?;
     restore_keys(servers, place, &kept, &restored, |tenant| {
         wanted.keys || new.contains(tenant) || is_new
     })
@@ -227,9 +244,19 @@ async fn takes_default(
     Ok(fits.then_some(()).ok_or_else(|| why.to_owned()))
 }
 
-/// Creates a tenant as it was. The inner error says why the cluster refuses it.
-async fn make(servers: &Http, tenant: &Tenant) -> Result<Result<(), String>, Problem> {
-    match send_one(servers, &Frame::Tenant(Box::new(tenant.clone()))).await {
+/// Creates a tenant as it was. `start` is set if the backup has its ledger. The inner error says why the cluster
+/// refuses the tenant.
+async fn make(
+    servers: &Http,
+    tenant: &Tenant,
+    start: Option<BillingStart>,
+) -> Result<Result<(), String>, Problem> {
+    let tenant = Box::new(tenant.clone());
+    let frame = match start {
+        Some(start) => Frame::TenantBeforeLedger(tenant, start),
+        None => Frame::Tenant(tenant),
+    };
+    match send_one(servers, &frame).await {
         Err(problem) if problem.exit() == Exit::Refused => Ok(Err(chain(&problem))),
         sent => Ok(Ok(sent?)),
     }
@@ -287,7 +314,7 @@ async fn restore_keys(
     Ok(())
 }
 
-async fn send_one(servers: &Http, frame: &Frame) -> Result<(), Problem> {
+pub(super) async fn send_one(servers: &Http, frame: &Frame) -> Result<(), Problem> {
     let mut one = Vec::new();
     frame.write(&mut one);
     send(servers, 0, one).await.map(drop)

@@ -8,8 +8,10 @@ use super::store::{BackupStore, Object};
 use crate::exit::{Exit, OrProblem as _, Problem};
 
 const FOLDER: &str = "sets";
-/// The format of backups.
+/// The format of backups without ledgers.
 pub(super) const FORMAT: u32 = 1;
+/// The format of backups with ledgers, since pspd 0.9.0.
+pub(super) const FORMAT_WITH_LEDGERS: u32 = 2;
 
 /// One backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,6 +54,18 @@ pub(super) struct Group {
     pub(super) packs: Vec<Object>,
     /// The [`ContentHash`] of its sessions, in hex.
     pub(super) content: String,
+    /// Its ledgers. Backups of clusters before format 14 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ledgers: Option<Ledgers>,
+}
+
+/// The ledgers of a shard in a backup.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Ledgers {
+    /// The summary of each.
+    pub(super) summaries: Object,
+    /// The packs with their records and closed invoices, the oldest first.
+    pub(super) packs: Vec<Object>,
 }
 
 impl BackupSet {
@@ -72,14 +86,14 @@ impl BackupSet {
         let set: Self = serde_json::from_slice(&text)
             .or_problem(Exit::Failed, || format!("backup {name} is damaged"))?;
         match set.format {
-            FORMAT if set.name != name => {
+            FORMAT | FORMAT_WITH_LEDGERS if set.name != name => {
                 let text = format!(
                     "the table of contents of backup {name} belongs to backup {}",
                     set.name
                 );
                 Err(Problem::new(Exit::Failed, text))
             }
-            FORMAT => Ok(set),
+            FORMAT | FORMAT_WITH_LEDGERS => Ok(set),
             other => Err(Problem::new(
                 Exit::Failed,
                 format!(
@@ -87,6 +101,13 @@ impl BackupSet {
                 ),
             )),
         }
+    }
+
+    /// The ledgers of all shards.
+    pub(super) fn ledgers(&self) -> impl Iterator<Item = &Ledgers> {
+        self.groups
+            .iter()
+            .filter_map(|group| group.ledgers.as_ref())
     }
 
     /// The hash of the table of contents without the proof.

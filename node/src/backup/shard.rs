@@ -178,7 +178,13 @@ impl<'a> ShardReader<'a> {
                         .insert(SessionKey::new(*tenant, *session), *known);
                 }
                 Frame::End(_) => return Ok(()),
-                Frame::Plans(_) | Frame::Tenant(_) | Frame::ApiKey(..) | Frame::NameKey(..) => {
+                Frame::Plans(_)
+                | Frame::Tenant(_)
+                | Frame::ApiKey(..)
+                | Frame::NameKey(..)
+                | Frame::Ledger(..)
+                | Frame::TenantBeforeLedger(..)
+                | Frame::RestoreLedger(..) => {
                     return Err(Problem::new(Exit::Failed, "a shard has no tenants"));
                 }
             }
@@ -211,6 +217,7 @@ impl<'a> ShardReader<'a> {
             list: Object::default(),
             packs: self.packs,
             content: String::new(),
+            ledgers: None,
         };
         ended.store_list(self.place, self.set, self.list).await?;
         Ok(ended)

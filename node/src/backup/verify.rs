@@ -21,6 +21,9 @@ pub(super) async fn verify(place: &BackupStore, set: &BackupSet) -> Result<(), P
             let what = format!("{}: its content is not what was backed up", group.group);
             return Err(Problem::new(Exit::Failed, what));
         }
+        if let Some(ledgers) = &group.ledgers {
+            super::ledgers::verify(place, ledgers).await?;
+        }
     }
     Ok(())
 }

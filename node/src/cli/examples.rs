@@ -87,6 +87,8 @@ pspd usage show acme --from 2026-11-01 --to 2026-11-30
 pspd usage invoice
 pspd usage invoice acme 2026-11 -o json
 pspd usage correct acme --micro-dollars -250000 --text 'outage of 3 November'
+pspd usage refused acme
+pspd usage refused acme --resend
 pspd usage export > usage.jsonl
 pspd usage verify usage.jsonl
 pspd audit ls acme --after 1000

@@ -74,6 +74,25 @@ pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<()
             let booked = operator.exchange_twice(&call).await?;
             pretty(&json_of(&booked.body)?, context.output())
         }
+        UsageCommand::Refused {
+            tenant,
+            resend,
+            discard,
+            output,
+        } => {
+            let (operator, path) = (context.operator()?, path_of(&tenant) + "/refused-events");
+            let (method, path, done) = match (resend, discard) {
+                (true, _) => (Method::POST, path + "/resend", "are sent again"),
+                (_, true) => (Method::DELETE, path, "are discarded"),
+                _ => return print_refused(&get(&operator, &path).await?, output),
+            };
+            let cleared = json_of(&operator.call(&Call::new(method, &path)).await?)?;
+            output::text(
+                &format!("{} events {done}", cleared["events"]),
+                &cleared,
+                Some(output),
+            )
+        }
         UsageCommand::Export { format } => {
             export(context, &format!("/api/v2/usage/export?format={format}")).await
         }
@@ -89,6 +108,24 @@ fn is_month(text: &str) -> bool {
         .all(|c| c.is_ascii_digit() || "-./".contains(c))
 }
 
+/// A row for each day. With several regions, it is their total, and follows a row for each of them.
+fn rows_of_days(days: &Value) -> Value {
+    let mut rows = Vec::new();
+    for day in days.as_array().into_iter().flatten() {
+        let mut total = day.clone();
+        if let Some(regions) = day["regions"]
+            .as_array()
+            .filter(|regions| regions.len() > 1)
+        {
+            let row = |region: &Value| json!({"day": day["day"], "region": region["name"], "meters": region["meters"]});
+            rows.extend(regions.iter().map(row));
+            total["region"] = "all".into();
+        }
+        rows.push(total);
+    }
+    rows.into()
+}
+
 fn print_usage(usage: &Value, output: Output) -> Result<(), Problem> {
     if output == Output::Json {
         return pretty(usage, None);
@@ -101,7 +138,7 @@ fn print_usage(usage: &Value, output: Output) -> Result<(), Problem> {
     let heads = [
         "DAY", "REGION", "CREATED", "DELETED", "WRITES", "LIVE", "BYTES",
     ];
-    table(heads, &usage["days"], |it| {
+    table(heads, &rows_of_days(&usage["days"]), |it| {
         let meters = &it["meters"];
         [
             it["day"].clone(),
@@ -112,6 +149,21 @@ fn print_usage(usage: &Value, output: Output) -> Result<(), Problem> {
             meters["liveSessions"].clone(),
             meters["storedBytes"].clone(),
         ]
+    })
+}
+
+fn print_refused(list: &Value, output: Output) -> Result<(), Problem> {
+    if output == Output::Json {
+        return pretty(list, None);
+    }
+    table(["TIME", "STATUS", "ID", "TYPE"], &list["refused"], |row| {
+        [
+            &row["time"],
+            &row["status"],
+            &row["event"]["id"],
+            &row["event"]["type"],
+        ]
+        .map(Value::clone)
     })
 }
 

@@ -133,6 +133,8 @@ pub struct SecretFiles {
     /// File with a token that is sent to `usage.sink` as a bearer token. Default: no token.
     #[serde(default)]
     pub usage_sink_token: Option<PathBuf>,
+    /// File with the secrets that sign requests to `usage.sink`, one in each line. Default: no signature.
+    pub usage_sink_secret: Option<PathBuf>,
     /// Certificate chain of the client listener, in PEM. Set it together with `secrets.tls_key`. The node reads both
     /// files again every 10 seconds. Default: the client listener speaks HTTP without TLS.
     #[serde(default)]
@@ -283,6 +285,7 @@ impl Config {
         .chain([&mut self.scale.kubernetes.service_account])
         .chain(&mut secrets.operator_key)
         .chain(&mut secrets.usage_sink_token)
+        .chain(&mut secrets.usage_sink_secret)
         .chain(&mut secrets.tls_certificate)
         .chain(&mut secrets.tls_key)
         .chain(self.cluster.join.as_mut().map(|join| &mut join.token));

@@ -151,6 +151,71 @@ async fn a_backup_is_restored_whole_except_for_what_was_erased_since() {
     damage_is_named(&old, folder.path());
 }
 
+/// The `source` and `id` of each record in a tenant's ledger.
+async fn events(clients: &Clients, key: &str) -> Vec<(String, String)> {
+    let (_, mut events) = clients.get(0, key, "usage/export?format=cloudevents").await;
+    let events = events.as_array_mut().expect("a batch");
+    events.pop().expect("the head");
+    let text = |value: &Value| value.as_str().expect("a text").to_owned();
+    events
+        .iter()
+        .map(|event| (text(&event["source"]), text(&event["id"])))
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_tenant_keeps_its_invoices_and_new_events_get_another_source() {
+    let mut old = Cluster::start().await;
+    let clients = Clients::of(&old);
+    operator(&old, &["tenant", "make", "acme", "--plan", "payg"]);
+    let made = operator(&old, &["key", "make", "acme", "--name", "own"]);
+    let key = made["key"].as_str().expect("a key");
+    let folder = tempfile::tempdir().expect("a folder");
+    let to = folder.path().to_str().expect("a path");
+    let first = clients.create(0, key).await;
+    create(&old, to);
+    clients.create(1, key).await;
+    operator(
+        &old,
+        &[
+            "usage",
+            "correct",
+            "acme",
+            "--micro-dollars",
+            "7",
+            "--text",
+            "a charge",
+        ],
+    );
+    // This session is cheaper than the others, and not booked yet when the backup begins.
+    operator(&old, &["tenant", "set", "acme", "--plan", "professional"]);
+    clients.create(2, key).await;
+    create(&old, to);
+    operator(&old, &["backup", "verify", "--from", to, "-o", "json"]);
+    let invoice = |cluster: &Cluster| {
+        operator(cluster, &["usage", "invoice", "acme", "-o", "json"])["lines"].clone()
+    };
+    let (lines, before) = (invoice(&old), events(&clients, key).await);
+    assert_eq!(before.len(), 4);
+
+    let new = Cluster::start_beside(&old, "1").await;
+    old.stop().await;
+    let there = Clients::of(&new);
+    for _ in 0..2 {
+        operator(&new, &["backup", "restore", "--from", to]);
+        put(&there, key, &first, json!({"name": "billed already"})).await;
+        assert_eq!(invoice(&new), lines);
+        assert_eq!(events(&there, key).await, before);
+    }
+    there.create(0, key).await;
+    let after = events(&there, key).await;
+    assert_eq!((&after[..4], after[4].1.as_str()), (&before[..], "acme/5"));
+    assert!(
+        after[4].0.starts_with("/clusters/") && after[4].0 != before[0].0,
+        "{after:?}"
+    );
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_tenant_is_restored_with_its_names_unless_it_was_erased_since() {
     let old = Cluster::start().await;

@@ -254,3 +254,47 @@ async fn a_session_follows_its_user_and_settles_between_two() {
     let longest = took.iter().max().expect("three hundred");
     assert!(*longest < Duration::from_millis(500), "{longest:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn usage_and_analytics_show_each_region_and_the_total() {
+    let cluster = Cluster::start_regions("eu-us=5,us-ap=5,eu-ap=5").await;
+    let clients = Clients::of(&cluster);
+    let key = clients.key("payg");
+    for node in [EU, US, US] {
+        clients.create(node, key).await;
+    }
+    let each = |regions: &Value, pointer: &str| -> Value {
+        let regions = regions.as_array().expect("a list").iter();
+        regions
+            .map(|region| json!([region["name"], region.pointer(pointer)]))
+            .collect()
+    };
+    let expected = json!([["eu", 1], ["us", 2], ["ap", 0]]);
+    let (_, analytics) = clients.get(AP, key, "analytics").await;
+    assert_eq!(
+        (
+            &analytics["sessions"],
+            each(&analytics["regions"], "/sessions")
+        ),
+        (&json!(3), expected.clone())
+    );
+    // The operator's requests are no calls of the tenant.
+    let today = until("the calls are reported", async || {
+        let usage = cluster.pspd(&["usage", "show", "payg", "-o", "json"]);
+        let usage: Value = serde_json::from_slice(&usage.stdout).ok()?;
+        let days = usage["days"].as_array()?;
+        let calls = days
+            .iter()
+            .filter_map(|day| day["meters"]["calls"].as_u64());
+        days.last().cloned().filter(|_| calls.sum::<u64>() >= 3)
+    })
+    .await;
+    assert_eq!(
+        (&today["region"], &today["meters"]["liveSessions"]),
+        (&json!(0), &json!(3))
+    );
+    assert_eq!(each(&today["regions"], "/meters/liveSessions"), expected);
+    let calls = today["regions"].as_array().expect("a list").iter();
+    let calls: Option<u64> = calls.map(|region| region["meters"]["calls"].as_u64()).sum();
+    assert!(calls >= today["meters"]["calls"].as_u64(), "{today}");
+}

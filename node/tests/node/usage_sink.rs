@@ -1,14 +1,15 @@
-//! A usage sink that fails in every way, and still gets every record.
+//! A usage sink that fails in every way, and still gets every record; and one that refuses an event for good.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::clients::Clients;
 use crate::support::{Cluster, until};
 use parking_lot::Mutex;
-use serde_json::Value;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -44,7 +45,7 @@ async fn request(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
         }
         let end = bytes.windows(4).position(|window| window == b"\r\n\r\n");
         let Some(end) = end else { continue };
-        let head = String::from_utf8_lossy(&bytes[..end]).to_lowercase();
+        let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
         let length = head.split("content-length: ").nth(1)?;
         let length: usize = length.split("\r\n").next()?.parse().ok()?;
         if bytes.len() >= end + 4 + length {
@@ -161,6 +162,105 @@ async fn a_failing_sink_gets_every_record_in_order_and_delays_no_request() {
     assert_eq!(sent, sessions, "each once");
     assert!(taken.repeated > 0, "what had no answer came again");
     assert!(taken.headers.iter().all(|head| {
-        head.starts_with("post /in ") && head.contains("application/cloudevents-batch+json")
+        head.starts_with("POST /in ") && head.contains("application/cloudevents-batch+json")
     }));
+}
+
+const SECRET: &str = "whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+
+/// Takes signed batches. It refuses those with the record 3 until it is mended.
+async fn answer_strictly(sink: Sink, is_mended: Arc<AtomicBool>, mut stream: TcpStream) {
+    let signer = gateway::WebhookSigner::new(SECRET).expect("a secret");
+    while let Some((head, body)) = request(&mut stream).await {
+        let text = String::from_utf8_lossy(&body);
+        let time = head
+            .lines()
+            .find_map(|line| line.strip_prefix("webhook-timestamp: "));
+        let time = model::time::UnixMillis(
+            time.map_or(0, |time| time.parse::<u64>().expect("seconds") * 1000),
+        );
+        let headers = signer.headers(&text, time);
+        let status = if !headers
+            .iter()
+            .all(|(name, value)| head.contains(&format!("{name}: {value}")))
+        {
+            401
+        } else if text.contains(r#""payg/3""#) && !is_mended.load(Ordering::Relaxed) {
+            422
+        } else {
+            sink.take(&head, &body);
+            200
+        };
+        let said = format!("HTTP/1.1 {status} Answer\r\ncontent-length: 0\r\n\r\n");
+        if stream.write_all(said.as_bytes()).await.is_err() {
+            return;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_event_is_set_aside_and_holds_up_no_other() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, format!("{SECRET}\n")).unwrap();
+    let settings = [
+        format!("usage.sink=http://{}/in", listener.local_addr().unwrap()),
+        format!("secrets.usage_sink_secret={}", secret.path().display()),
+    ];
+    let (sink, is_mended) = (Sink::default(), Arc::new(AtomicBool::new(false)));
+    let (mut tasks, serving, mended) = (JoinSet::new(), sink.clone(), Arc::clone(&is_mended));
+    tasks.spawn(async move {
+        let mut connections = JoinSet::new();
+        while let Ok((stream, _)) = listener.accept().await {
+            connections.spawn(answer_strictly(
+                serving.clone(),
+                Arc::clone(&mended),
+                stream,
+            ));
+        }
+    });
+    let cluster = Cluster::start_with(&[&settings[0], &settings[1]]).await;
+    let clients = Clients::of(&cluster);
+    let (payg, alerts) = (clients.key("payg"), json!({"alertsMicroDollars": [50_000]}));
+    assert_eq!(
+        clients
+            .ask(0, payg, Method::PATCH, "tenant", alerts)
+            .await
+            .0,
+        StatusCode::OK
+    );
+    for node in 0..6 {
+        clients.create(node, payg).await;
+    }
+    let has = async |count| {
+        until("the sink has the events", async || {
+            (sink.taken.lock().order.len() == count).then_some(())
+        })
+        .await;
+    };
+    has(6).await;
+    let refused = |more: &[&str]| {
+        let done = cluster.pspd(&[&["usage", "refused", "payg", "-o", "json"], more].concat());
+        serde_json::from_slice::<Value>(&done.stdout).expect("it prints JSON")
+    };
+    let list = refused(&[]);
+    let [only] = list["refused"].as_array().unwrap().as_slice() else {
+        panic!("{list}");
+    };
+    assert_eq!(
+        (&only["status"], &only["event"]["id"]),
+        (&json!(422), &json!("payg/3"))
+    );
+    assert!(cluster.logs().contains("is set aside") && !cluster.logs().contains(&SECRET[6..]));
+    is_mended.store(true, Ordering::Relaxed);
+    assert_eq!(refused(&["--resend"]), json!({"events": 1}));
+    has(7).await;
+    assert_eq!(refused(&[]), json!({"refused": []}));
+    let taken = sink.taken.lock();
+    assert_eq!(taken.events["payg/3"], only["event"]);
+    let mark = taken
+        .events
+        .values()
+        .find(|event| event["type"] == "dev.psp.usage.mark");
+    assert_eq!(mark.unwrap()["data"]["value"], 50_000);
 }

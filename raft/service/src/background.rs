@@ -16,6 +16,12 @@ use crate::local_node::LocalNode;
 pub(crate) enum Job {
     /// Brings activations to the ledgers.
     DeliverUsage,
+    /// Stores the invoices of a month that has closed, and adds them to the outboxes.
+    CloseInvoices,
+    /// Looks for the marks that active tenants have reached.
+    FindMarks,
+    /// Writes the region's heartbeat when it is due.
+    WriteHeartbeats,
     /// Brings revocations of API keys to the directories.
     DeliverDenials,
     /// Finishes moves that have lost their driver, or tells other regions of a session's new home.
@@ -69,6 +75,8 @@ impl Job {
         const HOUR: u64 = 60 * MINUTE;
         match self {
             Self::DeliverUsage | Self::DeliverDenials | Self::Rejoin => (500, 500, Runs::Always),
+            Self::CloseInvoices | Self::FindMarks => (5000, 5000, Runs::Always),
+            Self::WriteHeartbeats => (1000, 1000, Runs::Always),
             Self::FinishMoves => (500, 500, Runs::WithOtherRegions),
             Self::FollowUsers => (250, 250, Runs::Always),
             Self::EnforceResidency => (5 * MINUTE, 5 * MINUTE, Runs::WithOtherRegions),

@@ -16,6 +16,7 @@ use crate::queue::SessionQueues;
 use crate::regions::Regions;
 use crate::replication::Replication;
 use crate::router::Router;
+use crate::session_limits::SessionLimits;
 use crate::session_sizes::SessionSizes;
 use crate::spending_caps::SpendingCaps;
 use crate::storage_limits::StorageLimits;
@@ -38,6 +39,7 @@ pub(crate) struct Core {
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) ledgers: Arc<Ledgers>,
     pub(crate) spending_caps: Arc<SpendingCaps>,
+    pub(crate) session_limits: Arc<SessionLimits>,
     /// The queues of sessions: a move waits in them like a write.
     pub(crate) queues: Arc<SessionQueues>,
 }
@@ -64,6 +66,7 @@ impl Core {
         ));
         let ledgers = Arc::new(Ledgers::new(&node, &router, &regions, &proposer));
         let spending_caps = Arc::new(SpendingCaps::new(&node, &router, &proposer, &ledgers));
+        let session_limits = Arc::new(SessionLimits::new(&node, &router, &regions, &proposer));
         let activations = Arc::new(Activations::new(&node, &spending_caps));
         let config = &node.config;
         Self {
@@ -84,6 +87,7 @@ impl Core {
             proposer,
             ledgers,
             spending_caps,
+            session_limits,
         }
     }
 }

@@ -31,17 +31,11 @@ use crate::proposer::Proposer;
 use crate::regions::Regions;
 use crate::router::Router;
 use crate::router::query::{GroupQuery, NodeRequest, Queried};
+use crate::session_limits::SessionLimits;
 use crate::tenant_keys::erasure_of_names;
 
 /// Timeout for one region, before the next one is tried.
 pub(crate) const REGION_TIMEOUT: Duration = Duration::from_secs(3);
-
-pub(crate) const fn region_of(group: GroupId) -> Option<RegionId> {
-    match group {
-        GroupId::Shard(region, _) => Some(region),
-        GroupId::Meta => None,
-    }
-}
 
 /// Erases and undeletes sessions.
 pub(crate) struct Erasures {
@@ -50,6 +44,7 @@ pub(crate) struct Erasures {
     regions: Arc<Regions>,
     homes: Arc<Homes>,
     proposer: Arc<Proposer>,
+    session_limits: Arc<SessionLimits>,
     names: Arc<Names>,
 }
 
@@ -61,6 +56,7 @@ impl Erasures {
             regions: Arc::clone(&core.regions),
             homes: Arc::clone(&core.homes),
             proposer: Arc::clone(&core.proposer),
+            session_limits: Arc::clone(&core.session_limits),
             names: Arc::clone(names),
         }
     }
@@ -142,7 +138,7 @@ impl Erasures {
         let (mut regions, mut silent) = (BTreeSet::new(), None);
         let mut erased: BTreeMap<RegionId, Vec<(GroupId, u64)>> = BTreeMap::new();
         for (group, queried) in groups.into_iter().zip(queried) {
-            let Some(region) = region_of(group) else {
+            let Some(region) = group.region() else {
                 continue;
             };
             match queried {
@@ -163,7 +159,7 @@ impl Erasures {
             let until = Instant::now() + ALL_REGIONS_TIMEOUT;
             let key = SessionKey { tenant, session };
             for (group, number) in self.names.erase_bindings(key, until).await? {
-                match (region_of(group), number) {
+                match (group.region(), number) {
                     (Some(region), Ok(number)) => {
                         erased.entry(region).or_default().push((group, number));
                     }
@@ -199,21 +195,27 @@ impl Erasures {
         policy: Policy,
         deadline: Instant,
     ) -> Result<(Version, bool), TryError> {
-        let SessionKey { tenant, session } = key;
-        let command = Command::Undelete {
-            tenant,
-            session,
-            policy,
-        };
+        let mut slot_shard = None;
+        if policy.session_limit.is_some() {
+            slot_shard = self
+                .session_limits
+                .count(key.tenant, &policy, deadline)
+                .await?;
+        }
         let mut end = TryError::from(Refused::NotFound);
         for group in self.regions.groups_for_session(&self.node.links()?, key)? {
             let until = deadline.min(Instant::now() + REGION_TIMEOUT);
-            match self.proposer.propose_to_group(group, &command, until).await {
+            match self
+                .undelete_in(group, key, policy, slot_shard, until)
+                .await
+            {
                 Ok(Outcome::Written {
                     version, replayed, ..
                 }) => {
-                    if let Some(region) = region_of(group) {
-                        self.homes.home_cache.learn(session, region, version.epoch);
+                    if let Some(region) = group.region() {
+                        self.homes
+                            .home_cache
+                            .learn(key.session, region, version.epoch);
                     }
                     return Ok((version, replayed));
                 }
@@ -222,10 +224,61 @@ impl Erasures {
                 }
                 Ok(Outcome::Rejected(Rejection::NotFound | Rejection::Moved(_))) => {}
                 Ok(_) => end = TryError::Unknown,
+                Err(error @ TryError::Refused(Refused::SessionLimit { .. })) => return Err(error),
                 Err(error) => end = error,
             }
         }
         Err(end)
+    }
+
+    /// Undeletes a session in one group. `slot_shard` enforces the tenant's limit of live sessions, if it has to count
+    /// other shards.
+    async fn undelete_in(
+        &self,
+        group: GroupId,
+        key: SessionKey,
+        policy: Policy,
+        slot_shard: Option<GroupId>,
+        deadline: Instant,
+    ) -> Result<Outcome, TryError> {
+        let with_limit = |session_limit| Command::Undelete {
+            tenant: key.tenant,
+            session: key.session,
+            policy: Policy {
+                session_limit,
+                ..policy
+            },
+        };
+        let propose = |limit| {
+            let command = with_limit(limit);
+            Box::pin(async move {
+                self.proposer
+                    .propose_to_group(group, &command, deadline)
+                    .await
+            })
+        };
+        let slot_shard = slot_shard.filter(|slot_shard| *slot_shard != group);
+        let (Some(slot_shard), Some(limit)) = (slot_shard, policy.session_limit) else {
+            return propose(policy.session_limit).await;
+        };
+        // With a limit of 0, a group only says whether it could undelete the session.
+        let mut outcome = propose(Some(0)).await;
+        if matches!(
+            outcome,
+            Ok(Outcome::Rejected(Rejection::SessionLimit { .. }))
+        ) {
+            self.session_limits
+                .reserve(slot_shard, key, limit, deadline)
+                .await?;
+            outcome = propose(None).await;
+        } else if !matches!(outcome, Ok(Outcome::Written { .. })) {
+            return outcome;
+        }
+        // An earlier try may have left the reservation of a session that is live.
+        if matches!(outcome, Ok(_) | Err(TryError::Refused(_))) {
+            self.session_limits.release(slot_shard, key).await;
+        }
+        outcome
     }
 }
 

@@ -29,6 +29,7 @@
 //! | `Proposer` | `proposer/` | proposes commands other than clients' writes to any group |
 //! | `Ledgers` | `ledgers/` | books activations, and makes invoices |
 //! | `SpendingCaps` | `spending_caps/` | gets shards the rights to activate sessions below a tenant's cap |
+//! | `SessionLimits` | `session_limits.rs` | counts sessions that are older than their tenant's limit |
 //! | `Activations` | `activations.rs` | records a session's first read in a month |
 //! | `ShardWriter` | `shard_writer/` | a write on the leader's node: read, modify, seal, propose |
 //! | `Writes` | `writes.rs` | a client's write: sent to the leader's node, retried until it has an outcome |
@@ -43,6 +44,8 @@
 //! | `ResidencyEnforcer` | `residency.rs` | keeps tenants' data in their regions |
 //! | `KeyRotation` | `key_rotation/` | replaces master keys and tenants' keys |
 //! | `Authenticator`, `SealedNames`, `Tenants`, `ApiKeys`, `Usage` | `tenancy/` | tenants, API keys, usage |
+//! | `SinkQueue`, `Notices` | `sink/` | the events that a usage sink lacks; closes invoices, and finds marks |
+//! | `Heartbeats` | `heartbeats.rs` | records that the region works, so that its outages show |
 //! | `Backups` | `backup/` | exports a group, and restores it |
 //!
 //! Calls come in through `sessions.rs` and `tenant_store.rs` from the gateway, and through `inbound/` from other nodes.
@@ -66,6 +69,7 @@ mod erase;
 mod error;
 mod failover;
 mod feed;
+mod heartbeats;
 mod homes;
 mod inbound;
 mod index_tokens;
@@ -93,9 +97,11 @@ mod router;
 mod seal;
 mod secret;
 mod session_counts;
+mod session_limits;
 mod session_sizes;
 mod sessions;
 mod shard_writer;
+mod sink;
 mod spending_caps;
 mod storage_limits;
 mod successors;
@@ -117,7 +123,7 @@ pub use backup::Export;
 pub use config::ServiceConfig;
 pub use keys::{KeyRing, MasterKey};
 pub use secret::KEY_BYTES;
-pub use tenancy::UnsentLedger;
+pub use sink::{SinkBatch, SinkQueue, UnsentLedger};
 pub use tenant_store::TenantStore;
 
 use std::sync::Arc;
@@ -126,7 +132,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use model::id::{GroupId, NodeId, RegionId, SessionKey, TenantId};
 use model::service::Failure;
-use model::shard::{Event, EventKind, LedgerRecord};
+use model::shard::{Event, EventKind};
 use model::status::{MasterKeyStatus, RegionRequest, RegionsReport};
 use model::tenant::service::HeldCalls;
 use model::time::Clock;
@@ -180,6 +186,9 @@ impl Service {
     pub async fn run_background(&self) {
         tokio::join!(
             self.parts.usage.deliver_usage(),
+            self.parts.notices.close_invoices(),
+            self.parts.notices.find_marks(),
+            self.parts.heartbeats.write_heartbeats(),
             self.parts.api_keys.deliver_denials(),
             self.parts.moves.finish_moves(),
             self.parts.moves.follow_users(),
@@ -199,35 +208,10 @@ impl Service {
         );
     }
 
-    /// Ledgers led by this node whose last records a usage sink lacks, after this tenant. Repeat until there are none.
-    ///
-    /// # Errors
-    /// If the node starts or stops, or its state cannot be read.
-    pub fn unsent_ledgers(&self, after: Option<TenantId>) -> Result<Vec<UnsentLedger>, Failure> {
-        let unsent = self.parts.usage.unsent_ledgers(after);
-        unsent.map_err(|error| error.into_failure(false))
-    }
-
-    /// The first records of such a ledger that the sink lacks, at most `most`.
-    ///
-    /// # Errors
-    /// If this node no longer leads the ledger, or its state cannot be read.
-    pub fn unsent_records(
-        &self,
-        unsent: &UnsentLedger,
-        most: usize,
-    ) -> Result<Vec<LedgerRecord>, Failure> {
-        let records = self.parts.usage.unsent_records(unsent, most);
-        records.map_err(|error| error.into_failure(false))
-    }
-
-    /// Notes that a usage sink has a tenant's ledger up to this record.
-    ///
-    /// # Errors
-    /// If the log did not take the note. The records are then sent again.
-    pub async fn confirm_sent(&self, tenant: TenantId, number: u64) -> Result<(), Failure> {
-        let sent = self.parts.usage.confirm_sent(tenant, number).await;
-        sent.map_err(|error| error.into_failure(false))
+    /// The events that a usage sink lacks.
+    #[must_use]
+    pub fn sink(&self) -> &Arc<SinkQueue> {
+        &self.parts.sink
     }
 
     /// The state of all regions, and where sessions of this node's shards live. Reads each session's record.
@@ -295,7 +279,12 @@ impl EventSink for Service {
         self.parts.watches.hub.committed(group, events);
     }
 
+    fn ledgers_changed(&self, group: GroupId, tenants: &[TenantId]) {
+        self.parts.sink.changed.note(group, tenants);
+    }
+
     fn snapshot_installed(&self, group: GroupId) {
+        self.parts.sink.changed.scan_again(group);
         // No event says which of the group's sessions are deleted.
         self.parts.core.documents.cache.clear();
         self.parts.watches.hub.replaced(group);

@@ -124,6 +124,11 @@ impl LocalNode {
         Ok(query(&View::from(view))?)
     }
 
+    /// Whether the cluster writes this format or a later one.
+    pub(crate) fn writes_format(&self, format: Format) -> Result<bool, TryError> {
+        Ok(self.read_meta(Format::load)? >= format)
+    }
+
     /// Checks that the cluster writes a format by now.
     ///
     /// # Errors

@@ -12,6 +12,7 @@ use crate::erase::Erasures;
 use crate::failover::Failover;
 use crate::failover::conflicts::Conflicts;
 use crate::feed::Feed;
+use crate::heartbeats::Heartbeats;
 use crate::key_rotation::KeyRotation;
 use crate::list::Lists;
 use crate::local_node::LocalNode;
@@ -20,6 +21,8 @@ use crate::names::Names;
 use crate::reads::Reads;
 use crate::residency::ResidencyEnforcer;
 use crate::shard_writer::ShardWriter;
+use crate::sink::SinkQueue;
+use crate::sink::notices::Notices;
 use crate::tenancy::changes::Tenants;
 use crate::tenancy::identify::Authenticator;
 use crate::tenancy::keys::ApiKeys;
@@ -50,6 +53,9 @@ pub(crate) struct Parts {
     pub(crate) tenants: Arc<Tenants>,
     pub(crate) api_keys: Arc<ApiKeys>,
     pub(crate) usage: Arc<Usage>,
+    pub(crate) sink: Arc<SinkQueue>,
+    pub(crate) notices: Notices,
+    pub(crate) heartbeats: Heartbeats,
     pub(crate) backups: Arc<Backups>,
     /// Limits the requests of other nodes.
     pub(crate) peer_admission: Admission,
@@ -80,7 +86,11 @@ impl Parts {
         let api_keys = Arc::new(ApiKeys::new(&core, &authenticator, &sealed_names, &tenants));
         let usage = Arc::new(Usage::new(&core, &authenticator));
         let backups = Arc::new(Backups::new(&core, &names, &api_keys));
+        let sink = Arc::new(SinkQueue::new(&core));
         Self {
+            notices: Notices::new(&core, &sink),
+            heartbeats: Heartbeats::new(&core),
+            sink,
             core,
             shard_writer,
             writes,

@@ -1,5 +1,6 @@
 //! Implements [`Tenancy`]: passes each call of the gateway to the part of the service that carries it out.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +13,13 @@ use model::id::{RegionId, TenantId};
 use model::meta::{TenantChange, TenantCommand, tenants};
 use model::service::{Failure, Receipt};
 use model::shard::{
-    AuditEvent, AuditRecord, CallCounts, LedgerHead, LedgerRecord, MonthTotal, Report,
+    AuditEvent, AuditRecord, CallCounts, CallsByRegion, LedgerHead, LedgerRecord, MissedCalls,
+    MonthTotal, OutboxStep, RecordSources, RefusedAction, RefusedEvent, Report,
 };
 use model::tenant::analytics::SessionAnalytics;
 use model::tenant::invoice::Invoice;
-use model::tenant::service::{CallGrant, DayUsage, KeyLookup, NewKey, Propagation, Tenancy};
-use model::tenant::{ApiKey, KeyEnd, KeyHash, KeyId, Plan, Plans, Retention, Tenant};
+use model::tenant::service::{CallGrant, KeyLookup, NewKey, Propagation, Tenancy};
+use model::tenant::{ApiKey, DayUsage, KeyEnd, KeyHash, KeyId, Plan, Plans, Retention, Tenant};
 
 use crate::deadline::deadline_in;
 use crate::error::TryError;
@@ -289,7 +291,7 @@ impl Tenancy for TenantStore {
         tenant: TenantId,
         from: Day,
         to: Day,
-    ) -> Result<Vec<DayUsage>, Failure> {
+    ) -> Result<BTreeMap<RegionId, Vec<DayUsage>>, Failure> {
         self.parts.usage.days(tenant, from, to).await.map_err(fail)
     }
 
@@ -344,6 +346,7 @@ impl Tenancy for TenantStore {
     }
 
     async fn report(&self, report: Report) -> Result<(), Failure> {
+        self.parts.heartbeats.note_calls();
         self.parts.usage.report(report).await.map_err(fail)
     }
 
@@ -394,7 +397,45 @@ impl Tenancy for TenantStore {
             .map_err(fail)
     }
 
-    async fn analytics(&self, tenant: TenantId) -> Result<SessionAnalytics, Failure> {
+    async fn analytics(
+        &self,
+        tenant: TenantId,
+    ) -> Result<BTreeMap<RegionId, SessionAnalytics>, Failure> {
         self.parts.usage.analytics(tenant).await.map_err(fail)
+    }
+
+    async fn calls_by_region(
+        &self,
+        tenant: TenantId,
+        from: Day,
+        to: Day,
+    ) -> Result<CallsByRegion, Failure> {
+        let calls = self.parts.usage.calls_by_region(tenant, from, to);
+        calls.await.map_err(fail)
+    }
+
+    async fn missed_calls(&self, tenant: TenantId, month: Month) -> Result<MissedCalls, Failure> {
+        let (ledgers, deadline) = (&self.parts.core.ledgers, deadline_in(CHANGE_TIMEOUT));
+        let missed = ledgers.missed_calls(tenant, month, deadline);
+        missed.await.map_err(fail)
+    }
+
+    async fn record_sources(&self, tenant: TenantId) -> Result<RecordSources, Failure> {
+        self.parts.usage.record_sources(tenant).await.map_err(fail)
+    }
+
+    async fn refused_events(&self, tenant: TenantId) -> Result<Vec<RefusedEvent>, Failure> {
+        self.parts.usage.refused_events(tenant).await.map_err(fail)
+    }
+
+    async fn clear_refused(
+        &self,
+        tenant: TenantId,
+        action: RefusedAction,
+        up_to: u64,
+    ) -> Result<(), Failure> {
+        let step = OutboxStep::ClearRefused(action, up_to);
+        let cleared = self.parts.sink.change_outbox(tenant, step);
+        cleared.await.map_err(fail)
     }
 }

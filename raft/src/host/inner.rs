@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::id::{GroupId, NodeId, RegionId};
+use model::id::{GroupId, NodeId, RegionId, TenantId};
 use model::meta::{GroupTarget, MetaState, NodeAddress, NodePhase, NodeRole};
 use model::shard::Event;
 use parking_lot::{Mutex, RwLock};
@@ -400,6 +400,12 @@ impl EventSink for Inner {
     fn committed(&self, group: GroupId, events: Vec<Event>) {
         if let Some(attached) = self.service.get() {
             attached.events.committed(group, events);
+        }
+    }
+
+    fn ledgers_changed(&self, group: GroupId, tenants: &[TenantId]) {
+        if let Some(attached) = self.service.get() {
+            attached.events.ledgers_changed(group, tenants);
         }
     }
 

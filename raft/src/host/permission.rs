@@ -57,7 +57,11 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
             | TenantCommand::Change { .. }
             | TenantCommand::ChangeAll { .. } => true,
             // A restored record is stored without checks.
-            TenantCommand::RestorePlans(_) | TenantCommand::Restore(_) => false,
+            TenantCommand::RestorePlans(_)
+            | TenantCommand::Restore(_)
+            | TenantCommand::RestoreBeforeLedger(..)
+            | TenantCommand::LedgerRestored(_)
+            | TenantCommand::NewCluster => false,
         },
         // Only nodes that store sessions propose these, by themselves or for their admin listeners.
         MetaCommand::Bootstrap { .. }

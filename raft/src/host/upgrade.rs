@@ -12,6 +12,7 @@ use bytes::Bytes;
 use model::codec;
 use model::format::Format;
 use model::id::{GroupId, NodeId};
+use model::meta::{MetaCommand, TenantCommand};
 use tokio::time::Instant;
 
 use super::admit::ClusterChangeError;
@@ -69,7 +70,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         };
         if since.elapsed() >= wait
             && leads(&inner)
-            && let Err(error) = raise(&inner).await
+            && let Err(error) = raise(&inner, is_new).await
         {
             tracing::debug!(%error, "the cluster's format is not raised yet");
         }
@@ -119,7 +120,7 @@ fn missing(inner: &Inner, format: Format, is_there: impl Fn(&PeerView) -> bool) 
 }
 
 /// Raises the format. Only for the meta group's leader. Waits for nodes that may only be late for one probe.
-async fn raise(inner: &Inner) -> Result<Format, ClusterChangeError> {
+async fn raise(inner: &Inner, is_new: bool) -> Result<Format, ClusterChangeError> {
     let newest = inner.tuning.newest_format;
     if inner.format.applied() >= newest {
         return Ok(inner.format.applied());
@@ -140,7 +141,11 @@ async fn raise(inner: &Inner) -> Result<Format, ClusterChangeError> {
     let meta = inner.meta().ok_or(ClusterChangeError::NoAnswer)?;
     // An entry without a command does nothing but name its format.
     let _proposing = inner.format.propose(newest);
-    let raised = meta.proposer.propose(None, Instant::now() + RAISE_TIMEOUT);
+    let founding = MetaCommand::Tenants(TenantCommand::NewCluster);
+    let command = (is_new && newest >= Format::LEDGER_EVENTS).then_some(founding);
+    let raised = meta
+        .proposer
+        .propose(command, Instant::now() + RAISE_TIMEOUT);
     raised
         .await
         .map_err(|_not_known| ClusterChangeError::NoAnswer)?;
@@ -179,7 +184,7 @@ pub(crate) async fn upgrade(inner: &Inner) -> Result<Format, ClusterChangeError>
         let leader = inner.meta().and_then(|meta| meta.replica.role().leader);
         let answer = match leader {
             None => Err(ClusterChangeError::NoAnswer),
-            Some(leader) if leader == inner.me => raise(inner).await,
+            Some(leader) if leader == inner.me => raise(inner, false).await,
             Some(leader) => ask(inner, leader).await,
         };
         let ended =
@@ -226,7 +231,7 @@ pub(crate) async fn answer(inner: &Inner, from: NodeId) -> Result<Bytes, RemoteE
         return Err(RemoteError::code(kinds::NOT_DONE));
     }
     let raised = if permission::stores_sessions(&inner.map(), from) {
-        raise(inner).await
+        raise(inner, false).await
     } else {
         Err(ClusterChangeError::Refused(permission::REFUSAL.to_owned()))
     };

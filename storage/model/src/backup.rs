@@ -6,13 +6,16 @@
 //! own, from which the keys of erased sessions are removed. The same holds for the keys of tenants' names
 //! ([`Frame::NameKey`]). Chunks come before the session that refers to them.
 
+use std::collections::BTreeMap;
+
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use crate::codec::{self, Blob, CodecError};
 use crate::id::{ChunkId, SessionId, SessionKey, TenantId, Version};
 use crate::limits::MAX_VALUE_BYTES;
-use crate::shard::{Body, Location, SessionTransfer};
+use crate::meta::history::BillingStart;
+use crate::shard::{Body, LedgerOrigin, LedgerPart, LedgerPosition, Location, SessionTransfer};
 use crate::tenant::{ApiKey, KeyHash, Plans, Tenant};
 use crate::time::UnixMillis;
 
@@ -47,6 +50,12 @@ pub enum Frame {
     /// What the shard knows of a session that does not live there. It is sent only if the [`ExportRequest`] asks for
     /// it: `pspd` before 0.4.0 cannot read it.
     Located(TenantId, SessionId, Location),
+    /// A part of a tenant's ledger. It is sent only for [`ExportRequest::ledgers`]. Since format 14.
+    Ledger(TenantId, LedgerPart),
+    /// For a restore: a tenant whose ledger follows. Since format 14.
+    TenantBeforeLedger(Box<Tenant>, BillingStart),
+    /// For a restore: a part of a ledger, with the origin from the backup's summary. Since format 14.
+    RestoreLedger(TenantId, LedgerPart, LedgerOrigin),
 }
 
 /// Maximum number of sessions in [`ExportRequest::only`].
@@ -63,6 +72,9 @@ pub struct ExportRequest {
     /// Only these sessions, at most [`MAX_SELECTED_SESSIONS`], and [`Frame::Located`] for each that does not live in
     /// the shard.
     pub only: Option<Vec<SessionKey>>,
+    /// No sessions, but the shard's ledgers, each after the position that an earlier backup has. The export is refused
+    /// if a ledger does not have its position.
+    pub ledgers: Option<BTreeMap<TenantId, LedgerPosition>>,
 }
 
 /// Bytes are not a frame.
@@ -94,7 +106,10 @@ impl Frame {
             | Self::ApiKey(..)
             | Self::End(_)
             | Self::NameKey(..)
-            | Self::Located(..) => 0,
+            | Self::Located(..)
+            | Self::Ledger(..)
+            | Self::RestoreLedger(..)
+            | Self::TenantBeforeLedger(..) => 0,
         };
         let bytes = codec::encode_with_capacity(self, about.saturating_add(256));
         let length = u32::try_from(bytes.len()).expect("a value is within MAX_VALUE_BYTES");

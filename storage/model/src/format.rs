@@ -11,6 +11,7 @@
 //! | 11 | pspd 0.6.0 | names of sessions ([`Command::Name`](crate::shard::Command::Name)) |
 //! | 12 | pspd 0.7.0 | targets of groups, draining nodes, join tokens for several nodes |
 //! | 13 | pspd 0.8.0 | periods of plans, stored invoices, exact spending caps |
+//! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -38,7 +39,7 @@ impl Format {
     /// The oldest format that this program reads and writes.
     pub const OLDEST: Self = Self(6);
     /// The newest format that this program reads and writes.
-    pub const NEWEST: Self = Self(13);
+    pub const NEWEST: Self = Self(14);
     /// The first format that counts the bytes of older versions and deleted sessions ([`Key::RetainedBytes`]), and in
     /// which plans may limit stored bytes.
     pub const RETAINED_BYTES: Self = Self(8);
@@ -73,6 +74,9 @@ impl Format {
     /// caps ([`Command::Billing`](crate::shard::Command::Billing)). Also from then on, several changes of a tenant are
     /// one command, new prices begin with the next month, and a restore leaves existing plans as they are.
     pub const PLAN_PERIODS: Self = Self(13);
+    /// The first format in which ledgers can be restored and have an outbox ([`Key::Outbox`]), regions record their
+    /// outages and count their own calls, API keys can be seats, and a limit of live sessions counts all shards.
+    pub const LEDGER_EVENTS: Self = Self(14);
 
     /// The format's number in log entries, in their field `apply_version`.
     #[must_use]
@@ -122,6 +126,6 @@ mod tests {
     fn entries_of_the_first_released_program_name_format_six() {
         assert_eq!(Format::of_apply_version(1), Format(6));
         assert_eq!(Format(6).apply_version(), 1);
-        assert_eq!(Format::NEWEST.apply_version(), 8);
+        assert_eq!(Format::NEWEST.apply_version(), 9);
     }
 }

@@ -104,6 +104,15 @@ pub enum GroupId {
 impl GroupId {
     const SHARD_BIT: u32 = 1 << 31;
 
+    /// The region of a shard or directory.
+    #[must_use]
+    pub const fn region(self) -> Option<RegionId> {
+        match self {
+            Self::Shard(region, _) => Some(region),
+            Self::Meta => None,
+        }
+    }
+
     /// The number in logs and in frames between nodes. Zero is the meta group.
     #[must_use]
     pub const fn to_raw(self) -> u32 {

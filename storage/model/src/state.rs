@@ -143,6 +143,29 @@ pub enum Key {
     GrantedRights(TenantId),
     /// This shard's rights to activate sessions of a tenant with a spending cap (`shard::ActivationRights`).
     ActivationRights(TenantId),
+    /// Since when the cluster's billing rules hold (`meta::history::ClusterHistory`), in the meta group.
+    ClusterHistory,
+    /// When a tenant was restored, and when it got a limit of live sessions (`meta::history::TenantHistory`), in the
+    /// meta group.
+    TenantHistory(TenantId),
+    /// The state of a tenant's events for the usage sink, other than ledger records (`shard::Outbox`).
+    Outbox(TenantId),
+    /// An event that waits for the usage sink, by its number in the outbox (`shard::SinkEvent`).
+    OutboxEvent(TenantId, u64),
+    /// An event that the usage sink has refused for good, by its number among these (`shard::RefusedEvent`).
+    RefusedEvent(TenantId, u64),
+    /// The clusters that booked the restored records of a ledger (`shard::RecordSources`).
+    RecordSources(TenantId),
+    /// A tenant's live sessions in other shards than that of its slot (`shard::SessionsElsewhere`).
+    SessionsElsewhere(TenantId),
+    /// When an API key began to count as a seat, by the time when it ceased to (a `UnixMillis`), in a directory.
+    KeySeat(TenantId, UnixMillis, KeyId),
+    /// The last time at which the region was known to have a quorum (`shard::Heartbeat`), in its directory.
+    Heartbeat,
+    /// The beginning of an outage of the region, by its end (a `UnixMillis`), in its directory.
+    Outage(UnixMillis),
+    /// A day's calls of a tenant by the region of their gateway (a `BTreeMap<RegionId, u64>`).
+    RegionCalls(TenantId, Day),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.

@@ -89,6 +89,17 @@ mod kind {
     pub(super) const INVOICE: u8 = 0x37;
     pub(super) const GRANTED_RIGHTS: u8 = 0x38;
     pub(super) const ACTIVATION_RIGHTS: u8 = 0x39;
+    pub(super) const CLUSTER_HISTORY: u8 = 0x3A;
+    pub(super) const TENANT_HISTORY: u8 = 0x3B;
+    pub(super) const OUTBOX: u8 = 0x3C;
+    pub(super) const OUTBOX_EVENT: u8 = 0x3D;
+    pub(super) const REFUSED_EVENT: u8 = 0x3E;
+    pub(super) const RECORD_SOURCES: u8 = 0x3F;
+    pub(super) const SESSIONS_ELSEWHERE: u8 = 0x40;
+    pub(super) const KEY_SEAT: u8 = 0x41;
+    pub(super) const HEARTBEAT: u8 = 0x42;
+    pub(super) const OUTAGE: u8 = 0x43;
+    pub(super) const REGION_CALLS: u8 = 0x44;
 
     pub(super) const DUE_EXPIRE: u8 = 0x01;
     pub(super) const DUE_PURGE: u8 = 0x02;
@@ -155,6 +166,7 @@ impl std::fmt::Debug for KeyBytes {
 
 /// Encodes a key.
 #[must_use]
+#[expect(clippy::too_many_lines, reason = "one arm for each kind of key")]
 pub fn encode(key: &Key) -> KeyBytes {
     match key {
         Key::Head => KeyBytes::new(kind::HEAD),
@@ -182,10 +194,8 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::UnbookedActivation(tenant, id, month) => {
             of_session(kind::UNBOOKED_ACTIVATION, *tenant, id).and(&month.0.to_be_bytes())
         }
-        Key::DailyFigures(tenant, day) => {
-            of_tenant(kind::DAILY_FIGURES, *tenant).and(&day.0.to_be_bytes())
-        }
-        Key::Ledger(tenant, number) => of_tenant(kind::LEDGER, *tenant).and(&number.to_be_bytes()),
+        Key::DailyFigures(tenant, day) => of_day(kind::DAILY_FIGURES, *tenant, *day),
+        Key::Ledger(tenant, number) => numbered(kind::LEDGER, *tenant, *number),
         Key::BookedActivation(tenant, month, id) => {
             of_month(kind::BOOKED_ACTIVATION, *tenant, *month).and(id.as_bytes())
         }
@@ -197,17 +207,26 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::Invoice(tenant, month) => of_month(kind::INVOICE, *tenant, *month),
         Key::GrantedRights(tenant) => of_tenant(kind::GRANTED_RIGHTS, *tenant),
         Key::ActivationRights(tenant) => of_tenant(kind::ACTIVATION_RIGHTS, *tenant),
+        Key::ClusterHistory => KeyBytes::new(kind::CLUSTER_HISTORY),
+        Key::TenantHistory(tenant) => of_tenant(kind::TENANT_HISTORY, *tenant),
+        Key::Outbox(tenant) => of_tenant(kind::OUTBOX, *tenant),
+        Key::OutboxEvent(tenant, number) => numbered(kind::OUTBOX_EVENT, *tenant, *number),
+        Key::RefusedEvent(tenant, number) => numbered(kind::REFUSED_EVENT, *tenant, *number),
+        Key::RecordSources(tenant) => of_tenant(kind::RECORD_SOURCES, *tenant),
+        Key::SessionsElsewhere(tenant) => of_tenant(kind::SESSIONS_ELSEWHERE, *tenant),
+        Key::KeySeat(tenant, end, key) => numbered(kind::KEY_SEAT, *tenant, end.0).and(&key.0),
+        Key::Heartbeat => KeyBytes::new(kind::HEARTBEAT),
+        Key::Outage(end) => KeyBytes::new(kind::OUTAGE).and(&end.0.to_be_bytes()),
+        Key::RegionCalls(tenant, day) => of_day(kind::REGION_CALLS, *tenant, *day),
         Key::GrantedCalls(tenant) => of_tenant(kind::GRANTED_CALLS, *tenant),
         Key::MinuteCalls(tenant, minute, reporter) => of_tenant(kind::MINUTE_CALLS, *tenant)
             .and(&minute.to_be_bytes())
             .and(&reporter.to_be_bytes()),
-        Key::DailyCalls(tenant, day) => {
-            of_tenant(kind::DAILY_CALLS, *tenant).and(&day.0.to_be_bytes())
-        }
+        Key::DailyCalls(tenant, day) => of_day(kind::DAILY_CALLS, *tenant, *day),
         Key::SinkPosition(tenant) => of_tenant(kind::SINK_POSITION, *tenant),
         Key::StagedSession(tenant, id) => of_session(kind::STAGED_SESSION, *tenant, id),
         Key::PendingRedirect(tenant, id) => of_session(kind::PENDING_REDIRECT, *tenant, id),
-        Key::Audit(tenant, number) => of_tenant(kind::AUDIT, *tenant).and(&number.to_be_bytes()),
+        Key::Audit(tenant, number) => numbered(kind::AUDIT, *tenant, *number),
         Key::AuditHead(tenant) => of_tenant(kind::AUDIT_HEAD, *tenant),
         Key::TenantKeys(tenant) => of_tenant(kind::TENANT_KEYS, *tenant),
         Key::IndexToken(tenant, token, id) => of_tenant(kind::INDEX_TOKEN, *tenant)
@@ -276,7 +295,14 @@ fn of_tenant(kind: u8, tenant: TenantId) -> KeyBytes {
     KeyBytes::new(kind).and(&tenant.0.to_be_bytes())
 }
 
-/// Encodes a key that begins with a tenant and a session, or its first part.
+fn numbered(kind: u8, tenant: TenantId, number: u64) -> KeyBytes {
+    of_tenant(kind, tenant).and(&number.to_be_bytes())
+}
+
+fn of_day(kind: u8, tenant: TenantId, day: Day) -> KeyBytes {
+    of_tenant(kind, tenant).and(&day.0.to_be_bytes())
+}
+
 fn of_month(kind: u8, tenant: TenantId, month: Month) -> KeyBytes {
     of_tenant(kind, tenant).and(&month.0.to_be_bytes())
 }
@@ -302,7 +328,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
-pub fn first_of_kinds() -> [Key; 57] {
+pub fn first_of_kinds() -> [Key; 68] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version {
@@ -368,6 +394,17 @@ pub fn first_of_kinds() -> [Key; 57] {
         Key::Invoice(tenant, Month(0)),
         Key::GrantedRights(tenant),
         Key::ActivationRights(tenant),
+        Key::ClusterHistory,
+        Key::TenantHistory(tenant),
+        Key::Outbox(tenant),
+        Key::OutboxEvent(tenant, 0),
+        Key::RefusedEvent(tenant, 0),
+        Key::RecordSources(tenant),
+        Key::SessionsElsewhere(tenant),
+        Key::KeySeat(tenant, UnixMillis(0), KeyId([0; 8])),
+        Key::Heartbeat,
+        Key::Outage(UnixMillis(0)),
+        Key::RegionCalls(tenant, Day(0)),
     ]
 }
 

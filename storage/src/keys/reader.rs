@@ -184,13 +184,40 @@ impl Reader<'_> {
             kind::NAME_ERASURE => self.of_session(Key::NameErasure)?,
             kind::TARGET => Key::Target(GroupId::from_raw(u32::from_be_bytes(self.take()?))?),
             kind::TOKEN_USES => Key::TokenUses(self.take()?),
+            kind => return self.billing_key(kind),
+        })
+    }
+
+    fn billing_key(&mut self, kind: u8) -> Option<Key> {
+        Some(match kind {
             kind::PERIODS_SINCE => Key::PeriodsSince,
             kind::MONTH_DETAILS => Key::MonthDetails(self.tenant()?, self.month()?),
             kind::INVOICE => Key::Invoice(self.tenant()?, self.month()?),
             kind::GRANTED_RIGHTS => Key::GrantedRights(self.tenant()?),
             kind::ACTIVATION_RIGHTS => Key::ActivationRights(self.tenant()?),
+            kind::CLUSTER_HISTORY => Key::ClusterHistory,
+            kind::TENANT_HISTORY => Key::TenantHistory(self.tenant()?),
+            kind::OUTBOX => Key::Outbox(self.tenant()?),
+            kind::OUTBOX_EVENT => Key::OutboxEvent(self.tenant()?, self.number()?),
+            kind::REFUSED_EVENT => Key::RefusedEvent(self.tenant()?, self.number()?),
+            kind::RECORD_SOURCES => Key::RecordSources(self.tenant()?),
+            kind::SESSIONS_ELSEWHERE => Key::SessionsElsewhere(self.tenant()?),
+            kind::KEY_SEAT => Key::KeySeat(
+                self.tenant()?,
+                UnixMillis(self.number()?),
+                KeyId(self.take()?),
+            ),
+            kind::HEARTBEAT => Key::Heartbeat,
+            kind::OUTAGE => Key::Outage(UnixMillis(self.number()?)),
+            kind::REGION_CALLS => {
+                Key::RegionCalls(self.tenant()?, Day(u32::from_be_bytes(self.take()?)))
+            }
             _ => return None,
         })
+    }
+
+    fn number(&mut self) -> Option<u64> {
+        self.take().map(u64::from_be_bytes)
     }
 
     fn region(&mut self) -> Option<RegionId> {

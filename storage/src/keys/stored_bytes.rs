@@ -243,6 +243,36 @@ fn the_bytes_of_the_keys_of_invoices_and_rights_stay() {
     ]);
 }
 
+#[test]
+fn the_bytes_of_the_keys_of_outboxes_and_outages_stay() {
+    let tenant = TenantId(0x0102_0304);
+    assert_encoded_as(&[
+        (Key::ClusterHistory, "3a".to_owned()),
+        (Key::TenantHistory(tenant), "3b01020304".to_owned()),
+        (Key::Outbox(tenant), "3c01020304".to_owned()),
+        (
+            Key::OutboxEvent(tenant, 7),
+            "3d010203040000000000000007".to_owned(),
+        ),
+        (
+            Key::RefusedEvent(tenant, 7),
+            "3e010203040000000000000007".to_owned(),
+        ),
+        (Key::RecordSources(tenant), "3f01020304".to_owned()),
+        (Key::SessionsElsewhere(tenant), "4001020304".to_owned()),
+        (
+            Key::KeySeat(tenant, UnixMillis(7), KeyId([9; 8])),
+            "410102030400000000000000070909090909090909".to_owned(),
+        ),
+        (Key::Heartbeat, "42".to_owned()),
+        (Key::Outage(UnixMillis(7)), "430000000000000007".to_owned()),
+        (
+            Key::RegionCalls(tenant, Day(7)),
+            "440102030400000007".to_owned(),
+        ),
+    ]);
+}
+
 fn assert_encoded_as(golden: &[(Key, String)]) {
     for (key, expected) in golden {
         let hex: String = encode(key)

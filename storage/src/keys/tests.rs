@@ -172,11 +172,32 @@ fn any_counter_key() -> impl Strategy<Value = Key> {
         session_key().prop_map(|key| Key::NameErasure(key.tenant, key.session)),
         any::<u32>().prop_map(|raw| Key::Target(GroupId::from_raw(raw).unwrap_or(GroupId::Meta))),
         any::<[u8; 32]>().prop_map(Key::TokenUses),
+    ]
+}
+
+fn any_billing_key() -> impl Strategy<Value = Key> {
+    let tenant = || any::<u32>().prop_map(TenantId);
+    prop_oneof![
         Just(Key::PeriodsSince),
         (tenant(), any::<u16>()).prop_map(|(tenant, at)| Key::MonthDetails(tenant, Month(at))),
         (tenant(), any::<u16>()).prop_map(|(tenant, at)| Key::Invoice(tenant, Month(at))),
         tenant().prop_map(Key::GrantedRights),
         tenant().prop_map(Key::ActivationRights),
+        Just(Key::ClusterHistory),
+        tenant().prop_map(Key::TenantHistory),
+        tenant().prop_map(Key::Outbox),
+        (tenant(), any::<u64>()).prop_map(|(tenant, number)| Key::OutboxEvent(tenant, number)),
+        (tenant(), any::<u64>()).prop_map(|(tenant, number)| Key::RefusedEvent(tenant, number)),
+        tenant().prop_map(Key::RecordSources),
+        tenant().prop_map(Key::SessionsElsewhere),
+        (tenant(), any::<u64>(), any::<[u8; 8]>()).prop_map(|(tenant, end, key)| Key::KeySeat(
+            tenant,
+            UnixMillis(end),
+            KeyId(key)
+        )),
+        Just(Key::Heartbeat),
+        any::<u64>().prop_map(|end| Key::Outage(UnixMillis(end))),
+        (tenant(), any::<u32>()).prop_map(|(tenant, day)| Key::RegionCalls(tenant, Day(day))),
     ]
 }
 
@@ -213,6 +234,7 @@ fn any_key() -> impl Strategy<Value = Key> {
         any_tenant_key(),
         any_replication_key(),
         any_counter_key(),
+        any_billing_key(),
     ]
 }
 

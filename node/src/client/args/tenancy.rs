@@ -372,6 +372,20 @@ pub(crate) enum UsageCommand {
         #[arg(long)]
         id: Option<String>,
     },
+    /// List the events of a tenant that the usage sink has refused for good, or resend or discard them.
+    Refused {
+        /// Name of the tenant.
+        tenant: String,
+        /// Send them again, after the sink was mended.
+        #[arg(long, conflicts_with = "discard")]
+        resend: bool,
+        /// Never send them. Records stay in the ledger, and invoices can still be asked for.
+        #[arg(long)]
+        discard: bool,
+        /// The output format.
+        #[arg(short, long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
     /// Print the ledger of the API key's tenant: the records behind its invoices.
     Export {
         /// The form of the export. Only `jsonl` can be verified.

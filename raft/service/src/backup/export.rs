@@ -21,6 +21,7 @@ use model::tenant::{ApiKey, Plans};
 use model::time::UnixMillis;
 use tokio::time::{Instant, sleep_until};
 
+use super::ledgers::LedgerReader;
 use super::{Backups, STEP_TIMEOUT};
 use crate::Service;
 use crate::content::ContentError;
@@ -59,6 +60,7 @@ enum Next {
     Sessions(SessionKey),
     /// The position in [`ExportRequest::only`] with which to continue.
     Selected(usize),
+    Ledgers(Box<LedgerReader>),
     Over,
 }
 
@@ -77,7 +79,7 @@ impl Service {
     /// # Errors
     /// If this node has no replica of the group, or cannot bring it up to date.
     pub async fn export(&self, group: GroupId, request: ExportRequest) -> Result<Export, Failure> {
-        let export = self.parts.backups.export(group).await;
+        let export = self.parts.backups.export(group, &request).await;
         let (view, mut next) = export.map_err(|error| error.into_failure(false))?;
         if request.only.is_some() && matches!(next, Next::Sessions(_)) {
             next = Next::Selected(0);
@@ -94,7 +96,7 @@ impl Service {
 }
 
 impl Export {
-    /// The next piece. `None` at the end.
+    /// The next piece. `None` at the end, and after an error.
     ///
     /// # Errors
     /// If the state cannot be read.
@@ -103,7 +105,7 @@ impl Export {
             sleep_until(until).await;
         }
         let begun = Instant::now();
-        let piece = match self.next {
+        let piece = match std::mem::replace(&mut self.next, Next::Over) {
             Next::Over => return Ok(None),
             // `pspd` before version 0.3.0 never sets `since`, and cannot read the keys of names.
             Next::Tenants(after) => {
@@ -119,6 +121,24 @@ impl Export {
             Next::Selected(from) => {
                 let (reader, all) = (self.reader(), self.request.only.clone());
                 let read = move || reader.only(&all.unwrap_or_default(), from);
+                let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
+                read.and_then(|piece| Ok(piece?))
+            }
+            Next::Ledgers(mut reader) => {
+                let read = move || {
+                    let mut bytes = Vec::new();
+                    let has_more = reader.read(&mut bytes, PIECE_BYTES)?;
+                    let next = if has_more {
+                        Next::Ledgers(reader)
+                    } else {
+                        Next::Over
+                    };
+                    Ok::<_, StateError>(Piece {
+                        bytes,
+                        next,
+                        sessions: 0,
+                    })
+                };
                 let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
                 read.and_then(|piece| Ok(piece?))
             }
@@ -145,7 +165,11 @@ impl Export {
 }
 
 impl Backups {
-    async fn export(&self, group: GroupId) -> Result<(View, Next), TryError> {
+    async fn export(
+        &self,
+        group: GroupId,
+        request: &ExportRequest,
+    ) -> Result<(View, Next), TryError> {
         if group == GroupId::Meta {
             let meta = self.node.meta()?;
             meta.barrier(STEP_TIMEOUT).await?;
@@ -158,6 +182,11 @@ impl Backups {
         let local = local.ok_or(TryError::NotReady(NotReadyReason::Unreachable))?;
         local.barrier(STEP_TIMEOUT).await?;
         let view = View::of(&local)?;
+        if let Some(known) = &request.ledgers {
+            let reader = self.ledger_reader(&local, known).await?;
+            return Ok((view, Next::Ledgers(Box::new(reader))));
+        }
+        Box::pin(self.book(group, &view)).await?;
         Ok((view, Next::Sessions(SessionKey::FIRST)))
     }
 

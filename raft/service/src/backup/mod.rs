@@ -1,14 +1,15 @@
-//! Restores backups. `export.rs` has the other direction.
+//! Restores backups. `export.rs` has the other direction, and `ledgers.rs` both for ledgers.
 //!
 //! Content is restored as it was sealed. Keys arrive wrapped by the master key (`wrap.rs`). A session is proposed like
 //! any other write. If the cluster knows anything of the session, nothing happens, and an erased session stays erased.
 //! The names of restored sessions are then bound again.
 
 mod export;
+mod ledgers;
 
 pub use export::Export;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ use crate::Service;
 use crate::content::{ContentError, open_summary};
 use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
+use crate::ledgers::Ledgers;
 use crate::links::group_in_region;
 use crate::local_node::LocalNode;
 use crate::names::Names;
@@ -75,6 +77,7 @@ pub(crate) struct Backups {
     node: Arc<LocalNode>,
     regions: Arc<Regions>,
     proposer: Arc<Proposer>,
+    ledgers: Arc<Ledgers>,
     names: Arc<Names>,
     api_keys: Arc<ApiKeys>,
 }
@@ -85,6 +88,7 @@ impl Backups {
             node: Arc::clone(&core.node),
             regions: Arc::clone(&core.regions),
             proposer: Arc::clone(&core.proposer),
+            ledgers: Arc::clone(&core.ledgers),
             names: Arc::clone(names),
             api_keys: Arc::clone(api_keys),
         }
@@ -92,6 +96,7 @@ impl Backups {
 
     async fn restore(&self, frames: Vec<Frame>) -> Result<u64, TryError> {
         let (mut pieces, mut sessions, mut named) = (Vec::new(), Vec::new(), Vec::new());
+        let mut ledgers: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for frame in frames {
             match frame {
                 Frame::Chunk(tenant, session, chunk, data) => {
@@ -120,6 +125,13 @@ impl Backups {
                 Frame::Tenant(tenant) if tenant.id != TenantId::OPERATOR => {
                     self.restore_meta(TenantCommand::Restore(tenant)).await?;
                 }
+                Frame::TenantBeforeLedger(tenant, start) if tenant.id != TenantId::OPERATOR => {
+                    self.restore_meta(TenantCommand::RestoreBeforeLedger(tenant, start))
+                        .await?;
+                }
+                Frame::RestoreLedger(tenant, part, origin) => {
+                    ledgers.entry(tenant).or_default().push((part, origin));
+                }
                 Frame::ApiKey(hash, key) => {
                     // Older formats do not have `KeyCommand::Restore`.
                     let counts_apart =
@@ -138,6 +150,7 @@ impl Backups {
                 }
             }
         }
+        Box::pin(self.restore_ledgers(ledgers)).await?;
         self.check_tenants_exist(&sessions).await?;
         // A body comes after the chunks that it refers to.
         self.restore_commands(pieces).await?;

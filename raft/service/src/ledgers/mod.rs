@@ -1,11 +1,12 @@
 //! Books activations in tenants' ledgers, and makes invoices of them.
 //!
 //! Before a ledger is read, everything unbooked that the shards have of its tenant is brought there. So the answer
-//! shows all usage that was acknowledged before. The first request for a closed invoice, or for a later one, stores it.
+//! shows all usage that was acknowledged before. A closed invoice is stored when it or a later one is first made.
 
 pub(crate) mod queries;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +15,12 @@ use model::calendar::Month;
 use model::format::Format;
 use model::id::{GroupId, TenantId};
 use model::limits::{INVOICE_CLOSE_DELAY, MAX_BOOKED_ACTIVATIONS};
-use model::shard::{Activation, BillingStep, Command, InvoiceSource, MonthTotal};
-use model::tenant::invoice::{Invoice, Terms};
+use model::meta::history;
+use model::placement;
+use model::shard::{
+    Activation, BillingStep, Command, InvoiceSource, MissedCalls, MonthTotal, Outage,
+};
+use model::tenant::invoice::{Invoice, KeysByPlan, MonthUsage, Terms};
 use tokio::time::Instant;
 
 use crate::deadline::time_left;
@@ -24,7 +29,9 @@ use crate::local_node::LocalNode;
 use crate::proposer::Proposer;
 use crate::regions::Regions;
 use crate::router::Router;
-use queries::{InvoiceQuery, MonthQuery, UnbookedQuery};
+use queries::{
+    InvoiceQuery, KeySeatsQuery, MissedCallsQuery, MonthQuery, OutagesQuery, UnbookedQuery,
+};
 
 /// How long one delivery of activations is tried.
 pub(crate) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -95,7 +102,16 @@ impl Ledgers {
         };
         let Some(first_stored) = terms.first_stored_month() else {
             let total = self.month(tenant, month, deadline).await?;
-            return Ok(terms.invoice(&total.usage(month)));
+            return self.compute(&terms, &total.usage(month), deadline).await;
+        };
+        // An invoice that is stored before its records are restored would lack them for good.
+        let is_whole = !self
+            .node
+            .read_meta(|view| history::awaits_ledger(view, tenant))?;
+        let first_stored = if is_whole {
+            first_stored
+        } else {
+            Month(u16::MAX)
         };
         let ledger = self.book_all(tenant, deadline).await?;
         let query = InvoiceQuery {
@@ -104,13 +120,20 @@ impl Ledgers {
             first_stored,
         };
         loop {
-            let used = match self.router.query(ledger, query, deadline).await? {
+            let mut used = match self.router.query(ledger, query, deadline).await? {
                 InvoiceSource::Stored(invoice) => return Ok(Some(*invoice)),
-                InvoiceSource::Computed(used) => return Ok(terms.invoice(&used)),
+                InvoiceSource::Computed(used) if used.closed && !is_whole => {
+                    return Err(TryError::NotReady(NotReadyReason::Stale));
+                }
+                InvoiceSource::Computed(used) => {
+                    return self.compute(&terms, &used, deadline).await;
+                }
                 InvoiceSource::Unstored(used) => used,
             };
             let terms = self.terms_of_closed_months(tenant, deadline).await?;
-            let Some(invoice) = terms.invoice(&used) else {
+            let missed = self.missed_calls(tenant, used.month, deadline).await?;
+            used.calls.total = used.calls.total.saturating_add(missed.total);
+            let Some(invoice) = self.compute(&terms, &used, deadline).await? else {
                 return Ok(None);
             };
             let store = Command::Billing(BillingStep::StoreInvoice(tenant, Box::new(invoice)));
@@ -118,6 +141,63 @@ impl Ledgers {
                 .propose_accepted(ledger, store, deadline)
                 .await?;
         }
+    }
+
+    /// Computes an invoice. The directory is asked only if a plan of the month charges for API keys.
+    async fn compute(
+        &self,
+        terms: &Terms,
+        used: &MonthUsage,
+        deadline: Instant,
+    ) -> Result<Option<Invoice>, TryError> {
+        let (tenant, times) = (terms.tenant.id, terms.times_with_key_fee(used.month));
+        let mut keys = KeysByPlan::new();
+        if !times.is_empty() {
+            let directory = placement::directory_group(self.regions.ledger_region_of(tenant)?);
+            keys = self
+                .router
+                .query(directory, KeySeatsQuery { tenant, times }, deadline)
+                .await?;
+        }
+        Ok(terms.invoice(used, &keys))
+    }
+
+    /// See [`model::tenant::service::Tenancy::missed_calls`].
+    pub(crate) async fn missed_calls(
+        &self,
+        tenant: TenantId,
+        month: Month,
+        deadline: Instant,
+    ) -> Result<MissedCalls, TryError> {
+        if !self.node.writes_format(Format::LEDGER_EVENTS)? {
+            return Ok(MissedCalls::default());
+        }
+        let (ledger, shards) = self.ledger_and_shards(tenant)?;
+        let mut regions: Vec<_> = shards.into_iter().filter_map(GroupId::region).collect();
+        regions.dedup();
+        let of_regions = regions.into_iter().map(|region| async move {
+            let directory = placement::directory_group(region);
+            let times = self
+                .router
+                .query(directory, OutagesQuery(month), deadline)
+                .await?;
+            let outage = move |time: Range<_>| Outage {
+                region,
+                from: time.start,
+                to: time.end,
+            };
+            Ok::<_, TryError>(times.into_iter().map(outage).collect::<Vec<_>>())
+        });
+        let outages = try_join_all(of_regions).await?.concat();
+        if outages.is_empty() {
+            return Ok(MissedCalls::default());
+        }
+        let query = MissedCallsQuery {
+            tenant,
+            month,
+            outages,
+        };
+        self.router.query(ledger, query, deadline).await
     }
 
     /// A tenant's terms, with every change of the months that are closed.

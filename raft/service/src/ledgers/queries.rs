@@ -1,5 +1,7 @@
-//! Queries for invoices and spending caps.
+//! Queries for invoices, spending caps and the SLA.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bincode::{Decode, Encode};
@@ -7,13 +9,16 @@ use model::calendar::Month;
 use model::id::TenantId;
 use model::limits::{INVOICE_CLOSE_DELAY, MAX_BOOKED_ACTIVATIONS};
 use model::shard::{
-    self, Activation, ActivationRights, GrantedRights, InvoiceSource, MonthTotal, ShardHead,
+    self, Activation, ActivationRights, GrantedRights, Heartbeat, InvoiceSource, MissedCalls,
+    MonthTotal, Outage, ShardHead,
 };
+use model::tenant::invoice::KeysByPlan;
+use model::time::UnixMillis;
 use tokio::time::Instant;
 
-use crate::error::{TryError, from_tick_error};
+use crate::error::{NotReadyReason, TryError, from_tick_error};
 use crate::local_node::LocalNode;
-use crate::router::query::{GroupQuery, Queried};
+use crate::router::query::{GroupQuery, LARGE_QUERY, Queried};
 use crate::view::View;
 use raft::log_time::TimeStatus;
 use raft::shard::ShardGroup;
@@ -98,6 +103,63 @@ impl GroupQuery for RightsQuery {
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let own = ActivationRights::load(&at.view, self.0)?;
         Ok((own, GrantedRights::load(&at.view, self.0)?))
+    }
+}
+
+/// The most API keys without a member that a tenant had at one moment of each plan's times. Since format 14.
+#[derive(Encode, Decode)]
+pub(crate) struct KeySeatsQuery {
+    pub(crate) tenant: TenantId,
+    pub(crate) times: BTreeMap<String, Vec<Range<UnixMillis>>>,
+}
+
+impl GroupQuery for KeySeatsQuery {
+    const NUMBER: u8 = 28;
+    type Answer = KeysByPlan;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let (tenant, times, view) = (self.tenant, self.times.clone(), at.view);
+        let count = move || shard::most_keys(&view, tenant, &times);
+        Ok(node.worker_threads.run(LARGE_QUERY, count).await??)
+    }
+}
+
+/// The outages of a directory's region that touch a month. Since format 14.
+#[derive(Encode, Decode)]
+pub(crate) struct OutagesQuery(pub(crate) Month);
+
+impl GroupQuery for OutagesQuery {
+    const NUMBER: u8 = 29;
+    type Answer = Vec<Range<UnixMillis>>;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        // A region that has just returned records its outage within a second.
+        if Heartbeat::load(&at.view)?.is_overdue(node.clock.now()) {
+            return Err(TryError::NotReady(NotReadyReason::Starting));
+        }
+        Ok(shard::outages(&at.view, self.0)?)
+    }
+}
+
+/// The calls that these outages cost a tenant in a month. Since format 14.
+#[derive(Clone, Encode, Decode)]
+pub(crate) struct MissedCallsQuery {
+    pub(crate) tenant: TenantId,
+    pub(crate) month: Month,
+    pub(crate) outages: Vec<Outage>,
+}
+
+impl GroupQuery for MissedCallsQuery {
+    const NUMBER: u8 = 30;
+    type Answer = MissedCalls;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let (query, view) = (self.clone(), at.view);
+        let estimate = move || MissedCalls::load(&view, query.tenant, query.month, &query.outages);
+        Ok(node.worker_threads.run(LARGE_QUERY, estimate).await??)
     }
 }
 

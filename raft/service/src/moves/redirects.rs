@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Moves, PAGE_SIZE, STEP_TIMEOUT, next_page};
-use crate::erase::{REGION_TIMEOUT, region_of};
+use crate::erase::REGION_TIMEOUT;
 use crate::error::{NotReadyReason, TryError};
 use crate::links::group_in_region;
 use crate::view::View;
@@ -185,7 +185,7 @@ impl Moves {
         };
         let mut end = Ok(());
         for group in self.regions.groups_for_session(&self.node.links()?, key)? {
-            let region = region_of(group).filter(|region| *region != self.node.region);
+            let region = group.region().filter(|region| *region != self.node.region);
             let Some(region) = region else { continue };
             if silent.contains(&region) {
                 end = Err(TryError::NotReady(NotReadyReason::Unreachable));

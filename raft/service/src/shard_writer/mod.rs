@@ -17,6 +17,7 @@ mod clean_report;
 pub(crate) mod name_check;
 pub(crate) mod propose;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,6 +44,7 @@ use crate::queue::{LockError, SessionQueues, WriteLock};
 use crate::regions::Regions;
 use crate::replication::Replication;
 use crate::retry::retry_pause;
+use crate::session_limits::SessionLimits;
 use crate::spending_caps::{Activity, SpendingCaps};
 use crate::storage_limits::StorageLimits;
 use crate::view::View;
@@ -137,6 +139,7 @@ pub(crate) struct ShardWriter {
     documents: Arc<Documents>,
     storage_limits: Arc<StorageLimits>,
     spending_caps: Arc<SpendingCaps>,
+    session_limits: Arc<SessionLimits>,
     proposer: Arc<Proposer>,
     queues: Arc<SessionQueues>,
     uploads: Arc<Uploads>,
@@ -152,6 +155,7 @@ impl ShardWriter {
             documents: Arc::clone(&core.documents),
             storage_limits: Arc::clone(&core.storage_limits),
             spending_caps: Arc::clone(&core.spending_caps),
+            session_limits: Arc::clone(&core.session_limits),
             proposer: Arc::clone(&core.proposer),
             queues: Arc::clone(&core.queues),
             uploads: Arc::default(),
@@ -266,6 +270,14 @@ impl ShardWriter {
         v1: bool,
         write_lock: WriteLock,
     ) -> Result<RoundResult, TryError> {
+        if job.request.policy.session_limit.is_some() {
+            let counted = pin!(self.session_limits.count(
+                job.request.tenant,
+                &job.request.policy,
+                job.deadline
+            ));
+            wait_released(job.permit, counted).await?;
+        }
         let change = self.new_session(job, body, v1).await?;
         self.propose_activating(job, change, write_lock, Activity::Create)
             .await

@@ -11,11 +11,14 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures::future::join_all;
+use model::calendar::Month;
 use model::format::Format;
 use model::id::{RegionId, TenantId};
+use model::meta::TenantCommand;
 use model::placement;
 use model::service::Refused;
 use model::shard::{self, Command, KeyCommand, Outcome, Rejection};
+use model::tenant::invoice::Terms;
 use model::tenant::key::{MAX_KEYS, MAX_SESSION_KEYS};
 use model::tenant::service::{NewKey, Propagation};
 use model::tenant::{ApiKey, KeyHash, KeyId};
@@ -77,10 +80,9 @@ impl ApiKeys {
         let (name, member) = (new.name.clone(), new.member.clone());
         self.sealed_names.seal_key(&mut new).await?;
         let key = new.record(self.node.clock.now());
-        let made = KeyCommand::Make { hash, key };
-        self.change_key(made, Instant::now() + CHANGE_TIMEOUT)
-            .await?;
+        self.store_key(hash, key).await?;
         let (key, spread) = self.until_known_everywhere(tenant, hash).await?;
+        self.end_rights(&key).await;
         // The names came in plain text, so they need not be opened.
         let mut key = ApiKey {
             name,
@@ -91,6 +93,55 @@ impl ApiKeys {
             .open_keys(tenant, from_mut(&mut key))
             .await;
         Ok((key, spread))
+    }
+
+    /// Stores a new key in the directories of all regions that may have it. The ledger region's keys are billed, so it
+    /// gets a key that can be a seat last: a request that fails because another region is away costs nothing.
+    async fn store_key(&self, hash: KeyHash, key: ApiKey) -> Result<(), TryError> {
+        let (tenant, can_be_seat, deadline) = (
+            key.tenant,
+            key.can_be_seat(),
+            Instant::now() + CHANGE_TIMEOUT,
+        );
+        let make = KeyCommand::Make { hash, key };
+        if !can_be_seat {
+            return self.change_key(make, deadline).await.map(drop);
+        }
+        let (make, ledger_region) = (
+            Command::ApiKey(make),
+            self.regions.ledger_region_of(tenant)?,
+        );
+        let mut others = self.regions.regions_of_keys(tenant)?;
+        others.retain(|region| *region != ledger_region);
+        let stored = others
+            .into_iter()
+            .map(|region| self.change_key_in(region, &make, deadline));
+        join_all(stored)
+            .await
+            .into_iter()
+            .collect::<Result<(), _>>()?;
+        self.change_key_in(ledger_region, &make, deadline).await
+    }
+
+    /// Ends the rights to activate sessions if a new key's fee leaves less room below the tenant's spending cap. They
+    /// end with the version of the tenant's record.
+    async fn end_rights(&self, key: &ApiKey) {
+        let tenant = key.tenant;
+        let month = Month::of(self.node.clock.now());
+        let has_less_room = |view: &View| {
+            let terms =
+                Terms::load(view, tenant)?.filter(|terms| terms.tenant.spending_cap.is_some());
+            Ok(terms.is_some_and(|terms| !terms.times_with_key_fee(month).is_empty()))
+        };
+        if key.can_be_seat() && self.node.read_meta(has_less_room) == Ok(true) {
+            let next_version = TenantCommand::ChangeAll {
+                tenant,
+                changes: Vec::new(),
+            };
+            if let Err(error) = self.tenants.change_meta(next_version).await {
+                tracing::warn!(%error, "a spending cap does not count a new API key's fee yet");
+            }
+        }
     }
 
     /// See [`model::tenant::service::Tenancy::check_session_key`]. Before format 8, all of a tenant's keys are counted
@@ -143,6 +194,7 @@ impl ApiKeys {
             }
         }
         let (mut key, spread) = self.until_known_everywhere(tenant, hash).await?;
+        self.end_rights(&key).await;
         self.sealed_names
             .open_keys(tenant, from_mut(&mut key))
             .await;

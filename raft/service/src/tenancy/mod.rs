@@ -12,7 +12,6 @@
 //! | `analytics.rs` | statistics of a tenant's sessions |
 //! | `delivery.rs` | brings activations to the ledgers |
 //! | `denials.rs` | brings revocations of keys into the logs |
-//! | `sink.rs` | the ledger records that a usage sink lacks |
 
 pub(crate) mod analytics;
 pub(crate) mod changes;
@@ -22,15 +21,12 @@ pub(crate) mod identify;
 pub(crate) mod keys;
 pub(crate) mod names;
 pub(crate) mod remote_keys;
-mod sink;
 #[cfg(test)]
 mod tests;
 pub(crate) mod usage;
 pub(crate) mod usage_queries;
 
 use std::time::Duration;
-
-pub use sink::UnsentLedger;
 
 /// How long a change of tenants or keys is tried.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);

@@ -7,14 +7,16 @@ use bincode::{Decode, Encode};
 use futures::future::{join_all, try_join_all};
 use model::calendar::{Day, Month};
 use model::format::Format;
-use model::id::TenantId;
+use model::id::{GroupId, RegionId, TenantId};
+use model::meta::history;
 use model::service::Refused;
 use model::shard::{
-    AuditEvent, AuditRecord, CallCounts, CallRequest, Command, DailyFigures, LedgerHead,
-    LedgerRecord, Outcome, Rejection, Report,
+    AuditEvent, AuditRecord, CallCounts, CallRequest, CallsByRegion, Command, LedgerHead,
+    LedgerRecord, Outcome, RecordSources, RefusedEvent, Rejection, Report,
 };
+use model::tenant::DayUsage;
 use model::tenant::analytics::SessionAnalytics;
-use model::tenant::service::{CallGrant, DayUsage, HeldCalls};
+use model::tenant::service::{CallGrant, HeldCalls};
 use tokio::time::Instant;
 
 use super::CHANGE_TIMEOUT;
@@ -22,6 +24,7 @@ use super::analytics::AnalyticsQuery;
 use super::identify::Authenticator;
 use super::usage_queries::{
     AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, RecordsQuery,
+    RefusedQuery, RegionCallsQuery, SourcesQuery,
 };
 use crate::activations::Activations;
 use crate::core_parts::Core;
@@ -30,9 +33,8 @@ use crate::homes::Homes;
 use crate::ledgers::Ledgers;
 use crate::local_node::LocalNode;
 use crate::proposer::Proposer;
-use crate::regions::Regions;
 use crate::router::Router;
-use crate::router::query::NodeRequest;
+use crate::router::query::{GroupQuery, NodeRequest};
 use crate::spending_caps::SpendingCaps;
 
 /// Most records in one answer.
@@ -42,7 +44,6 @@ const MAX_RECORDS: usize = 1000;
 pub(crate) struct Usage {
     pub(super) node: Arc<LocalNode>,
     pub(super) router: Arc<Router>,
-    pub(super) regions: Arc<Regions>,
     pub(super) homes: Arc<Homes>,
     pub(super) activations: Arc<Activations>,
     pub(super) proposer: Arc<Proposer>,
@@ -58,7 +59,6 @@ impl Usage {
         Self {
             node: Arc::clone(&core.node),
             router: Arc::clone(&core.router),
-            regions: Arc::clone(&core.regions),
             homes: Arc::clone(&core.homes),
             activations: Arc::clone(&core.activations),
             proposer: Arc::clone(&core.proposer),
@@ -97,15 +97,80 @@ impl Usage {
         tenant: TenantId,
         from: Day,
         to: Day,
-    ) -> Result<Vec<DayUsage>, TryError> {
+    ) -> Result<BTreeMap<RegionId, Vec<DayUsage>>, TryError> {
+        let regions = self
+            .ask_shards(tenant, || DaysQuery { tenant, from, to })
+            .await?;
+        let rows = |days: Vec<_>| {
+            days.into_iter()
+                .map(|(day, figures)| DayUsage { day, figures })
+                .collect()
+        };
+        let sum = |(region, shards): (_, Vec<_>)| {
+            let shards: Vec<Vec<DayUsage>> = shards.into_iter().map(rows).collect();
+            (region, DayUsage::sum(&shards, from))
+        };
+        Ok(regions.into_iter().map(sum).collect())
+    }
+
+    /// The answers of all shards that may have sessions of a tenant, by region.
+    async fn ask_shards<Q: GroupQuery<Part = LocalNode>>(
+        &self,
+        tenant: TenantId,
+        query: impl Fn() -> Q + Send + Sync,
+    ) -> Result<BTreeMap<RegionId, Vec<Q::Answer>>, TryError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let (_, shards) = self.ledgers.ledger_and_shards(tenant)?;
-        let queries = shards.into_iter().map(|shard| {
-            self.router
-                .query(shard, DaysQuery { tenant, from, to }, deadline)
-        });
-        let of_shards = try_join_all(queries).await?;
-        Ok(sum_of_shards(&of_shards, from))
+        let mut queries = Vec::new();
+        for shard in &shards {
+            queries.push(self.router.query(*shard, query(), deadline));
+        }
+        let answers = try_join_all(queries).await?;
+        let mut regions: BTreeMap<RegionId, Vec<Q::Answer>> = BTreeMap::new();
+        for (region, answer) in shards.into_iter().filter_map(GroupId::region).zip(answers) {
+            regions.entry(region).or_default().push(answer);
+        }
+        Ok(regions)
+    }
+
+    /// Queries a tenant's ledger for something of format 14. Before that format, the answer is empty.
+    async fn ask_ledger<Q>(&self, tenant: TenantId, query: Q) -> Result<Q::Answer, TryError>
+    where
+        Q: GroupQuery<Part = LocalNode, Answer: Default>,
+    {
+        if !self.node.writes_format(Format::LEDGER_EVENTS)? {
+            return Ok(Q::Answer::default());
+        }
+        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
+        self.router
+            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
+            .await
+    }
+
+    /// See [`model::tenant::service::Tenancy::calls_by_region`].
+    pub(crate) async fn calls_by_region(
+        &self,
+        tenant: TenantId,
+        from: Day,
+        to: Day,
+    ) -> Result<CallsByRegion, TryError> {
+        self.ask_ledger(tenant, RegionCallsQuery(CallsQuery { tenant, from, to }))
+            .await
+    }
+
+    /// See [`model::tenant::service::Tenancy::record_sources`].
+    pub(crate) async fn record_sources(&self, tenant: TenantId) -> Result<RecordSources, TryError> {
+        let current = self.node.read_meta(history::event_source)?;
+        self.ask_ledger(tenant, SourcesQuery { tenant, current })
+            .await
+    }
+
+    /// See [`model::tenant::service::Tenancy::refused_events`].
+    pub(crate) async fn refused_events(
+        &self,
+        tenant: TenantId,
+    ) -> Result<Vec<RefusedEvent>, TryError> {
+        self.ask_ledger(tenant, RefusedQuery(tenant)).await
     }
 
     pub(crate) async fn correct(
@@ -186,6 +251,7 @@ impl Usage {
     }
 
     pub(crate) async fn report(&self, report: Report) -> Result<(), TryError> {
+        let report = report.in_region(self.node.region);
         let (ledger, _) = self.ledgers.ledger_and_shards(report.tenant)?;
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         self.proposer
@@ -220,17 +286,20 @@ impl Usage {
             .await
     }
 
-    pub(crate) async fn analytics(&self, tenant: TenantId) -> Result<SessionAnalytics, TryError> {
-        let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let (_, shards) = self.ledgers.ledger_and_shards(tenant)?;
-        let queries = shards
-            .into_iter()
-            .map(|shard| self.router.query(shard, AnalyticsQuery(tenant), deadline));
-        let mut whole = SessionAnalytics::default();
-        for part in try_join_all(queries).await? {
-            whole = whole.merge(&part);
-        }
-        Ok(whole)
+    pub(crate) async fn analytics(
+        &self,
+        tenant: TenantId,
+    ) -> Result<BTreeMap<RegionId, SessionAnalytics>, TryError> {
+        let regions = self.ask_shards(tenant, || AnalyticsQuery(tenant)).await?;
+        let sum = |(region, shards): (_, Vec<SessionAnalytics>)| {
+            (
+                region,
+                shards
+                    .iter()
+                    .fold(SessionAnalytics::default(), SessionAnalytics::merge),
+            )
+        };
+        Ok(regions.into_iter().map(sum).collect())
     }
 
     /// See [`model::tenant::service::Tenancy::grant_calls`]. `limit` is the tenant's limit of calls in a day.
@@ -265,32 +334,6 @@ impl Usage {
         }
         Ok(allowed)
     }
-}
-
-/// Adds up the days of all shards. On a day without changes, a shard has the sessions and bytes of the day before.
-fn sum_of_shards(of_shards: &[Vec<(Day, DailyFigures)>], from: Day) -> Vec<DayUsage> {
-    // The first day is always included, because it shows what the tenant had.
-    let mut days = BTreeMap::from([(from, DailyFigures::default())]);
-    for (day, _) in of_shards.iter().flatten().filter(|(day, _)| *day >= from) {
-        days.entry(*day).or_default();
-    }
-    for (day, sum) in &mut days {
-        for shard in of_shards {
-            let last = shard.iter().rev().find(|(at, _)| at <= day);
-            let Some((at, figures)) = last else { continue };
-            let figures = match at == day {
-                true => *figures,
-                false => DailyFigures {
-                    live: figures.live,
-                    bytes: figures.bytes,
-                    ..DailyFigures::default()
-                },
-            };
-            *sum = sum.merge(figures);
-        }
-    }
-    let usage = |(day, figures)| DayUsage { day, figures };
-    days.into_iter().map(usage).collect()
 }
 
 /// Gives up the node's unused calls of a tenant for this day. Answers the number of calls.

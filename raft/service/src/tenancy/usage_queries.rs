@@ -3,7 +3,10 @@
 use bincode::{Decode, Encode};
 use model::calendar::{Day, Month};
 use model::id::TenantId;
-use model::shard::{self, AuditRecord, CallCounts, DailyFigures, LedgerHead, LedgerRecord};
+use model::shard::{
+    self, AuditRecord, CallCounts, CallsByRegion, DailyFigures, LedgerHead, LedgerRecord,
+    RecordSources,
+};
 use model::tenant::service::minutes_of;
 
 use crate::error::TryError;
@@ -130,5 +133,52 @@ impl GroupQuery for AuditRemovedQuery {
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(shard::removed_audit_records(&at.view, self.0)?)
+    }
+}
+
+/// A tenant's calls by region, from the first day to the last. Since format 14.
+#[derive(Encode, Decode)]
+pub(crate) struct RegionCallsQuery(pub(crate) CallsQuery);
+
+impl GroupQuery for RegionCallsQuery {
+    const NUMBER: u8 = 31;
+    type Answer = CallsByRegion;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let CallsQuery { tenant, from, to } = self.0;
+        Ok(shard::calls_by_region(&at.view, tenant, from, to)?)
+    }
+}
+
+/// The clusters that booked the records of a ledger. Since format 14.
+#[derive(Encode, Decode)]
+pub(crate) struct SourcesQuery {
+    pub(crate) tenant: TenantId,
+    /// This cluster's id, if its events name it.
+    pub(crate) current: Option<[u8; 16]>,
+}
+
+impl GroupQuery for SourcesQuery {
+    const NUMBER: u8 = 32;
+    type Answer = RecordSources;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        Ok(RecordSources::load(&at.view, self.tenant, self.current)?)
+    }
+}
+
+/// A tenant's events that the usage sink has refused for good. Since format 14.
+#[derive(Encode, Decode)]
+pub(crate) struct RefusedQuery(pub(crate) TenantId);
+
+impl GroupQuery for RefusedQuery {
+    const NUMBER: u8 = 33;
+    type Answer = Vec<shard::RefusedEvent>;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        Ok(shard::refused_events(&at.view, self.0)?)
     }
 }

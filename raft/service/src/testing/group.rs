@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use model::id::{GroupId, NodeId};
+use model::id::{GroupId, NodeId, TenantId};
 use model::shard::{self, Command, Event, Outcome, ShardEntry, ShardHead};
 use model::state::{Key, StateRead};
 use model::testing::MemoryState;
@@ -201,7 +201,7 @@ impl FakeGroup {
     /// Applies what is not applied yet. Returns the outcomes of each replica's last entry.
     fn catch_up(&self) -> Vec<(NodeId, Vec<Outcome>)> {
         let mut outcomes = Vec::new();
-        let mut told: Vec<(Weak<Service>, Vec<Event>)> = Vec::new();
+        let mut told: Vec<(Weak<Service>, Vec<Event>, Vec<TenantId>)> = Vec::new();
         let mut guard = self.state.lock();
         let state = &mut *guard;
         for (node, replica) in &mut state.replicas {
@@ -211,7 +211,8 @@ impl FakeGroup {
                 let applied = shard::apply(Arc::make_mut(&mut replica.state), entry)
                     .expect("a state in memory can be read");
                 replica.applied += 1;
-                told.push((Weak::clone(&replica.sink), applied.events));
+                let tenants = applied.active_tenants.into_iter().collect();
+                told.push((Weak::clone(&replica.sink), applied.events, tenants));
                 outcomes.retain(|(other, _)| other != node);
                 outcomes.push((*node, applied.outcomes));
                 let index = u64::try_from(replica.applied).expect("logs of tests are short");
@@ -219,9 +220,10 @@ impl FakeGroup {
             }
         }
         // Sent under the lock, as the real `apply` does, so that events are in the order of the log.
-        for (sink, events) in told {
+        for (sink, events, tenants) in told {
             if let Some(sink) = sink.upgrade() {
                 sink.committed(self.id, events);
+                sink.ledgers_changed(self.id, &tenants);
             }
         }
         drop(guard);

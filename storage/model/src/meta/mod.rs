@@ -9,6 +9,7 @@ mod admission;
 mod command;
 mod drain;
 mod dry_run;
+pub mod history;
 mod region_state;
 mod removal;
 mod target;
@@ -211,7 +212,10 @@ pub fn apply(
         }
         outcomes.push(outcome.unwrap_or_else(|reason| MetaOutcome::Refused(reason.to_owned())));
     }
-    tenants::begin_periods(state, &meta)?;
+    let is_founding = entry
+        .commands
+        .contains(&MetaCommand::Tenants(TenantCommand::NewCluster));
+    history::begin(state, &meta, is_founding)?;
     // Targets change often, and each node saves the cluster map whenever this value changes.
     let sets_targets = |command: &MetaCommand| matches!(command, MetaCommand::SetTargets(_));
     if entry.commands.is_empty() || !entry.commands.iter().all(sets_targets) {

@@ -14,7 +14,7 @@ use crate::codec;
 use crate::format::Format;
 use crate::id::{SessionId, TenantId};
 use crate::limits::KEY_RETENTION;
-use crate::shard::{Outcome, Rejection};
+use crate::shard::{Outcome, Rejection, key_seats};
 use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
 use crate::tenant::key::{MAX_ALL_KEYS, MAX_KEYS, MAX_REPLACEMENTS, MAX_SESSION_KEYS};
 use crate::tenant::{ApiKey, KeyHash, KeyId};
@@ -187,6 +187,9 @@ pub(super) fn apply(
         }
         KeyCommand::RemoveAll { tenant } => {
             for (id, hash) in ApiKey::hashes_of(state, *tenant, MAX_KEYS)? {
+                if let Some(key) = ApiKey::load(state, hash)? {
+                    key_seats::end(state, &key, now)?;
+                }
                 state.delete(Key::ApiKey(hash));
                 state.delete(Key::ApiKeyHash(*tenant, id));
             }
@@ -287,6 +290,7 @@ fn replace(
     record.expires = Some(record.expires.map_or(until, |end| end.min(until)));
     record.replaced_by = Some(id);
     put(state, old_hash, &record, record.expires);
+    key_seats::rotated(state, &record, now)?;
     Ok(made)
 }
 
@@ -333,6 +337,7 @@ pub(super) fn remove_expired(
     };
     let end = key.revoked.into_iter().chain(key.expires).min();
     if end.is_some_and(|end| end.plus(KEY_RETENTION) <= now) {
+        key_seats::end(state, &key, now)?;
         state.delete(Key::ApiKey(hash));
         state.delete(Key::ApiKeyHash(key.tenant, key.id));
         if let Some(mut counts) = KeyCounts::stored(state, key.tenant)? {

@@ -1,16 +1,19 @@
-//! The commands for invoices and spending caps. Since format 13.
+//! The commands for invoices, limits and the usage sink. Since format 13.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::{Decode, Encode};
 
-use super::{Activation, Outcome, RightsStep, invoices};
+use super::{
+    Activation, ElsewhereStep, HeartbeatStep, LedgerRestore, OutboxStep, Outcome, RightsStep,
+    invoices,
+};
 use crate::id::TenantId;
 use crate::state::{StateError, StateWrite};
 use crate::tenant::invoice::Invoice;
 use crate::time::UnixMillis;
 
-/// A change of a ledger, or of a shard's rights to activate sessions.
+/// A change of a ledger, or of what shards and directories keep for limits and for the SLA.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum BillingStep {
     /// Adds activations to their tenants' ledgers, once each, by the name of the plan that prices them.
@@ -19,6 +22,14 @@ pub enum BillingStep {
     StoreInvoice(TenantId, Box<Invoice>),
     /// Changes the rights of a tenant with a spending cap.
     Rights(TenantId, RightsStep),
+    /// Changes a tenant's events for the usage sink. Since format 14.
+    Outbox(TenantId, OutboxStep),
+    /// Restores a part of a ledger. Since format 14.
+    RestoreLedger(TenantId, Box<LedgerRestore>),
+    /// Changes the count of a tenant's sessions in other shards. Since format 14.
+    SessionsElsewhere(TenantId, ElsewhereStep),
+    /// Records in a directory that its region works. Since format 14.
+    Heartbeat(HeartbeatStep),
 }
 
 impl BillingStep {
@@ -27,7 +38,22 @@ impl BillingStep {
         match self {
             Self::Book(by_plan) => by_plan.values().flatten().count().saturating_mul(64),
             Self::StoreInvoice(_, invoice) => crate::codec::encode(invoice).len(),
-            Self::Rights(..) => 0,
+            Self::Outbox(_, step) => crate::codec::encode(step).len(),
+            Self::RestoreLedger(_, restore) => crate::codec::encode(restore).len(),
+            Self::Rights(..) | Self::SessionsElsewhere(..) | Self::Heartbeat(_) => 0,
+        }
+    }
+
+    /// Adds the tenants that may have new events for the usage sink after this step.
+    pub(super) fn add_active_tenants(&self, tenants: &mut BTreeSet<TenantId>) {
+        match self {
+            Self::Book(by_plan) => tenants.extend(by_plan.values().flatten().map(|row| row.tenant)),
+            Self::Outbox(_, OutboxStep::Sent(_))
+            | Self::StoreInvoice(..)
+            | Self::Rights(..)
+            | Self::SessionsElsewhere(..)
+            | Self::Heartbeat(_) => {}
+            Self::Outbox(tenant, _) | Self::RestoreLedger(tenant, _) => tenants.extend([tenant]),
         }
     }
 
@@ -40,6 +66,10 @@ impl BillingStep {
             Self::Book(by_plan) => invoices::book(state, by_plan, now),
             Self::StoreInvoice(tenant, invoice) => invoices::store(state, *tenant, invoice, now),
             Self::Rights(tenant, step) => step.apply(state, *tenant),
+            Self::Outbox(tenant, step) => step.apply(state, *tenant, now),
+            Self::RestoreLedger(tenant, restore) => restore.apply(state, *tenant, now),
+            Self::SessionsElsewhere(tenant, step) => step.apply(state, *tenant, now),
+            Self::Heartbeat(step) => step.apply(state, now),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::calendar::Day;
 use crate::codec;
 use crate::id::TenantId;
 use crate::shard::Outcome;
-use crate::state::{self, Key, StateError, StateWrite};
+use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::service::CallGrant;
 use crate::time::UnixMillis;
 
@@ -36,6 +36,16 @@ pub struct GrantedCalls {
     pub calls: u32,
 }
 
+impl GrantedCalls {
+    /// Those of the last day on which a tenant got any.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn load(state: &impl StateRead, tenant: TenantId) -> Result<Option<Self>, StateError> {
+        state::load(state, &Key::GrantedCalls(tenant))
+    }
+}
+
 /// Grants a quarter of the gateway's share of the calls that are left, at most [`MAX_GRANT`].
 pub(super) fn grant(
     state: &mut impl StateWrite,
@@ -43,7 +53,7 @@ pub(super) fn grant(
     now: UnixMillis,
 ) -> Result<Outcome, StateError> {
     let key = Key::GrantedCalls(ask.tenant);
-    let given: Option<GrantedCalls> = state::load(state, &key)?;
+    let given = GrantedCalls::load(state, ask.tenant)?;
     let day = Day::of(now);
     let calls = given
         .filter(|given| given.day == day)

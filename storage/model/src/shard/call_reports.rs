@@ -10,10 +10,12 @@ use bincode::{Decode, Encode};
 
 use crate::calendar::Day;
 use crate::codec;
-use crate::id::TenantId;
+use crate::format::Format;
+use crate::id::{RegionId, TenantId};
 use crate::shard::Outcome;
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::KeyId;
+use crate::tenant::invoice::Calls;
 use crate::time::UnixMillis;
 
 /// How many minutes a report may be ahead of log time. Others are ignored, because the gateway's clock is wrong.
@@ -73,12 +75,29 @@ impl CallCounts {
 pub struct Report {
     /// The tenant.
     pub tenant: TenantId,
-    /// The random id of the gateway's process.
+    /// The random id of the gateway's process. Since pspd 0.9.0, its upper 16 bits are the gateway's region.
     pub reporter: u64,
     /// The minute, counted from 1970-01-01.
     pub minute: u32,
     /// Its totals of the minute so far.
     pub counted: CallCounts,
+}
+
+/// The bits of [`Report::reporter`] that are random.
+const RANDOM_BITS: u32 = 48;
+
+impl Report {
+    /// The report of a gateway in this region.
+    #[must_use]
+    pub fn in_region(mut self, region: RegionId) -> Self {
+        let random = self.reporter & !(u64::MAX << RANDOM_BITS);
+        self.reporter = u64::from(region.get()) << RANDOM_BITS | random;
+        self
+    }
+}
+
+fn region_of(reporter: u64) -> Option<RegionId> {
+    RegionId::new(u16::try_from(reporter >> RANDOM_BITS).ok()?)
 }
 
 /// The day of a minute.
@@ -110,6 +129,15 @@ pub(super) fn apply(
         day.add(&before, &report.counted);
         state.put(of_day, codec::encode(&day));
         state.put(key, codec::encode(&report.counted));
+        if let Some(region) =
+            region_of(report.reporter).filter(|_| state.format() >= Format::LEDGER_EVENTS)
+        {
+            let key = Key::RegionCalls(tenant, day_of(minute));
+            let mut calls: BTreeMap<RegionId, u64> = state::load(state, &key)?.unwrap_or_default();
+            let sum = calls.entry(region).or_default();
+            *sum = sum.saturating_add(report.counted.total.saturating_sub(before.total));
+            state.put(key, codec::encode(&calls));
+        }
         if before.total == 0 {
             drop_old(state, tenant, now)?;
         }
@@ -127,8 +155,12 @@ fn drop_old(state: &mut impl StateWrite, tenant: TenantId, now: u32) -> Result<(
     }
     let first = Day(day_of(now).0.saturating_sub(KEPT_DAYS));
     for (key, _) in state.scan(&Key::DailyCalls(tenant, Day(0)), 1)? {
-        if matches!(key, Key::DailyCalls(owner, day) if owner == tenant && day < first) {
+        if let Key::DailyCalls(owner, day) = key
+            && owner == tenant
+            && day < first
+        {
             state.delete(key);
+            state.delete(Key::RegionCalls(tenant, day));
         }
     }
     Ok(())
@@ -144,22 +176,54 @@ pub fn daily_calls(
     from: Day,
     to: Day,
 ) -> Result<Vec<(Day, CallCounts)>, StateError> {
+    rows_of_days(
+        state,
+        &Key::DailyCalls(tenant, from),
+        &Key::DailyCalls(tenant, to),
+    )
+}
+
+/// The calls of each day in the period, by the region of their gateway. It lacks those from before format 14.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn calls_by_region(
+    state: &impl StateRead,
+    tenant: TenantId,
+    from: Day,
+    to: Day,
+) -> Result<CallsByRegion, StateError> {
+    rows_of_days(
+        state,
+        &Key::RegionCalls(tenant, from),
+        &Key::RegionCalls(tenant, to),
+    )
+}
+
+/// Numbers of calls by day and region.
+pub type CallsByRegion = BTreeMap<Day, BTreeMap<RegionId, u64>>;
+
+fn rows_of_days<T: Decode<()>, Rows: FromIterator<(Day, T)>>(
+    state: &impl StateRead,
+    first: &Key,
+    last: &Key,
+) -> Result<Rows, StateError> {
     let limit = usize::try_from(KEPT_DAYS.saturating_add(1)).unwrap_or(usize::MAX);
-    let mut days = Vec::new();
-    for (key, value) in state.scan(&Key::DailyCalls(tenant, from), limit)? {
-        let Key::DailyCalls(owner, day) = key else {
-            break;
-        };
-        if owner != tenant || day > to {
-            break;
-        }
-        days.push((day, codec::decode(&value)?));
-    }
-    Ok(days)
+    let rows = state
+        .scan(first, limit)?
+        .into_iter()
+        .map_while(|(key, value)| {
+            let (Key::DailyCalls(_, day) | Key::RegionCalls(_, day)) = key else {
+                return None;
+            };
+            (key <= *last).then_some((day, value))
+        });
+    rows.map(|(day, value)| Ok((day, codec::decode(&value)?)))
+        .collect()
 }
 
 /// The minutes of the period in which calls failed on the server's side, as rows of minute, good calls and all calls.
-/// At most `limit` rows. At most 524,288 stored counts are examined, which is a month of several gateways.
+/// At most `limit` rows.
 ///
 /// # Errors
 /// When the state cannot be read.
@@ -170,9 +234,28 @@ pub fn failed_minutes(
     to: u32,
     limit: usize,
 ) -> Result<Vec<(u32, u64, u64)>, StateError> {
+    let minutes = minute_calls(state, tenant, from, to)?.into_iter();
+    let sums = minutes.map(|(minute, regions)| (minute, regions.into_values().sum::<Calls>()));
+    let bad = sums.filter(|(_, calls)| calls.good < calls.total);
+    Ok(bad
+        .map(|(minute, calls)| (minute, calls.good, calls.total))
+        .take(limit)
+        .collect())
+}
+
+/// The calls of a minute, by the region of their gateway.
+pub(super) type MinuteCalls = BTreeMap<Option<RegionId>, Calls>;
+
+/// The calls of the period by minute. At most 524,288 stored counts are examined, which is a month of several gateways.
+pub(super) fn minute_calls(
+    state: &impl StateRead,
+    tenant: TenantId,
+    from: u32,
+    to: u32,
+) -> Result<BTreeMap<u32, MinuteCalls>, StateError> {
     const PAGE: usize = 1024;
     const PAGES: usize = 512;
-    let mut sums: BTreeMap<u32, (u64, u64)> = BTreeMap::new();
+    let mut sums: BTreeMap<u32, MinuteCalls> = BTreeMap::new();
     let mut next = Key::MinuteCalls(tenant, from, 0);
     'pages: for _ in 0..PAGES {
         let page = state.scan(&next, PAGE)?;
@@ -184,10 +267,13 @@ pub fn failed_minutes(
             if owner != tenant || minute > to {
                 break 'pages;
             }
-            let counted: CallCounts = codec::decode(&value)?;
-            let (good, total) = sums.entry(minute).or_default();
-            *good = good.saturating_add(counted.good);
-            *total = total.saturating_add(counted.total);
+            let CallCounts { good, total, .. } = codec::decode(&value)?;
+            let sum = sums
+                .entry(minute)
+                .or_default()
+                .entry(region_of(reporter))
+                .or_default();
+            *sum = [*sum, Calls { good, total }].into_iter().sum();
             next = match reporter.checked_add(1) {
                 Some(after) => Key::MinuteCalls(tenant, minute, after),
                 None => Key::MinuteCalls(tenant, minute.saturating_add(1), 0),
@@ -197,7 +283,5 @@ pub fn failed_minutes(
             break;
         }
     }
-    let bad = sums.into_iter().filter(|(_, (good, total))| good < total);
-    let row = |(minute, (good, total))| (minute, good, total);
-    Ok(bad.map(row).take(limit).collect())
+    Ok(sums)
 }

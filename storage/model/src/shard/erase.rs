@@ -26,7 +26,7 @@ use crate::shard::retained::Retained;
 use crate::shard::transfer::SessionTransfer;
 use crate::shard::{
     Event, EventKind, INDEX_KEY_ID, Outcome, Rejection, TenantCounters, blind_index, chunk,
-    live_sessions, names, replication, sweep, write,
+    is_at_limit, names, replication, sweep, write,
 };
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::Policy;
@@ -278,7 +278,7 @@ pub(super) fn undelete(
         return Ok(Outcome::Rejected(Rejection::NotFound));
     };
     if let Some(cap) = policy.session_limit
-        && live_sessions(state, tenant)? >= u64::from(cap)
+        && is_at_limit(state, tenant, cap)?
     {
         return Ok(Outcome::Rejected(Rejection::SessionLimit { cap }));
     }

@@ -3,7 +3,7 @@
 //! A closed invoice is stored once and never changes. Invoices are stored in the order of their months, because each
 //! takes the credit that the one before could not use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::{Decode, Encode};
 
@@ -22,8 +22,8 @@ use crate::time::UnixMillis;
 const MAX_LISTED_CORRECTIONS: usize = 100;
 
 /// What a month's invoice needs beside its [`MonthTotal`].
-#[derive(Debug, Default, Encode, Decode)]
-struct MonthDetails {
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub(super) struct MonthDetails {
     sessions_by_plan: BTreeMap<String, u64>,
     /// The numbers of the first corrections' records.
     corrections: Vec<u64>,
@@ -32,6 +32,32 @@ struct MonthDetails {
 impl MonthDetails {
     fn load(state: &impl StateRead, tenant: TenantId, month: Month) -> Result<Self, StateError> {
         Ok(state::load(state, &Key::MonthDetails(tenant, month))?.unwrap_or_default())
+    }
+
+    /// Adds these restored details to those of later records, unless the month has them already.
+    pub(super) fn add_if_missing(
+        &self,
+        state: &mut impl StateWrite,
+        tenant: TenantId,
+        month: Month,
+    ) -> Result<(), StateError> {
+        let sessions = |details: &Self| details.sessions_by_plan.values().sum::<u64>();
+        let total = MonthTotal::load(state, tenant, month)?.sessions;
+        Self::change(state, tenant, month, |known| {
+            if sessions(known).saturating_add(sessions(self)) <= total {
+                for (plan, more) in &self.sessions_by_plan {
+                    let count = known.sessions_by_plan.entry(plan.clone()).or_default();
+                    *count = count.saturating_add(*more);
+                }
+            }
+            let numbers: BTreeSet<u64> = known
+                .corrections
+                .iter()
+                .chain(&self.corrections)
+                .copied()
+                .collect();
+            known.corrections = numbers.into_iter().take(MAX_LISTED_CORRECTIONS).collect();
+        })
     }
 
     fn change(
@@ -201,12 +227,13 @@ fn usage(
     }
     if used.closed {
         let last = Day(Day::of(month.end()).0.saturating_sub(1));
-        for (_, day) in daily_calls(state, tenant, Day::of(month.start()), last)? {
-            used.calls = Calls {
-                good: used.calls.good.saturating_add(day.good),
-                total: used.calls.total.saturating_add(day.total),
-            };
-        }
+        let days = daily_calls(state, tenant, Day::of(month.start()), last)?.into_iter();
+        used.calls = days
+            .map(|(_, day)| Calls {
+                good: day.good,
+                total: day.total,
+            })
+            .sum();
     }
     Ok(used)
 }

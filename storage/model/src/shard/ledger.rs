@@ -5,6 +5,8 @@
 //! or added record can be detected. A month's invoice is closed [`INVOICE_CLOSE_DELAY`] of log time after the month's
 //! end. Usage that is added later goes to the invoice of a later month.
 
+use std::collections::BTreeSet;
+
 use bincode::{Decode, Encode};
 use sha2::{Digest, Sha256};
 
@@ -191,6 +193,17 @@ pub(super) fn append(
         hash: [0; 32],
     };
     record.hash = record.hash_after(&head.hash);
+    put_record(state, tenant, &record)?;
+    Ok(record.number)
+}
+
+/// Stores the next record of a ledger, with its invoice's sums and the new head.
+pub(super) fn put_record(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    record: &LedgerRecord,
+) -> Result<(), StateError> {
+    let invoice = record.invoice;
     let mut total = MonthTotal::load(state, tenant, invoice)?;
     match &record.charge {
         Charge::Session { .. } => total.sessions = total.sessions.saturating_add(1),
@@ -205,8 +218,8 @@ pub(super) fn append(
         hash: record.hash,
     };
     state.put(Key::LedgerHead(tenant), codec::encode(&head));
-    state.put(Key::Ledger(tenant, record.number), codec::encode(&record));
-    Ok(record.number)
+    state.put(Key::Ledger(tenant, record.number), codec::encode(record));
+    Ok(())
 }
 
 /// Stores that the usage sink has a ledger's records up to `number`. This position never goes back, nor past the
@@ -224,28 +237,25 @@ pub(super) fn note_sink_position(
     Ok(Outcome::Done { changed: 0 })
 }
 
-/// The ledgers of the tenants after `after`, in order, at most `limit`, also those that were sent completely. Each row
-/// has the tenant, the number of the last record that the usage sink has, and that of the ledger's last record.
+/// The tenants after `after` that have ledger records or an outbox, in order, at most `limit`.
 ///
 /// # Errors
 /// When the state cannot be read.
-pub fn unsent_ledgers(
+pub fn tenants_with_events(
     state: &impl StateRead,
     after: Option<TenantId>,
     limit: usize,
-) -> Result<Vec<(TenantId, u64, u64)>, StateError> {
-    let from = after.map_or(0, |tenant| tenant.0.saturating_add(1));
-    let mut ledgers = Vec::new();
-    for (key, value) in state.scan(&Key::LedgerHead(TenantId(from)), limit)? {
-        let Key::LedgerHead(tenant) = key else { break };
-        let head: LedgerHead = codec::decode(&value)?;
-        ledgers.push((
-            tenant,
-            counter(state, &Key::SinkPosition(tenant))?,
-            head.records,
-        ));
+) -> Result<Vec<TenantId>, StateError> {
+    let from = TenantId(after.map_or(0, |tenant| tenant.0.saturating_add(1)));
+    let mut tenants = BTreeSet::new();
+    for first in [Key::LedgerHead(from), Key::Outbox(from)] {
+        for (key, _) in state.scan(&first, limit)? {
+            if let Key::LedgerHead(tenant) | Key::Outbox(tenant) = key {
+                tenants.insert(tenant);
+            }
+        }
     }
-    Ok(ledgers)
+    Ok(tenants.into_iter().take(limit).collect())
 }
 
 /// The records of a ledger after the number `after`, in order, at most `limit`.

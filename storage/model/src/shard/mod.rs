@@ -20,6 +20,9 @@
 //! | `activations.rs` | `Activate`, `DropBooked`: the months in which a session was active |
 //! | `ledger.rs` | `Book`, `SinkAcknowledged`: a tenant's ledger |
 //! | `billing.rs`, `invoices.rs`, `activation_rights.rs` | `Billing`, `Correct`: invoices and spending caps |
+//! | `outbox.rs`, `ledger_backup.rs` | `Billing`: events for the usage sink; ledgers in backups |
+//! | `sessions_elsewhere.rs`, `key_seats.rs` | `Billing`: a limit of live sessions over all shards; API keys as seats |
+//! | `outages.rs`, `missed_calls.rs` | `Billing`: a region's outages, and the calls that they cost a tenant |
 //! | `call_grants.rs` | `GrantCalls`: shares of a tenant's daily calls |
 //! | `call_reports.rs` | `ReportCalls`: calls that gateways counted |
 //! | `tenant_counters.rs` | session counts and daily figures of a tenant |
@@ -46,9 +49,14 @@ mod encryption_keys;
 mod erase;
 mod idempotency;
 mod invoices;
+mod key_seats;
 mod ledger;
+mod ledger_backup;
+mod missed_calls;
 mod moves;
 mod names;
+mod outages;
+mod outbox;
 mod outcome;
 mod record;
 mod redirects;
@@ -56,6 +64,7 @@ mod remembered_requests;
 mod replication;
 mod retained;
 mod revision;
+mod sessions_elsewhere;
 mod stored_counter;
 mod sweep;
 mod tenant_counters;
@@ -75,7 +84,8 @@ pub use billing::BillingStep;
 pub use blind_index::{INDEX_KEY_ID, IndexToken, sessions_with_token};
 pub use call_grants::{CallRequest, GrantedCalls};
 pub use call_reports::{
-    CallCounts, KeyCalls, OTHER_KEYS, Report, daily_calls, day_of, failed_minutes,
+    CallCounts, CallsByRegion, KeyCalls, OTHER_KEYS, Report, calls_by_region, daily_calls, day_of,
+    failed_minutes,
 };
 pub use chunk::ChunkInfo;
 pub use encryption_keys::{
@@ -84,12 +94,22 @@ pub use encryption_keys::{
 pub use erase::{Erase, Erasure, erasure, has_remains};
 pub use idempotency::{IdempotencyOutcome, IdempotencyTag};
 pub use invoices::InvoiceSource;
+pub use key_seats::most_keys;
 pub use ledger::{
     Charge, LedgerHead, LedgerRecord, MonthTotal, invoice_month, is_closed, ledger_records,
-    unsent_ledgers,
+    tenants_with_events,
 };
+pub use ledger_backup::{
+    LedgerOrigin, LedgerPart, LedgerPosition, LedgerRestore, LedgerSummary, RecordSources,
+};
+pub use missed_calls::{MissedCalls, MissedMinute, Outage};
 pub use moves::{Location, MoveStep, Moved, PendingMove};
 pub use names::{NameBinding, NameErasure, NameStep, NameToken, Predecessor, name_bindings};
+pub use outages::{HEARTBEAT_INTERVAL, Heartbeat, HeartbeatStep, MIN_OUTAGE, outages};
+pub use outbox::{
+    Announced, MAX_REFUSED_EVENTS, Mark, MarkKind, Outbox, OutboxStep, RefusedAction, RefusedEvent,
+    SinkEvent, SinkStream, refused_events,
+};
 pub use outcome::{Event, EventKind, Outcome, Rejection};
 pub use record::{Body, Content, Live, Record, RequestOutcome, Tombstone};
 pub use redirects::pending_redirects;
@@ -101,12 +121,16 @@ pub use replication::{
 };
 pub use retained::retained_bytes;
 pub use revision::{Revision, revisions};
+pub use sessions_elsewhere::{ElsewhereCount, ElsewhereStep, SessionsElsewhere};
 pub use sweep::next_due;
 pub use tenant_counters::{DailyFigures, TenantCounters, daily_figures, live_sessions};
 pub use transfer::{SessionTransfer, backup_transfer, prepared_transfer, staged_sessions};
 pub use write::earlier_outcome;
 
+use sessions_elsewhere::is_at_limit;
 use stored_counter::{counter, set_counter};
+
+use std::collections::BTreeSet;
 
 use bincode::{Decode, Encode};
 
@@ -277,7 +301,7 @@ pub enum Command {
     },
     /// Changes the bindings of a tenant's names. Since format 11.
     Name(TenantId, NameStep),
-    /// A step for invoices or spending caps. Since format 13.
+    /// A step for invoices, limits or the usage sink. Since format 13.
     Billing(BillingStep),
 }
 
@@ -313,6 +337,23 @@ impl Command {
             | Self::GrantCalls(_) => 0,
         })
     }
+
+    /// Adds the tenants that may have new events for the usage sink after this command.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the others do not go to a ledger"
+    )]
+    fn add_active_tenants(&self, tenants: &mut BTreeSet<TenantId>) {
+        match self {
+            Self::Book(rows) => tenants.extend(rows.iter().map(|row| row.tenant)),
+            Self::Billing(step) => step.add_active_tenants(tenants),
+            Self::Correct { tenant, .. }
+            | Self::Audit(tenant, _)
+            | Self::GrantCalls(CallRequest { tenant, .. })
+            | Self::ReportCalls(Report { tenant, .. }) => tenants.extend([tenant]),
+            _ => {}
+        }
+    }
 }
 
 /// The results of one log entry.
@@ -322,6 +363,8 @@ pub struct Applied {
     pub outcomes: Vec<Outcome>,
     /// In the order in which they happened.
     pub events: Vec<Event>,
+    /// The tenants whose ledgers in this shard may have new events for the usage sink.
+    pub active_tenants: BTreeSet<TenantId>,
 }
 
 /// The shard's log time and counters.
@@ -422,6 +465,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
                 chunk::remove_unreferenced(state, *tenant, chunks)?
             }
         };
+        command.add_active_tenants(&mut applied.active_tenants);
         applied.outcomes.push(outcome);
     }
     Ok(applied)

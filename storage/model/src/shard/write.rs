@@ -16,7 +16,7 @@ use crate::shard::record::{Content, Live, Record, RequestOutcome};
 use crate::shard::{
     Command, Event, EventKind, IdempotencyTag, Outcome, Rejection, RememberedRequest,
     RememberedRequests, RequestTag, TenantCounters, activation_rights, activations, blind_index,
-    chunk, encryption_keys, idempotency, live_sessions, replication, revision,
+    chunk, encryption_keys, idempotency, is_at_limit, replication, revision,
 };
 use crate::state::{Due, Key, StateError, StateRead, StateWrite};
 use crate::tenant::{Policy, ReplicationKind};
@@ -207,7 +207,7 @@ fn create(
     events: &mut Vec<Event>,
 ) -> Result<Outcome, StateError> {
     if let Some(cap) = policy.session_limit
-        && live_sessions(state, target.tenant)? >= u64::from(cap)
+        && is_at_limit(state, target.tenant, cap)?
     {
         return Ok(Outcome::Rejected(Rejection::SessionLimit { cap }));
     }

@@ -186,6 +186,12 @@ impl ApiKey {
         Ok(())
     }
 
+    /// Whether a plan can charge for the key: it has no member, may write, and is not for a single session.
+    #[must_use]
+    pub fn can_be_seat(&self) -> bool {
+        self.member.is_none() && self.session.is_none() && self.role > Role::Reader
+    }
+
     /// Whether the key is neither revoked nor expired.
     #[must_use]
     pub fn is_valid(&self, now: UnixMillis) -> bool {

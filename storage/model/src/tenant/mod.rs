@@ -3,14 +3,14 @@
 //! | file | content |
 //! |---|---|
 //! | `limits.rs` | a tenant's limits |
-//! | `plan.rs` | plans with fees, prices and retention; the plans of a new cluster |
+//! | `plan.rs`, `fee.rs` | plans with fees, prices and retention; the plans of a new cluster |
 //! | `key.rs`, `access.rs` | API keys and their permissions |
 //! | `periods.rs` | which plan a tenant had when, with how many seats |
 //! | `encoding.rs` | the stored form of a tenant |
 //! | `invoice/` | the invoice of a month, the room below a spending cap, and the forecast |
 //! | `replication.rs` | settings for copies in other regions, and the choice of the successor |
 //! | `residency.rs` | the regions that may have a tenant's data |
-//! | `analytics.rs` | statistics about a tenant's sessions |
+//! | `days.rs`, `analytics.rs` | the figures of days, and statistics about a tenant's sessions |
 //! | `sla.rs` | availability compared with the plan's promise |
 //! | `service.rs` | the interface between gateway and store for all of this |
 //!
@@ -19,7 +19,9 @@
 
 mod access;
 pub mod analytics;
+mod days;
 mod encoding;
+mod fee;
 pub mod invoice;
 pub mod key;
 mod limits;
@@ -30,10 +32,12 @@ mod residency;
 pub mod service;
 pub mod sla;
 
+pub use days::DayUsage;
+pub use fee::{Fee, Per};
 pub use key::{ApiKey, KeyEnd, KeyHash, KeyId, Role};
 pub use limits::Limits;
 pub use periods::{MAX_PERIODS_PER_MONTH, PlanPeriod};
-pub use plan::{Fee, MAX_REVISIONS, Per, Plan, Plans, Retention, SessionPrice, Tier};
+pub use plan::{MAX_REVISIONS, Plan, Plans, Retention, SessionPrice, Tier};
 pub use replication::{ReplicationKind, ReplicationSettings};
 pub use residency::Residency;
 

@@ -8,8 +8,9 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::Limits;
+use super::{Fee, Limits, Per};
 use crate::calendar::Month;
+use crate::format::Format;
 use crate::state::{self, Key, StateError, StateRead};
 use crate::time::UnixMillis;
 
@@ -104,26 +105,6 @@ impl Retention {
     }
 }
 
-/// What a fee is charged for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Per {
-    /// Each developer of the tenant.
-    Developer,
-    /// Each team of the tenant.
-    Team,
-}
-
-/// A monthly fee.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Fee {
-    /// Micro-dollars for each.
-    pub micro_dollars: i64,
-    /// What it is charged for.
-    pub per: Per,
-}
-
 /// A tier of a price.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -211,6 +192,15 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// The oldest format in which this plan can be stored.
+    #[must_use]
+    pub fn format(&self) -> Format {
+        if self.fee.is_some_and(|fee| fee.keys_per_seat.is_some()) {
+            return Format::LEDGER_EVENTS;
+        }
+        self.limits.format()
+    }
+
     /// Checks that the plan is valid.
     ///
     /// # Errors
@@ -222,6 +212,13 @@ impl Plan {
         let fee = self.fee.map_or(0, |fee| fee.micro_dollars);
         if !(0..=MAX_PRICE).contains(&fee) {
             return Err("a fee must be from 0 to 1000000000 micro-dollars");
+        }
+        let has_bad_keys = |fee: Fee| {
+            fee.keys_per_seat
+                .is_some_and(|keys| keys == 0 || fee.per != Per::Developer)
+        };
+        if self.fee.is_some_and(has_bad_keys) {
+            return Err("keysPerSeat must be at least 1, and needs a fee per developer");
         }
         match self.availability_ppm {
             Some(1_000_001..) => Err("availabilityPpm must be at most 1000000"),
@@ -287,6 +284,7 @@ impl Plans {
             fee: Some(Fee {
                 micro_dollars: 29_000_000,
                 per: Per::Developer,
+                keys_per_seat: None,
             }),
             availability_ppm: Some(999_000),
             ..free.clone()
@@ -296,6 +294,7 @@ impl Plans {
             fee: Some(Fee {
                 micro_dollars: 199_000_000,
                 per: Per::Team,
+                keys_per_seat: None,
             }),
             availability_ppm: Some(999_900),
             ..free.clone()

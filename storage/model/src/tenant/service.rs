@@ -3,6 +3,7 @@
 //! What every request needs comes from the node's own copy, without waiting. Changes, and answers that must show all
 //! usage, go to the groups and may fail like a session's write or read ([`Failure`]).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,11 +16,14 @@ use crate::id::{NodeId, RegionId, SessionId, TenantId};
 use crate::meta::{TenantChange, TenantCommand};
 use crate::service::{Failure, Receipt};
 use crate::shard::{
-    AuditEvent, AuditRecord, CallCounts, DailyFigures, LedgerHead, LedgerRecord, MonthTotal, Report,
+    AuditEvent, AuditRecord, CallCounts, CallsByRegion, LedgerHead, LedgerRecord, MissedCalls,
+    MonthTotal, RecordSources, RefusedAction, RefusedEvent, Report,
 };
 use crate::tenant::analytics::SessionAnalytics;
 use crate::tenant::invoice::Invoice;
-use crate::tenant::{ApiKey, KeyEnd, KeyHash, KeyId, Plan, Plans, Retention, Role, Tenant};
+use crate::tenant::{
+    ApiKey, DayUsage, KeyEnd, KeyHash, KeyId, Plan, Plans, Retention, Role, Tenant,
+};
 use crate::time::UnixMillis;
 
 pub use super::access::Access;
@@ -90,15 +94,6 @@ pub struct Propagation {
     pub confirmed: Vec<NodeId>,
     /// The nodes that did not confirm it in time.
     pub missing: Vec<NodeId>,
-}
-
-/// A tenant's figures of one day, over all shards of a region.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct DayUsage {
-    /// The day.
-    pub day: Day,
-    /// The figures.
-    pub figures: DailyFigures,
 }
 
 /// Calls that a gateway may serve before it must ask again.
@@ -278,7 +273,7 @@ pub trait Tenancy: Send + Sync + 'static {
     /// See [`Failure`].
     async fn invoice(&self, tenant: TenantId, month: Month) -> Result<Option<Invoice>, Failure>;
 
-    /// The figures of a period, with a row for each day with changes.
+    /// The figures of a period in each of the tenant's regions, with a row for each day with changes.
     ///
     /// # Errors
     /// See [`Failure`].
@@ -287,7 +282,7 @@ pub trait Tenancy: Send + Sync + 'static {
         tenant: TenantId,
         from: Day,
         to: Day,
-    ) -> Result<Vec<DayUsage>, Failure>;
+    ) -> Result<BTreeMap<RegionId, Vec<DayUsage>>, Failure>;
 
     /// Ledger records after the number `after`, with all usage before the call, and the ledger's length and hash.
     ///
@@ -400,11 +395,64 @@ pub trait Tenancy: Send + Sync + 'static {
         Ok((0, 0))
     }
 
-    /// Statistics about a tenant's sessions.
+    /// Statistics about a tenant's sessions in each of its regions.
     ///
     /// # Errors
     /// See [`Failure`].
-    async fn analytics(&self, tenant: TenantId) -> Result<SessionAnalytics, Failure>;
+    async fn analytics(
+        &self,
+        tenant: TenantId,
+    ) -> Result<BTreeMap<RegionId, SessionAnalytics>, Failure>;
+
+    /// The calls of each day in the period, by the region of their gateway. It lacks those from before format 14.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn calls_by_region(
+        &self,
+        _: TenantId,
+        _from: Day,
+        _to: Day,
+    ) -> Result<CallsByRegion, Failure> {
+        Ok(CallsByRegion::new())
+    }
+
+    /// The calls that a tenant could not make in a month, because regions were down.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn missed_calls(&self, _: TenantId, _: Month) -> Result<MissedCalls, Failure> {
+        Ok(MissedCalls::default())
+    }
+
+    /// The clusters that booked the records of a tenant's ledger.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn record_sources(&self, _: TenantId) -> Result<RecordSources, Failure> {
+        Ok(RecordSources::default())
+    }
+
+    /// A tenant's events that the usage sink has refused for good, the oldest first.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn refused_events(&self, _: TenantId) -> Result<Vec<RefusedEvent>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Resends or discards these events, up to a number.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn clear_refused(
+        &self,
+        _: TenantId,
+        _: RefusedAction,
+        _up_to: u64,
+    ) -> Result<(), Failure> {
+        Ok(())
+    }
 }
 
 /// The first and the last minute of a month, counted from 1970.

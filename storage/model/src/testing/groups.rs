@@ -12,7 +12,7 @@ use crate::shard::{
     self, Activation, BillingStep, Command, InvoiceSource, Outcome, Rejection, ShardEntry,
 };
 use crate::tenant::Tenant;
-use crate::tenant::invoice::{Invoice, Terms};
+use crate::tenant::invoice::{Invoice, MonthUsage, Terms};
 use crate::time::UnixMillis;
 
 #[derive(Default)]
@@ -94,14 +94,18 @@ impl State {
             return Ok(None);
         };
         let first_stored = terms.first_stored_month().unwrap_or(Month(u16::MAX));
+        let invoice = |state: &MemoryState, used: &MonthUsage| {
+            let keys = shard::most_keys(state, tenant, &terms.times_with_key_fee(used.month));
+            Ok::<_, Failure>(terms.invoice(used, &keys.map_err(|_never| Failure::Damaged)?))
+        };
         loop {
             let source = InvoiceSource::load(&self.shard, tenant, month, first_stored, now);
             let used = match source.map_err(|_never| Failure::Damaged)? {
                 InvoiceSource::Stored(invoice) => return Ok(Some(*invoice)),
-                InvoiceSource::Computed(used) => return Ok(terms.invoice(&used)),
+                InvoiceSource::Computed(used) => return invoice(&self.shard, &used),
                 InvoiceSource::Unstored(used) => used,
             };
-            let invoice = Box::new(terms.invoice(&used).ok_or(Failure::Unknown)?);
+            let invoice = Box::new(invoice(&self.shard, &used)?.ok_or(Failure::Unknown)?);
             self.apply(
                 now,
                 Command::Billing(BillingStep::StoreInvoice(tenant, invoice)),

@@ -1,6 +1,7 @@
 //! Tenants, API keys and usage in memory. It uses the real `apply` of the meta group, of a directory and of a ledger,
 //! without replication.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -25,9 +26,9 @@ use crate::tenant::analytics::SessionAnalytics;
 use crate::tenant::invoice::Invoice;
 use crate::tenant::key::MAX_SESSION_KEYS;
 use crate::tenant::service::{
-    Access, CallGrant, DayUsage, KeyLookup, NewKey, Propagation, Tenancy, minutes_of,
+    Access, CallGrant, KeyLookup, NewKey, Propagation, Tenancy, minutes_of,
 };
-use crate::tenant::{ApiKey, KeyEnd, KeyHash, KeyId, Plan, Plans, Tenant};
+use crate::tenant::{ApiKey, DayUsage, KeyEnd, KeyHash, KeyId, Plan, Plans, Tenant};
 use crate::time::{Clock, UnixMillis};
 
 /// A cluster's tenants in memory.
@@ -137,6 +138,14 @@ impl MemoryTenancy {
             };
             state.book(now, row)
         })
+    }
+
+    /// Removes what is due, such as API keys that ended a day ago.
+    ///
+    /// # Errors
+    /// Never.
+    pub fn sweep(&self) -> Result<(), Failure> {
+        self.with(|state, now| state.apply(now, Command::Sweep).map(drop))
     }
 
     fn access(state: &State, hash: &KeyHash, now: UnixMillis) -> Result<Option<Access>, Failure> {
@@ -358,12 +367,12 @@ impl Tenancy for MemoryTenancy {
         tenant: TenantId,
         from: Day,
         to: Day,
-    ) -> Result<Vec<DayUsage>, Failure> {
+    ) -> Result<BTreeMap<RegionId, Vec<DayUsage>>, Failure> {
         self.with(|state, _| {
             let days = shard::daily_figures(&state.shard, tenant, from, to);
             let days = days.map_err(|_never| Failure::Damaged)?;
             let usage = |(day, figures)| DayUsage { day, figures };
-            Ok(days.into_iter().map(usage).collect())
+            Ok([(RegionId::FIRST, days.into_iter().map(usage).collect())].into())
         })
     }
 
@@ -424,6 +433,7 @@ impl Tenancy for MemoryTenancy {
     }
 
     async fn report(&self, report: Report) -> Result<(), Failure> {
+        let report = report.in_region(RegionId::FIRST);
         self.with(|state, now| state.apply(now, Command::ReportCalls(report)).map(drop))
     }
 
@@ -451,8 +461,11 @@ impl Tenancy for MemoryTenancy {
     }
 
     /// Always empty, because there are no sessions here.
-    async fn analytics(&self, _: TenantId) -> Result<SessionAnalytics, Failure> {
-        Ok(SessionAnalytics::default())
+    async fn analytics(
+        &self,
+        _: TenantId,
+    ) -> Result<BTreeMap<RegionId, SessionAnalytics>, Failure> {
+        Ok([(RegionId::FIRST, SessionAnalytics::default())].into())
     }
 
     async fn grant_calls(&self, tenant: TenantId, limit: u32) -> Result<CallGrant, Failure> {

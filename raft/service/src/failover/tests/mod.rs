@@ -14,6 +14,9 @@
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
 //! | `refusals.rs` | what a node can tell a refused client: regions that are away, and why a key has ended |
 //! | `spending_caps.rs` | a spending cap holds over all regions |
+//! | `session_limits.rs` | a limit of live sessions counts older ones in all regions |
+//! | `sink.rs` | invoices and marks for a usage sink, and the work for them |
+//! | `outages.rs` | a region that is down costs calls, and gives a credit |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
 //! | `expiry.rs` | a session with copies expires |
@@ -29,10 +32,13 @@ mod master_keys;
 mod moves;
 mod names;
 mod operator;
+mod outages;
 mod permits;
 mod quorum;
 mod reads;
 mod refusals;
+mod session_limits;
+mod sink;
 mod spending_caps;
 mod successor;
 
@@ -161,6 +167,19 @@ impl Clients {
             users.write(EU, *id, 1).await.unwrap();
         }
         (users, ids)
+    }
+
+    async fn set(&self, change: TenantChange) {
+        let service = self.regions.service(EU);
+        service
+            .tenancy()
+            .change_tenant(self.tenant, change)
+            .await
+            .unwrap();
+    }
+
+    fn next_month(&self) {
+        self.regions.clock.advance(Duration::from_hours(31 * 24));
     }
 
     fn request(&self, session: SessionId, op: WriteOp) -> WriteRequest {

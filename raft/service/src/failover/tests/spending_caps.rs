@@ -22,15 +22,6 @@ impl Clients {
         users
     }
 
-    async fn set(&self, change: TenantChange) {
-        let service = self.regions.service(EU);
-        service
-            .tenancy()
-            .change_tenant(self.tenant, change)
-            .await
-            .unwrap();
-    }
-
     async fn try_create(
         &self,
         from: RegionId,
@@ -67,10 +58,6 @@ impl Clients {
         );
         let invoice = service.tenancy().invoice(self.tenant, month).await;
         invoice.unwrap().unwrap().total
-    }
-
-    fn next_month(&self) {
-        self.regions.clock.advance(Duration::from_hours(31 * 24));
     }
 }
 

@@ -15,7 +15,10 @@ use crate::failover::conflicts::{ConflictingQuery, ConflictsQuery};
 use crate::homes::LocationQuery;
 use crate::key_rotation::queries::{HasMasterKey, KeysChanged, TenantKeysQuery};
 use crate::leases::continuity::KnowsRegionState;
-use crate::ledgers::queries::{InvoiceQuery, MonthQuery, RightsQuery, UnbookedQuery};
+use crate::ledgers::queries::{
+    InvoiceQuery, KeySeatsQuery, MissedCallsQuery, MonthQuery, OutagesQuery, RightsQuery,
+    UnbookedQuery,
+};
 use crate::list::merge::IdsQuery;
 use crate::moves::LocationAfterMoveQuery;
 use crate::names::cleanup::NameErasureQuery;
@@ -24,6 +27,7 @@ use crate::reads::revisions::RevisionsQuery;
 use crate::replication::queries::{FeedProgressQuery, LastChangeQuery, ReplicaCountQuery};
 use crate::residency::ResidencyChanged;
 use crate::router::query::{GroupQuery, NodeRequest};
+use crate::session_limits::{CountersQuery, ElsewhereQuery};
 use crate::storage_limits::LiveBytesQuery;
 use crate::successors::TakenOverQuery;
 use crate::tenancy::analytics::AnalyticsQuery;
@@ -34,6 +38,7 @@ use crate::tenancy::remote_keys::{ApiKeyQuery, ApiKeysQuery};
 use crate::tenancy::usage::ReleaseCalls;
 use crate::tenancy::usage_queries::{
     AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, RecordsQuery,
+    RefusedQuery, RegionCallsQuery, SourcesQuery,
 };
 use crate::wire::{Encoded, NotUnderstood};
 use raft::shard::ShardGroup;
@@ -83,6 +88,14 @@ impl Parts {
             NameErasureQuery: node,
             InvoiceQuery: node,
             RightsQuery: node,
+            KeySeatsQuery: node,
+            OutagesQuery: node,
+            MissedCallsQuery: node,
+            RegionCallsQuery: node,
+            SourcesQuery: node,
+            RefusedQuery: node,
+            CountersQuery: node,
+            ElsewhereQuery: node,
         };
         answer.await
     }

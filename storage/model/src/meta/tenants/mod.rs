@@ -6,10 +6,9 @@
 mod change;
 mod plans;
 
-use std::time::Duration;
-
 use bincode::{Decode, Encode};
 
+use super::history::{self, BillingStart};
 use super::{MetaOutcome, MetaState};
 use crate::calendar::Month;
 use crate::codec;
@@ -24,8 +23,6 @@ use crate::time::UnixMillis;
 
 /// The plan of the cluster's own tenant.
 const OWN_PLAN: &str = "enterprise";
-/// For how long after its creation a cluster counts as new.
-const NEW_CLUSTER_PERIOD: Duration = Duration::from_mins(5);
 
 /// A change of tenants or plans.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -68,6 +65,13 @@ pub enum TenantCommand {
         /// The changes.
         changes: Vec<TenantChange>,
     },
+    /// Like [`Self::Restore`], for a tenant whose ledger follows. Since format 14.
+    RestoreBeforeLedger(Box<Tenant>, BillingStart),
+    /// Notes that a restored tenant has its ledger. Since format 14.
+    LedgerRestored(TenantId),
+    /// In the log entry that raises the format to 14 or later: the cluster was just founded, so the `source` of its
+    /// events names it.
+    NewCluster,
 }
 
 impl TenantCommand {
@@ -75,14 +79,14 @@ impl TenantCommand {
     #[must_use]
     pub fn format(&self) -> Format {
         match self {
-            Self::PutPlan { plan, .. } => plan.limits.format(),
+            Self::PutPlan { plan, .. } => plan.format(),
             Self::Change {
                 change: TenantChange::Limits(limits),
                 ..
             } => limits.map_or(Format::OLDEST, |limits| limits.format()),
             Self::RestorePlans(plans) => {
                 let plans = plans.0.values().flat_map(|versions| versions.values());
-                let formats = plans.map(|plan| plan.limits.format());
+                let formats = plans.map(Plan::format);
                 formats.max().unwrap_or(Format::OLDEST)
             }
             Self::Restore(tenant) => tenant.format(),
@@ -91,6 +95,9 @@ impl TenantCommand {
                 ..
             }
             | Self::ChangeAll { .. } => Format::PLAN_PERIODS,
+            Self::RestoreBeforeLedger(..) | Self::LedgerRestored(_) | Self::NewCluster => {
+                Format::LEDGER_EVENTS
+            }
             Self::Create { .. } | Self::Change { .. } => Format::OLDEST,
         }
     }
@@ -293,7 +300,14 @@ pub(super) fn apply(
     let plans = Plans::load(state)?;
     Ok(match command {
         TenantCommand::PutPlan { name, plan } => {
-            plans::put(state, plans, name, plan, Month::of(meta.log_time))
+            let had_no_limit = plans
+                .newest(name)
+                .is_some_and(|before| before.limits.live_sessions.is_none());
+            let outcome = plans::put(state, plans, name, plan, Month::of(meta.log_time));
+            if outcome.is_ok() && had_no_limit && plan.limits.live_sessions.is_some() {
+                history::note_plan_limited(state, name, meta.log_time)?;
+            }
+            outcome
         }
         TenantCommand::Create {
             request,
@@ -348,7 +362,15 @@ pub(super) fn apply(
             plans::restore(state, plans, kept, has_tenants);
             Ok(MetaOutcome::Done)
         }
-        TenantCommand::Restore(tenant) => restore(state, meta, tenant)?,
+        TenantCommand::Restore(tenant) => restore(state, meta, tenant, None)?,
+        TenantCommand::RestoreBeforeLedger(tenant, start) => {
+            restore(state, meta, tenant, Some(*start))?
+        }
+        TenantCommand::NewCluster => Ok(MetaOutcome::Done),
+        TenantCommand::LedgerRestored(tenant) => {
+            history::note_ledger_restored(state, *tenant)?;
+            Ok(MetaOutcome::Done)
+        }
     })
 }
 
@@ -368,10 +390,14 @@ fn change_all(
     }
     let format = state.format();
     let before = record.current().cloned();
+    let had_no_limit = record.limits(plans).live_sessions.is_none();
     let change = |change| meta.change_tenant(&mut record, change, plans, format);
     let mut changed = changes.iter().try_for_each(change);
     if let Some(before) = before.filter(|_| format >= Format::PLAN_PERIODS) {
         changed = changed.and_then(|()| record.record_period(&before, meta.log_time));
+    }
+    if changed.is_ok() && had_no_limit && record.limits(plans).live_sessions.is_some() {
+        history::note_limited(state, tenant, meta.log_time)?;
     }
     Ok(changed.map(|()| {
         let sets_copies = |change| matches!(change, &TenantChange::Replication(_));
@@ -384,29 +410,11 @@ fn change_all(
     }))
 }
 
-/// Stores the first month that is billed by periods of plans, when the cluster reaches their format: the next month, or
-/// this one in a new cluster.
-pub(super) fn begin_periods(
-    state: &mut impl StateWrite,
-    meta: &MetaState,
-) -> Result<(), StateError> {
-    if state.format() < Format::PLAN_PERIODS || state.get(&Key::PeriodsSince)?.is_some() {
-        return Ok(());
-    }
-    let Some(own) = load(state, TenantId::DEFAULT)? else {
-        return Ok(());
-    };
-    let is_new = meta.log_time.since(own.created) <= NEW_CLUSTER_PERIOD;
-    let month = Month::of(meta.log_time);
-    let since = if is_new { month } else { month.next() };
-    state.put(Key::PeriodsSince, codec::encode(&since));
-    Ok(())
-}
-
 fn restore(
     state: &mut impl StateWrite,
     meta: &mut MetaState,
     tenant: &Tenant,
+    start: Option<BillingStart>,
 ) -> Result<Result<MetaOutcome, &'static str>, StateError> {
     if load(state, tenant.id)?.is_some_and(|there| there.made_by == tenant.made_by) {
         return Ok(Ok(MetaOutcome::Tenant(tenant.id)));
@@ -429,6 +437,7 @@ fn restore(
     meta.uses_leases |= tenant.replication.replication_kind() == ReplicationKind::Leased;
     put(state, tenant);
     state.put(name_key(&tenant.name), codec::encode(&tenant.id));
+    history::note_restored(state, tenant.id, start, meta.log_time)?;
     Ok(Ok(MetaOutcome::Tenant(tenant.id)))
 }
 

@@ -451,22 +451,26 @@ fn the_position_of_a_sink_only_rises_and_stays_within_the_ledger() {
         shard.create_within(session(random), 10);
     }
     shard.deliver();
-    let lacks = |shard: &Shard, after| {
-        let page = unsent_ledgers(&shard.state, after, 10);
-        page.expect("memory does not fail")
-    };
-    assert_eq!(lacks(&shard, None), [(TENANT, 0, 5)]);
-    assert_eq!(lacks(&shard, Some(TENANT)), []);
+    let progress = |shard: &Shard| SinkStream::Ledger.progress(&shard.state, TENANT).unwrap();
+    assert_eq!(progress(&shard), (0, 5));
+    assert_eq!(
+        tenants_with_events(&shard.state, None, 10).unwrap(),
+        [TENANT]
+    );
+    assert_eq!(
+        tenants_with_events(&shard.state, Some(TENANT), 10).unwrap(),
+        []
+    );
     let mut sent = |number| {
         let (tenant, done) = (TENANT, Outcome::Done { changed: 0 });
         assert_eq!(
             shard.apply(Command::SinkAcknowledged { tenant, number }),
             done
         );
-        lacks(&shard, None)
+        progress(&shard)
     };
-    assert_eq!(sent(3), [(TENANT, 3, 5)]);
-    assert_eq!(sent(2), [(TENANT, 3, 5)], "an answer that came late");
-    assert_eq!(sent(6), [(TENANT, 3, 5)], "of no ledger that is here");
-    assert_eq!(sent(5), [(TENANT, 5, 5)]);
+    assert_eq!(sent(3), (3, 5));
+    assert_eq!(sent(2), (3, 5), "an answer that came late");
+    assert_eq!(sent(6), (3, 5), "of no ledger that is here");
+    assert_eq!(sent(5), (5, 5));
 }

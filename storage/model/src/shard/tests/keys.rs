@@ -168,7 +168,7 @@ fn a_replaced_key_is_valid_until_its_grace_is_over() {
 }
 
 #[test]
-fn a_short_lived_key_leaves_nothing() {
+fn a_short_lived_key_leaves_only_its_times_for_the_invoice() {
     let mut shard = shard();
     let expires = Some(shard.now.plus(Duration::from_secs(5)));
     shard.make(1, ApiKey { expires, ..key(1) });
@@ -178,7 +178,7 @@ fn a_short_lived_key_leaves_nothing() {
     shard.forget();
     let left = shard.state.0.keys();
     let left: Vec<_> = left.filter(|key| !matches!(key, Key::Head)).collect();
-    assert!(left.is_empty(), "{left:?}");
+    assert!(matches!(left[..], [Key::KeySeat(..)]), "{left:?}");
 }
 
 #[test]

@@ -10,12 +10,16 @@ mod encryption_keys;
 mod erase;
 mod expiry;
 mod keys;
+mod ledger_backup;
 mod moves;
 mod names;
+mod outages;
+mod outbox;
 mod pipelined;
 mod replication;
 mod retained_bytes;
 mod revisions;
+mod sessions_elsewhere;
 mod three_regions;
 
 use std::collections::BTreeSet;
@@ -115,6 +119,22 @@ impl Shard {
         replication::assert_consistent(&self.state);
         retained::assert_consistent(&self.state);
         applied.outcomes.pop().expect("one outcome for one command")
+    }
+
+    fn bill(&mut self, step: BillingStep) -> Outcome {
+        self.apply(Command::Billing(step))
+    }
+
+    /// Books sessions as active now.
+    fn book(&mut self, plan: &str, sessions: impl Iterator<Item = u8>) {
+        let row = |number| Activation {
+            tenant: TENANT,
+            session: session(number),
+            month: Month::of(self.now),
+            at: self.now,
+        };
+        let rows = sessions.map(row).collect();
+        self.bill(BillingStep::Book([(plan.to_owned(), rows)].into()));
     }
 
     fn create(&mut self, session: SessionId, content: Content) -> (Command, Outcome) {

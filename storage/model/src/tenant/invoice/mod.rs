@@ -16,15 +16,15 @@ mod terms;
 mod tests;
 
 pub use forecast::{FORECAST_MONTHS, Forecast};
-pub use terms::Terms;
+pub use terms::{KeysByPlan, Terms};
 
 use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 
 use crate::calendar::Month;
-use crate::tenant::plan::{Per, SessionPrice};
-use crate::tenant::{PlanPeriod, Term};
+use crate::tenant::{KeyId, Per, PlanPeriod, SessionPrice, Term};
+use crate::time::UnixMillis;
 
 /// What an invoice line is for.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -56,6 +56,24 @@ pub enum Item {
     CarriedOver,
     /// The credit that this month cannot use. It makes the total zero.
     CarriedForward,
+    /// A plan's fee for API keys without a member. The line's quantity counts seats. Since format 14.
+    KeyFee {
+        /// The most such keys at one time under the plan.
+        keys: PeakKeys,
+        /// So many keys are one seat.
+        keys_per_seat: u32,
+        /// The days of the month that had the plan.
+        days: u32,
+    },
+}
+
+/// The most API keys that counted as seats at one time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub struct PeakKeys {
+    /// The first moment at which there were so many.
+    pub at: UnixMillis,
+    /// The keys, in the order of their ids.
+    pub ids: Vec<KeyId>,
 }
 
 /// A correction by the operator.
@@ -76,6 +94,15 @@ pub struct Calls {
     pub good: u64,
     /// All.
     pub total: u64,
+}
+
+impl std::iter::Sum for Calls {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), |sum, more| Self {
+            good: sum.good.saturating_add(more.good),
+            total: sum.total.saturating_add(more.total),
+        })
+    }
 }
 
 /// One line of an invoice.

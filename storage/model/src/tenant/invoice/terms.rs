@@ -3,14 +3,20 @@
 //! From the first full month after a cluster has reached format 13, each plan of a month has its own fee and its own
 //! sessions. In earlier months, the terms at the month's end count for all of it, and no credit is booked or carried.
 
-use super::{Invoice, Item, Line, MonthUsage, sessions, sum};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::{Invoice, Item, Line, MonthUsage, PeakKeys, sessions, sum};
 use crate::calendar::{Day, Month};
 use crate::id::TenantId;
+use crate::meta::history::BillingStart;
 use crate::meta::tenants;
-use crate::state::{self, Key, StateError, StateRead};
-use crate::tenant::plan::{Fee, Per, Plans};
-use crate::tenant::{PlanPeriod, Tenant, Term, sla};
+use crate::state::{StateError, StateRead};
+use crate::tenant::{Fee, Per, PlanPeriod, Plans, Tenant, Term, sla};
 use crate::time::UnixMillis;
+
+/// For each plan that charges for API keys without a member, the most such keys at one time in a month.
+pub type KeysByPlan = BTreeMap<String, PeakKeys>;
 
 /// Everything in the meta group that prices a tenant's usage.
 #[derive(Clone, Debug)]
@@ -33,9 +39,9 @@ impl Terms {
             return Ok(None);
         };
         Ok(Some(Self {
-            tenant,
             plans: Plans::load(state)?,
-            periods_since: state::load(state, &Key::PeriodsSince)?,
+            periods_since: BillingStart::load(state, tenant.id)?.periods,
+            tenant,
         }))
     }
 
@@ -76,9 +82,33 @@ impl Terms {
         Some(period.or_else(|| periods.first())?.plan.clone())
     }
 
-    /// The invoice of a month. `None` for a month before the tenant's first terms, unless it has usage.
+    /// The times of a month in which API keys without a member are seats, by plan.
     #[must_use]
-    pub fn invoice(&self, used: &MonthUsage) -> Option<Invoice> {
+    pub fn times_with_key_fee(&self, month: Month) -> BTreeMap<String, Vec<Range<UnixMillis>>> {
+        let periods = self.periods(month);
+        let ends = periods
+            .iter()
+            .skip(1)
+            .map(|next| next.from)
+            .chain([month.end()]);
+        let mut times: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        for (period, end) in periods.iter().zip(ends) {
+            let fee = self.plans.at(&period.plan, month).and_then(|plan| plan.fee);
+            if fee.is_some_and(|fee| fee.keys_per_seat.is_some()) {
+                let end = self.tenant.erased.map_or(end, |erased| erased.min(end));
+                times
+                    .entry(period.plan.clone())
+                    .or_default()
+                    .push(period.from..end);
+            }
+        }
+        times
+    }
+
+    /// The invoice of a month. `None` for a month before the tenant's first terms, unless it has usage. `keys` has the
+    /// counts for [`Self::times_with_key_fee`].
+    #[must_use]
+    pub fn invoice(&self, used: &MonthUsage, keys: &KeysByPlan) -> Option<Invoice> {
         let month = used.month;
         if self.tenant.term(month).is_none() && used.sessions == 0 && used.corrections == 0 {
             return None;
@@ -98,7 +128,8 @@ impl Terms {
             total: 0,
         };
         for (plan, count) in self.sessions_by_plan(&invoice.periods, used) {
-            self.add_plan(&mut invoice, &plan, count)?;
+            let keys = keys.get(&plan).cloned().unwrap_or_default();
+            self.add_plan(&mut invoice, &plan, count, keys)?;
         }
         if used.corrections > 0 {
             let item = Item::Corrections(used.listed_corrections.clone());
@@ -138,12 +169,18 @@ impl Terms {
         counts
     }
 
-    /// Adds the fee and the sessions of one plan.
-    fn add_plan(&self, invoice: &mut Invoice, name: &str, count: u64) -> Option<()> {
+    /// Adds the fees and the `count` sessions of one plan.
+    fn add_plan(
+        &self,
+        invoice: &mut Invoice,
+        name: &str,
+        count: u64,
+        keys: PeakKeys,
+    ) -> Option<()> {
         let plan = self.plans.at(name, invoice.month)?;
         let days = self.days_with(name, invoice);
         let fee = plan.fee.filter(|_| days > 0);
-        let fee = fee.map(|fee| fee_line(name, fee, days, invoice));
+        let fee = fee.map_or_else(Vec::new, |fee| fee_lines(name, fee, days, keys, invoice));
         let used = sessions::lines(name, &plan.sessions, count);
         let is_by_periods = self.is_by_periods(invoice.month);
         if plan.availability_ppm.is_some() && (days > 0 || count > 0 || !is_by_periods) {
@@ -179,27 +216,38 @@ impl Terms {
     }
 }
 
-/// Price x the most seats at one time under the plan x its days / the days of the month, rounded once, half up.
-fn fee_line(plan: &str, fee: Fee, days: u32, invoice: &Invoice) -> Line {
+/// Price x the most seats at one time under the plan x its days / the days of the month, rounded once, half up. Keys
+/// that are seats have a line of their own.
+fn fee_lines(plan: &str, fee: Fee, days: u32, keys: PeakKeys, invoice: &Invoice) -> Vec<Line> {
+    let line = |item, seats: u32| {
+        let whole = Line::priced(item, plan, seats.into(), fee.micro_dollars);
+        let of_month = i64::from(invoice.month.days());
+        let share = whole.amount.saturating_mul(days.into());
+        let rounded = share.saturating_add(of_month / 2).checked_div(of_month);
+        Line {
+            amount: rounded.unwrap_or(0),
+            ..whole
+        }
+    };
     let periods = invoice.periods.iter().filter(|period| period.plan == plan);
     let seats = periods.map(|period| match fee.per {
         Per::Developer => period.developers,
         Per::Team => period.teams,
     });
-    let item = Item::Fee { per: fee.per, days };
-    let whole = Line::priced(
-        item,
-        plan,
-        seats.max().unwrap_or(0).into(),
-        fee.micro_dollars,
-    );
-    let of_month = i64::from(invoice.month.days());
-    let share = whole.amount.saturating_mul(days.into());
-    let rounded = share.saturating_add(of_month / 2).checked_div(of_month);
-    Line {
-        amount: rounded.unwrap_or(0),
-        ..whole
+    let mut lines = vec![line(
+        Item::Fee { per: fee.per, days },
+        seats.max().unwrap_or(0),
+    )];
+    if let Some(keys_per_seat) = fee.keys_per_seat {
+        let count = u32::try_from(keys.ids.len()).unwrap_or(u32::MAX);
+        let item = Item::KeyFee {
+            keys,
+            keys_per_seat,
+            days,
+        };
+        lines.push(line(item, count.div_ceil(keys_per_seat.max(1))));
     }
+    lines
 }
 
 /// Adds the credit for a broken promise, and credits that pass from month to month.

@@ -1,5 +1,7 @@
 //! Invoices of tenants whose terms change, through the `apply` of the meta group and of a ledger.
 
+mod key_seats;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 

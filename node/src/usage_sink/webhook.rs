@@ -1,0 +1,154 @@
+//! Posts batches of events to the usage sink, and says what its answers mean.
+
+use std::time::Duration;
+
+use gateway::WebhookSigner;
+use http::StatusCode;
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use model::time::Clock as _;
+use reqwest::{Client, Response, redirect};
+use secrecy::{ExposeSecret as _, SecretString};
+use serde_json::Value;
+
+use crate::clock::SystemClock;
+use crate::config::Config;
+use crate::exit::{Exit, OrProblem as _, Problem};
+use crate::secrets::{read_api_key, read_token};
+
+/// Time limit for sending one batch.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for connecting.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why the sink did not accept a batch.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum SendError {
+    /// The sink is down, refuses this node, or is overloaded. The value is its `Retry-After`.
+    Sink(Option<Duration>),
+    /// The sink refuses this batch, with this status.
+    Batch(StatusCode),
+}
+
+/// What proves to the sink that a request comes from this cluster.
+pub(crate) struct Credentials {
+    token: Option<SecretString>,
+    signer: Option<WebhookSigner>,
+}
+
+impl Credentials {
+    /// Reads the configured token and secrets.
+    ///
+    /// # Errors
+    /// If a file cannot be read, or its content is not valid.
+    pub(crate) fn read(config: &Config) -> Result<Self, Problem> {
+        let token = config.secrets.usage_sink_token.as_deref().map(read_api_key);
+        let token = token
+            .transpose()
+            .or_problem(Exit::Config, || "cannot read a secret".to_owned())?;
+        let mut signer = None;
+        if let Some(path) = &config.secrets.usage_sink_secret {
+            let what = || format!("cannot read the usage sink's secret in {}", path.display());
+            let text = read_token(path).or_problem(Exit::Config, what)?;
+            signer = Some(WebhookSigner::new(&text).or_problem(Exit::Config, what)?);
+        }
+        Ok(Self { token, signer })
+    }
+}
+
+/// The HTTP client of the usage sink.
+pub(super) struct Webhook {
+    client: Client,
+    url: String,
+    credentials: Credentials,
+}
+
+impl Webhook {
+    pub(super) fn new(url: String, credentials: Credentials) -> Result<Self, Problem> {
+        let client = Client::builder()
+            .timeout(REQUEST_TIMEOUT)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .redirect(redirect::Policy::none())
+            .build()
+            .or_problem(Exit::Failed, || "cannot make an HTTP client".to_owned())?;
+        Ok(Self {
+            client,
+            url,
+            credentials,
+        })
+    }
+
+    /// Sends events of a tenant.
+    pub(super) async fn send(&self, tenant: &str, events: Vec<Value>) -> Result<(), SendError> {
+        let batch = Value::Array(events).to_string();
+        let mut request = self
+            .client
+            .post(&self.url)
+            .header(CONTENT_TYPE, "application/cloudevents-batch+json");
+        if let Some(token) = &self.credentials.token {
+            request = request.bearer_auth(token.expose_secret());
+        }
+        if let Some(signer) = &self.credentials.signer {
+            for (name, value) in signer.headers(&batch, SystemClock.now()) {
+                request = request.header(name, value);
+            }
+        }
+        match request.body(batch).send().await {
+            Ok(answer) if answer.status().is_success() => Ok(()),
+            Ok(answer) => {
+                tracing::warn!(status = %answer.status(), tenant, "the usage sink refused a batch");
+                Err(send_error(&answer))
+            }
+            Err(error) => {
+                // The URL may contain a secret.
+                let error = error.without_url();
+                tracing::warn!(%error, "the usage sink did not answer");
+                Err(SendError::Sink(None))
+            }
+        }
+    }
+}
+
+/// The meaning of an answer other than 2xx. Only 400, 413 and 422 are about the batch; all others are about the sink.
+fn send_error(answer: &Response) -> SendError {
+    let busy = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
+    match answer.status() {
+        StatusCode::BAD_REQUEST
+        | StatusCode::PAYLOAD_TOO_LARGE
+        | StatusCode::UNPROCESSABLE_ENTITY => SendError::Batch(answer.status()),
+        status if status.is_server_error() || busy.contains(&status) => {
+            let wanted = answer.headers().get(RETRY_AFTER);
+            let wanted = wanted.and_then(|text| text.to_str().ok()?.trim().parse().ok());
+            SendError::Sink(wanted.map(Duration::from_secs))
+        }
+        _ => SendError::Sink(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_of_the_sink_are_classified() {
+        let answer = |status: u16, after: Option<&str>| {
+            let mut answer = http::Response::builder().status(status);
+            if let Some(after) = after {
+                answer = answer.header(RETRY_AFTER, after);
+            }
+            send_error(&Response::from(answer.body("").unwrap()))
+        };
+        assert_eq!(answer(500, None), SendError::Sink(None));
+        let seven = Some(Duration::from_secs(7));
+        assert_eq!(answer(503, Some("7")), SendError::Sink(seven));
+        assert_eq!(answer(408, Some("7")), SendError::Sink(seven));
+        assert_eq!(answer(429, Some("7")), SendError::Sink(seven));
+        assert_eq!(answer(429, Some("soon")), SendError::Sink(None));
+        for status in [400, 413, 422] {
+            let refused = SendError::Batch(StatusCode::from_u16(status).unwrap());
+            assert_eq!(answer(status, Some("7")), refused);
+        }
+        for status in [301, 307, 401, 403, 404, 405, 410, 415] {
+            assert_eq!(answer(status, Some("7")), SendError::Sink(None), "{status}");
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! A plan's monthly fee, and its stored form. A fee without `keys_per_seat` has the bytes of format 6.
+
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+use bincode::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+
+/// What a fee is charged for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Per {
+    /// Each developer of the tenant.
+    Developer,
+    /// Each team of the tenant.
+    Team,
+}
+
+/// A monthly fee.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Fee {
+    /// Micro-dollars for each seat.
+    pub micro_dollars: i64,
+    /// What a seat is.
+    pub per: Per,
+    /// So many API keys without a member are one more seat; at least 1. `None`: they are free. Only for
+    /// [`Per::Developer`]. Since format 14.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys_per_seat: Option<u32>,
+}
+
+/// Stands where format 6 has a [`Per`].
+#[derive(Encode, Decode)]
+enum Seats {
+    Developer,
+    Team,
+    WithKeys(Per, u32),
+}
+
+impl Encode for Fee {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let seats = match (self.per, self.keys_per_seat) {
+            (Per::Developer, None) => Seats::Developer,
+            (Per::Team, None) => Seats::Team,
+            (per, Some(keys)) => Seats::WithKeys(per, keys),
+        };
+        (self.micro_dollars, seats).encode(encoder)
+    }
+}
+
+impl<C> Decode<C> for Fee {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let micro_dollars = Decode::decode(decoder)?;
+        let (per, keys_per_seat) = match Seats::decode(decoder)? {
+            Seats::Developer => (Per::Developer, None),
+            Seats::Team => (Per::Team, None),
+            Seats::WithKeys(per, keys) => (per, Some(keys)),
+        };
+        Ok(Self {
+            micro_dollars,
+            per,
+            keys_per_seat,
+        })
+    }
+}
+
+bincode::impl_borrow_decode!(Fee);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec;
+
+    #[test]
+    fn a_fee_with_free_keys_is_encoded_as_in_format_six() {
+        for per in [Per::Developer, Per::Team] {
+            let fee = |keys_per_seat| Fee {
+                micro_dollars: 29_000_000,
+                per,
+                keys_per_seat,
+            };
+            assert_eq!(
+                codec::encode(&fee(None)),
+                codec::encode(&(29_000_000_i64, per))
+            );
+            for fee in [fee(None), fee(Some(5))] {
+                assert_eq!(codec::decode::<Fee>(&codec::encode(&fee)).ok(), Some(fee));
+            }
+        }
+    }
+}
