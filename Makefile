@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test compatibility release deb deb-test fmt lint docs chaos soak upgrade mutants figures kubernetes million bench bench-growth bench-peers
+.PHONY: help run test compatibility billing release deb deb-test fmt lint docs chaos soak upgrade mutants figures kubernetes million bench bench-growth bench-peers
 
 # A compiler cache where there is one, for what is compiled from C and C++.
 ifneq ($(shell command -v ccache),)
@@ -36,6 +36,13 @@ compatibility: ## Save a login with each browser tool, restore it with each othe
 	@.ci/setup build test
 	$(if $(PSPD),,cargo build --workspace --all-features --bin pspd)
 	@.ci/clients compatibility $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)
+
+billing: ## Play a year of use, spending caps and an upgrade, and compare each invoice with the documentation (PSPD=path skips the build; SEED repeats a run; ONLY="year caps" chooses)
+	@.ci/setup build test
+	$(if $(PSPD),,cargo build --workspace --all-features --bin pspd)
+	released=$$(chaos-tests/released) && \
+	python3 chaos-tests/billing/run.py --pspd $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd) --released "$$released" \
+		$(if $(SEED),--seed $(SEED)) $(ONLY)
 
 release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (about 20 minutes)
 	@.ci/setup build

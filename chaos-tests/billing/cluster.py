@@ -1,0 +1,96 @@
+"""A `pspd dev` cluster on a clock that the test sets, and a client that repeats requests as docs/api.md says."""
+
+import http.client
+import json
+import os
+import random
+import subprocess
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+Json = dict[str, Any]
+REGIONS = ["eu", "us", "ap"]
+PORT = 17000
+PATIENCE = 120
+
+
+def wait_for(what: str, done: Callable[[], object]) -> None:
+    """Polls until `done` is true."""
+    deadline = time.monotonic() + PATIENCE
+    while not done():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"waited {PATIENCE} s for {what}")
+        time.sleep(0.2)
+
+
+class Cluster:
+    """The nodes of one data folder. All times are milliseconds since 1970."""
+
+    def __init__(self, program: Path, folder: Path, *options: str) -> None:
+        self.program, self.folder, self.options = program, folder, options
+        self.data = folder / "data"
+        self.offset = self.repeated = 0
+        self.dev: Json = {}
+
+    def now(self) -> int:
+        """The nodes' wall clock."""
+        return int((time.time() + self.offset) * 1000)
+
+    @contextmanager
+    def running(self, at: int) -> Iterator[None]:
+        """Runs the cluster from this time on. Time jumps only at a start: a running leader ignores its wall clock."""
+        self.offset = at // 1000 - int(time.time())
+        clock = {
+            "LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
+            "FAKETIME": f"{self.offset:+}",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        }
+        command = [str(self.program), "dev", "--data", str(self.data), "--port", str(PORT), *self.options]
+        ready = self.data / "dev.json"
+        with subprocess.Popen(command, env=os.environ | clock, stdout=subprocess.DEVNULL) as process:
+            try:
+                wait_for("the cluster to start", lambda: ready.exists() or process.poll() is not None)
+                self.dev = json.loads(ready.read_text())
+                yield
+            finally:
+                process.terminate()
+
+    def command(self, *arguments: str) -> None:
+        """Runs a command of pspd, which must succeed."""
+        environment = {"PSP_DATA": str(self.data)}
+        subprocess.run([self.program, *arguments], env=environment, check=True, stdout=subprocess.DEVNULL)
+
+    def send(self, method: str, path: str, key: str, body: object = None, once: bool = False) -> tuple[int, str]:
+        """The status and text from a random node. With `once`, the request is not repeated after an unknown outcome."""
+        headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
+        if "/sessions" in path and method != "GET" and not once:
+            headers["Idempotency-Key"] = uuid.uuid4().hex
+        deadline = time.monotonic() + PATIENCE
+        while True:
+            url = random.choice(self.dev["nodes"])["admin" if path.startswith("/admin") else "http"]
+            try:
+                with closing(http.client.HTTPConnection(url.removeprefix("http://"), timeout=65)) as connection:
+                    connection.request(method, path, None if body is None else json.dumps(body), headers)
+                    answer = connection.getresponse()
+                    status, text = answer.status, answer.read().decode()
+            except (OSError, http.client.HTTPException) as error:
+                status, text = 503 if isinstance(error, ConnectionRefusedError) else 504, repr(error)
+            if status not in (429, 503, 504) or (once and status == 504) or time.monotonic() > deadline:
+                return status, text
+            self.repeated += status == 504
+            time.sleep(0.1)
+
+    def call(self, method: str, path: str, key: str, body: object = None, once: bool = False) -> Json:
+        """The answer to a request that must succeed."""
+        status, text = self.send(method, path, key, body, once)
+        if status >= 300:
+            raise RuntimeError(f"{method} {path} {body}: {status} {text}")
+        return dict(json.loads(text))
+
+    def admin(self, method: str, path: str, body: object = None, once: bool = False) -> Json:
+        """The answer to a request of the operator."""
+        return self.call(method, f"/admin/v1/{path}", self.dev["operator_key"], body, once)

@@ -1,0 +1,144 @@
+"""The rules of docs/invoices.md: from what a tenant did to the lines of its invoice."""
+
+from collections import Counter
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Any
+
+from cluster import Json
+
+HOUR = 3_600_000
+DAY = 24 * HOUR
+NEVER = 2**62
+Prices = dict[str, dict[str, Json]]
+"""The versions of each plan, by the month with which they begin."""
+
+
+def month_of(at: int) -> str:
+    """The month of a time, as in `2026-11`."""
+    return f"{datetime.fromtimestamp(at // 1000, UTC):%Y-%m}"
+
+
+def start_of(month: str) -> int:
+    """The first millisecond of a month."""
+    return int(datetime.strptime(month, "%Y-%m").replace(tzinfo=UTC).timestamp()) * 1000
+
+
+def after(month: str) -> str:
+    """The next month."""
+    return month_of(start_of(month) + 31 * DAY)
+
+
+def value_at(changes: dict[int, Any], at: int) -> Any:
+    """The value that the last change up to this time has set."""
+    return changes[max(time for time in changes if time <= at)] if min(changes) <= at else None
+
+
+@dataclass
+class Key:
+    """The time in which an API key without a member counts."""
+
+    start: int
+    end: int
+
+
+@dataclass
+class Activation:
+    """A session's first use in a month, and the month of the invoice that has it."""
+
+    at: int
+    invoice: str
+
+
+@dataclass
+class History:
+    """What a tenant did. Plans, seats and corrections are keyed by time, activations by session and month."""
+
+    plans: dict[int, Any]
+    seats: dict[str, dict[int, Any]] = field(default_factory=lambda: {"developer": {0: 1}, "team": {0: 1}})
+    keys: list[Key] = field(default_factory=list)
+    activations: dict[tuple[str, str], Activation] = field(default_factory=dict)
+    corrections: list[tuple[str, int]] = field(default_factory=list)
+    erased: int = NEVER
+
+    def plan_at(self, at: int) -> Any:
+        """The plan at this time, or None while the tenant does not exist."""
+        return value_at(self.plans, at) if at < self.erased else None
+
+
+def fee_lines(history: History, month: str, plan: str, fee: Json, days: int) -> list[Json]:
+    """A plan's `fee` and `keyFee`. Seats and keys can reach their peak only at a change or at the month's start."""
+    start, end = start_of(month), start_of(after(month))
+    seats, price, all_days = history.seats[fee["per"]], fee["microDollars"], (end - start) // DAY
+    changes = {start, *history.plans, *seats, *(key.start for key in history.keys)}
+    times = [at for at in changes if start <= at < end and history.plan_at(at) == plan]
+    lines: list[Json] = [{"item": "fee", "quantity": max(value_at(seats, at) for at in times)}]
+    if fee.get("keysPerSeat"):
+        keys = max(sum(key.start <= at < key.end for key in history.keys) for at in times)
+        lines.append({"item": "keyFee", "keys": keys, "quantity": -(-keys // fee["keysPerSeat"])})
+    for line in lines:
+        amount = (2 * price * line["quantity"] * days + all_days) // (2 * all_days)
+        line.update(plan=plan, unitMicroDollars=price, days=days, daysOfMonth=all_days, microDollars=amount)
+    return lines
+
+
+def session_lines(plan: str, pricing: Json, count: int) -> list[Json]:
+    """A plan's sessions, one line for each tier."""
+    if pricing["model"] == "included":
+        return [{"item": "includedSessions", "plan": plan, "quantity": count, "microDollars": 0}] if count else []
+    tiers = pricing["tiers"]
+    places = [count] * count if pricing["model"] == "volume" else range(1, count + 1)
+    counts = Counter(next(i for i, tier in enumerate(tiers) if place <= tier.get("upTo", NEVER)) for place in places)
+    priced = [(n, tiers[tier]["microDollars"]) for tier, n in counts.items()]
+    line = {"item": "sessions", "plan": plan}
+    return [line | {"quantity": n, "unitMicroDollars": price, "microDollars": n * price} for n, price in priced]
+
+
+def total(lines: list[Json]) -> int:
+    """The sum of the lines."""
+    return sum(line["microDollars"] for line in lines)
+
+
+def invoice_lines(history: History, prices: Prices, month: str, calls: Json, carried: int) -> list[Json]:
+    """A closed month's lines. `calls` has the SLA's counts, and `carried` is the credit left from the month before."""
+    days = Counter(history.plan_at(day + DAY - 1) for day in range(start_of(month), start_of(after(month)), DAY))
+    sessions = Counter(history.plan_at(use.at) for use in history.activations.values() if use.invoice == month)
+    lines: list[Json] = []
+    promise = base = 0
+    for plan in (plan for plan in prices if days[plan] or sessions[plan]):
+        terms = prices[plan][max(first for first in prices[plan] if first <= month)]
+        fees = fee_lines(history, month, plan, terms["fee"], days[plan]) if terms["fee"] and days[plan] else []
+        used = session_lines(plan, terms["sessions"], sessions[plan])
+        lines += fees + used
+        if terms["availabilityPpm"]:
+            promise = max(promise, terms["availabilityPpm"])
+            base += total(fees if terms["fee"] else used)
+    if corrections := [amount for booked, amount in history.corrections if booked == month]:
+        lines.append({"item": "corrections", "microDollars": sum(corrections)})
+    good, every = calls["goodCalls"], calls["totalCalls"]
+    percent = 100 if good * 100 < every * 95 else 25 if good * 100 < every * 99 else 10
+    if good * 1_000_000 < every * promise and (credit := base * percent // 100):
+        lines.append({"item": "slaCredit", "percent": percent, "ofMicroDollars": base, "microDollars": -credit})
+    if carried:
+        lines.append({"item": "carriedOver", "microDollars": -carried})
+    if total(lines) < 0:
+        lines.append({"item": "carriedForward", "microDollars": -total(lines)})
+    return lines
+
+
+def differences(history: History, prices: Prices, invoices: dict[str, Json], calls: dict[str, Json]) -> list[str]:
+    """Compares a tenant's invoices, from its first month on, with the rules. Lines for a quantity of 0 are ignored."""
+    found, carried = [], 0
+    for month, invoice in invoices.items():
+        expected = invoice_lines(history, prices, month, calls[month], carried)
+        carried = total([line for line in expected if line["item"] == "carriedForward"])
+        left = [line for line in invoice["lines"] if line["quantity"] or line["microDollars"]]
+        for line in expected:
+            if match := next((other for other in left if line.items() <= other.items()), None):
+                left.remove(match)
+            else:
+                found.append(f"{month} lacks {line}")
+        found += [f"{month} has {line}" for line in left]
+        if invoice["totalMicroDollars"] != total(expected):
+            found.append(f"{month} has the total {invoice['totalMicroDollars']}, not {total(expected)}")
+    return found

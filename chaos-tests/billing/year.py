@@ -1,0 +1,205 @@
+"""A year of use in three regions with lost nodes. Every closed invoice must be what the rules say."""
+
+import random
+import time
+from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+from cluster import REGIONS, Cluster, Json, wait_for
+from exports import export, exported_history, unexplained_keys
+from rules import DAY, HOUR, NEVER, Prices, after, differences, month_of, start_of
+from sink import Sink
+from tenant import Tenant
+
+START = start_of("2031-06")
+END = start_of("2032-06") + 7 * HOUR
+NOT_SENT = {"tenant", "spendingCapMicroDollars", "alertsReachedMicroDollars"}
+PLANS: dict[str, tuple[Json | None, str, int | None]] = {
+    "seats": ({"per": "developer"}, "included", 999_000),
+    "keys": ({"per": "developer", "keysPerSeat": 2}, "graduated", 999_000),
+    "teams": ({"per": "team"}, "volume", 999_900),
+    "graduated": (None, "graduated", 999_900),
+    "volume": (None, "volume", None),
+}
+
+
+class Year:
+    """The cluster runs for some seconds on each of about twenty days: these are the visits."""
+
+    def __init__(self, cluster: Cluster, seed: int) -> None:
+        self.cluster, self.seed, self.random = cluster, seed, random.Random(seed)
+        self.prices: Prices = defaultdict(dict)
+        self.tenants: list[Tenant] = []
+        self.invoices: dict[str, dict[str, Json]] = defaultdict(dict)
+        self.calls: dict[str, dict[str, Json]] = defaultdict(dict)
+        self.exports: dict[str, dict[str, list[Json]]] = {}
+        self.maybe_late: set[tuple[str, str]] = set()
+        self.figures: Counter[str] = Counter()
+
+    def alive(self) -> list[Tenant]:
+        """The tenants that are not erased."""
+        return [tenant for tenant in self.tenants if tenant.history.erased == NEVER]
+
+    def put_plan(self, name: str) -> None:
+        """Makes a plan, or its next version, with random prices."""
+        (fee, model, promise), draw = PLANS[name], self.random.randint
+        tiers = [{"upTo": draw(low, low + 7), "microDollars": draw(0, 99_999)} for low in (2, 10)]
+        terms = {
+            "limits": {"callsPerSecond": 1000, "burst": 1000},
+            "fee": fee and fee | {"microDollars": draw(1, 9_999_999)},
+            "sessions": {"model": model} | ({} if model == "included" else {"tiers": [*tiers, {"microDollars": 777}]}),
+            "availabilityPpm": promise,
+        }
+        self.cluster.admin("PUT", f"plans/{name}", terms)
+        self.prices[name][after(month_of(self.cluster.now())) if self.prices[name] else ""] = terms
+
+    def play(self, tenant: Tenant) -> None:
+        """One tenant's changes, between sessions. The pauses let every node hear of a plan before it books for it."""
+        changes = [tenant.change_member, tenant.make_key, tenant.end_key] * 3
+        changes += [tenant.change_teams, tenant.change_teams, tenant.correct, tenant.change_regions]
+        for _ in range(2):
+            tenant.use(tenant.random.randrange(12))
+            for change in tenant.random.choices(changes, k=3):
+                change()
+            if tenant.random.random() < 0.4:
+                time.sleep(0.5)
+                tenant.change_plan(tenant.random.choice(list(PLANS)))
+                time.sleep(0.5)
+
+    def nodes(self, verb: str, numbers: list[int]) -> None:
+        """Kills or starts nodes, all at once."""
+        with ThreadPoolExecutor(3) as pool:
+            list(pool.map(lambda number: self.cluster.command("dev", "node", verb, str(number)), numbers))
+        self.figures["kills"] += len(numbers) if verb == "kill" else 0
+
+    def found(self) -> None:
+        """Makes plans and tenants just before a month's end, and loses a region long enough for an outage.
+
+        Only this month can get a small SLA credit: later ones are mostly outage, as the cluster stops between visits.
+        """
+        for plan in PLANS:
+            self.put_plan(plan)
+        self.tenants = [Tenant(self.cluster, f"t-{plan}", plan, self.seed) for plan in PLANS]
+        for tenant in self.tenants[1:]:
+            tenant.use(30)
+        time.sleep(6)  # Gateways report their calls every five seconds.
+        wait_for("the minute after these calls", lambda: self.cluster.now() > START - 54_000)
+        self.nodes("kill", [6, 7, 8])
+        time.sleep(15)
+        self.nodes("start", [6, 7, 8])
+        for tenant, calls in zip(self.tenants, [10, 10, 50, 300, 10], strict=True):
+            for _ in range(calls):
+                tenant.call("GET", "sessions?limit=1")
+        wait_for("midnight", lambda: self.cluster.now() > START + 6_000)
+
+    def visit(self) -> None:
+        """Changes and use, then more use while no node, one node or a region is lost."""
+        if self.random.random() < 0.5:
+            self.put_plan(self.random.choice(list(PLANS)))
+        first = 3 * self.random.randrange(3)
+        lost = self.random.sample(range(first, first + 3), self.random.choice([0, 0, 1, 1, 1, 3]))
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(self.play, self.alive()))
+            uses = pool.map(lambda tenant: tenant.use(40), self.alive())
+            self.nodes("kill", lost)
+            time.sleep(len(lost))
+            self.nodes("start", lost)
+            list(uses)
+
+    def settle(self, tenant: Tenant) -> bool:
+        """Takes the exports, and says whether all sessions are booked. Only they can tell which were booked late."""
+        self.exports[tenant.name] = {kind: export(tenant, kind) for kind in ("usage", "audit")}
+        booked = {(r["session"], r["month"]): r["invoice"] for r in self.exports[tenant.name]["usage"] if "month" in r}
+        for late in self.maybe_late & booked.keys():
+            tenant.history.activations[late].invoice = booked[late]
+        return tenant.history.activations.keys() <= booked.keys()
+
+    def collect(self, tenant: Tenant) -> bool:
+        """Takes the invoices that are due to be closed, and the SLA's counts. Says whether all were closed."""
+        invoices, history = self.invoices[tenant.name], tenant.history
+        month = after(max(invoices)) if invoices else month_of(min(history.plans))
+        while start_of(after(month)) + 6 * HOUR < self.cluster.now() and start_of(month) < history.erased:
+            invoice = self.cluster.admin("GET", f"{tenant.path}/invoices/{month}")
+            if invoice["status"] != "closed":
+                return False
+            if history.erased == NEVER:
+                calls = tenant.call("GET", f"sla?month={month}")
+            else:  # An erased tenant has no key to ask for its SLA report.
+                calls = next((x for x in invoice["lines"] if "goodCalls" in x), {"goodCalls": 0, "totalCalls": 0})
+            invoices[month], self.calls[tenant.name][month], month = invoice, calls, after(month)
+        return True
+
+    def next_time(self) -> int:
+        """The time of the next visit. A month's first hours and its last day are likelier than other times."""
+        now = self.cluster.now()
+        later = now // DAY * DAY + self.random.randint(9, 29) * DAY + self.random.randint(1, 22) * HOUR
+        turn = start_of(after(month_of(now + DAY)))
+        return min(END, self.random.choice([later, later, later, turn - 3 * HOUR, turn + 2 * HOUR]))
+
+    def run(self) -> None:
+        """Plays the visits. The fifth leaves sessions unbooked until their month is over, the tenth erases a tenant."""
+        with self.cluster.running(START - 75_000):
+            self.found()
+        at = START + 9 * DAY + HOUR
+        while at < END:
+            self.figures["visits"] += 1
+            with self.cluster.running(at):
+                if self.figures["visits"] == 3:
+                    self.tenants.append(Tenant(self.cluster, "pinned", "keys", self.seed, ["us", "ap"]))
+                self.visit()
+                wait_for("the bookings", lambda: all(map(self.settle, self.alive())))
+                wait_for("the months to close", lambda: all(map(self.collect, self.tenants)))
+                if self.figures["visits"] == 10:
+                    self.cluster.admin("POST", f"{self.tenants[1].path}/erase")
+                    self.tenants[1].history.erased = self.cluster.now()
+                at = self.next_time()
+                if self.figures["visits"] == 5:
+                    at = start_of(after(month_of(self.cluster.now()))) + 2 * DAY + HOUR
+                    self.strand(self.tenants[0])
+
+    def strand(self, tenant: Tenant) -> None:
+        """Creates sessions while the region of their ledger is lost."""
+        self.nodes("kill", [0, 1, 2])
+        time.sleep(5)
+        for _ in range(5):
+            tenant.create(once=True)
+            self.maybe_late.add((tenant.sessions[-1], month_of(self.cluster.now())))
+
+    def check(self, tenant: Tenant, sink: Sink) -> list[str]:
+        """Compares a tenant's invoices with its history, its exports, what the API says now, and the sink."""
+        name, own = tenant.name, tenant.history
+        invoices, usage = self.invoices[name], self.exports[name]["usage"]
+        exported = exported_history(usage, self.exports[name]["audit"], list(invoices.values()), own)
+        found = [f"by the history, {x}" for x in differences(own, self.prices, invoices, self.calls[name])]
+        found += [f"by the exports, {x}" for x in differences(exported, self.prices, invoices, self.calls[name])]
+        found += unexplained_keys(self.exports[name]["audit"], list(invoices.values()))
+        found += [f"booked but not used: {x}" for x in exported.activations.keys() - own.activations.keys()]
+        for month, invoice in invoices.items():
+            if (now := self.cluster.admin("GET", f"{tenant.path}/invoices/{month}")) != invoice:
+                found.append(f"{month} has changed after its close, from {invoice} to {now}")
+            self.figures.update(f"{line['item']}{line.get('percent', '')}" for line in invoice["lines"])
+        events = {f"{name}/{record['number']}": record for record in usage}
+        for month in (month for month in invoices if invoices[month]["lines"]):
+            events[f"{name}/invoice/{month}"] = {x: value for x, value in invoices[month].items() if x not in NOT_SENT}
+        with suppress(TimeoutError):
+            wait_for("the sink", lambda: events.keys() <= sink.events.keys())
+        found += [
+            f"the sink has {sink.events.get(x)}, not {events[x]}" for x in events if sink.events.get(x) != events[x]
+        ]
+        late = sum(use.invoice != month for (_, month), use in own.activations.items())
+        self.figures.update(invoices=len(invoices), records=len(usage), late=late, events=len(events))
+        return [f"{name}: {difference}" for difference in found]
+
+
+def year(program: Path, folder: Path, seed: int) -> tuple[Json, list[str]]:
+    """The figures and the differences."""
+    sink = Sink(folder)
+    cluster = Cluster(program, folder, "--regions", ",".join(REGIONS), *sink.options)
+    play = Year(cluster, seed)
+    play.run()
+    with cluster.running(END):
+        wait_for("the months to close", lambda: all(map(play.collect, play.tenants)))
+        found = [difference for tenant in play.tenants for difference in play.check(tenant, sink)]
+    return {**play.figures, "repeated": cluster.repeated}, found + sink.faults
