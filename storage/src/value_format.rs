@@ -28,12 +28,19 @@ pub enum InvalidValue {
 /// Returns the stored form of a payload under this key.
 #[must_use]
 pub fn encode_value(key: &[u8], payload: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(payload.len() + OVERHEAD);
+    let mut out = Vec::new();
+    encode_value_into(&mut out, key, payload);
+    out
+}
+
+/// Replaces the content of `out` by what [`encode_value`] returns.
+pub(crate) fn encode_value_into(out: &mut Vec<u8>, key: &[u8], payload: &[u8]) {
+    out.clear();
+    out.reserve(payload.len() + OVERHEAD);
     out.push(VERSION);
     out.extend_from_slice(payload);
-    let checksum = checksum(key, &out);
+    let checksum = checksum(key, out);
     out.extend_from_slice(&checksum.to_le_bytes());
-    out
 }
 
 /// Returns the payload of a stored value.

@@ -155,7 +155,7 @@ impl SecretFiles {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StorageLimits {
-    /// Memory for the block cache and the write buffers of all shards together, at least `16MiB`. Default: `192MiB`.
+    /// Memory for the caches and the write buffers of all shards together, at least `16MiB`. Default: `192MiB`.
     pub memory: ByteSize,
     /// Size of a shard's log above which the node takes a snapshot and purges the log before it, at least `1MiB`. A
     /// node that was away for longer than the log reaches back gets a whole snapshot. Default: `256MiB`.

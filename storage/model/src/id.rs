@@ -155,8 +155,23 @@ pub struct InvalidId;
 
 /// A session: UUID version 8 with ten bits of birth region, fourteen bits of slot and 98 random bits.
 /// Opaque to clients.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct SessionId([u8; 16]);
+
+/// The order of the bytes. Comparing them as one number needs no call of `memcmp`.
+impl Ord for SessionId {
+    #[inline]
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        u128::from_be_bytes(self.0).cmp(&u128::from_be_bytes(other.0))
+    }
+}
+
+impl PartialOrd for SessionId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl SessionId {
     /// Makes an id from the birth region, the slot and 16 random bytes, of which 98 bits are used.

@@ -1,7 +1,7 @@
 //! What all tablets of a process share (a memory budget and a few threads), and the RocksDB options of each tablet.
 //!
-//! - Block cache, blob cache and memtables of all tablets together stay within about `memory_bytes`. Each tablet also
-//!   has a write buffer and a record cache of its own (`tablet`).
+//! - All tablets together stay within about `memory_bytes`. Their write buffers have up to a twelfth of it (but
+//!   512 KiB each at least), their value caches as much. Block cache, blob cache and memtables share the rest.
 //! - The number of open files of a tablet is limited.
 //! - RocksDB's write-ahead log is off, because the Raft log replays what a crash undoes.
 //! - Values from [`MIN_BLOB_BYTES`] are stored in blob files, so compactions do not copy them with the keys. They are
@@ -16,6 +16,7 @@ use rocksdb::{
     WriteOptions,
 };
 
+use crate::db::shared_memory::{MAX_USABLE_BYTES, SharedMemory};
 use crate::error::TabletError;
 use crate::state::flush::CommitCounter;
 
@@ -37,7 +38,7 @@ const BLOOM_BITS: f64 = 10.0;
 /// Settings for the state of all replicas of a process.
 #[derive(Clone, Copy, Debug)]
 pub struct StateConfig {
-    /// Bytes for the block and blob cache and all memtables together.
+    /// Bytes for the caches, write buffers and memtables of all tablets together.
     pub memory_bytes: usize,
     /// Bytes of one tablet's memtable before it is flushed. All memtables together use at most a quarter of
     /// `memory_bytes`.
@@ -66,7 +67,7 @@ pub struct EngineStats {
     pub cache_bytes: u64,
     /// Bytes of the cache that are in use and cannot be evicted.
     pub cache_pinned_bytes: u64,
-    /// Capacity of the cache in bytes.
+    /// The bytes that all tablets may use. The cache has five sixths of them or more.
     pub cache_limit_bytes: u64,
     /// Bytes in memtables.
     pub memtable_bytes: u64,
@@ -81,6 +82,8 @@ pub struct RocksEngine {
     memtables: WriteBufferManager,
     env: Env,
     pub(crate) commit_counter: CommitCounter,
+    pub(super) value_caches: SharedMemory,
+    pub(super) write_buffers: SharedMemory,
     /// The directories of open databases.
     in_use: Mutex<Vec<Weak<Path>>>,
 }
@@ -99,7 +102,8 @@ impl RocksEngine {
     /// # Errors
     /// When RocksDB cannot start its threads.
     pub fn new(config: StateConfig) -> Result<Self, TabletError> {
-        let cache = Cache::new_lru_cache(config.memory_bytes);
+        let part = (config.memory_bytes / 12).min(MAX_USABLE_BYTES);
+        let cache = Cache::new_lru_cache(config.memory_bytes - 2 * part);
         let memtables = WriteBufferManager::new_write_buffer_manager_with_cache(
             config.memory_bytes / 4,
             false,
@@ -117,6 +121,8 @@ impl RocksEngine {
             memtables,
             env,
             commit_counter: CommitCounter::default(),
+            value_caches: SharedMemory::new(part),
+            write_buffers: SharedMemory::new(part),
             in_use: Mutex::default(),
         })
     }

@@ -4,9 +4,9 @@
 //!   after the tablet was replaced or removed. The files of a replaced tablet are deleted with its last view.
 //! - The durable position is read from the disk, past the memtables, because RocksDB also flushes by itself.
 //!
-//! Commits go to the write buffer. It is written to RocksDB when it has [`WRITE_BUFFER_BYTES`], before a flush, and
+//! Commits go to the write buffer. It is written to RocksDB when it has used up its memory, before a flush, and
 //! before a checkpoint: as one batch, with the applied position of its last commit. So RocksDB never holds half a
-//! commit. Write buffer and record cache are not part of the memory that all tablets share.
+//! commit.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,7 +23,9 @@ use rocksdb::{CStrLike, DB, ReadOptions, ReadTier, Snapshot, WriteBatch};
 
 use crate::db::handle::DbHandle;
 use crate::db::options::{RocksEngine, without_log};
-use crate::db::write_buffer::{RecordCache, WriteBuffer};
+use crate::db::shared_memory::SharedMemory;
+use crate::db::value_cache::ValueCache;
+use crate::db::write_buffer::WriteBuffer;
 use crate::error::TabletError;
 use crate::state::flush::UnflushedCommits;
 use crate::state::txn::merge_changes;
@@ -32,10 +34,9 @@ use crate::{keys, value_format};
 
 /// Fixed overhead that each commit adds to the unflushed bytes, besides its keys and values.
 const COMMIT_BYTES: u64 = 64;
-/// The write buffer is written to RocksDB from this many bytes on. The last commit may exceed it.
-const WRITE_BUFFER_BYTES: usize = 512 * 1024;
-/// Maximum size of the record cache, in bytes.
-const RECORD_CACHE_BYTES: usize = 1024 * 1024;
+/// The write buffer may have this many bytes, however small the tablet's share of the memory is. The last commit may
+/// exceed the limit.
+const MIN_WRITE_BUFFER_BYTES: usize = 512 * 1024;
 /// The binding has no constant for this property.
 const LIVE_BLOB_FILE_SIZE: &str = "rocksdb.live-blob-file-size";
 
@@ -50,15 +51,16 @@ self_cell::self_cell!(
 /// What all views share until the next write to RocksDB: a snapshot of RocksDB, and the commits since then.
 struct ReadState {
     snapshot: OwnedSnapshot,
-    records: RecordCache,
+    /// The same for all states of a tablet.
+    cache: Arc<ValueCache>,
     buffer: WriteBuffer,
 }
 
 impl ReadState {
-    fn new(handle: Arc<DbHandle>, records: RecordCache) -> Arc<Self> {
+    fn new(handle: Arc<DbHandle>, cache: Arc<ValueCache>) -> Arc<Self> {
         Arc::new(Self {
             snapshot: OwnedSnapshot::new(handle, |handle| handle.db().snapshot()),
-            records,
+            cache,
             buffer: WriteBuffer::default(),
         })
     }
@@ -80,6 +82,17 @@ impl RocksView {
 
     fn handle(&self) -> &Arc<DbHandle> {
         self.state.snapshot.borrow_owner()
+    }
+
+    /// Reads the snapshot of RocksDB, without the write buffer.
+    fn get_base(&self, key: &Key) -> Result<Option<Bytes>, StateError> {
+        let (handle, key) = (self.handle(), keys::encode(key));
+        let stored = self.state.snapshot.borrow_dependent().get_pinned(key);
+        let Some(stored) = stored.map_err(|error| handle.read_error(&key, &error))? else {
+            return Ok(None);
+        };
+        let value = handle.decode_value(&key, &stored)?;
+        Ok(Some(Bytes::copy_from_slice(value)))
     }
 
     /// Scans the snapshot of RocksDB, without the write buffer.
@@ -111,29 +124,19 @@ impl RocksView {
 
 impl StateRead for RocksView {
     fn get(&self, key: &Key) -> Result<Option<Bytes>, StateError> {
-        let state = &self.state;
-        let recent = state.buffer.get(key, self.generation);
-        if let Some(value) = recent.or_else(|| state.records.get(key)) {
-            return Ok(value);
+        let (state, generation) = (&self.state, self.generation);
+        if let Some(cached) = state.cache.get(key, generation) {
+            return Ok(Some(cached));
         }
-        let handle = self.handle();
-        let key = keys::encode(key);
-        let stored = state
-            .snapshot
-            .borrow_dependent()
-            .get_pinned(key)
-            .map_err(|error| handle.read_error(&key, &error))?;
-        stored
-            .map(|stored| {
-                handle
-                    .decode_value(&key, &stored)
-                    .map(Bytes::copy_from_slice)
-            })
-            .transpose()
+        if let Some(recent) = state.buffer.get(key, generation) {
+            return Ok(recent);
+        }
+        let value = self.get_base(key)?;
+        Ok(value.inspect(|value| state.cache.offer(key, value, generation)))
     }
 
     fn scan(&self, from: &Key, limit: usize) -> Result<Vec<(Key, Bytes)>, StateError> {
-        let recent = self.state.buffer.range(from, self.generation);
+        let recent = self.state.buffer.range(from, self.generation, limit);
         let recent = recent.iter().map(|(key, value)| (key, value.as_ref()));
         merge_changes(recent, limit, |limit| self.scan_base(from, limit))
     }
@@ -155,6 +158,7 @@ pub(crate) struct RocksTablet {
     pub(super) group: u32,
     pub(super) handle: Arc<DbHandle>,
     head: Mutex<Head>,
+    write_buffers: SharedMemory,
     /// The view of the last commit.
     latest: RwLock<View>,
 }
@@ -206,10 +210,12 @@ impl RocksTablet {
             Some(entry) => decode_applied(&entry).map(|(bytes, applied)| (bytes, Some(applied)))?,
             None => (0, None),
         };
-        let state = ReadState::new(Arc::clone(&handle), RecordCache::default());
+        let cache = Arc::new(ValueCache::new(&engine.value_caches));
+        let state = ReadState::new(Arc::clone(&handle), cache);
         Ok(Self {
             group,
             handle,
+            write_buffers: engine.write_buffers.clone(),
             latest: RwLock::new(RocksView::of(&state, 0)),
             head: Mutex::new(Head {
                 generation: 0,
@@ -240,11 +246,15 @@ impl RocksTablet {
             return Ok(());
         }
         let state = &head.state;
-        let mut batch = WriteBatch::default();
+        let mut batch = WriteBatch::with_capacity_bytes(state.buffer.bytes());
+        let mut stored = Vec::new();
         state.buffer.for_each(|key, value| {
             let key = keys::encode(key);
             match value {
-                Some(value) => batch.put(key, value_format::encode_value(&key, value)),
+                Some(value) => {
+                    value_format::encode_value_into(&mut stored, &key, value);
+                    batch.put(key, &stored);
+                }
                 None => batch.delete(key),
             }
         });
@@ -260,8 +270,7 @@ impl RocksTablet {
             .db()
             .write_opt(batch, &without_log())
             .map_err(|error| self.handle.write_error("commit", &error))?;
-        let records = state.records.after_write(&state.buffer, RECORD_CACHE_BYTES);
-        head.state = ReadState::new(Arc::clone(&self.handle), records);
+        head.state = ReadState::new(Arc::clone(&self.handle), Arc::clone(&state.cache));
         head.written_generation = head.generation;
         *self.latest.write() = RocksView::of(&head.state, head.generation);
         Ok(())
@@ -323,7 +332,7 @@ impl Tablet for RocksTablet {
             return Err(TabletError::Conflict);
         }
         // Done before this commit enters the buffer. So if the write fails, nothing of this commit is visible.
-        if head.state.buffer.bytes() >= WRITE_BUFFER_BYTES {
+        if head.state.buffer.bytes() >= self.write_buffers.share().max(MIN_WRITE_BUFFER_BYTES) {
             self.write_to_rocksdb(&mut head)?;
         }
         let size = |key: &Key, value: Option<&Bytes>| {
@@ -333,6 +342,7 @@ impl Tablet for RocksTablet {
         let bytes = u64::try_from(bytes + applied.len()).unwrap_or(u64::MAX);
         head.generation += 1;
         head.state.buffer.add(txn.changes(), head.generation);
+        head.state.cache.commit(txn.changes(), head.generation);
         *self.latest.write() = RocksView::of(&head.state, head.generation);
         head.applied = Some(Bytes::copy_from_slice(applied));
         head.unflushed_commits

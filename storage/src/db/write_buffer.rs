@@ -1,5 +1,4 @@
-//! Two structures in memory above RocksDB: a write buffer with the commits that RocksDB does not have yet, and a cache
-//! of the records that nearly every command reads.
+//! The write buffer: the commits that RocksDB does not have yet, in memory.
 //!
 //! Writing a key through a memtable costs RocksDB some microseconds, most of them waiting for memory. So commits are
 //! collected in a [`WriteBuffer`], a sorted map with versions, and written to RocksDB together, in key order and each
@@ -10,10 +9,8 @@
 //! - Invariant of the write buffer: for a key, a view of generation `n` sees the newest value of generation `n` or
 //!   earlier. If there is none, the view sees the value in RocksDB. The buffer only grows, so a view may keep it for
 //!   any time.
-//! - Invariant of the cache ([`RecordCache`]): it holds what RocksDB had under a key when the last buffer was written
-//!   to it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use bytes::Bytes;
@@ -101,15 +98,27 @@ impl WriteBuffer {
         Some(version.value.clone())
     }
 
-    /// Returns the buffered entries that a view of this generation sees, from the key `from` to the end of its kind.
-    pub(super) fn range(&self, from: &Key, generation: u64) -> Vec<(Key, Option<Bytes>)> {
+    /// Returns the buffered entries that a view of this generation sees, from the key `from` to the end of its kind. It
+    /// stops after `limit` values, because later entries cannot change the first `limit` results of a scan.
+    pub(super) fn range(
+        &self,
+        from: &Key,
+        generation: u64,
+        limit: usize,
+    ) -> Vec<(Key, Option<Bytes>)> {
         let kind = discriminant(from);
         let entries = self.0.read();
+        let mut values = 0;
         entries
             .newest
             .range(*from..)
             .take_while(|(key, _)| discriminant(*key) == kind)
             .filter_map(|(key, newest)| Some((*key, newest.at(generation)?.value.clone())))
+            .take_while(|(_, value)| {
+                let is_needed = values < limit;
+                values += usize::from(value.is_some());
+                is_needed
+            })
             .collect()
     }
 
@@ -119,38 +128,6 @@ impl WriteBuffer {
         for (key, version) in &entries.newest {
             show(key, version.value.as_ref());
         }
-    }
-}
-
-/// The record cache: what RocksDB has of session records and the shard's head, up to a size limit.
-#[derive(Clone, Default)]
-pub(super) struct RecordCache {
-    values: HashMap<Key, Option<Bytes>>,
-    bytes: usize,
-}
-
-impl RecordCache {
-    /// Returns the cache after a buffer was written to RocksDB. If it would exceed `max_bytes`, the older content is
-    /// dropped.
-    pub(super) fn after_write(&self, layer: &WriteBuffer, max_bytes: usize) -> Self {
-        let fits = self.bytes + layer.bytes() <= max_bytes;
-        let mut known = if fits { self.clone() } else { Self::default() };
-        layer.for_each(|key, value| {
-            let size = |value: Option<&Bytes>| ENTRY_BYTES + value.map_or(0, Bytes::len);
-            if matches!(key, Key::Session(..) | Key::Head) {
-                known.bytes += size(value);
-                if let Some(old) = known.values.insert(*key, value.cloned()) {
-                    known.bytes -= size(old.as_ref());
-                }
-            }
-        });
-        known
-    }
-
-    /// Returns what RocksDB has under the key: a value, or `Some(None)` for a missing key. `None` means that RocksDB
-    /// must be read.
-    pub(super) fn get(&self, key: &Key) -> Option<Option<Bytes>> {
-        self.values.get(key).cloned()
     }
 }
 
@@ -203,7 +180,7 @@ mod tests {
                 }
                 let first = key(from);
                 let seen: Vec<_> = layer
-                    .range(&first, generation)
+                    .range(&first, generation, usize::MAX)
                     .into_iter()
                     .map(|(key, value)| (key, plain(value)))
                     .collect();
@@ -223,23 +200,21 @@ mod tests {
     }
 
     #[test]
-    fn only_records_and_heads_are_cached_in_their_newest_version() {
+    fn a_range_ends_with_its_last_needed_value_and_has_the_deletions_before_it() {
         let layer = WriteBuffer::default();
-        commit(&layer, &[(0, Some(1)), (1, Some(1)), (2, Some(1))], 1);
-        commit(&layer, &[(1, None), (4, Some(2))], 2);
-        let known = RecordCache::default().after_write(&layer, 9999);
-        assert_eq!(known.get(&key(0)).unwrap().unwrap()[0], 1);
-        assert_eq!(known.get(&key(1)), Some(None));
-        assert_eq!(known.get(&key(2)), None, "a chunk");
-        assert_eq!(known.get(&key(7)), None, "never seen");
-        let next = WriteBuffer::default();
-        commit(&next, &[(1, Some(3))], 3);
-        let more = known.after_write(&next, 9999);
-        assert_eq!(more.get(&key(1)).unwrap().unwrap()[0], 3);
-        assert_eq!(more.get(&key(4)).unwrap().unwrap()[0], 2);
-        let bounded = known.after_write(&next, known.bytes);
-        assert_eq!(bounded.get(&key(4)), None);
-        assert!(bounded.get(&key(1)).is_some());
+        commit(
+            &layer,
+            &[
+                (1, None),
+                (4, Some(1)),
+                (7, None),
+                (10, Some(1)),
+                (13, None),
+            ],
+            1,
+        );
+        let lengths = [0, 1, 2, 3].map(|limit| layer.range(&key(1), 1, limit).len());
+        assert_eq!(lengths, [0, 2, 4, 5]);
     }
 
     #[test]

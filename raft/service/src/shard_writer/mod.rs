@@ -353,7 +353,8 @@ impl ShardWriter {
         if job.request.op == WriteOp::Delete {
             return self.delete(job, live.version).await;
         }
-        let changed = timeout_at(job.deadline, self.merge_applied(job, &view, &live, now)).await;
+        let merged = self.merge_applied(job, &view, &live, now);
+        let changed = timeout_at(job.deadline, pin!(merged)).await;
         let changed = changed.map_err(|_elapsed| TryError::NotReady(NotReadyReason::Timeout))?;
         match changed? {
             Ok(change) if change.clean.is_some_and(|report| report.removed == 0) => {

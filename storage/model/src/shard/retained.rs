@@ -49,16 +49,21 @@ impl Retained {
         Key::Retained(self.tenant, self.since, self.session, self.version)
     }
 
-    /// Adds the row and its bytes.
+    /// Adds the row and its bytes, in place of the same row if that exists.
+    pub(super) fn replace(self, state: &mut impl StateWrite, bytes: u64) -> Result<(), StateError> {
+        self.remove(state)?;
+        self.add(state, bytes)
+    }
+
+    /// Adds the row and its bytes. The row must not exist.
     pub(super) fn add(self, state: &mut impl StateWrite, bytes: u64) -> Result<(), StateError> {
         if state.format() < Format::RETAINED_BYTES {
             return Ok(());
         }
-        self.remove(state)?;
         let sum = counter(state, &Key::RetainedBytes(self.tenant))?;
         let sum = sum.saturating_add(bytes);
         set_counter(state, Key::RetainedBytes(self.tenant), sum);
-        state.put(self.key(), codec::encode(&bytes));
+        state.put(self.key(), codec::encode_with_capacity(&bytes, 16));
         Ok(())
     }
 

@@ -112,7 +112,10 @@ pub(super) fn archive_current(
                 plain_bytes: live.plain_bytes,
                 chunks: current,
             };
-            store_revision(state, key, live.version, &revision, body)?;
+            // The current version has no row yet, and looking for one would read from the disk.
+            put_revision(state, key, live.version, &revision, body);
+            let row = revision.retained(key, live.version);
+            row.add(state, revision.plain_bytes)?;
             live.revisions = live.revisions.saturating_add(1);
         }
         None => loose = current,
@@ -166,21 +169,31 @@ fn oldest_without_gap(
 /// Stores an older version.
 pub(super) fn store_revision(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     version: Version,
     revision: &Revision,
     body: Bytes,
 ) -> Result<(), StateError> {
+    put_revision(state, key, version, revision, body);
+    let row = revision.retained(key, version);
+    row.replace(state, revision.plain_bytes)
+}
+
+/// Stores an older version without the row that counts its bytes.
+fn put_revision(
+    state: &mut impl StateWrite,
+    SessionKey { tenant, session }: SessionKey,
+    version: Version,
+    revision: &Revision,
+    body: Bytes,
+) {
     let key = Key::Revision(tenant, session, version);
-    state.put(key, codec::encode(revision));
+    state.put(key, codec::encode_with_capacity(revision, 48));
     state.put(Key::RevisionBody(tenant, session, version), body);
     if let Some(until) = revision.until {
         let due = Due::Revision(tenant, session, version);
         state.put(Key::Due(until, due), Bytes::new());
     }
-    revision
-        .retained(SessionKey { tenant, session }, version)
-        .add(state, revision.plain_bytes)
 }
 
 fn remove(

@@ -58,7 +58,7 @@ pub(super) fn write_tombstone(
         restorable: keep.then(|| Box::new(live)),
     };
     if let Some(retained) = Retained::of_deleted(SessionKey { tenant, session }, &tombstone) {
-        retained.add(state, bytes)?;
+        retained.replace(state, bytes)?;
     }
     state.put(
         Key::Session(tenant, session),
