@@ -6,8 +6,9 @@ use http::{Method, Request};
 
 const ALLOWED_METHODS: HeaderValue = HeaderValue::from_static("GET,HEAD,PUT,PATCH,POST,DELETE");
 const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
-    "ETag, Location, Preference-Applied, Idempotency-Replayed, PSP-Consistency, PSP-Name, PSP-Staleness-Ms, \
-     PSP-Warning, RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset, Retry-After, X-Request-Id, WWW-Authenticate",
+    "ETag, Location, Preference-Applied, Idempotency-Replayed, PSP-Consistency, PSP-Leader, PSP-Name, \
+     PSP-Staleness-Ms, PSP-Warning, RateLimit-Limit, RateLimit-Remaining, RateLimit-Reset, Retry-After, X-Request-Id, \
+     WWW-Authenticate",
 );
 /// How long a browser may cache the answer to a preflight request, in seconds.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("600");

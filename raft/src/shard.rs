@@ -182,6 +182,11 @@ pub trait Topology: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The URL of a node's gateway, unless it is the same as this node's.
+    fn other_gateway_url(&self, _node: NodeId) -> Option<String> {
+        None
+    }
+
     /// The replica of a group on this node, if there is one that is open and in service. A replica that is still being
     /// copied here, or that has moved away, is not in service.
     fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>>;

@@ -3,6 +3,8 @@
 //! A write has one request id, so it is applied once. 200 and 201 mean that a quorum has it on disk. After 504 the
 //! outcome is unknown. `Location` never contains a key.
 
+use std::pin::pin;
+
 use axum::response::Response;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
@@ -28,6 +30,7 @@ use crate::media::{self, Accepts};
 use crate::respond::{Answer, empty, insert_name};
 
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
+const LEADER: HeaderName = HeaderName::from_static("psp-leader");
 const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 
 /// How long the store may still report the result after a write's deadline. Then the answer is 504.
@@ -312,7 +315,7 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
             }
         }
     };
-    let reply = timeout_at(end + RESULT_GRACE, applied).await;
+    let reply = timeout_at(end + RESULT_GRACE, pin!(applied)).await;
     let mut reply = reply.map_err(|_late| ApiError::from(Code::OutcomeUnknown))??;
     drop(write.body);
     if creates && reply.replayed && reply.stored.is_none() && !minimal {
@@ -334,6 +337,10 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
     let own_name = stored.and_then(|stored| stored.sections.summary().unique_name.as_ref());
     if let Some(name) = call.name().or(own_name) {
         insert_name(&mut headers, name);
+    }
+    let leader = call.app.sessions.leader_url(reply.session);
+    if let Some(leader) = leader.and_then(|url| HeaderValue::try_from(url).ok()) {
+        headers.insert(LEADER, leader);
     }
     if minimal {
         headers.insert(

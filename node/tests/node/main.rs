@@ -22,6 +22,7 @@ mod far;
 mod growth;
 mod histories;
 mod identity;
+mod leader_header;
 mod master_key;
 mod moves;
 mod names;

@@ -49,6 +49,10 @@ impl Sessions for Service {
         links.map_or_else(|_starting| Vec::new(), |links| links.directory.gateways())
     }
 
+    fn leader_url(&self, session: SessionId) -> Option<String> {
+        self.parts.writes.leader_url(session)
+    }
+
     fn by_name(&self) -> Option<&dyn NamedSessions> {
         Some(self)
     }

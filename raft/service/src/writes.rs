@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::id::{GroupId, NodeId, SessionKey, Version};
+use model::id::{GroupId, NodeId, SessionId, SessionKey, Version};
 use model::limits::MAX_NOT_AFTER;
 use model::service::{
     Failure, LOCAL_WORK_TIME, NameState, Refused, Released, RunPermit, WriteReply, WriteRequest,
@@ -105,6 +105,20 @@ impl Writes {
             self.node.metrics.write_ended(begun.elapsed(), &result);
         }
         result
+    }
+
+    /// See [`model::service::Sessions::leader_url`].
+    pub(crate) fn leader_url(&self, session: SessionId) -> Option<String> {
+        let links = self.node.links().ok()?;
+        let group = self.homes.group_of(&links, session).ok()?;
+        // A client that went to another region, or past an edge, would leave the gateway that is nearest to it.
+        let is_here = matches!(group, GroupId::Shard(region, _) if region == self.node.region);
+        match self.router.known_leader(&links, group)? {
+            Target::Node(node) if is_here && !links.directory.is_edge() => {
+                links.directory.other_gateway_url(node)
+            }
+            Target::Node(_) | Target::Local(_) => None,
+        }
     }
 
     async fn write_until(

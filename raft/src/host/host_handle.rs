@@ -88,6 +88,14 @@ impl Topology for WeakHost {
         host.map_or_else(Vec::new, |host| super::status::gateways(&host))
     }
 
+    fn other_gateway_url(&self, node: NodeId) -> Option<String> {
+        let map = self.host.upgrade()?.map();
+        let url = |node| map.nodes.get(&node).map(|it| &it.address.http);
+        url(node)
+            .filter(|other| Some(*other) != url(self.me()))
+            .cloned()
+    }
+
     fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>> {
         let host = self.host.upgrade()?;
         let groups = host.groups.read();

@@ -55,22 +55,23 @@ impl Router {
         group: GroupId,
         avoid: &mut Vec<NodeId>,
     ) -> Result<Target, TryError> {
-        let me = links.directory.me();
-        let local = links.directory.local_replica(group);
-        if let Some(local) = &local
-            && local.is_leader()
-        {
-            return Ok(Target::Local(Arc::clone(local)));
-        }
-        let known = local.as_ref().and_then(|local| local.leader());
-        let hint = known.or_else(|| self.leader_hints.read().get(&group).copied());
-        if let Some(hint) = hint
-            && hint != me
-            && !avoid.contains(&hint)
-        {
-            return Ok(Target::Node(hint));
+        match self.known_leader(links, group) {
+            Some(Target::Node(node)) if avoid.contains(&node) => {}
+            Some(target) => return Ok(target),
+            None => {}
         }
         self.any_other(links, group, avoid).map(Target::Node)
+    }
+
+    /// The group's leader, as the local replica or an earlier answer names it.
+    pub(crate) fn known_leader(&self, links: &Links, group: GroupId) -> Option<Target> {
+        let known = match links.directory.local_replica(group) {
+            Some(local) if local.is_leader() => return Some(Target::Local(local)),
+            local => local.and_then(|local| local.leader()),
+        };
+        let hint = known.or_else(|| self.leader_hints.read().get(&group).copied());
+        hint.filter(|node| *node != links.directory.me())
+            .map(Target::Node)
     }
 
     /// Another node that has a replica and is not in `avoid`. If all are, clears `avoid` and chooses among all.

@@ -288,6 +288,13 @@ pub trait Sessions: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// The URL of the gateway on the node that leads a session's shard, as far as known. `None` if a client gains
+    /// nothing by it: this node leads or is an edge, the session lives in another region, or both nodes have one URL.
+    /// It never waits.
+    fn leader_url(&self, _session: SessionId) -> Option<String> {
+        None
+    }
+
     /// The same sessions by name. `None` if the store knows no names.
     fn by_name(&self) -> Option<&dyn NamedSessions> {
         None
