@@ -186,3 +186,52 @@ test('wrong settings are refused, and no error shows a key', async (t) => {
   assert.deepEqual(errors.map(({ code }) => code), ['unreachable', 'browser_failed']);
   assert.ok(!inspect([psp, ...errors], { showHidden: true }).includes(KEY));
 });
+
+const ledBy = (url) => ({ status: 200, headers: { ...ETAG, 'PSP-Leader': url }, body: { id: 'id' } });
+
+test('requests for a session begin at its leader', async (t) => {
+  const leader = await node(t, CREATED, FOUND);
+  const first = await node(t, ledBy(`${leader.url}/`), FOUND);
+  const psp = client([first, leader]);
+  await psp.save('shop', STATE);
+  await psp.save('shop', STATE);
+  await psp.load('shop');
+  await psp.load('other');
+  assert.deepEqual([first.requests.length, leader.requests.length], [2, 2]);
+  assert.match(first.requests[1].url, /@other/);
+});
+
+test('a leader outside the endpoints is not followed', async (t) => {
+  const stranger = await node(t, CREATED);
+  const first = await node(t, ledBy(stranger.url), ledBy('http://[no'), CREATED);
+  const psp = client([first, await node(t, CREATED)]);
+  for (let count = 0; count < 3; count++) await psp.save('shop', STATE);
+  assert.deepEqual([first.requests.length, stranger.requests.length], [3, 0]);
+});
+
+test('a leader that fails is forgotten for all sessions', async (t) => {
+  const leader = await node(t, 'reset');
+  const first = await node(t, ledBy(leader.url), ledBy(leader.url), FOUND);
+  const psp = client([first, leader]);
+  await psp.save('shop', STATE);
+  await psp.save('mail', STATE);
+  assert.deepEqual([await psp.load('shop'), await psp.load('mail')], [STATE, STATE]);
+  assert.equal(leader.requests.length, 1);
+});
+
+test('after a failed leader, the usual node is asked and stays', async (t) => {
+  for (const answer of ['reset', refused(503, 'unavailable'), { status: 403, text: '<p>A proxy</p>' }]) {
+    const [leader, far] = [await node(t, answer), await node(t, CREATED)];
+    const nodes = [await node(t, ledBy(leader.url)), leader, far];
+    const psp = client(nodes);
+    for (let count = 0; count < 4; count++) await psp.save('shop', STATE);
+    assert.deepEqual(nodes.map(({ requests }) => requests.length), [4, 1, 0]);
+  }
+});
+
+test('a single attempt follows no leader', async (t) => {
+  const leader = await node(t, 'reset');
+  const psp = client([await node(t, ledBy(leader.url)), leader], { attempts: 1 });
+  for (let count = 0; count < 2; count++) await psp.save('shop', STATE);
+  assert.deepEqual(leader.requests, []);
+});

@@ -4,6 +4,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, invalid, refusal, unexpected } from './errors.js';
+import { Leaders } from './leaders.js';
 import type { Options } from './types.js';
 
 /** The server may take 65 s for a write. */
@@ -41,6 +42,10 @@ export interface Answer {
   text: string;
 }
 
+function baseOf(url: URL): string {
+  return url.origin + url.pathname.replace(/\/$/, '');
+}
+
 function parseNodes(endpoint: string | string[]): string[] {
   const entries = [endpoint].flat().flatMap((list) => list.split(',')).map((entry) => entry.trim()).filter(Boolean);
   if (entries.length === 0) {
@@ -52,7 +57,7 @@ function parseNodes(endpoint: string | string[]): string[] {
       // The entry is not shown, because it may hold a key.
       throw invalid(`Address ${index + 1} of PSP_ENDPOINT is invalid: write it as http://HOST:PORT or https://HOST.`);
     }
-    return url.origin + url.pathname.replace(/\/$/, '');
+    return baseOf(url);
   });
   return [...new Set(nodes)];
 }
@@ -88,6 +93,7 @@ export class Transport {
   readonly #attempts: number;
   /** The node that answered last: the next request begins there. */
   #preferred = 0;
+  readonly #leaders = new Leaders();
 
   constructor(options: Options) {
     this.#nodes = parseNodes(options.endpoint ?? process.env.PSP_ENDPOINT ?? '');
@@ -107,22 +113,32 @@ export class Transport {
   /** Returns the first success, or throws the first final error, or the last one when the attempts are used up. */
   async send(request: Request): Promise<Answer> {
     const count = this.#nodes.length;
-    const first = this.#preferred;
+    // A known leader comes first, if another attempt can follow. It does not change the preferred node.
+    const known = this.#attempts > 1 ? this.#leaders.get(request.name) : undefined;
+    const leader = known === this.#preferred ? undefined : known;
+    const usual = this.#nodes.map((_, place) => (this.#preferred + place) % count);
+    const order = leader === undefined ? usual : [leader, ...usual.filter((index) => index !== leader)];
     const canHurry = count > 1 && this.#attempts > 1 && (request.body?.length ?? 0) <= SMALL_BODY;
     let maybeApplied = false;
     let lastAnswered: PSPError | undefined;
     for (let attempt = 1; ; attempt++) {
-      const index = (first + attempt - 1) % count;
+      const index = order[(attempt - 1) % count] as number;
+      const isFollowing = attempt === 1 && index === leader;
       const timeoutMs = canHurry && attempt === 1 ? Math.min(FIRST_TIMEOUT_MS, this.timeoutMs) : this.timeoutMs;
       const result = await this.#attempt(this.#nodes[index] as string, request, timeoutMs);
       if (!(result instanceof PSPError)) {
-        this.#preferred = index;
+        if (!isFollowing) this.#preferred = index;
+        if (request.method === 'PUT') {
+          this.#leaders.learn(request.name, this.#leaderIn(result) ?? (index === known ? known : undefined));
+        }
         return result;
       }
+      const isStranger = result.code === 'unexpected_answer';
+      if (isRetried(result) || isStranger) this.#leaders.avoid(index);
       maybeApplied ||= result.outcomeUnknown || MAYBE_APPLIED.has(result.status ?? 0);
       if (result.status !== undefined) lastAnswered = result;
-      const isFinal = !isRetried(result);
-      if (isFinal && result.code !== 'unexpected_answer') this.#preferred = index;
+      const isFinal = !isRetried(result) && !(isFollowing && isStranger);
+      if (isFinal && !isStranger && !isFollowing) this.#preferred = index;
       if (isFinal || attempt === this.#attempts) {
         // What a node said tells more than the silence of another one.
         const error = lastAnswered ?? result;
@@ -136,6 +152,13 @@ export class Transport {
       const backoff = attempt < count ? 0 : Math.min(FIRST_BACKOFF_MS * 2 ** (attempt - count), MAX_BACKOFF_MS);
       await sleep(result.retryAfter === undefined ? backoff * (0.5 + Math.random() / 2) : result.retryAfter * 1000);
     }
+  }
+
+  /** The node that `PSP-Leader` names. Only a node of the endpoint list counts: the key goes nowhere else. */
+  #leaderIn({ headers }: Answer): number | undefined {
+    const url = headers.get('PSP-Leader') ?? '';
+    const index = URL.canParse(url) ? this.#nodes.indexOf(baseOf(new URL(url))) : -1;
+    return index < 0 ? undefined : index;
   }
 
   async #attempt(base: string, request: Request, timeoutMs: number): Promise<Answer | PSPError> {

@@ -196,3 +196,58 @@ def test_without_playwright_the_error_says_what_to_install(node: MakeNode, monke
     only = node(FOUND)
     assert "pip install" in str(failure(PSP(only.url, KEY).restore, "shop", only.url))
     assert only.requests[0].target.endswith("&version=1.65")
+
+
+def led_by(url: str) -> Reply:
+    return Reply(200, {"id": "id"}, {"ETag": ETAG, "PSP-Leader": url})
+
+
+def test_requests_for_a_session_begin_at_its_leader(client: MakeClient, node: MakeNode) -> None:
+    leader = node(CREATED, FOUND)
+    first = node(led_by(f"{leader.url}/"), FOUND)
+    psp = client(first, leader)
+    psp.save("shop", STATE)
+    psp.save("shop", STATE)
+    psp.load("shop")
+    psp.load("other")
+    assert (len(first.requests), len(leader.requests)) == (2, 2)
+    assert "@other" in first.requests[1].target
+
+
+def test_a_leader_outside_the_endpoints_is_not_followed(client: MakeClient, node: MakeNode) -> None:
+    stranger = node(CREATED)
+    first = node(led_by(stranger.url), led_by("http://[no"), CREATED)
+    psp = client(first, node(CREATED))
+    for _ in range(3):
+        psp.save("shop", STATE)
+    assert (len(first.requests), len(stranger.requests)) == (3, 0)
+
+
+def test_a_leader_that_fails_is_forgotten_for_all_sessions(client: MakeClient, node: MakeNode) -> None:
+    leader = node("reset")
+    first = node(led_by(leader.url), led_by(leader.url), FOUND)
+    psp = client(first, leader)
+    psp.save("shop", STATE)
+    psp.save("mail", STATE)
+    assert [psp.load("shop"), psp.load("mail")] == [STATE, STATE]
+    assert len(leader.requests) == 1
+
+
+@pytest.mark.parametrize("reply", ["reset", refused(503, "unavailable"), Reply(403, "<p>A proxy</p>")])
+def test_after_a_failed_leader_the_usual_node_is_asked_and_stays(
+    client: MakeClient, node: MakeNode, reply: Reply | str
+) -> None:
+    leader, far = node(reply), node(CREATED)
+    first = node(led_by(leader.url))
+    psp = client(first, leader, far)
+    for _ in range(4):
+        psp.save("shop", STATE)
+    assert [len(it.requests) for it in (first, leader, far)] == [4, 1, 0]
+
+
+def test_a_single_attempt_follows_no_leader(client: MakeClient, node: MakeNode) -> None:
+    leader = node("reset")
+    psp = client(node(led_by(leader.url)), leader, attempts=1)
+    for _ in range(2):
+        psp.save("shop", STATE)
+    assert leader.requests == []

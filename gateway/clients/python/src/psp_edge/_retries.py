@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 import httpx
 
 from ._errors import Answer, PSPError
+from ._leaders import Leaders
 
 TIMEOUT = 70.0
 """In seconds. The server may take 65 s for a write."""
@@ -72,6 +73,7 @@ class Cluster:
             raise PSPError(f"attempts is {attempts}: use 1 or more.")
         self.preferred = 0
         """The node that answered last: the next request begins there."""
+        self.leaders = Leaders(self.nodes)
 
 
 def _is_retried(error: PSPError) -> bool:
@@ -86,7 +88,13 @@ class Attempts:
     def __init__(self, cluster: Cluster, request: Request) -> None:
         self._cluster = cluster
         self._request = request
-        self._index = cluster.preferred
+        count, preferred = len(cluster.nodes), cluster.preferred
+        self._order = [(preferred + place) % count for place in range(count)]
+        # A known leader comes first, if another attempt can follow. It does not change the preferred node.
+        leader = cluster.leaders.get(request.name) if cluster.attempts > 1 else None
+        self._is_following = leader not in (None, preferred)
+        self._order.sort(key=lambda index: index != leader)
+        self._index = self._order[0]
         self._number = 1
         self._maybe_applied = False
         self._last_answered: PSPError | None = None
@@ -112,22 +120,29 @@ class Attempts:
     def judge(self, result: Answer | PSPError) -> Answer | float:
         """Returns a success, or the seconds until the next attempt. Raises an error that is final."""
         if isinstance(result, Answer) and 200 <= result.status < 300:
-            self._cluster.preferred = self._index
+            if not self._is_following:
+                self._cluster.preferred = self._index
+            if self._request.method == "PUT":
+                self._cluster.leaders.learn(self._request.name, self._index, result.headers.get("psp-leader"))
             return result
         error = result.refusal(self._request.method, self._request.name) if isinstance(result, Answer) else result
         self._maybe_applied |= error.outcome_unknown or error.status in _MAYBE_APPLIED
         if error.status is not None:
             self._last_answered = error
-        is_final = not _is_retried(error)
-        if is_final and error.code != "unexpected_answer":
+        is_stranger = error.code == "unexpected_answer"
+        is_final = not _is_retried(error) and not (self._is_following and is_stranger)
+        if _is_retried(error) or is_stranger:
+            self._cluster.leaders.avoid(self._index)
+        elif not self._is_following:
             self._cluster.preferred = self._index
         if is_final or self._number >= self._cluster.attempts:
             # What a node said tells more than the silence of another one.
             raise self._summed_up(self._last_answered or error)
         count = len(self._cluster.nodes)
         repeats = self._number - count
+        self._index = self._order[self._number % count]
         self._number += 1
-        self._index = (self._index + 1) % count
+        self._is_following = False
         if error.retry_after is not None:
             return float(error.retry_after)
         # A node that has not been asked yet is asked at once.
