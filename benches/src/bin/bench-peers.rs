@@ -36,7 +36,7 @@ struct Args {
     /// Warm-up time before each load, in seconds.
     #[arg(long, default_value_t = 3.0)]
     warm_up: f64,
-    /// Compare with these systems only: etcd, nats, redis, postgres, nginx, reference.
+    /// Compare with these systems only: psp-leaders, etcd, nats, redis, postgres, nginx, reference.
     #[arg(long, value_delimiter = ',')]
     only: Vec<System>,
     /// Run these loads only: writes-c1, writes-c16, writes-c64, reads-c64, local-c64, writes-c64-64k, kill.
@@ -179,7 +179,12 @@ async fn run_rounds(args: &Args) -> Result<u32, String> {
         }
         systems.rotate_left(1);
     }
-    println!("{}{}", table::medians(&results), table::ratios(&results));
+    print!("{}", table::medians(&results));
+    for ours in [System::Psp, System::PspAtLeaders] {
+        if systems.contains(&ours) {
+            print!("{}", table::ratios(&results, ours));
+        }
+    }
     Ok(failed_turns)
 }
 
@@ -195,6 +200,9 @@ async fn run_turn(
     }
     match system {
         System::Psp => run_system::<psp::Psp>(paths, system, plan, round, on_result).await,
+        System::PspAtLeaders => {
+            run_system::<psp::PspAtLeaders>(paths, system, plan, round, on_result).await
+        }
         System::Etcd => run_system::<etcd::Etcd>(paths, system, plan, round, on_result).await,
         System::Nats => run_system::<nats::Nats>(paths, system, plan, round, on_result).await,
         System::Redis => run_system::<redis::Redis>(paths, system, plan, round, on_result).await,

@@ -65,6 +65,9 @@ struct Args {
     /// Use HTTP/2, with this many connections to each node.
     #[arg(long)]
     http2: Option<usize>,
+    /// Send each request to the node that the header PSP-Leader has named for its session.
+    #[arg(long)]
+    follow_leaders: bool,
     /// Time after which a request has failed, in seconds.
     #[arg(long, default_value_t = 10.0)]
     limit: f64,
@@ -163,6 +166,7 @@ fn run(args: &Args) -> Result<bool, String> {
     };
     let shared = (args.http2.unwrap_or(1), limit);
     let store = Psp::new(region.nodes, &region.key, protocol, shared.0, shared.1)?;
+    let store = store.following_leaders(args.follow_leaders);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

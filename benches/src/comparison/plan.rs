@@ -12,8 +12,10 @@ use crate::store::Consistency;
 /// The measured systems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum System {
-    /// PSP Edge.
+    /// PSP Edge, with clients that ignore the header `PSP-Leader`.
     Psp,
+    /// PSP Edge, with clients that follow it.
+    PspAtLeaders,
     /// etcd.
     Etcd,
     /// NATS JetStream.
@@ -29,8 +31,9 @@ pub enum System {
 }
 
 /// All systems, PSP Edge first.
-pub const SYSTEMS: [System; 7] = [
+pub const SYSTEMS: [System; 8] = [
     System::Psp,
+    System::PspAtLeaders,
     System::Etcd,
     System::Nats,
     System::Redis,
@@ -45,6 +48,7 @@ impl System {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Psp => "psp",
+            Self::PspAtLeaders => "psp-leaders",
             Self::Etcd => "etcd",
             Self::Nats => "nats",
             Self::Redis => "redis",
@@ -58,7 +62,7 @@ impl System {
     #[must_use]
     pub fn supports(self, case: &Case) -> bool {
         match self {
-            Self::Psp | Self::Etcd | Self::Nats => true,
+            Self::Psp | Self::PspAtLeaders | Self::Etcd | Self::Nats => true,
             // These setups have no automatic failover.
             Self::Redis | Self::Postgres => case.rate.is_none(),
             // It only serves files.

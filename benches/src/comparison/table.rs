@@ -346,13 +346,14 @@ pub fn medians(results: &[Measured]) -> String {
     out
 }
 
-/// Formats a table of the available ratios, and whether each meets its target.
+/// Formats a table of the available ratios of `ours` to the other systems, and whether each meets its target.
 #[must_use]
-pub fn ratios(results: &[Measured]) -> String {
-    let mut out = "\n| what | beside | ours/peer | of the rounds | must | goal | |\n".to_owned();
+pub fn ratios(results: &[Measured], ours: System) -> String {
+    let name = ours.name();
+    let mut out = format!("\n| what | beside | {name}/peer | of the rounds | must | goal | |\n");
     out.push_str("|---|---|---|---|---|---|---|\n");
     for target in &TARGETS {
-        let Some((ratio, low, high)) = ratio(results, target) else {
+        let Some((ratio, low, high)) = ratio(results, ours, target) else {
             continue;
         };
         let verdict = if target.metric.reaches(ratio, target.desired) {
@@ -379,12 +380,12 @@ pub fn ratios(results: &[Measured]) -> String {
 }
 
 /// Returns the ratio of the medians, and the smallest and the largest ratio of the rounds that both systems have.
-fn ratio(results: &[Measured], target: &Target) -> Option<(f64, f64, f64)> {
+fn ratio(results: &[Measured], system: System, target: &Target) -> Option<(f64, f64, f64)> {
     let value = |measured: &Measured| target.metric.of(measured);
     let middle = |system| median(of(results, system, target.case).map(value).collect());
-    let (ours, theirs) = (middle(System::Psp)?, middle(target.peer)?);
+    let (ours, theirs) = (middle(system)?, middle(target.peer)?);
     let (mut low, mut high) = (f64::INFINITY, f64::NEG_INFINITY);
-    for own in of(results, System::Psp, target.case) {
+    for own in of(results, system, target.case) {
         let mut peers = of(results, target.peer, target.case);
         if let Some(peer) = peers.find(|peer| peer.round == own.round) {
             low = low.min(value(own) / value(peer));
@@ -442,7 +443,8 @@ mod tests {
             measured(System::Etcd, 2, 100.0, 0.2),
             measured(System::Etcd, 3, 110.0, 0.3),
         ];
-        let table = ratios(&results);
+        assert!(!ratios(&results, System::PspAtLeaders).contains("etcd"));
+        let table = ratios(&results, System::Psp);
         assert!(
             table.contains("| writes/s, 64 clients | etcd | 2.00 | 1.00 to 2.00 | 1.7 | 3 | met |"),
             "{table}"

@@ -1,4 +1,4 @@
-//! Starts PSP Edge: `pspd dev` with three nodes. Its clients do not know the leaders, and are spread over all nodes.
+//! Starts PSP Edge: `pspd dev` with three nodes. Its clients are spread over all nodes, or follow the leaders.
 
 use std::process::Command;
 use std::time::Duration;
@@ -33,11 +33,9 @@ async fn led_shards(node: &Node) -> Result<(usize, usize), String> {
     Ok((led.count(), usize::from(status.shards)))
 }
 
-impl Peer for Psp {
-    type Store = Store;
-
-    async fn start(paths: &BenchPaths) -> Result<Self, String> {
-        let folder = paths.create_empty_folder("psp")?;
+impl Psp {
+    async fn start_in(paths: &BenchPaths, folder: &str) -> Result<Self, String> {
+        let folder = paths.create_empty_folder(folder)?;
         let data = folder.join("dev");
         let port = paths.port(0)?;
         let mut command = Command::new(&paths.pspd);
@@ -70,6 +68,14 @@ impl Peer for Psp {
         let [supervisor] = servers;
         Ok(Self { region, supervisor })
     }
+}
+
+impl Peer for Psp {
+    type Store = Store;
+
+    async fn start(paths: &BenchPaths) -> Result<Self, String> {
+        Self::start_in(paths, "psp").await
+    }
 
     async fn store(&self, limit: Duration) -> Result<Store, String> {
         let nodes = self.region.nodes.iter().map(Node::address);
@@ -93,5 +99,33 @@ impl Peer for Psp {
 
     async fn stop(self) {
         self.supervisor.stop().await;
+    }
+}
+
+/// A running region of PSP Edge whose clients follow the header `PSP-Leader`.
+#[derive(Debug)]
+pub struct PspAtLeaders(Psp);
+
+impl Peer for PspAtLeaders {
+    type Store = Store;
+
+    async fn start(paths: &BenchPaths) -> Result<Self, String> {
+        Psp::start_in(paths, "psp-leaders").await.map(Self)
+    }
+
+    async fn store(&self, limit: Duration) -> Result<Store, String> {
+        Ok(self.0.store(limit).await?.following_leaders(true))
+    }
+
+    fn nodes(&self) -> Vec<u32> {
+        self.0.nodes()
+    }
+
+    async fn leader(&self) -> Result<u32, String> {
+        self.0.leader().await
+    }
+
+    async fn stop(self) {
+        self.0.stop().await;
     }
 }

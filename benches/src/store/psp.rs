@@ -2,6 +2,9 @@
 //!
 //! Over HTTP/1.1 each client has its own connection. Over HTTP/2 clients share [`Psp::shared`] connections. If a node
 //! does not answer, its clients switch to the next one. After an error response, the connection is kept.
+//!
+//! Clients that [follow leaders](Psp::following_leaders) send a request to the node that `PSP-Leader` has named for
+//! its session. Each then has a connection to each node, and still one request at a time.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -9,7 +12,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, Uri, header};
+use http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -32,6 +35,14 @@ pub enum Protocol {
 /// A connection that many clients share.
 type Shared = http2::SendRequest<Full<Bytes>>;
 
+/// What the clients know of a session.
+#[derive(Clone, Debug)]
+struct Session {
+    path: Uri,
+    /// The node that leads it, by its place among the nodes.
+    leader: Option<usize>,
+}
+
 /// A running region.
 #[derive(Clone, Debug)]
 pub struct Psp {
@@ -39,8 +50,9 @@ pub struct Psp {
     credential: HeaderValue,
     protocol: Protocol,
     limit: Duration,
-    /// Paths of the sessions, by key.
-    paths: Rc<RefCell<Vec<Option<Uri>>>>,
+    follows_leaders: bool,
+    /// The sessions, by key.
+    sessions: Rc<RefCell<Vec<Option<Session>>>>,
     shared: Rc<RefCell<Vec<Option<Shared>>>>,
 }
 
@@ -69,7 +81,8 @@ impl Psp {
             credential,
             protocol,
             limit,
-            paths: Rc::default(),
+            follows_leaders: false,
+            sessions: Rc::default(),
             shared: Rc::new(RefCell::new(slots)),
         })
     }
@@ -87,9 +100,49 @@ impl Psp {
         let each = self.shared.borrow().len() / self.nodes.len();
         let moved = Self::new(nodes, key, self.protocol, each, limit)?;
         Ok(Self {
-            paths: Rc::clone(&self.paths),
+            follows_leaders: self.follows_leaders,
+            sessions: Rc::clone(&self.sessions),
             ..moved
         })
+    }
+
+    /// Makes the clients follow the header `PSP-Leader`, or ignore it as they do by default.
+    #[must_use]
+    pub const fn following_leaders(mut self, follows: bool) -> Self {
+        self.follows_leaders = follows;
+        self
+    }
+
+    /// The leader of a session, from the answer to a write that was sent to `asked`.
+    fn leader_in(&self, headers: &HeaderMap, asked: usize) -> Option<usize> {
+        if !self.follows_leaders {
+            return None;
+        }
+        let Some(url) = headers.get("psp-leader") else {
+            return Some(asked);
+        };
+        let address: SocketAddr = url.to_str().ok()?.strip_prefix("http://")?.parse().ok()?;
+        self.nodes.iter().position(|node| *node == address)
+    }
+
+    fn session(&self, key: usize) -> Result<Session, String> {
+        let session = self.sessions.borrow().get(key).cloned().flatten();
+        session.ok_or_else(|| format!("key {key} was not filled"))
+    }
+
+    fn set_leader(&self, key: usize, leader: Option<usize>) {
+        if let Some(Some(session)) = self.sessions.borrow_mut().get_mut(key) {
+            session.leader = leader;
+        }
+    }
+
+    fn forget_leader(&self, node: usize) {
+        if !self.follows_leaders {
+            return;
+        }
+        for session in self.sessions.borrow_mut().iter_mut().flatten() {
+            session.leader.take_if(|leader| *leader == node);
+        }
     }
 
     /// HTTP/2 needs the whole URI, HTTP/1.1 only the path.
@@ -102,7 +155,7 @@ impl Psp {
     }
 
     async fn dial(&self, client: usize, node: usize) -> Result<Sender, String> {
-        let address = self.nodes[node % self.nodes.len()];
+        let address = self.nodes[node];
         let fails = |error: &dyn std::fmt::Display| format!("{address}: {error}");
         let open = async || {
             let stream = TcpStream::connect(address)
@@ -121,7 +174,7 @@ impl Psp {
             }
             Protocol::Http2 => {
                 let each = self.shared.borrow().len() / self.nodes.len();
-                let slot = (node % self.nodes.len()) * each + (client / self.nodes.len()) % each;
+                let slot = node * each + (client / self.nodes.len()) % each;
                 let known = self.shared.borrow()[slot].clone();
                 if let Some(known) = known.filter(|known| !known.is_closed()) {
                     return Ok(Sender::Http2(known));
@@ -141,12 +194,14 @@ impl Store for Psp {
     type Connection = PspConnection;
 
     async fn connect(&self, client: usize) -> Result<PspConnection, String> {
-        let sender = self.dial(client, client).await?;
+        let node = client % self.nodes.len();
+        let mut senders: Vec<_> = self.nodes.iter().map(|_| None).collect();
+        senders[node] = Some(self.dial(client, node).await?);
         Ok(PspConnection {
             store: self.clone(),
             client,
-            node: client,
-            sender: Some(sender),
+            node,
+            senders,
         })
     }
 }
@@ -156,8 +211,10 @@ impl Store for Psp {
 pub struct PspConnection {
     store: Psp,
     client: usize,
+    /// The node that gets the requests for sessions without a known leader.
     node: usize,
-    sender: Option<Sender>,
+    /// The connections, by node.
+    senders: Vec<Option<Sender>>,
 }
 
 #[derive(Debug)]
@@ -169,37 +226,43 @@ enum Sender {
 impl PspConnection {
     async fn ask(
         &mut self,
+        node: usize,
         method: Method,
         path: &Uri,
         body: Bytes,
-    ) -> Result<(http::HeaderMap, Bytes), String> {
+    ) -> Result<(HeaderMap, Bytes), String> {
         let limit = self.store.limit;
-        let asked = timeout(limit, self.ask_once(method, path, body)).await;
+        let asked = timeout(limit, self.ask_once(node, method, path, body)).await;
         let asked = asked.unwrap_or_else(|_elapsed| Err(format!("no answer in {limit:?}")));
         let (head, body) = match asked {
             Ok(answer) => answer,
             Err(why) => {
-                self.node += 1;
-                self.sender = None;
+                if node == self.node {
+                    self.node = (node + 1) % self.senders.len();
+                }
+                self.senders[node] = None;
+                self.store.forget_leader(node);
                 return Err(why);
             }
         };
         if head.status.is_success() {
             return Ok((head.headers, body));
         }
+        self.store.forget_leader(node);
         let body = String::from_utf8_lossy(&body);
         Err(format!("{}: {body}", head.status))
     }
 
     async fn ask_once(
         &mut self,
+        node: usize,
         method: Method,
         path: &Uri,
         body: Bytes,
     ) -> Result<(http::response::Parts, Bytes), String> {
-        let sender = match &mut self.sender {
+        let sender = match &mut self.senders[node] {
             Some(sender) => sender,
-            none => none.insert(self.store.dial(self.client, self.node).await?),
+            none => none.insert(self.store.dial(self.client, node).await?),
         };
         let writes = !body.is_empty();
         let mut request = Request::new(Full::new(body));
@@ -228,44 +291,45 @@ impl PspConnection {
         let body = body.collect().await.map_err(|error| error.to_string())?;
         Ok((head, body.to_bytes()))
     }
-
-    fn path(&self, key: usize) -> Result<Uri, String> {
-        let paths = self.store.paths.borrow();
-        let path = paths.get(key).cloned().flatten();
-        path.ok_or_else(|| format!("key {key} was not filled"))
-    }
 }
 
 impl Connection for PspConnection {
     async fn fill(&mut self, key: usize, body: Bytes) -> Result<(), String> {
         let sessions = self.store.uri(SESSIONS)?;
-        let (headers, _) = self.ask(Method::POST, &sessions, body).await?;
+        let (headers, _) = self.ask(self.node, Method::POST, &sessions, body).await?;
         let place = headers.get(header::LOCATION);
         let place = place.and_then(|place| place.to_str().ok());
         let path = self
             .store
             .uri(place.ok_or("the response to the creation has no Location")?)?;
-        let mut paths = self.store.paths.borrow_mut();
-        if paths.len() <= key {
-            paths.resize(key + 1, None);
+        let leader = self.store.leader_in(&headers, self.node);
+        let mut sessions = self.store.sessions.borrow_mut();
+        if sessions.len() <= key {
+            sessions.resize(key + 1, None);
         }
-        paths[key] = Some(path);
+        sessions[key] = Some(Session { path, leader });
         Ok(())
     }
 
     async fn put(&mut self, key: usize, body: Bytes) -> Result<(), String> {
-        let path = self.path(key)?;
-        self.ask(Method::PUT, &path, body).await.map(drop)
+        let Session { path, leader } = self.store.session(key)?;
+        let node = leader.unwrap_or(self.node);
+        let (headers, _) = self.ask(node, Method::PUT, &path, body).await?;
+        self.store
+            .set_leader(key, self.store.leader_in(&headers, node));
+        Ok(())
     }
 
     async fn get(&mut self, key: usize, fresh: Consistency) -> Result<(), String> {
-        let mut path = self.path(key)?;
+        let Session { mut path, leader } = self.store.session(key)?;
+        let mut node = leader.unwrap_or(self.node);
         if fresh == Consistency::Local {
+            node = self.node;
             path = format!("{path}?consistency=local")
                 .parse()
                 .map_err(|error| format!("{error}"))?;
         }
-        let (_, body) = self.ask(Method::GET, &path, Bytes::new()).await?;
+        let (_, body) = self.ask(node, Method::GET, &path, Bytes::new()).await?;
         if body.is_empty() {
             return Err("an empty document".to_owned());
         }
