@@ -44,7 +44,7 @@ billing: ## Play a year of use, spending caps and an upgrade, and compare each i
 	python3 chaos-tests/billing/run.py --pspd $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd) --released "$$released" \
 		$(if $(SEED),--seed $(SEED)) $(ONLY)
 
-release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (about 20 minutes)
+release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (about 40 minutes on two processors)
 	@.ci/setup build
 	@deploy/build
 
