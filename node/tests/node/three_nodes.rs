@@ -1,7 +1,11 @@
 //! A region of three nodes: what is written through one node can be read through the others, whichever one dies.
 
-use crate::support::{Cluster, until};
+use model::document::parse_date;
+use model::time::Clock as _;
+use node::clock::SystemClock;
 use serde_json::Value;
+
+use crate::support::{Cluster, until};
 
 /// The position of the node that leads the most shards. If no node has joined later, ids are positions plus one.
 fn busiest(status: &Value) -> Option<usize> {
@@ -152,4 +156,18 @@ async fn a_wiped_node_comes_back_under_a_new_id() {
     .await;
     assert_eq!(cluster.record()["nodes"][1]["id"], 1, "its position stays");
     assert!(cluster.stop().await.success());
+}
+
+#[tokio::test]
+async fn a_new_region_dates_no_session_in_the_future() {
+    let cluster = Cluster::start().await;
+    // So many that each shard gets one.
+    for _ in 0..60 {
+        let id = cluster.create(0, r#"{"name": "dated"}"#).await;
+        let now = SystemClock.now();
+        let session = cluster.read(0, &id).await;
+        let updated = session["timestamps"]["updated"].as_str().unwrap();
+        let ahead = parse_date(updated).unwrap().since(now);
+        assert!(ahead.is_zero(), "{updated} is {ahead:?} ahead");
+    }
 }

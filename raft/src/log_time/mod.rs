@@ -5,9 +5,8 @@
 //! It never goes back, whatever any wall clock does. It steps forward only to the first trusted median after the leader
 //! began, or after its machine slept.
 //!
-//! Probes tell a node the wall clocks of the others. Half of the round trip is added to the time that they show. Of an
-//! even number of clocks, the earlier of the two in the middle counts, so that one wrong clock of two does not hurry
-//! log time.
+//! Probes tell a node the wall clocks of the others, to within their round trip ([`Sample`]). Of an even number of
+//! clocks, the earlier of the two in the middle counts, so that one wrong clock of two does not hurry log time.
 //!
 //! The median is *trusted* if a minority of wrong clocks cannot decide it: all clocks are known, or a majority of all
 //! clocks agrees to within a second. A leader without a trusted median starts from the last log time
@@ -36,13 +35,34 @@ pub(crate) const MAX_OFFSET: Duration = Duration::from_millis(500);
 /// How far apart two correct clocks may be.
 const MAX_SPREAD: Duration = MAX_OFFSET.saturating_mul(2);
 
+/// What another node's wall clock showed, at an unknown moment between `asked` and `answered`.
+struct Sample {
+    wall: UnixMillis,
+    asked: Instant,
+    answered: Instant,
+}
+
+impl Sample {
+    /// How far that clock is ahead of `mine`, in milliseconds: the smallest offset that agrees with the sample. `mine`
+    /// was read just after `before`.
+    ///
+    /// The middle of the round trip would be no better a guess. A probe that waits for its connection loses all time
+    /// before the answer, so equal clocks would seem to differ, and log time would take minutes to lose the error.
+    fn offset(&self, mine: i64, before: Instant) -> i64 {
+        let earliest = self.wall.plus(before.duration_since(self.answered));
+        let latest = self.wall.plus(self.asked.elapsed());
+        let nearest = mine.min(signed(latest)).max(signed(earliest));
+        nearest.saturating_sub(mine)
+    }
+}
+
 /// The wall clocks of the nodes, as far as they are known.
 pub(crate) struct NodeClocks {
     me: NodeId,
     clock: Arc<dyn Clock>,
     /// The last time that each other node's clock showed, and when. The offset from this node's clock would be wrong if
     /// this clock jumped between two probes.
-    samples: Mutex<BTreeMap<NodeId, (UnixMillis, Instant)>>,
+    samples: Mutex<BTreeMap<NodeId, Sample>>,
     /// The newest log time of any group on this node.
     newest_log_time: Mutex<UnixMillis>,
 }
@@ -78,9 +98,12 @@ impl NodeClocks {
 
     /// Records that the wall clock of `node` showed `wall`, at a moment between `asked` and now.
     pub(crate) fn record_sample(&self, node: NodeId, wall: UnixMillis, asked: Instant) {
-        let half = asked.elapsed() / 2;
-        let shown = (wall.plus(half), Instant::now());
-        self.samples.lock().insert(node, shown);
+        let sample = Sample {
+            wall,
+            asked,
+            answered: Instant::now(),
+        };
+        self.samples.lock().insert(node, sample);
     }
 
     /// Drops all samples after this machine slept: their age is not known.
@@ -106,17 +129,18 @@ impl NodeClocks {
 
     /// How far each known clock of these nodes is ahead of this node's clock, in milliseconds, in ascending order.
     fn offsets(&self, nodes: &[NodeId]) -> Vec<i64> {
-        let mine = signed(self.clock.now());
         let known = self.samples.lock();
+        let before = Instant::now();
+        let mine = signed(self.clock.now());
         let mut offsets: Vec<i64> = nodes
             .iter()
             .filter_map(|node| {
                 if *node == self.me {
                     return Some(0);
                 }
-                let (shown, at) = known.get(node)?;
-                let age = at.elapsed();
-                (age < MAX_SAMPLE_AGE).then(|| signed(shown.plus(age)).saturating_sub(mine))
+                let sample = known.get(node)?;
+                let is_fresh = before.duration_since(sample.answered) < MAX_SAMPLE_AGE;
+                is_fresh.then(|| sample.offset(mine, before))
             })
             .collect();
         offsets.sort_unstable();
@@ -317,174 +341,4 @@ impl LogTime {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    struct Wall(AtomicU64);
-
-    impl Clock for Wall {
-        fn now(&self) -> UnixMillis {
-            UnixMillis(self.0.load(Ordering::SeqCst))
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn log_time_starts_at_the_later_time_and_never_goes_back() {
-        let time = LogTime::default();
-        assert_eq!(time.next(), None);
-        time.start(UnixMillis(5_000), Some(UnixMillis(4_000)));
-        assert_eq!(time.next(), Some(UnixMillis(5_000)));
-        tokio::time::advance(Duration::from_secs(100)).await;
-        assert_eq!(time.next(), Some(UnixMillis(105_000)));
-        // The median is far behind. Log time is slewed by at most 100 ms, and never falls below the last time that was
-        // used.
-        time.slew_towards(UnixMillis(1));
-        assert_eq!(time.next(), Some(UnixMillis(105_000)));
-        tokio::time::advance(Duration::from_millis(100)).await;
-        assert_eq!(time.next(), Some(UnixMillis(105_000)));
-        tokio::time::advance(Duration::from_millis(50)).await;
-        assert_eq!(time.next(), Some(UnixMillis(105_050)));
-        time.stop();
-        assert_eq!(time.next(), None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_median_ahead_is_approached_and_not_jumped_to() {
-        let time = LogTime::default();
-        time.start(UnixMillis(0), Some(UnixMillis(0)));
-        tokio::time::advance(Duration::from_secs(10)).await;
-        time.slew_towards(UnixMillis(1_000_000));
-        assert_eq!(time.next(), Some(UnixMillis(10_010)));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn after_a_sleep_log_time_steps_to_the_first_median() {
-        let time = LogTime::default();
-        time.start(UnixMillis(0), Some(UnixMillis(0)));
-        tokio::time::advance(Duration::from_secs(10)).await;
-        let (slept, late) = (UnixMillis(28_810_000), UnixMillis(99_000_000));
-        time.woke();
-        time.slew_towards(slept);
-        assert_eq!(time.next(), Some(slept));
-        time.slew_towards(late);
-        assert_eq!(time.next(), Some(slept), "it steps once");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn one_wrong_clock_of_three_does_not_move_the_median() {
-        let wall = Arc::new(Wall(AtomicU64::new(1_000_000)));
-        let clocks = NodeClocks::new(NodeId(1), Arc::<Wall>::clone(&wall));
-        let nodes = [NodeId(1), NodeId(2), NodeId(3)];
-        clocks.record_sample(NodeId(2), UnixMillis(999_998), Instant::now());
-        clocks.record_sample(NodeId(3), UnixMillis(99), Instant::now());
-        assert_eq!(clocks.trusted_median(&nodes), Some(UnixMillis(999_998)));
-        // This node's clock jumps between two probes. The clocks of the others are not assumed to jump with it.
-        wall.0.store(7_200_000, Ordering::SeqCst);
-        assert_eq!(clocks.trusted_median(&nodes), Some(UnixMillis(999_998)));
-        wall.0.store(1_000_000, Ordering::SeqCst);
-        tokio::time::advance(MAX_SAMPLE_AGE).await;
-        assert_eq!(
-            clocks.trusted_median(&nodes),
-            None,
-            "the samples are too old"
-        );
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_earlier_of_two_clocks_counts_and_two_different_clocks_of_three_are_not_trusted() {
-        let clocks = NodeClocks::new(NodeId(1), Arc::new(Wall(AtomicU64::new(1_000_000))));
-        let nodes = [NodeId(1), NodeId(2), NodeId(3)];
-        assert_eq!(clocks.trusted_median(&nodes), None);
-        clocks.record_sample(NodeId(2), UnixMillis(8_200_000), Instant::now());
-        assert_eq!(clocks.trusted_median(&nodes), None);
-        assert_eq!(
-            clocks.trusted_median(&nodes[..2]),
-            Some(UnixMillis(1_000_000))
-        );
-        clocks.record_sample(NodeId(3), UnixMillis(8_200_007), Instant::now());
-        assert_eq!(clocks.trusted_median(&nodes), Some(UnixMillis(8_200_000)));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_cluster_clock_follows_the_others_and_not_a_wall_clock_that_jumps() {
-        let wall = Wall(AtomicU64::new(1_000_000));
-        let clock = ClusterClock::new(&wall);
-        wall.0.store(9, Ordering::SeqCst);
-        tokio::time::advance(Duration::from_millis(300)).await;
-        assert_eq!(clock.now(), UnixMillis(1_000_300));
-        clock.set(Some(UnixMillis(5_000_000)), UnixMillis(0));
-        tokio::time::advance(Duration::from_millis(20)).await;
-        assert_eq!(clock.now(), UnixMillis(5_000_020));
-        clock.set(None, UnixMillis(0));
-        assert_eq!(clock.now(), UnixMillis(5_000_020));
-        clock.set(Some(UnixMillis(4_000_000)), UnixMillis(6_000_000));
-        assert_eq!(clock.now(), UnixMillis(6_000_000));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn without_a_trusted_median_a_leader_does_not_judge_times_on_which_clocks_differ() {
-        let clocks = NodeClocks::new(NodeId(1), Arc::new(Wall(AtomicU64::new(90_000_000))));
-        let nodes = [NodeId(1), NodeId(2), NodeId(3)];
-        let time = LogTime::default();
-        let of = |at: u64| time.status_of(UnixMillis(at), || clocks.latest(&nodes));
-        assert_eq!(of(1), TimeStatus::Uncertain, "this node does not lead");
-        // The leader's own clock is a day ahead, and it knows no other.
-        assert_eq!(clocks.trusted_median(&nodes), None);
-        time.start(UnixMillis(5_000), clocks.trusted_median(&nodes));
-        assert_eq!(time.next(), Some(UnixMillis(5_000)));
-        assert_eq!(of(5_000), TimeStatus::Passed);
-        assert_eq!(of(5_001), TimeStatus::Uncertain);
-        assert_eq!(
-            of(99_000_000),
-            TimeStatus::Uncertain,
-            "its clock may be slow"
-        );
-        // If two clocks differ, either may be right. So only what is still to come by both is still to come.
-        clocks.record_sample(NodeId(2), UnixMillis(60_000), Instant::now());
-        assert_eq!(clocks.trusted_median(&nodes), None);
-        assert_eq!(of(61_000), TimeStatus::Uncertain);
-        assert_eq!(of(90_000_500), TimeStatus::Uncertain);
-        assert_eq!(of(90_000_501), TimeStatus::Upcoming);
-        // A third clock decides, and log time steps once.
-        clocks.record_sample(NodeId(3), UnixMillis(60_007), Instant::now());
-        time.slew_towards(clocks.trusted_median(&nodes).expect("three are known"));
-        assert_eq!(time.next(), Some(UnixMillis(60_007)));
-        assert_eq!(
-            (of(60_007), of(60_008)),
-            (TimeStatus::Passed, TimeStatus::Upcoming)
-        );
-        time.slew_towards(UnixMillis(80_000));
-        assert_eq!(time.next(), Some(UnixMillis(60_007)), "it steps once");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn two_clocks_that_agree_are_trusted_and_so_is_the_clock_of_a_single_node() {
-        let clocks = NodeClocks::new(NodeId(1), Arc::new(Wall(AtomicU64::new(10_000))));
-        let nodes = [NodeId(1), NodeId(2), NodeId(3)];
-        assert_eq!(clocks.trusted_median(&nodes[..1]), Some(UnixMillis(10_000)));
-        clocks.record_sample(NodeId(2), UnixMillis(11_000), Instant::now());
-        assert_eq!(clocks.trusted_median(&nodes), Some(UnixMillis(10_000)));
-        clocks.record_sample(NodeId(2), UnixMillis(11_001), Instant::now());
-        assert_eq!(clocks.trusted_median(&nodes), None);
-        assert_eq!(
-            clocks.trusted_median(&nodes[..2]),
-            Some(UnixMillis(10_000)),
-            "the group has only two nodes"
-        );
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn two_wrong_clocks_of_five_do_not_decide_while_two_are_unknown() {
-        let clocks = NodeClocks::new(NodeId(1), Arc::new(Wall(AtomicU64::new(10_000))));
-        let nodes = [1, 2, 3, 4, 5].map(NodeId);
-        clocks.record_sample(NodeId(2), UnixMillis(3_600_000), Instant::now());
-        clocks.record_sample(NodeId(3), UnixMillis(90_000_000), Instant::now());
-        assert_eq!(clocks.trusted_median(&nodes), None);
-        assert_eq!(clocks.latest(&nodes), Some(UnixMillis(90_000_000)));
-        clocks.record_sample(NodeId(4), UnixMillis(10_300), Instant::now());
-        assert_eq!(clocks.trusted_median(&nodes), None, "two of five agree");
-        clocks.record_sample(NodeId(3), UnixMillis(9_900), Instant::now());
-        assert_eq!(clocks.trusted_median(&nodes), Some(UnixMillis(10_000)));
-    }
-}
+mod tests;
