@@ -16,6 +16,7 @@
 //! [`ClusterClock`] stamps the requests that a node sends to others. It follows the median at once, but never falls
 //! below the newest known log time.
 
+use std::cmp::min_by_key;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,16 +44,19 @@ struct Sample {
 }
 
 impl Sample {
-    /// How far that clock is ahead of `mine`, in milliseconds: the smallest offset that agrees with the sample. `mine`
-    /// was read just after `before`.
+    /// How far that clock is ahead of `mine`, in milliseconds. `mine` was read just after `before`.
     ///
-    /// The middle of the round trip would be no better a guess. A probe that waits for its connection loses all time
-    /// before the answer, so equal clocks would seem to differ, and log time would take minutes to lose the error.
+    /// The sample gives a range as wide as the round trip. Its middle is a bad guess for a clock like this node's: a
+    /// probe that waits for its connection loses all time before the answer, and log time would take minutes to lose
+    /// the error. So the offset is that of the middle, but at most twice what the range proves. Equal clocks have none.
     fn offset(&self, mine: i64, before: Instant) -> i64 {
         let earliest = self.wall.plus(before.duration_since(self.answered));
         let latest = self.wall.plus(self.asked.elapsed());
-        let nearest = mine.min(signed(latest)).max(signed(earliest));
-        nearest.saturating_sub(mine)
+        let [least, most] = [earliest, latest].map(|it| signed(it).saturating_sub(mine));
+        let proven = 0.min(most).max(least);
+        min_by_key(least.midpoint(most), proven.saturating_mul(2), |it| {
+            it.unsigned_abs()
+        })
     }
 }
 
