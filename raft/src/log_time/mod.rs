@@ -48,7 +48,8 @@ impl Sample {
     ///
     /// The sample gives a range as wide as the round trip. Its middle is a bad guess for a clock like this node's: a
     /// probe that waits for its connection loses all time before the answer, and log time would take minutes to lose
-    /// the error. So the offset is that of the middle, but at most twice what the range proves. Equal clocks have none.
+    /// the error. So the offset is that of the middle, but at most twice the distance from `mine` to the range. An
+    /// equal clock never seems ahead, and a difference below one round trip may go unnoticed.
     fn offset(&self, mine: i64, before: Instant) -> i64 {
         let earliest = self.wall.plus(before.duration_since(self.answered));
         let latest = self.wall.plus(self.asked.elapsed());

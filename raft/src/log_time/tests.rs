@@ -198,7 +198,7 @@ async fn a_slow_probe_at_most_doubles_a_small_difference_of_clocks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_with_a_wrong_clock_errs_by_half_a_round_trip_at_most() {
+async fn a_node_with_a_clearly_wrong_clock_errs_by_half_a_round_trip_at_most() {
     for own in [9, 9_500, 10_700, 7_200_000] {
         assert_eq!(median_after_slow_probes(own).await, 10_100, "{own}");
     }
