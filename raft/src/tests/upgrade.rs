@@ -27,11 +27,21 @@ async fn until_all_write(cluster: &Cluster, format: Format) {
     cluster.until("every node knows the format", all).await;
 }
 
+async fn until_created(cluster: &Cluster) {
+    let is_created = |cluster: &Cluster| {
+        let mut hosts = cluster.running().into_iter().map(|node| cluster.host(node));
+        hosts.all(|host| host.map().borrow().is_bootstrapped() && !host.is_being_created())
+    };
+    cluster.until("the cluster is created", is_created).await;
+}
+
 /// A cluster of which all nodes run a program that knows only the old format.
 async fn old_cluster(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, 3, 2);
     cluster.tuning.newest_format = OLD;
     cluster.start_all().await;
+    // Shards have leaders before the cluster exists. One that new programs create is new, and gets the new format.
+    until_created(&cluster).await;
     cluster.wait_for_leaders().await;
     cluster
 }
@@ -47,11 +57,7 @@ async fn replace_program(cluster: &mut Cluster, node: NodeId, newest: Format) {
 async fn a_new_cluster_writes_the_newest_format_from_its_beginning() {
     let mut cluster = Cluster::new(71, 3, 2);
     cluster.start_all().await;
-    let is_created = |cluster: &Cluster| {
-        let mut hosts = cluster.running().into_iter().map(|node| cluster.host(node));
-        hosts.all(|host| host.map().borrow().is_bootstrapped() && !host.is_being_created())
-    };
-    cluster.until("the cluster is created", is_created).await;
+    until_created(&cluster).await;
     for node in cluster.running() {
         assert_eq!(format_of(cluster.host(node)), NEW, "node {node} is ready");
     }
