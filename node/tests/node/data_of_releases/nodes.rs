@@ -35,7 +35,8 @@ impl Plan {
         self.nodes * regions.max(1)
     }
 
-    /// The first port of so many free ones, and of as many 100 and 200 above.
+    /// The first port of so many free ones, and of as many 100 and 200 above. None is a port of this plan: a node that
+    /// announced it would be redirected to another node.
     fn free_port(&self) -> u16 {
         let is_free = |port: &u16| {
             let mut ports = (0..self.count()).flat_map(|node| [port + node, port + 100 + node]);
@@ -43,8 +44,9 @@ impl Plan {
             ports.all(|port| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok())
                 && peers.all(|port| std::net::UdpSocket::bind(("127.0.0.1", port)).is_ok())
         };
-        let mut tries = (0..100).map(|_| rand::random_range(PORTS));
-        tries.find(is_free).expect("some ports are free")
+        let tries = (0..100).map(|_| rand::random_range(PORTS));
+        let mut others = tries.filter(|port| port.abs_diff(self.port) >= self.count());
+        others.find(is_free).expect("some ports are free")
     }
 }
 
