@@ -46,10 +46,11 @@ struct Sample {
 impl Sample {
     /// How far that clock is ahead of `mine`, in milliseconds. `mine` was read just after `before`.
     ///
-    /// The sample gives a range as wide as the round trip. Its middle is a bad guess for a clock like this node's: a
-    /// probe that waits for its connection loses all time before the answer, and log time would take minutes to lose
-    /// the error. So the offset is that of the middle, but at most twice the distance from `mine` to the range. An
-    /// equal clock never seems ahead, and a difference below one round trip may go unnoticed.
+    /// The sample gives a range as wide as the round trip. If `mine` is in it, the offset is zero. Otherwise it is the
+    /// distance to the range's middle, but at most twice the distance to the range.
+    ///
+    /// The middle alone would make equal clocks differ: a probe that waits for its connection loses all its time before
+    /// the answer. Log time would start ahead, and slewing takes a second for each millisecond of that.
     fn offset(&self, mine: i64, before: Instant) -> i64 {
         let earliest = self.wall.plus(before.duration_since(self.answered));
         let latest = self.wall.plus(self.asked.elapsed());
