@@ -1,0 +1,3 @@
+//! Without a build script, cargo ignores the manifest's `build-dependencies`.
+
+fn main() {}
