@@ -1,52 +1,55 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test compatibility billing release deb deb-test fmt lint docs chaos soak upgrade mutants figures kubernetes million bench bench-growth bench-peers
-
-# A compiler cache where there is one, for what is compiled from C and C++.
-ifneq ($(shell command -v ccache),)
-export CC ?= ccache gcc
-export CXX ?= ccache g++
-# make's own defaults are no choice of the user's.
-ifeq ($(origin CC),default)
-CC := ccache gcc
-endif
-ifeq ($(origin CXX),default)
-CXX := ccache g++
-endif
-endif
+.PHONY: help run test full compatibility billing release dist deb deb-test fmt lint docs chaos soak upgrade mutants figures kubernetes million bench bench-growth bench-peers
 
 NODES ?= 3
 PORT ?= 7300
 DATA ?= .run/dev
 HOURS ?= 1
 
+# The program that tests run: PSPD, or else that of the build which all tests share.
+BUILD_TESTED = $(if $(PSPD),,@.ci/build program)
+TESTED = $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)
+
 help: ## Show the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
 
-run: ## Run a three-node region on this machine (NODES, PORT and DATA change it)
-	@.ci/setup build
-	cargo run --bin pspd -- dev --nodes $(NODES) --port $(PORT) --data $(DATA)
+run: ## Run a three-node region on this machine (NODES, PORT and DATA change it; PSPD=path skips the build)
+	@$(if $(PSPD),,.ci/setup build)
+	@.ci/build run $(if $(PSPD),"$(PSPD)")
+	.run/pspd dev --nodes $(NODES) --port $(PORT) --data $(DATA)
 
-test: ## Run all tests: Rust, documentation, browser, client packages
+test: ## Run the tests of the merge check: Rust, browser, client packages, Helm chart, scripts
 	@.ci/setup build test
 	@.ci/test
 
+full: ## Run those and the long tests; build the documentation and the benchmarks; then, as root, three fault scenarios
+	@.ci/setup build test chaos
+	@.ci/test full
+	@.ci/step .ci/build docs
+	@.ci/step .ci/build benchmarks
+	@.ci/step .ci/chaos s08 s13 s15
+
 compatibility: ## Save a login with each browser tool, restore it with each other one, and print what each pair keeps (PSPD=path skips the build)
 	@.ci/setup build test
-	$(if $(PSPD),,cargo build --workspace --all-features --bin pspd)
-	@.ci/clients compatibility $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)
+	$(BUILD_TESTED)
+	@.ci/clients compatibility $(TESTED)
 
 billing: ## Play a year of use, spending caps and an upgrade, and compare each invoice with the documentation (PSPD=path skips the build; SEED repeats a run; ONLY="year caps" chooses)
 	@.ci/setup build test
-	$(if $(PSPD),,cargo build --workspace --all-features --bin pspd)
+	$(BUILD_TESTED)
 	released=$$(chaos-tests/released) && \
-	python3 chaos-tests/billing/run.py --pspd $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd) --released "$$released" \
+	python3 chaos-tests/billing/run.py --pspd $(TESTED) --released "$$released" \
 		$(if $(SEED),--seed $(SEED)) $(ONLY)
 
 release: ## Build what operators run, target/guided/pspd: laid out by a load that it carries on this machine (about 40 minutes on two processors)
 	@.ci/setup build
 	@deploy/build
+
+dist: $(if $(PSPD),,release) ## Build a tarball with the program, in target/dist (PSPD=path skips the build of the program)
+	@.ci/setup dist
+	@deploy/tarball $(or $(PSPD),target/guided/pspd)
 
 deb: $(if $(PSPD),,release) ## Build the Debian package, in target/debian (PSPD=path skips the build of the program)
 	@.ci/setup deb
@@ -54,14 +57,14 @@ deb: $(if $(PSPD),,release) ## Build the Debian package, in target/debian (PSPD=
 
 deb-test: ## Install, run, upgrade and remove a package under systemd in a container, as root (PSPD=path skips the build; PSPD_BEFORE=path is the older program)
 	@.ci/setup $(if $(PSPD),,build) deb deb-test
-	$(if $(PSPD),,cargo build --workspace --all-features --bin pspd)
-	@deploy/debian/build $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd) --fast --output .run/deb/test.deb
+	$(BUILD_TESTED)
+	@deploy/debian/build $(TESTED) --fast --output .run/deb/test.deb
 	@deploy/debian/test .run/deb/test.deb
 
 fmt: ## Format the code
 	cargo fmt --all
 
-lint: ## Check format, lints, documentation and dependencies
+lint: ## Check format, lints and dependencies
 	@.ci/setup build lint
 	@.ci/lint
 
@@ -71,19 +74,20 @@ chaos: ## Run the fault scenarios that need root: power cuts, lossy networks, si
 
 soak: ## Draw faults for HOURS (default 1), as root; stops at the first violation (SEED and FROM repeat one)
 	@.ci/setup build chaos
-	cargo build --workspace --all-features --bin pspd --bin soak
+	@.ci/build program --bin soak
 	target/debug/soak --hours $(HOURS) $(if $(SEED),--seed $(SEED)) $(if $(FROM),--from $(FROM))
 
 upgrade: ## Replace the released program under load, in a region and then in three: both versions serve together for HOURS (default 1) or MINUTES each
 	@.ci/setup build
+	@.ci/build tests --test chaos
 	released=$$(chaos-tests/released) && \
 	PSPD_BEFORE=$$released MINUTES=$(or $(MINUTES),$$(($(HOURS) * 60))) cargo test --workspace --all-features --test chaos -- \
 		--nocapture --ignored --test-threads=1 scenarios_local::upgrade::
 
 kubernetes: ## Install the Helm chart in a control plane on this machine, as root; evict, upgrade and scale under load (PSPD=path skips the build)
 	@.ci/setup build test chaos
-	$(if $(PSPD),,cargo build --workspace --all-features --bin pspd)
-	@.ci/chart play $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)
+	$(BUILD_TESTED)
+	@.ci/chart play $(TESTED)
 
 mutants: ## Break the product in nineteen ways and show that the tests notice (about an hour)
 	@.ci/setup build chaos
@@ -91,6 +95,7 @@ mutants: ## Break the product in nineteen ways and show that the tests notice (a
 
 figures: ## Measure the promises at full length, alone on the machine (one to two hours; `make million` is apart)
 	@.ci/setup build chaos
+	@.ci/build tests
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored resources::an_idle_cluster
 	KILLS=10 cargo test -p chaos-tests --test chaos -- --nocapture --test-threads=1 leader_kill::
 	KILLS=20 SESSIONS=100000 cargo test -p chaos-tests --test chaos -- --nocapture --include-ignored all_killed::
@@ -111,26 +116,27 @@ figures: ## Measure the promises at full length, alone on the machine (one to tw
 
 million: ## Store 1,000,000 sessions and measure the memory; back as many up under load, and put them back (an hour and 30 GB of disk, given back)
 	@.ci/setup build
+	@.ci/build tests --test chaos
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored resources::a_million
 	cargo test -p chaos-tests --test chaos -- --nocapture --ignored backups::
 
 bench: ## Measure ours over clients and over size: a table, and pictures in .run/bench, alone on the machine
 	@.ci/setup build
-	cargo build --release --workspace --bin pspd --bin bench-ours
+	@.ci/build release --bin pspd --bin bench-ours
 	target/release/bench-ours
 
 bench-growth: ## Measure what sessions and shards cost as they become more: up to a million; tables and pictures in .run/growth, alone on the machine
 	@.ci/setup build
-	cargo build --release --workspace --bin pspd --bin bench-growth
+	@.ci/build release --bin pspd --bin bench-growth
 	target/release/bench-growth
 
 bench-peers: ## Measure ours beside etcd, NATS, Redis, PostgreSQL and nginx, in turns, alone on the machine (QUICK=1 is no figure)
 	@.ci/setup build
 	@benches/peers/install
-	cargo build --release --workspace --bin bench-peers $(if $(QUICK),--bin pspd)
+	@.ci/build release --bin bench-peers $(if $(QUICK),--bin pspd)
 	@$(if $(QUICK),,deploy/build)
 	target/release/bench-peers $(if $(QUICK),--quick,--pspd target/guided/pspd) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(ONLY),--only $(ONLY))
 
 docs: ## Build the documentation of the code
 	@.ci/setup build
-	cargo doc --workspace --no-deps --document-private-items
+	@.ci/build docs

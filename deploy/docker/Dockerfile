@@ -9,7 +9,7 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --bin pspd
+RUN .ci/build release --bin pspd
 
 # `--build-context program=FOLDER` takes the place of this stage, and nothing is compiled.
 FROM scratch AS program
