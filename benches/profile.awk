@@ -7,9 +7,9 @@ function stage(name, frames) { names[++stages] = name; rules[stages] = frames }
 
 BEGIN {
     RS = ""; FS = "\n"
-    stage("compression (zstd)", "ZSTD_|service::seal::(pack|unpack)")
-    stage("encryption (AES-GCM)", "aes_gcm|service::seal")
-    stage("document: read, merge, checksum", "model::document|content::seal_document|sha2::|sha256")
+    stage("compression (zstd)", "ZSTD_|service::encryption::seal::(pack|unpack)")
+    stage("encryption (AES-GCM)", "aes_gcm|service::encryption::seal")
+    stage("document: read, merge, checksum", "(^|[^a-z_:])document::|content::seal_document|sha2::|sha256")
     # Recognized by the calls into RocksDB: its inner functions have the same names in all stages.
     stage("RocksDB: lookup", "^rocksdb_get|DBImpl::Get")
     stage("RocksDB: commit", "^rocksdb_write|DBImpl::Write")
@@ -17,10 +17,10 @@ BEGIN {
     stage("log: sync", "sync_data|fdatasync|do_fsync")
     stage("log: batches", "storage::log|log-writer")
     stage("state: commits in memory", "storage::db|storage::state")
-    stage("apply", "machine::|model::shard|model::codec|bincode")
-    stage("watch and cache after a commit", "EventSink|service::watch|service::cache")
+    stage("apply", "machine::|model::shard|primitives::codec|bincode")
+    stage("watch and cache after a commit", "EventSink|service::sessions::(watch|cache)")
     stage("QUIC and UDP", "quinn|rustls|recvmmsg|sendmsg|udp_")
-    stage("frames between nodes", "raft::transport|raft::network|raft::replica_server|raft::message")
+    stage("frames between nodes", "(^|[^a-z_:])transport::|raft::network|raft::replica_server|raft::message")
     stage("openraft", "openraft")
     stage("service: route, queue, propose", "(^|[^a-z_:])service::|raft::proposer|raft::group|raft::")
     stage("HTTP", "gateway::|hyper|axum|tower|http::|tcp_|writev|__recv")

@@ -6,7 +6,6 @@ use std::hint::black_box;
 
 use benches::data::{self, Text};
 use criterion::{BenchmarkId, Criterion, Throughput};
-use model::document;
 
 const SIZES: [usize; 4] = [4 << 10, 16 << 10, 64 << 10, 1 << 20];
 /// The zstd level that the product uses for bodies.

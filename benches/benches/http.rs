@@ -10,15 +10,15 @@ use benches::data::{self, Text};
 use benches::store::psp::{Protocol, Psp};
 use benches::store::{Connection as _, Consistency, Store as _};
 use criterion::{BenchmarkId, Criterion};
+use document::Sections;
 use gateway::{
     AdminHooks, AdminReply, AdminRequest, Gateway, GatewayConfig, LimitsConfig, Secrets,
 };
-use model::document::{self, Sections};
-use model::id::{GroupId, RegionId, SessionId, TenantId, Version};
-use model::service::{
+use interface::{
     Failure, ListReply, ListRequest, ReadReply, ReadRequest, Refused, RunPermit, Sessions,
     StoredSession, Watch, WriteReply, WriteRequest,
 };
+use model::id::{GroupId, RegionId, SessionId, TenantId, Version};
 use model::testing::MemoryTenancy;
 use model::time::{Clock, UnixMillis};
 use secrecy::SecretBox;

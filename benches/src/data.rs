@@ -372,7 +372,7 @@ mod tests {
             for bytes in SIZES {
                 let made = state(1, 7, bytes, text);
                 assert_eq!(made.len(), bytes, "{text:?}");
-                model::document::create(&made).expect("a document");
+                document::create(&made).expect("a document");
             }
         }
     }

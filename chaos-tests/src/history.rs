@@ -7,9 +7,9 @@
 use std::io::{BufRead as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use environment::clock::SystemClock;
 use model::id::Version;
 use model::time::{Clock as _, UnixMillis};
-use node::clock::SystemClock;
 use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
@@ -203,7 +203,7 @@ impl History {
     /// A timestamp from a document, in microseconds since the history began. Earlier times give 0.
     #[must_use]
     pub fn at_wall(&self, text: &str) -> Option<u64> {
-        let at = model::document::parse_date(text)?;
+        let at = model::date::parse_date(text)?;
         Some((at.0 * 1000).saturating_sub(self.wall))
     }
 
@@ -211,7 +211,7 @@ impl History {
     #[must_use]
     pub fn wall_in(&self, ahead: std::time::Duration) -> String {
         let millis = (wall() / 1000).saturating_add(u64::try_from(ahead.as_millis()).unwrap_or(0));
-        model::document::format_date(UnixMillis(millis))
+        model::date::format_date(UnixMillis(millis))
     }
 
     /// Adds an operation that has ended.

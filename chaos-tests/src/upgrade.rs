@@ -24,7 +24,7 @@ const RELEASED_VARIABLE: &str = "PSPD_BEFORE";
 const END_TIMEOUT: Duration = Duration::from_secs(25);
 /// Time limit until a started node is ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Exit code of a node whose data folder is not for its program: `Exit::Config` in `node/src/exit.rs`.
+/// Exit code of a node whose data folder is not for its program: `Exit::Config` in `node/environment/src/exit.rs`.
 const CONFIG_EXIT_CODE: i32 = 3;
 /// Time limit for a request to an admin listener.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use interface::{Failure, NamedSessions, Sessions};
 use model::id::SessionId;
 use model::name::{InvalidName, SessionName};
-use model::service::{Failure, NamedSessions, Sessions};
 
 use crate::auth::Identity;
 use crate::error::{ApiError, Code};

@@ -3,9 +3,9 @@
 //! Documents are inserted as the model serialized them, without parsing or copying them.
 
 use bytes::Bytes;
-use model::document::{self, CleanReport, ListEntry, Served, forms};
+use document::{CleanReport, ListEntry, Served, forms};
+use interface::{ListReply, ListedSession, StoredSession};
 use model::id::SessionId;
-use model::service::{ListReply, ListedSession, StoredSession};
 use serde_json::json;
 
 use crate::error::ApiError;
@@ -22,7 +22,7 @@ pub(crate) fn document(stored: &StoredSession, format: Format) -> Result<Bytes, 
     Ok(text.into())
 }
 
-/// A stored session in the form that the functions of `model::document` take.
+/// A stored session in the form that the functions of `document` take.
 pub(crate) const fn served(stored: &StoredSession) -> Served<'_> {
     Served {
         id: stored.session,

@@ -8,8 +8,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use http::HeaderValue;
+use interface::Sessions;
 use model::id::SessionId;
-use model::service::Sessions;
 use model::tenant::service::Tenancy;
 use model::time::Clock;
 use tokio::time::Instant;

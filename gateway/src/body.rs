@@ -17,7 +17,7 @@ use axum::body::{Body, HttpBody};
 use bytes::{Buf, Bytes, BytesMut};
 use http::header::{self, HeaderMap, HeaderValue};
 use http_body_util::BodyExt;
-use model::service::{RunPermit, wait_released};
+use interface::{RunPermit, wait_released};
 use tokio::time::{Instant, timeout_at};
 use zstd::stream::raw::{DParameter, Decoder as ZstdDecoder, InBuffer, Operation, OutBuffer};
 

@@ -11,9 +11,9 @@
 //! Proxies that compress an answer make its tag weak. So `If-Match` also accepts weak tags, against RFC 9110, section
 //! 13.1.1: the version in them is still exact.
 
+use document::forms::Output;
+use document::playwright::Encoding;
 use http::HeaderValue;
-use model::document::forms::Output;
-use model::document::playwright::Encoding;
 use model::id::{SessionId, Version};
 
 use crate::negotiate::Coding;

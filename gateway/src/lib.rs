@@ -1,5 +1,5 @@
 //! The HTTP gateway of PSP Edge. It serves the Persistent Sessions Protocol over HTTP/1.1, 2 and 3, from any
-//! implementation of [`model::service::Sessions`].
+//! implementation of [`interface::Sessions`].
 //!
 //! A request passes these steps:
 //!
@@ -67,7 +67,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http::HeaderValue;
-use model::service::Sessions;
+use interface::Sessions;
 use model::tenant::service::{HeldCalls, Tenancy};
 use model::time::Clock;
 use tokio::net::TcpListener;
@@ -77,9 +77,7 @@ use tokio_util::task::TaskTracker;
 
 pub use crate::admin::{AdminHooks, AdminReply, AdminRequest, ByteStream};
 pub use crate::config::{GatewayConfig, LimitsConfig, Secrets, TlsConfig};
-pub use crate::export::{
-    InvalidWebhookSecret, Verified, VerifyError, WebhookSigner, event_of, verify as verify_export,
-};
+pub use crate::export::{InvalidWebhookSecret, WebhookSigner, event_of};
 pub use crate::tls::TlsError;
 
 use crate::admin::Admin;

@@ -1,6 +1,6 @@
 //! Lists, resends and discards the events of a tenant that the usage sink has refused for good.
 
-use model::document::format_date;
+use model::date::format_date;
 use model::id::TenantId;
 use model::shard::{RefusedAction, RefusedEvent};
 use model::tenant::Tenant;

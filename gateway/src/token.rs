@@ -12,8 +12,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use interface::Cursor;
 use model::id::{RegionId, SessionId, TenantId, Version};
-use model::service::Cursor;
 use secrecy::{ExposeSecret, SecretBox};
 use subtle::ConstantTimeEq;
 

@@ -16,9 +16,9 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::config::Config;
 use crate::join::cluster_name;
 use crate::metrics::CERTIFICATE_EXPIRY;
+use environment::config::Config;
 
 /// How often the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
@@ -132,7 +132,10 @@ mod tests {
         std::fs::write(&file, "no certificate").unwrap();
         assert_eq!(expiry_of(&file), None);
         let out = folder.path().join("ca");
-        crate::authority::create("dev", &out).unwrap();
+        std::fs::create_dir(&out).unwrap();
+        let authority =
+            raft::transport::ca::Authority::create("dev".parse().unwrap(), 1_790_000_000);
+        authority.unwrap().save(&out).unwrap();
         let end = expiry_of(&out.join("ca.crt")).expect("a certificate");
         assert!(end > UnixMillis(1_800_000_000_000), "{end:?}");
     }

@@ -8,10 +8,10 @@ use gateway::TlsConfig;
 use model::id::NodeId;
 use raft::transport::ca::Identity;
 
-use crate::config::Config;
-use crate::exit::{Exit, OrProblem as _, Problem};
-use crate::secrets::{read_master_keys, read_token};
 use crate::{join, serve, telemetry, usage_sink};
+use environment::config::Config;
+use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::secrets::{read_master_keys, read_token};
 
 /// Checks all files that a start reads.
 ///
@@ -30,7 +30,7 @@ pub(crate) fn check(config: &Config) -> Result<(), Problem> {
         let checked = gateway::check_certificate(TlsConfig {
             certificate,
             key,
-            reload_every: serve::RELOAD_INTERVAL,
+            reload_every: environment::secrets::RELOAD_INTERVAL,
         });
         checked.or_problem(Exit::Config, || {
             "cannot use the certificate for clients".to_owned()
@@ -70,8 +70,8 @@ mod tests {
     use raft::transport::ca::{Authority, Validity};
 
     use super::*;
-    use crate::config::Source;
-    use crate::secrets::{make_api_key, write_private};
+    use environment::config::Source;
+    use environment::secrets::{make_api_key, write_private};
 
     /// The configuration of a node that could start.
     fn source(folder: &Path) -> Source {

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use raft::host::Host;
 
-use crate::config::Config;
-use crate::secrets::write_private;
+use environment::config::Config;
+use environment::secrets::write_private;
 
 const FILE: &str = "cluster-id";
 

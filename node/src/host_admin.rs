@@ -8,11 +8,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream;
 use gateway::ByteStream;
+use interface::{Failure, Refused};
 use model::backup::{ExportRequest, Frame, InvalidFrame};
 use model::id::{GroupId, NodeId, TenantId};
 use model::meta::NodePhase;
 use model::placement;
-use model::service::{Failure, Refused};
 use model::shard::AuditEvent;
 use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
 use model::tenant::service::Tenancy as _;
@@ -252,6 +252,8 @@ fn join_error(error: ClusterChangeError) -> AdminError {
         | ClusterChangeError::Exchange(_)
         | ClusterChangeError::Keys(_)
         | ClusterChangeError::BadAnswer
-        | ClusterChangeError::Folder(_) => AdminError::Unavailable(crate::exit::chain(&error)),
+        | ClusterChangeError::Folder(_) => {
+            AdminError::Unavailable(environment::exit::chain(&error))
+        }
     }
 }

@@ -9,7 +9,7 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use model::time::{Clock, UnixMillis};
 use parking_lot::Mutex;
 
-use crate::exit::{Exit, OrProblem as _, Problem};
+use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// Names of the metrics about the process. `node/tests/node/tidy.rs` checks alerts against them.
 pub const NAMES: [&str; 8] = [
@@ -215,7 +215,7 @@ fn cpu_millis(stat: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::SystemClock;
+    use environment::clock::SystemClock;
 
     #[test]
     fn every_named_metric_is_in_the_text_with_a_value() {

@@ -30,17 +30,16 @@ use raft::transport::ca::Identity;
 use storage::disk::RealDisk;
 use tokio::time::sleep;
 
-use crate::config::{Config, Rebuild};
-use crate::exit::{Exit, OrProblem as _, Problem, chain};
 use crate::join::{self, NODE_FOLDER};
 use crate::retained::{
     DAMAGED_FOLDER, GROUPS_FOLDER, IDENTITY_FOLDER, LOG_FOLDER, free_path, is_empty, move_to,
     remove, replica_folders, sync,
 };
-use crate::secrets::write_private;
+use environment::config::{Config, Rebuild};
+use environment::exit::{Exit, OrProblem as _, Problem, chain};
+use environment::markers::REBUILD_FILE;
+use environment::secrets::write_private;
 
-/// Marker file in the data folder. It says that the present disk must not be used any more, and why.
-pub(crate) const MARKER_FILE: &str = "rebuild";
 /// Folder of the new node's own files until the old ones have moved away.
 const ADMITTED_FOLDER: &str = "admitted";
 /// How often the node asks all known nodes for a new id, and the pause between two rounds.
@@ -66,9 +65,10 @@ pub(crate) fn is_auto(config: &Config) -> bool {
 /// The marker cannot be written.
 pub(crate) fn mark(config: &Config, node: NodeId, reason: &str) -> Result<(), Problem> {
     let text = format!("{node} {reason}\n");
-    write_private(&config.data.join(MARKER_FILE), text.as_bytes()).or_problem(Exit::Rebuild, || {
-        "cannot mark this node for a rebuild".to_owned()
-    })
+    write_private(&config.data.join(REBUILD_FILE), text.as_bytes())
+        .or_problem(Exit::Rebuild, || {
+            "cannot mark this node for a rebuild".to_owned()
+        })
 }
 
 /// The old identity of a node that is marked and not rebuilt yet, or `None`.
@@ -76,7 +76,7 @@ pub(crate) fn mark(config: &Config, node: NodeId, reason: &str) -> Result<(), Pr
 /// # Errors
 /// The node is marked, but the configuration does not allow a rebuild, or its old certificate cannot be read.
 pub(crate) fn pending(config: &Config) -> Result<Option<Identity>, Problem> {
-    let text = match fs::read_to_string(config.data.join(MARKER_FILE)) {
+    let text = match fs::read_to_string(config.data.join(REBUILD_FILE)) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => {
@@ -116,7 +116,8 @@ pub(crate) fn pending(config: &Config) -> Result<Option<Identity>, Problem> {
 }
 
 fn remove_marker(config: &Config) -> Result<(), Problem> {
-    let unmarked = fs::remove_file(config.data.join(MARKER_FILE)).and_then(|()| sync(&config.data));
+    let unmarked =
+        fs::remove_file(config.data.join(REBUILD_FILE)).and_then(|()| sync(&config.data));
     unmarked.or_problem(Exit::Rebuild, || {
         "cannot remove the marker of the rebuild".to_owned()
     })
@@ -422,9 +423,9 @@ mod tests {
             "#
         );
         fs::write(&file, config).unwrap();
-        let config = Config::load(&crate::config::Source {
+        let config = Config::load(&environment::config::Source {
             file,
-            ..crate::config::Source::default()
+            ..environment::config::Source::default()
         });
         let config = config.unwrap();
         let kept = ["log/segment", "node/map", "groups/1/CURRENT"];

@@ -11,9 +11,9 @@ use std::{fs, io};
 use model::id::NodeId;
 use raft::transport::ca::{ClusterName, Identity};
 
-use crate::config::Config;
-use crate::exit::{Exit, OrProblem as _, Problem};
 use crate::join;
+use environment::config::Config;
+use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// Folder of the old disk. Folders of earlier rebuilds have a number behind the name, as in `damaged-2`, and stay while
 /// they have replicas.

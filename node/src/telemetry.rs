@@ -8,8 +8,8 @@ use std::panic::PanicHookInfo;
 
 use tracing_subscriber::EnvFilter;
 
-use crate::config::LogConfig;
-use crate::exit::{Exit, OrProblem as _, Problem};
+use environment::config::LogConfig;
+use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// Levels of other programs, with ours. Without this table, such a word would be taken for a module's name, and nothing
 /// else would be logged.

@@ -71,7 +71,7 @@ pub enum StartError {
     },
     /// The transport does not start.
     #[error("the transport does not start")]
-    Transport(#[from] crate::transport::StartError),
+    Transport(#[from] transport::StartError),
     /// A value of the configuration is wrong.
     #[error("the configuration is wrong: {0}")]
     Config(String),

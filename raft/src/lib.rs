@@ -12,7 +12,7 @@
 //! | `log_store`, `entries`, `state_machine`, `snapshot`, `network`, `replica_server` | openraft's storage and RPCs |
 //! | `fetch` | copies another replica's state to a replica whose state is damaged |
 //! | `format` | the format that the cluster writes, and the note about it in the node's folder |
-//! | `types`, `message`, `kinds` | openraft's type parameters, their encoding, and the numbers of calls between nodes |
+//! | `types`, `runtime`, `message`, `kinds` | openraft's type parameters, their encoding, and the numbers of calls between nodes |
 //! | `error`, `metrics` | why a host does not start or must end; what is measured |
 //!
 //! # Invariants, and the modules that keep them
@@ -27,7 +27,6 @@
 //! - **R-6** Log time never goes back (`log_time`).
 
 mod acks;
-pub mod blocking;
 mod coalesce;
 mod copy_pace;
 mod entries;
@@ -39,18 +38,15 @@ pub mod host;
 mod kinds;
 mod lease;
 mod log_store;
-pub mod log_time;
 mod message;
 mod metrics;
 mod network;
 mod node_files;
 mod proposer;
-pub mod random;
 mod reads;
 mod replica;
 mod replica_server;
-pub mod shard;
-pub mod sleep;
+mod runtime;
 mod snapshot;
 mod state_machine;
 #[cfg(any(test, feature = "testing"))]
@@ -58,6 +54,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod timing;
-pub mod transport;
 mod types;
-pub mod watch;
+
+pub use raft_api::{blocking, log_time, random, shard, sleep, watch};
+pub use transport;

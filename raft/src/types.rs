@@ -24,7 +24,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Vote = Vote;
     type Payload = Payload;
     type Entry = Entry;
-    type AsyncRuntime = crate::random::Runtime;
+    type AsyncRuntime = crate::runtime::Runtime;
     type Responder<T>
         = Callback<T>
     where

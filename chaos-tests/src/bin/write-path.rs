@@ -9,9 +9,9 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
+use interface::{NoPermit, Sessions as _, WriteOp, WriteRequest};
 use model::codec::Blob;
 use model::id::{RequestId, SessionId, Slot, TenantId};
-use model::service::{NoPermit, Sessions as _, WriteOp, WriteRequest};
 use model::tenant::Policy;
 use model::time::Clock as _;
 use rand::{Rng, SeedableRng as _};

@@ -15,8 +15,8 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use environment::secrets;
 use model::id::NodeId;
-use node::secrets;
 use raft::transport::ca::{Authority, ClusterName, Validity};
 
 /// The name of the cluster in its certificates.

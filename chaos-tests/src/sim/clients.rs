@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::codec::Blob;
-use model::document::format_date;
-use model::id::{NodeId, RequestId, SessionId, Slot, TenantId, Version};
-use model::limits::MAX_NOT_AFTER;
-use model::service::{
+use interface::{
     Consistency, Failure, NoPermit, ReadReply, ReadRequest, Refused, Sessions as _, WriteOp,
     WriteReply, WriteRequest,
 };
+use model::codec::Blob;
+use model::date::format_date;
+use model::id::{NodeId, RequestId, SessionId, Slot, TenantId, Version};
+use model::limits::MAX_NOT_AFTER;
 use model::shard::IdempotencyTag;
 use model::tenant::{Policy, Retention};
 use model::time::{Clock as _, UnixMillis};

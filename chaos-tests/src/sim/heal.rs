@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::id::{GroupId, NodeId, RequestId, SessionId, TenantId, Version};
-use model::rebalance::REPLICAS;
-use model::service::{
+use interface::{
     Consistency, NoPermit, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteRequest,
 };
+use model::id::{GroupId, NodeId, RequestId, SessionId, TenantId, Version};
+use model::rebalance::REPLICAS;
 use model::tenant::Policy;
 use model::time::Clock as _;
 use rand::Rng as _;

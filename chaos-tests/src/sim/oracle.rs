@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a version has one content, and one request created it | S-2 |
 //! | a request or a key creates one version at most, and an acknowledged one the version in its answer | S-1 |
-//! | a write that was refused or answered "unavailable" has no effect | `model::service::Failure` |
+//! | a write that was refused or answered "unavailable" has no effect | `interface::Failure` |
 //! | a version differs from the one before by one change, so no update is lost | S-3 |
 //! | an answer shows every write that was acknowledged before the request | R-1, R-2 |
 //! | a local answer is not older than it says, and not older than the request allows | `ReadReply`, `Consistency` |
@@ -17,8 +17,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use interface::Refused;
 use model::id::{RequestId, SessionId, Version};
-use model::service::Refused;
 use model::time::UnixMillis;
 
 use super::clients::describe;

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use interface::{Refused, StoredSession};
 use model::id::{NodeId, RequestId, SessionId, Version};
-use model::service::{Refused, StoredSession};
 use model::time::UnixMillis;
 
 /// The parts of a document that the checks compare.

@@ -20,7 +20,7 @@ use crate::workload::Mix;
 /// The last log line of a node that had no space to start begins with `NOT_STARTED` and contains `NO_ROOM`.
 const NOT_STARTED: &str = "pspd: error: cannot start";
 const NO_ROOM: &str = "no space left";
-/// Exit code of a node whose disk is refused: `Exit::Rebuild` in `node/src/exit.rs`.
+/// Exit code of a node whose disk is refused: `Exit::Rebuild` in `node/environment/src/exit.rs`.
 const REBUILD_EXIT_CODE: i32 = 71;
 /// Interval of the checks whether a node has ended.
 const SUPERVISE_INTERVAL: Duration = Duration::from_millis(250);

@@ -5,7 +5,6 @@
 //! scan for secrets looks for the prefix.
 
 use bytes::Bytes;
-use model::document;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};

@@ -14,9 +14,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use interface::Failure;
 use model::calendar::Day;
 use model::id::TenantId;
-use model::service::Failure;
 use model::tenant::service::{CallGrant, HeldCalls, Tenancy};
 use model::time::Clock;
 use parking_lot::Mutex;

@@ -17,10 +17,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
+use document::DocumentError;
 use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
-use model::document::{DocumentError, format_date};
-use model::service::{Failure, Refused};
+use interface::{Failure, Refused};
+use model::date::format_date;
 use serde_json::{Map, Value};
 
 use crate::etag;

@@ -5,9 +5,9 @@
 //!
 //! This file decides nothing, and sets no header.
 
+use interface::RegionOutages;
 use model::calendar::Month;
-use model::document::format_date;
-use model::service::RegionOutages;
+use model::date::format_date;
 use model::tenant::service::Access;
 use model::tenant::{KeyEnd, Limits, Role};
 use model::time::UnixMillis;

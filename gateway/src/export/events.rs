@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::document::format_date;
+use model::date::format_date;
 use model::shard::{LedgerRecord, Mark, MarkKind, RecordSources, SinkEvent};
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ pub(super) fn envelope(
 pub(super) fn record_event(tenant: &str, record: &LedgerRecord, sources: &RecordSources) -> Value {
     let (id, data) = (
         record.number.to_string(),
-        tenancy::ledger_record_json(record),
+        api::export::ledger_record_json(record),
     );
     let mut event = envelope(tenant, sources.of(record.number), "usage.record", &id, data);
     event["time"] = format_date(record.at).into();

@@ -11,16 +11,17 @@
 
 mod csv;
 mod events;
-mod verify;
+#[cfg(test)]
+mod tests;
 mod webhook;
 
 pub use events::event_of;
-pub use verify::{Verified, VerifyError, verify};
 pub use webhook::{InvalidWebhookSecret, WebhookSigner};
 
 use std::io;
 use std::sync::Arc;
 
+use api::export::SignedHead;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use bytes::Bytes;
 use model::shard::{AuditRecord, LedgerHead, LedgerRecord, RecordSources};
@@ -30,7 +31,6 @@ use secrecy::{ExposeSecret, SecretBox};
 use serde_json::{Value, json};
 
 use crate::error::{ApiError, Code};
-use crate::tenancy;
 
 /// How many records are read at a time.
 const PAGE: usize = 500;
@@ -76,7 +76,7 @@ impl ExportFormat {
     }
 
     fn record(self, tenant: &str, record: &LedgerRecord, sources: &RecordSources) -> String {
-        let shape = tenancy::ledger_record_json(record);
+        let shape = api::export::ledger_record_json(record);
         match self {
             Self::JsonLines => format!("{shape}\n"),
             Self::Csv => csv::row(&shape),
@@ -124,52 +124,6 @@ impl ExportedLog {
             Self::Usage(_) => "usage",
             Self::Audit => "audit",
         }
-    }
-}
-
-/// The content of a head, which its signature covers.
-struct SignedHead<'a> {
-    /// `usage` or `audit`.
-    log: &'a str,
-    tenant: &'a str,
-    records: u64,
-    hash: &'a str,
-    /// The number of the first remaining record and the hash before it, if older records were removed.
-    first_remaining: Option<(u64, &'a str)>,
-}
-
-impl SignedHead<'_> {
-    /// The text that is signed.
-    fn text(&self) -> String {
-        let Self {
-            log: of,
-            tenant,
-            records,
-            hash,
-            first_remaining: begin,
-        } = self;
-        match begin {
-            None => format!("psp {of} head 1\n{tenant}\n{records}\n{hash}\n"),
-            Some((first, before)) => {
-                format!("psp {of} head 2\n{tenant}\n{records}\n{hash}\n{first}\n{before}\n")
-            }
-        }
-    }
-
-    /// The head as JSON, with public key and signature in hex.
-    fn head(&self, public_key: &str, signature: &str) -> Value {
-        let mut head = json!({
-            "tenant": self.tenant,
-            "records": self.records,
-            "hash": self.hash,
-            "publicKey": public_key,
-            "signature": signature,
-        });
-        if let Some((first, before)) = self.first_remaining {
-            head["first"] = first.into();
-            head["before"] = before.into();
-        }
-        head
     }
 }
 
@@ -229,7 +183,7 @@ async fn rows(
             let row = |record: &AuditRecord| {
                 (
                     record.number,
-                    format!("{}\n", tenancy::audit_record_json(record)),
+                    format!("{}\n", api::export::audit_record_json(record)),
                 )
             };
             Ok((page.iter().map(row).collect(), head))

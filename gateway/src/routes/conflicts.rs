@@ -4,9 +4,9 @@
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
-use model::document::format_date;
+use interface::{ConflictChoice, ConflictSummary, Failure, Refused};
+use model::date::format_date;
 use model::id::{SessionId, SessionKey, Version};
-use model::service::{ConflictChoice, ConflictSummary, Failure, Refused};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

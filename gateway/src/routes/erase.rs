@@ -3,7 +3,7 @@
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
-use model::service::Receipt;
+use interface::Receipt;
 use serde_json::json;
 
 use super::{check_exists, sessions};

@@ -3,11 +3,11 @@
 //! The body of a PSP client is passed on without being parsed. Large conversions run on a blocking thread.
 
 use bytes::Bytes;
+use document::forms::{self, Address, Exported, Form, Imported, Output};
+use document::playwright::Encoding;
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use model::document::forms::{self, Address, Exported, Form, Imported, Output};
-use model::document::playwright::Encoding;
-use model::service::StoredSession;
+use interface::StoredSession;
 
 use crate::api;
 use crate::call::Call;

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
-use model::service::Refused;
+use interface::Refused;
 use serde::Deserialize;
 use serde_json::json;
 

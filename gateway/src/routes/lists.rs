@@ -2,8 +2,8 @@
 
 use axum::response::Response;
 use http::StatusCode;
+use interface::ListRequest;
 use model::limits::MAX_LIST;
-use model::service::ListRequest;
 use tokio::time::timeout_at;
 
 use super::reads::timeout_error;

@@ -45,8 +45,8 @@ mod tenants;
 mod v1;
 mod watch;
 
+use interface::{Consistency, NoPermit, ReadRequest};
 use model::id::SessionId;
-use model::service::{Consistency, NoPermit, ReadRequest};
 
 use crate::app::App;
 use crate::auth::Identity;

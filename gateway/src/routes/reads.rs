@@ -3,9 +3,8 @@
 use axum::response::Response;
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use model::document;
+use interface::{NamedRead, ReadReply, ReadRequest, StoredSession};
 use model::id::SessionId;
-use model::service::{NamedRead, ReadReply, ReadRequest, StoredSession};
 use tokio::time::timeout_at;
 
 use super::forms::View;
@@ -42,7 +41,7 @@ pub(super) async fn read_as(call: Call, view: View) -> Result<Response, ApiError
     if let Some(wanted) = call.if_match()?
         && !wanted.contains(&version)
     {
-        return Err(model::service::Refused::VersionMismatch { current: version }.into());
+        return Err(interface::Refused::VersionMismatch { current: version }.into());
     }
     let known = known
         .into_iter()

@@ -6,9 +6,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use model::document::forms::Storage;
+use document::forms::Storage;
+use interface::{Consistency, NamedRead, ReadReply, ReadRequest, WriteReply};
 use model::id::{SessionId, Version};
-use model::service::{Consistency, NamedRead, ReadReply, ReadRequest, WriteReply};
 use tokio::time::timeout;
 
 use crate::address::{Address, by_name};

@@ -3,9 +3,9 @@
 use axum::response::Response;
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
-use model::document::format_date;
+use interface::{Consistency, ReadReply, ReadRequest};
+use model::date::format_date;
 use model::id::Version;
-use model::service::{Consistency, ReadReply, ReadRequest};
 use model::shard::Revision;
 use serde_json::{Value, json};
 use tokio::time::timeout_at;

@@ -6,14 +6,14 @@
 use std::pin::pin;
 
 use axum::response::Response;
+use document::forms::{Form, Imported};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
+use interface::{Failure, NamedWrite, Refused, WriteOp, WriteReply, WriteRequest};
 use model::codec::Blob;
-use model::document::forms::{Form, Imported};
 use model::format::Format as DataFormat;
 use model::id::Version;
 use model::name::SessionName;
-use model::service::{Failure, NamedWrite, Refused, WriteOp, WriteReply, WriteRequest};
 use tokio::time::timeout_at;
 
 use super::birth;

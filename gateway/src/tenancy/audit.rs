@@ -1,12 +1,12 @@
 //! Audit logs as JSON, for the operator.
 
 use futures::future::try_join;
+use interface::Failure;
 use model::id::TenantId;
-use model::service::Failure;
 use model::tenant::service::Tenancy;
 use serde_json::{Value, json};
 
-use super::audit_record_json;
+use api::export::audit_record_json;
 
 /// Most records in one answer.
 const MAX_PAGE_RECORDS: usize = 1000;

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt as _};
+use interface::Failure;
 use model::id::TenantId;
-use model::service::Failure;
 use model::shard::AuditEvent;
 use model::tenant::service::Tenancy;
 use model::tenant::{KeyId, is_sealed, title_of};

@@ -2,7 +2,7 @@
 
 use futures::future::try_join_all;
 use model::calendar::Month;
-use model::document::format_date;
+use model::date::format_date;
 use model::id::TenantId;
 use model::tenant::invoice::{Correction, FORECAST_MONTHS, Forecast, Invoice, Item, Line};
 use model::tenant::service::Tenancy;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::document::format_date;
+use model::date::format_date;
 use model::format::Format;
 use model::id::{SessionId, TenantId};
 use model::tenant::key::MAX_SESSION_KEYS;

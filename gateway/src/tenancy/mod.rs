@@ -33,11 +33,11 @@ pub(crate) use keys::{
 };
 pub(crate) use regions::RegionNames;
 pub(crate) use reports::{analytics, sla_of};
-pub(crate) use usage::{audit_record_json, days, ledger_record_json, month, usage};
+pub(crate) use usage::{days, month, usage};
 
-use model::document::format_date;
+use interface::{Receipt, Sessions};
+use model::date::format_date;
 use model::meta::TenantChange;
-use model::service::{Receipt, Sessions};
 use model::tenant::{Limits, Plans, ReplicationSettings, Retention, Role, Tenant};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

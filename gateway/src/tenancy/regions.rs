@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use interface::Sessions;
 use model::id::RegionId;
-use model::service::Sessions;
 
 use crate::error::{ApiError, Code};
 

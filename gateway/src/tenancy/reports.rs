@@ -1,7 +1,7 @@
 //! The SLA report and the analytics of a tenant, as JSON.
 
 use model::calendar::{Day, Month};
-use model::document::format_date;
+use model::date::format_date;
 use model::id::{RegionId, TenantId};
 use model::shard::{CallCounts, MissedMinute, OTHER_KEYS, Outage};
 use model::tenant::analytics::{DAYS, SIZES, SessionAnalytics};

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::calendar::{Day, Month};
-use model::document::format_date;
 use model::id::{RegionId, TenantId};
-use model::shard::{AuditRecord, Charge, DailyFigures, LedgerRecord};
+use model::shard::DailyFigures;
 use model::tenant::DayUsage;
 use model::tenant::service::Tenancy;
 use model::time::UnixMillis;
@@ -102,49 +101,6 @@ fn meters(figures: DailyFigures, calls: Option<u64>) -> Value {
         "liveSessions": figures.live,
         "storedBytes": figures.bytes,
         "calls": calls,
-    })
-}
-
-/// A record of a ledger as JSON.
-pub(crate) fn ledger_record_json(record: &LedgerRecord) -> Value {
-    let mut shape = json!({
-        "number": record.number,
-        "invoice": record.invoice.to_string(),
-        "at": record.at.0,
-        "time": format_date(record.at),
-    });
-    match &record.charge {
-        Charge::Session { session, month } => {
-            shape["kind"] = "session".into();
-            shape["session"] = session.to_string().into();
-            shape["month"] = month.to_string().into();
-        }
-        Charge::Correction {
-            id,
-            micro_dollars,
-            text,
-        } => {
-            shape["kind"] = "correction".into();
-            shape["id"] = hex::encode(id).into();
-            shape["microDollars"] = (*micro_dollars).into();
-            shape["text"] = text.as_str().into();
-        }
-    }
-    shape["hash"] = hex::encode(record.hash).into();
-    shape
-}
-
-/// A record of an audit log as JSON.
-pub(crate) fn audit_record_json(record: &AuditRecord) -> Value {
-    json!({
-        "number": record.number,
-        "at": record.at.0,
-        "time": format_date(record.at),
-        "id": hex::encode(record.act.id),
-        "by": record.act.actor,
-        "what": record.act.action,
-        "on": record.act.target,
-        "hash": hex::encode(record.hash),
     })
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request};
 use http_body_util::Full;
-use model::service::{Failure, Refused};
+use interface::{Failure, Refused};
 use serde_json::Value;
 
 use crate::client::{Protocol, Reply, send, to_origin_form};

@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use document::{CleanReport, DocumentError, PreparedDocument};
 use futures::StreamExt;
 use gateway::{AdminHooks, AdminReply, AdminRequest};
-use model::document::{self, CleanReport, DocumentError, PreparedDocument};
-use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
-use model::service::{
+use interface::{
     Consistency, Cursor, Failure, ListReply, ListRequest, ListedSession, ReadReply, ReadRequest,
     Receipt, Refused, RegionOutages, RunPermit, Sessions, StoredSession, Watch, WatchEvent,
     WriteOp, WriteReply, WriteRequest,
 };
+use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::time::{Clock, UnixMillis};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, broadcast};

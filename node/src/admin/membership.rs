@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{AdminApi, AdminError, json_reply};
-use crate::config::Role;
+use environment::config::Role;
 
 /// Longest validity of a join token for one node, in minutes: a day.
 const MAX_MINUTES: u64 = 24 * 60;

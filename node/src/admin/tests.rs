@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::clock::SystemClock;
+use environment::clock::SystemClock;
 
 #[derive(Default)]
 struct Fake {

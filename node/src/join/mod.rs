@@ -18,9 +18,9 @@ use raft::transport::ca::{ClusterName, Identity};
 use storage::disk::RealDisk;
 use tokio::time::sleep;
 
-use crate::config::{Config, Join, Role};
-use crate::exit::{Exit, OrProblem as _, Problem};
-use crate::secrets::read_token;
+use environment::config::{Config, Join, Role};
+use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::secrets::read_token;
 
 mod seeds;
 

@@ -10,7 +10,7 @@ use raft::host::ClusterChangeError;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::exit::{Exit, Problem, chain};
+use environment::exit::{Exit, Problem, chain};
 
 /// No round begins later than this after the first one.
 const JOIN_TIMEOUT: Duration = Duration::from_mins(1);

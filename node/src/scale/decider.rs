@@ -13,7 +13,7 @@ use super::provider::{Membership, Provider};
 use super::retirement::{Next, Retirement};
 use super::survey::Survey;
 use super::{ScaleStatus, Verdict};
-use crate::config::{ProviderKind, ScaleConfig};
+use environment::config::{ProviderKind, ScaleConfig};
 
 /// The wait after failures stops doubling here.
 const MAX_BACKOFF: Duration = Duration::from_hours(1);

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::provider::Provider;
 use super::survey::{Survey, count};
-use crate::config::KubernetesConfig;
-use crate::exit::chain;
+use environment::config::KubernetesConfig;
+use environment::exit::chain;
 
 /// Limit of one request, with its answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::Load;
 use super::cgroup::Limits;
-use crate::config::Config;
 use crate::metrics::{Registry, kib};
+use environment::config::Config;
 
 /// Counters of the process.
 #[derive(Clone, Copy, Debug)]

@@ -25,56 +25,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use api::scale::{Load, ScaleStatus, Verdict};
 use parking_lot::Mutex;
 use raft::host::Host;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::config::{Config, ProviderKind, ScaleConfig};
 use crate::metrics::{Registry, SCALE_NAMES};
 use decider::Decider;
+use environment::config::{Config, ScaleConfig};
 use meter::Meter;
 use survey::Survey;
 
 /// Measurements and decisions in one window, within the bounds of [`ticks`].
 const TICKS_PER_WINDOW: u32 = 6;
-
-/// The answer of `GET /admin/v1/scale`. Fields are only added, never renamed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ScaleStatus {
-    /// The node that decides.
-    pub(crate) decider: u64,
-    /// Its `scale.provider`.
-    pub(crate) provider: ProviderKind,
-    pub(crate) nodes: Verdict,
-    pub(crate) edges: Verdict,
-    /// What each node of the region reports, by its id.
-    #[serde(default)]
-    pub(crate) load: BTreeMap<u64, Load>,
-}
-
-/// The present decision on nodes, or on edges.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Verdict {
-    pub(crate) present: u32,
-    pub(crate) wanted: u32,
-    pub(crate) reason: String,
-}
-
-/// A node's load. Shares are thousandths of what it may use.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Load {
-    pub(crate) cpu: u32,
-    pub(crate) memory: u32,
-    /// The part of `memory` that is within `storage.memory`.
-    pub(crate) memory_fixed: u32,
-    pub(crate) disk: u32,
-    /// The part of `disk` that is outside the data folder.
-    pub(crate) disk_fixed: u32,
-    /// Requests of clients a second.
-    pub(crate) requests: u64,
-}
 
 /// What a node publishes to the others, as JSON.
 #[derive(Debug, Default, Serialize, Deserialize)]

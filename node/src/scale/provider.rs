@@ -9,8 +9,8 @@ use raft::host::Host;
 use super::exec::Exec;
 use super::kubernetes::Kubernetes;
 use super::survey::Survey;
-use crate::config::{ProviderKind, ScaleConfig};
-use crate::exit::chain;
+use environment::config::{ProviderKind, ScaleConfig};
+use environment::exit::chain;
 
 /// Starts and stops nodes. It is given totals, never differences, so a repeated call asks for nothing more.
 #[async_trait]

@@ -11,9 +11,9 @@ use raft::transport;
 use raft::transport::ca::{Authority, Identity};
 use service::Service;
 
-use crate::config::{Config, Member, OtherRegion};
-use crate::exit::{Exit, OrProblem as _, Problem, chain};
 use crate::{cluster_id, join, rebuild};
+use environment::config::{Config, Member, OtherRegion};
+use environment::exit::{Exit, OrProblem as _, Problem, chain};
 
 /// Starts the groups. If the disk is damaged or refused, and the configuration allows it, the node is rebuilt first.
 pub(super) async fn start_or_rebuild(

@@ -14,7 +14,6 @@
 //! gateway, so that no client waits for them.
 
 use std::io::ErrorKind;
-use std::path::Path;
 use std::sync::Arc;
 
 use gateway::{Gateway, GatewayConfig, Secrets, TlsConfig};
@@ -28,36 +27,28 @@ use service::{KeyRing, MasterKey, Service, ServiceConfig, TenantStore};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use crate::admin::Hooks;
-use crate::certificates;
-use crate::clock::{self, SystemClock};
-use crate::cluster_id;
-use crate::config::{Config, SecretFiles};
-use crate::exit::{Exit, OrProblem as _, Problem, chain};
 use crate::host_admin::HostAdmin;
-use crate::join;
 use crate::metrics::Registry;
-use crate::rebuild;
-use crate::retained;
-use crate::secrets::{
-    SecretError, read_api_key, read_key, read_master_keys, run_master_key_command,
-};
-use crate::signals::{Signals, Stop};
 use crate::tasks::{self, Tasks};
 use crate::usage_sink::UsageSink;
+use crate::{certificates, cluster_id, join, rebuild, retained};
+use environment::clock::SystemClock;
+use environment::config::{Config, SecretFiles};
+use environment::exit::{Exit, OrProblem as _, Problem, chain};
+use environment::markers::mark_removed;
+use environment::secrets::RELOAD_INTERVAL;
+use environment::secrets::{
+    SecretError, read_api_key, read_key, read_master_keys, run_master_key_command,
+};
+use environment::signals::{Signals, Stop};
 
 mod groups;
-
-/// The file that a node leaves in its data folder when the cluster has removed it. The node never reads it.
-pub(crate) const REMOVED_FILE: &str = "removed";
-
-/// How often the node checks the files of its TLS certificate and of the master keys for changes.
-pub(crate) const RELOAD_INTERVAL: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Runs a node until a signal stops it or it cannot continue.
 ///
 /// # Errors
 /// The reason why the node did not start or could not continue, with its exit code.
-pub async fn run(config: Config) -> Result<(), Problem> {
+pub(crate) async fn run(config: Config) -> Result<(), Problem> {
     let mut signals =
         Signals::listen().or_problem(Exit::Failed, || "cannot listen for signals".to_owned())?;
     let starting = Node::start(&config);
@@ -75,7 +66,7 @@ fn service_config(config: &Config) -> ServiceConfig {
     ServiceConfig {
         auth_max_age: config.keys.auth_max_age.0,
         region_loss_timeout: config.cluster.failover_after.0,
-        clock_rate: clock::rate(&config.cluster.region_name),
+        clock_rate: crate::lease_clock::rate(&config.cluster.region_name),
         ..ServiceConfig::default()
     }
 }
@@ -234,13 +225,6 @@ impl Node {
         close_groups(&self.host, config).await;
         tracing::info!(took = ?began.elapsed(), "node stopped");
     }
-}
-
-/// Tells supervisors and operators that this data folder is of no more use.
-pub(crate) fn mark_removed(data: &Path) -> std::io::Result<()> {
-    let text =
-        "The cluster has removed this node. It refuses this folder and the node's certificate.\n";
-    std::fs::write(data.join(REMOVED_FILE), text)
 }
 
 async fn close_groups(host: &Host, config: &Config) {

@@ -26,9 +26,9 @@ use model::tenant::service::Tenancy as _;
 use service::{Service, SinkBatch};
 use tokio::time::sleep;
 
-use crate::config::Config;
-use crate::exit::Problem;
 use backoff::Backoff;
+use environment::config::Config;
+use environment::exit::Problem;
 use round::Round;
 use webhook::{SendError, Webhook};
 

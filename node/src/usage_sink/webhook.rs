@@ -10,10 +10,10 @@ use reqwest::{Client, Response, redirect};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 
-use crate::clock::SystemClock;
-use crate::config::Config;
-use crate::exit::{Exit, OrProblem as _, Problem};
-use crate::secrets::{read_api_key, read_token};
+use environment::clock::SystemClock;
+use environment::config::Config;
+use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::secrets::{read_api_key, read_token};
 
 /// Time limit for sending one batch.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use node::exit::Exit;
+use environment::exit::Exit;
 
 use crate::support::{Cluster, until};
 

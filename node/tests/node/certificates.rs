@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::support::clients::Clients;
 use crate::support::{Cluster, until};
+use environment::clock::SystemClock;
 use model::time::Clock as _;
-use node::clock::SystemClock;
 use reqwest::{Method, StatusCode};
 use serde_json::json;
 use tokio::task::JoinSet;

@@ -8,8 +8,18 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::path::Path;
 
-/// The source folders of the crates that are checked, from the top of the repository.
-const CRATES: &[&str] = &["gateway/src", "node/src", "raft/service/src"];
+/// The source folders of the crates that are checked, from the top of the repository. Each has the folders that only
+/// group modules by subject: the modules in them count as top-level ones.
+const CRATES: &[(&str, &str)] = &[
+    ("gateway/src", ""),
+    ("node/src", ""),
+    ("node/cli/src", ""),
+    ("node/environment/src", ""),
+    (
+        "raft/service/src",
+        "billing encryption node regions routing sessions tenancy",
+    ),
+];
 
 /// For each top-level module: the modules that it refers to, each with one file that does so.
 type Graph = BTreeMap<String, BTreeMap<String, String>>;
@@ -134,34 +144,41 @@ fn without_tests<'a>(mut code: &[&'a str]) -> Vec<&'a str> {
     kept
 }
 
-/// The first name of each path: `a` of `a::B`, and `a` and `b` of `{a, b::{C, D}}`.
-fn first_names<'a>(paths: &[&'a str]) -> Vec<&'a str> {
-    let mut names = Vec::new();
-    if paths.first() != Some(&"{") {
-        names.extend(paths.first());
-        return names;
-    }
-    let end = group_length(paths) - 1;
-    let mut at = 1;
-    while at < end {
-        if matches!(paths[at - 1], "{" | ",") {
-            names.extend(first_names(&paths[at..]));
+/// The top-level module of each path: `a` of `a::B`, and `a` and `b` of `{a, b::{C, D}}`. If `b` is one of `folders`,
+/// `b::c` of `b::c::D`.
+fn first_names(paths: &[&str], folders: &[&str]) -> Vec<String> {
+    match paths {
+        [folder, "::", inner @ ..] if folders.contains(folder) => {
+            let names = first_names(inner, &[]).into_iter();
+            names.map(|name| format!("{folder}::{name}")).collect()
         }
-        at += group_length(&paths[at..]);
+        ["{", ..] => {
+            let (mut names, mut at) = (Vec::new(), 1);
+            while at < group_length(paths) - 1 {
+                if matches!(paths[at - 1], "{" | ",") {
+                    names.extend(first_names(&paths[at..], folders));
+                }
+                at += group_length(&paths[at..]);
+            }
+            names
+        }
+        [name, ..] => vec![(*name).to_owned()],
+        [] => Vec::new(),
     }
-    names
 }
 
 /// What one file says about the modules of its crate.
 #[derive(Default)]
-struct Outline {
+struct Outline<'a> {
+    /// See [`CRATES`].
+    folders: &'a [&'a str],
     /// The modules that it declares with `mod name;`, each as its path from the crate's root.
     children: Vec<Vec<String>>,
     /// Pairs of a top-level module, and a name in the crate's root that it refers to.
     references: Vec<(String, String)>,
 }
 
-impl Outline {
+impl Outline<'_> {
     /// Reads the code of the module with this path.
     fn read(&mut self, mut code: &[&str], module: &[String]) {
         while !code.is_empty() {
@@ -177,9 +194,11 @@ impl Outline {
                 ["super", "::", ..] => {
                     let steps = code.chunks(2).take_while(|it| *it == ["super", "::"]);
                     length = 2 * steps.count();
-                    if length == 2 * module.len() {
-                        self.refer(module, &code[length..]);
-                    }
+                    // The same path from the crate's root.
+                    let above = module.iter().take(module.len().saturating_sub(length / 2));
+                    let mut path: Vec<&str> = above.flat_map(|it| [it, "::"]).collect();
+                    path.extend(&code[length..]);
+                    self.refer(module, &path);
                 }
                 _ => {}
             }
@@ -188,16 +207,17 @@ impl Outline {
     }
 
     fn refer(&mut self, module: &[String], paths: &[&str]) {
-        if let Some(top) = module.first() {
-            let names = first_names(paths).into_iter();
+        let own: Vec<&str> = module.iter().flat_map(|it| [it, "::"]).collect();
+        for top in first_names(&own, self.folders) {
+            let names = first_names(paths, self.folders).into_iter();
             self.references
-                .extend(names.map(|name| (top.clone(), name.to_owned())));
+                .extend(names.map(|name| (top.clone(), name)));
         }
     }
 }
 
-/// The names that the crate's root imports, each with the first name of its path.
-fn imports<'a>(root: &[&'a str]) -> BTreeMap<&'a str, &'a str> {
+/// The names that the crate's root imports, each with its top-level module.
+fn imports<'a>(root: &[&'a str], folders: &[&str]) -> BTreeMap<&'a str, String> {
     let mut found = BTreeMap::new();
     for statement in root.split_inclusive(|it| *it == ";") {
         let Some(at) = statement.iter().position(|it| *it == "use") else {
@@ -208,7 +228,7 @@ fn imports<'a>(root: &[&'a str]) -> BTreeMap<&'a str, &'a str> {
         };
         for pair in path.windows(2) {
             if pair[0].starts_with(is_word) && matches!(pair[1], "," | "}" | ";") {
-                found.insert(pair[0], path[0]);
+                found.insert(pair[0], first_names(path, folders).remove(0));
             }
         }
     }
@@ -216,21 +236,25 @@ fn imports<'a>(root: &[&'a str]) -> BTreeMap<&'a str, &'a str> {
 }
 
 /// Follows the `mod` declarations from `lib.rs` on. `read` gives the text of a file in the source folder.
-fn graph(read: impl Fn(&str) -> Option<String>) -> Graph {
+fn graph(folders: &str, read: impl Fn(&str) -> Option<String>) -> Graph {
     let root = read("lib.rs").expect("the crate has a lib.rs");
     let root = without_tests(&tokens(&root));
-    let imports = imports(&root);
+    let folders: &[&str] = &folders.split_whitespace().collect::<Vec<_>>();
+    let imports = imports(&root, folders);
     let mut graph = Graph::new();
     let mut files = VecDeque::from([("lib.rs".to_owned(), Vec::new())]);
     while let Some((file, module)) = files.pop_front() {
         let text = read(&file).expect("a declared module has a file");
-        let mut outline = Outline::default();
+        let mut outline = Outline {
+            folders,
+            ..Outline::default()
+        };
         outline.read(&without_tests(&tokens(&text)), &module);
         for (from, name) in outline.references {
-            let to = imports.get(name.as_str()).copied().unwrap_or(&name);
-            if from != to {
+            let to = imports.get(name.as_str()).unwrap_or(&name);
+            if from != *to {
                 let used = graph.entry(from).or_default();
-                used.entry(to.to_owned()).or_insert_with(|| file.clone());
+                used.entry(to.clone()).or_insert_with(|| file.clone());
             }
         }
         for child in outline.children {
@@ -281,8 +305,10 @@ fn cycles(graph: &Graph) -> Vec<String> {
 fn the_modules_of_a_crate_form_no_cycle() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut broken = Vec::new();
-    for folder in CRATES {
-        let graph = graph(|file| fs::read_to_string(repository.join(folder).join(file)).ok());
+    for (folder, folders) in CRATES {
+        let graph = graph(folders, |file| {
+            fs::read_to_string(repository.join(folder).join(file)).ok()
+        });
         assert!(!graph.is_empty(), "no references were found in {folder}");
         broken.extend(cycles(&graph).iter().map(|it| format!("{folder}: {it}")));
     }
@@ -302,7 +328,9 @@ fn cycles_with(code: &str) -> Vec<String> {
         ("b/inner.rs", "use super::super::c;"),
         ("c.rs", code),
     ]);
-    cycles(&graph(|file| files.get(file).map(|it| (*it).to_owned())))
+    cycles(&graph("", |file| {
+        files.get(file).map(|it| (*it).to_owned())
+    }))
 }
 
 #[test]
@@ -337,4 +365,26 @@ fn comments_strings_tests_and_inner_modules_make_no_cycle() {
     ] {
         assert_eq!(cycles_with(code), [""; 0], "{code}");
     }
+}
+
+#[test]
+fn the_modules_in_a_folder_of_one_subject_count_by_themselves() {
+    let with = |code| {
+        let files = BTreeMap::from([
+            ("lib.rs", "mod a; mod f;"),
+            ("a.rs", "use crate::f::b::B;"),
+            ("f/mod.rs", "mod b; mod c;"),
+            ("f/b.rs", "use super::c::C;"),
+            ("f/c.rs", code),
+        ]);
+        cycles(&graph("f", |file| {
+            files.get(file).map(|it| (*it).to_owned())
+        }))
+    };
+    assert_eq!(with(""), [""; 0]);
+    assert_eq!(
+        with("use crate::f::{b, d};"),
+        ["f::b -> f::c -> f::b (f/b.rs, f/c.rs)"]
+    );
+    assert_eq!(with("use crate::a;").len(), 1);
 }

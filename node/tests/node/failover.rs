@@ -1,7 +1,7 @@
 //! A region is cut off or lost: its successor serves its sessions, and no two regions serve a session at the same time.
 //! When the region returns, writes that only it had are conflicts until a client chooses.
 //!
-//! `raft/service/src/failover/tests` shows in virtual time what the tests that are ignored here show.
+//! `raft/service/src/regions/failover/tests` shows in virtual time what the tests that are ignored here show.
 
 use std::time::Duration;
 

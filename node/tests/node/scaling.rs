@@ -4,8 +4,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use environment::dev_file::DevFile;
 use futures::future::join_all;
-use node::dev_file::DevFile;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};

@@ -1,8 +1,8 @@
 //! A region of three nodes: what is written through one node can be read through the others, whichever one dies.
 
-use model::document::parse_date;
+use environment::clock::SystemClock;
+use model::date::parse_date;
 use model::time::Clock as _;
-use node::clock::SystemClock;
 use serde_json::Value;
 
 use crate::support::{Cluster, until};

@@ -126,6 +126,10 @@ fn every_member_takes_lints_and_dependencies_from_the_workspace() {
                 name(path)
             ));
         }
+        // Its dependencies are those of other packages.
+        if path.ends_with("workspace-hack/Cargo.toml") {
+            continue;
+        }
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
             let Some(section) = manifest.get(section).and_then(toml::Value::as_table) else {
                 continue;
@@ -145,16 +149,15 @@ fn every_member_takes_lints_and_dependencies_from_the_workspace() {
 
 #[test]
 fn the_model_has_no_runtime() {
-    let manifest: toml::Table =
-        toml::from_str(&read(&root().join("storage/model/Cargo.toml"))).unwrap();
-    let dependencies = manifest["dependencies"].as_table().unwrap();
-    for engine in [
-        "tokio", "openraft", "rocksdb", "axum", "hyper", "quinn", "rustix",
-    ] {
-        assert!(
-            !dependencies.contains_key(engine),
-            "storage/model depends on {engine}"
-        );
+    for name in ["primitives", "document", "model", "interface"] {
+        let manifest = read(&root().join(format!("storage/{name}/Cargo.toml")));
+        let manifest: toml::Table = toml::from_str(&manifest).unwrap();
+        for engine in [
+            "tokio", "openraft", "rocksdb", "axum", "hyper", "quinn", "rustix",
+        ] {
+            let uses = manifest["dependencies"].get(engine).is_some();
+            assert!(!uses, "{name} depends on {engine}");
+        }
     }
 }
 

@@ -4,23 +4,23 @@
 
 use std::sync::Arc;
 
-use crate::access_log::AccessLog;
-use crate::activations::Activations;
-use crate::documents::Documents;
-use crate::homes::Homes;
-use crate::leases::Leases;
-use crate::ledgers::Ledgers;
-use crate::local_node::LocalNode;
-use crate::proposer::Proposer;
-use crate::queue::SessionQueues;
-use crate::regions::Regions;
-use crate::replication::Replication;
-use crate::router::Router;
-use crate::session_limits::SessionLimits;
-use crate::session_sizes::SessionSizes;
-use crate::spending_caps::SpendingCaps;
-use crate::storage_limits::StorageLimits;
-use crate::successors::Successors;
+use crate::billing::activations::Activations;
+use crate::billing::ledgers::Ledgers;
+use crate::billing::spending_caps::SpendingCaps;
+use crate::node::local_node::LocalNode;
+use crate::regions::access_log::AccessLog;
+use crate::regions::homes::Homes;
+use crate::regions::leases::Leases;
+use crate::regions::replication::Replication;
+use crate::regions::states::Regions;
+use crate::regions::successors::Successors;
+use crate::routing::proposer::Proposer;
+use crate::routing::router::Router;
+use crate::sessions::documents::Documents;
+use crate::sessions::queue::SessionQueues;
+use crate::sessions::session_sizes::SessionSizes;
+use crate::tenancy::session_limits::SessionLimits;
+use crate::tenancy::storage_limits::StorageLimits;
 
 /// The parts that most others use. A part keeps only those that it needs.
 pub(crate) struct Core {

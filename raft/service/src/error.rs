@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
+use interface::{Failure, Refused};
 use model::id::{NodeId, RegionId};
-use model::service::{Failure, Refused};
 use model::state::StateError;
 use tokio::time::Instant;
 
-use crate::content::ContentError;
-use crate::seal::SealError;
-use raft::shard::{BarrierError, ProposeError};
+use crate::encryption::content::ContentError;
+use crate::encryption::seal::SealError;
+use raft_api::shard::{BarrierError, ProposeError};
 
 /// When a client should retry after it has met a limit of this node.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);

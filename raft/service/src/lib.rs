@@ -1,146 +1,67 @@
-//! The replicated session service: implements [`model::service::Sessions`] on the Raft groups of all nodes.
+//! The replicated session service: implements [`interface::Sessions`] on the Raft groups of all nodes.
 //!
-//! It reaches groups and nodes only through the traits of [`raft::shard`].
+//! It reaches groups and nodes only through the traits of [`raft_api::shard`].
 //!
-//! The service is made of parts. Each owns its state, and holds the parts that it calls. A module uses only those above
-//! it in these tables. `core_parts.rs` and `parts.rs` put them together.
+//! The service is made of parts. Each owns its state, and holds the parts that it calls. No two call each other.
+//! `core_parts.rs` and `parts.rs` put them together. Each folder lists its own.
 //!
-//! | module | content |
+//! | folder | subject |
 //! |---|---|
-//! | `secret.rs`, `pack.rs`, `seal.rs`, `keys.rs`, `wrap.rs`, `content.rs` | compression, encryption, keys, chunks |
-//! | `error.rs`, `deadline.rs`, `metrics.rs`, `config.rs` | failed tries, deadlines, metrics, settings |
-//! | `view.rs`, `cache.rs`, `index_tokens.rs`, `tenant_keys.rs` | a group's state, decrypted documents, the search index, tenants' keys |
-//! | `admission.rs`, `queue.rs`, `worker_threads.rs` | limits of requests, a queue for each session, threads for large work |
-//! | `wire/`, `links.rs` | messages between nodes, and the way to them |
+//! | `node/` | this node: its replicas, and when and where work runs on it |
+//! | `encryption/` | compression, encryption, keys and their rotation |
+//! | `routing/` | the way of a request or a command to the node that has its group |
+//! | `sessions/` | writes, reads, lists, watches, names, erasure |
+//! | `regions/` | moves, copies, the loss of a region |
+//! | `tenancy/` | tenants, API keys, usage, limits |
+//! | `billing/` | ledgers, invoices, spending caps, the usage sink |
+//! | `backup/` | exports a group, and restores it |
 //!
-//! | part | module | what it does |
-//! |---|---|---|
-//! | `LocalNode` | `local_node.rs` | has settings, keys, clock and own replicas; `background.rs`, `retry.rs` and `permits.rs` say when work runs on it |
-//! | `Router` | `router/` | sends a request or a typed query to a node that has the group |
-//! | `Regions` | `regions.rs` | knows the states of regions, and which a tenant may use |
-//! | `Homes` | `homes.rs` | finds sessions that live outside their birth region |
-//! | `Leases` | `leases/` | decides whether this node may serve what another region could take over |
-//! | `Replication` | `replication/` | knows what other regions have, and so which writes may be acknowledged |
-//! | `Successors` | `successors.rs` | knows which region serves the sessions of a lost one |
-//! | `Documents` | `documents.rs` | opens stored documents |
-//! | `SessionSizes` | `session_sizes.rs` | gives requests for large sessions more time |
-//! | `StorageLimits` | `storage_limits.rs` | limits the bytes that a tenant stores |
-//! | `AccessLog` | `access_log.rs` | notes from which regions a session is used |
-//! | `Proposer` | `proposer/` | proposes commands other than clients' writes to any group |
-//! | `Ledgers` | `ledgers/` | books activations, and makes invoices |
-//! | `SpendingCaps` | `spending_caps/` | gets shards the rights to activate sessions below a tenant's cap |
-//! | `SessionLimits` | `session_limits.rs` | counts sessions that are older than their tenant's limit |
-//! | `Activations` | `activations.rs` | records a session's first read in a month |
-//! | `ShardWriter` | `shard_writer/` | a write on the leader's node: read, modify, seal, propose |
-//! | `Writes` | `writes.rs` | a client's write: sent to the leader's node, retried until it has an outcome |
-//! | `Reads` | `reads/` | linearizable and local reads, older versions |
-//! | `Lists` | `list/` | lists over all shards |
-//! | `Watches` | `watch/` | the changes of a session, in order |
-//! | `Names` | `names/` | sessions by name |
-//! | `Erasures` | `erase.rs` | erasures and their receipts; undeletion |
-//! | `Moves` | `moves/` | moves sessions between regions |
-//! | `Feed`, `Backfill` | `feed/`, `backfill.rs` | sends changes to other regions; gives existing sessions copies |
-//! | `Failover`, `Conflicts` | `failover/` | the loss of a region, and its return |
-//! | `ResidencyEnforcer` | `residency.rs` | keeps tenants' data in their regions |
-//! | `KeyRotation` | `key_rotation/` | replaces master keys and tenants' keys |
-//! | `Authenticator`, `SealedNames`, `Tenants`, `ApiKeys`, `Usage` | `tenancy/` | tenants, API keys, usage |
-//! | `SinkQueue`, `Notices` | `sink/` | the events that a usage sink lacks; closes invoices, and finds marks |
-//! | `Heartbeats` | `heartbeats.rs` | records that the region works, so that its outages show |
-//! | `Backups` | `backup/` | exports a group, and restores it |
-//!
-//! Calls come in through `sessions.rs` and `tenant_store.rs` from the gateway, and through `inbound/` from other nodes.
-//! `session_counts.rs` reports on the regions to operators.
+//! Calls come in through `sessions/calls.rs` and `tenancy/tenant_store.rs` from the gateway, and through `inbound/`
+//! from other nodes.
 //!
 //! No body, name or key of a session is ever logged. Everything that is stored or proposed is sealed.
 
-mod access_log;
-mod activations;
-mod admission;
-mod backfill;
-mod background;
 mod backup;
-mod cache;
+mod billing;
 mod config;
-mod content;
 mod core_parts;
-mod deadline;
-mod documents;
-mod erase;
+mod encryption;
 mod error;
-mod failover;
-mod feed;
-mod heartbeats;
-mod homes;
 mod inbound;
-mod index_tokens;
-mod key_rotation;
-mod keys;
-mod leases;
-mod ledgers;
-mod links;
-mod list;
-mod local_node;
 mod metrics;
-mod moves;
-mod names;
-mod pack;
+mod node;
 mod parts;
-mod permits;
-mod proposer;
-mod queue;
-mod reads;
 mod regions;
-mod replication;
-mod residency;
-mod retry;
-mod router;
-mod seal;
-mod secret;
-mod session_counts;
-mod session_limits;
-mod session_sizes;
+mod routing;
 mod sessions;
-mod shard_writer;
-mod sink;
-mod spending_caps;
-mod storage_limits;
-mod successors;
 mod tenancy;
-mod tenant_keys;
-mod tenant_store;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
-mod view;
-mod watch;
-mod wire;
-mod worker_threads;
-mod wrap;
-mod writes;
 
 pub use backup::Export;
+pub use billing::sink::{SinkBatch, SinkQueue, UnsentLedger};
 pub use config::ServiceConfig;
-pub use keys::{KeyRing, MasterKey};
-pub use secret::KEY_BYTES;
-pub use sink::{SinkBatch, SinkQueue, UnsentLedger};
-pub use tenant_store::TenantStore;
+pub use encryption::keys::{KeyRing, MasterKey};
+pub use encryption::secret::KEY_BYTES;
+pub use tenancy::tenant_store::TenantStore;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use interface::Failure;
 use model::id::{GroupId, NodeId, RegionId, SessionKey, TenantId};
-use model::service::Failure;
 use model::shard::{Event, EventKind};
 use model::status::{MasterKeyStatus, RegionRequest, RegionsReport};
 use model::tenant::service::HeldCalls;
 use model::time::Clock;
 
-use crate::links::Links;
-use crate::local_node::LocalNode;
+use crate::node::local_node::LocalNode;
 use crate::parts::Parts;
-use raft::shard::{EventSink, Peers, ServiceHandler, Topology};
+use crate::routing::links::Links;
+use raft_api::shard::{EventSink, Peers, ServiceHandler, Topology};
 
 /// The session service of one node. It is created before the groups are opened, because they report their commits to it
 /// ([`EventSink`]), and attached when they are open ([`Service::attach`]). Before that, and when it is closed, requests

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use interface::Failure;
 use metrics::{
     Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
     gauge, histogram,
 };
-use model::service::Failure;
 
 /// How a request ended, as a label.
 const RESULTS: [&str; 5] = ["ok", "refused", "unavailable", "unknown", "failed"];

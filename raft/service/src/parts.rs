@@ -4,32 +4,32 @@
 
 use std::sync::Arc;
 
-use crate::admission::Admission;
-use crate::backfill::Backfill;
 use crate::backup::Backups;
+use crate::billing::heartbeats::Heartbeats;
+use crate::billing::sink::SinkQueue;
+use crate::billing::sink::notices::Notices;
 use crate::core_parts::Core;
-use crate::erase::Erasures;
-use crate::failover::Failover;
-use crate::failover::conflicts::Conflicts;
-use crate::feed::Feed;
-use crate::heartbeats::Heartbeats;
-use crate::key_rotation::KeyRotation;
-use crate::list::Lists;
-use crate::local_node::LocalNode;
-use crate::moves::Moves;
-use crate::names::Names;
-use crate::reads::Reads;
-use crate::residency::ResidencyEnforcer;
-use crate::shard_writer::ShardWriter;
-use crate::sink::SinkQueue;
-use crate::sink::notices::Notices;
+use crate::encryption::key_rotation::KeyRotation;
+use crate::node::local_node::LocalNode;
+use crate::regions::backfill::Backfill;
+use crate::regions::failover::Failover;
+use crate::regions::failover::conflicts::Conflicts;
+use crate::regions::feed::Feed;
+use crate::regions::moves::Moves;
+use crate::regions::residency::ResidencyEnforcer;
+use crate::sessions::admission::Admission;
+use crate::sessions::erase::Erasures;
+use crate::sessions::list::Lists;
+use crate::sessions::names::Names;
+use crate::sessions::reads::Reads;
+use crate::sessions::shard_writer::ShardWriter;
+use crate::sessions::watch::Watches;
+use crate::sessions::writes::Writes;
 use crate::tenancy::changes::Tenants;
 use crate::tenancy::identify::Authenticator;
 use crate::tenancy::keys::ApiKeys;
 use crate::tenancy::names::SealedNames;
 use crate::tenancy::usage::Usage;
-use crate::watch::Watches;
-use crate::writes::Writes;
 
 /// All parts of a node's service.
 pub(crate) struct Parts {

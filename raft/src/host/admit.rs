@@ -62,7 +62,7 @@ pub enum ClusterChangeError {
     Exchange(#[source] JoinError),
     /// Keys or certificates cannot be made or used.
     #[error("keys or certificates cannot be used")]
-    Keys(#[source] crate::transport::ca::CaError),
+    Keys(#[source] transport::ca::CaError),
     /// The answer does not decode.
     #[error("the answer does not decode")]
     BadAnswer,

@@ -268,7 +268,7 @@ mod tests {
     #[test]
     fn an_attempt_is_used_again_with_another_token_and_a_damaged_file_does_not_stop_a_join() {
         let disk = SimDisk::new(83);
-        let authority = crate::transport::ca::Fingerprint::from_bytes([9; 32]);
+        let authority = transport::ca::Fingerprint::from_bytes([9; 32]);
         let [one, two] = [1, 2].map(|secret| JoinToken::new([secret; 32], authority));
         let first = JoinAttempt::load_or_create(&disk, &one).unwrap().request;
         assert_eq!(

@@ -164,7 +164,7 @@ impl Host {
         config: HostConfig,
         mut engines: Engines,
         clock: Arc<dyn Clock>,
-        connect: impl FnOnce(Arc<dyn InboundHandler>) -> Result<Transport, crate::transport::StartError>,
+        connect: impl FnOnce(Arc<dyn InboundHandler>) -> Result<Transport, transport::StartError>,
         attach: impl FnOnce(HostHandle) -> AttachedService,
     ) -> Result<Self, StartError> {
         let (opened, engines, config) =

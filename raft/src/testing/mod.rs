@@ -239,7 +239,7 @@ impl Cluster {
             other_regions: Vec::new(),
             translate: BTreeMap::new(),
             address: faults::own_address(&self.net, node),
-            transport: crate::transport::Config::new(listen, identity),
+            transport: transport::Config::new(listen, identity),
             authority: Some(Arc::clone(&self.authority)),
             tuning: self.tuning.clone(),
         };

@@ -5,10 +5,6 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`id`], [`time`], [`calendar`], [`limits`] | identifiers, points in time, days and months, limits |
-//! | [`name`] | the names by which tenants address sessions |
-//! | [`units`] | durations and sizes as people write them |
-//! | [`document`] | the PSP document: tokenizer, checksum, merge, conversions |
 //! | [`shard`] | a shard's commands and their `apply` |
 //! | [`meta`] | the meta group's commands and their `apply` |
 //! | [`tenant`] | tenants, plans, keys, and what a month costs |
@@ -16,10 +12,12 @@
 //! | [`leadership`] | which voter of a group should lead it |
 //! | [`rebalance`] | the steps from the present replicas to the wanted ones |
 //! | [`scale`] | how many nodes and edges a load needs |
-//! | [`state`], [`codec`], [`format`](mod@format) | the keys of stored values, their encoding, and the formats |
-//! | [`service`] | the interface between gateway and store |
+//! | [`state`], [`format`](mod@format) | the keys of stored values, and the formats |
+//! | [`service`] | the errors of calls to the store |
 //! | [`status`] | the schema of a cluster's status |
 //! | [`backup`] | the frames of a backup |
+//!
+//! The modules of `primitives` are re-exported. Documents are in the crate `document`, which the model does not use.
 //!
 //! # Invariants
 //! - **S-1** A request id changes a session at most once, until log time passes its `not_after`.
@@ -48,15 +46,9 @@
 )]
 
 pub mod backup;
-pub mod calendar;
-pub mod codec;
-pub mod document;
 pub mod format;
-pub mod id;
 pub mod leadership;
-pub mod limits;
 pub mod meta;
-pub mod name;
 pub mod placement;
 pub mod rebalance;
 pub mod scale;
@@ -67,5 +59,5 @@ pub mod status;
 pub mod tenant;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod time;
-pub mod units;
+
+pub use primitives::{calendar, codec, date, id, limits, name, time, units};

@@ -12,11 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use interface::Failure;
 use model::backup::{ExportRequest, Frame};
 use model::codec::Blob;
 use model::id::{GroupId, SessionKey, TenantId, Version};
 use model::placement;
-use model::service::Failure;
 use model::shard::{Location, SessionTransfer};
 use model::tenant::replication::ReplicationMode;
 use model::time::UnixMillis;

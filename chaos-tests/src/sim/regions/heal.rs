@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use interface::{Failure, NoPermit, ReadReply, Refused, Sessions as _};
 use model::id::{GroupId, NodeId, RegionId, SessionKey, TenantId, Version};
-use model::service::{Failure, NoPermit, ReadReply, Refused, Sessions as _};
 use tokio::time::Instant;
 
 use super::history::{Marks, marks_of};

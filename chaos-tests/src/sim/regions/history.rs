@@ -20,9 +20,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::document::{Served, serve};
+use document::{Served, serve};
+use interface::StoredSession;
 use model::id::{SessionId, Version};
-use model::service::StoredSession;
 use model::tenant::replication::ReplicationMode;
 
 use crate::invariants::Violation;

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::codec::Blob;
-use model::id::{NodeId, RegionId, RequestId, SessionId, Slot, TenantId};
-use model::meta::TenantChange;
-use model::service::{
+use interface::{
     Consistency, Failure, NoPermit, ReadReply, ReadRequest, Refused, Sessions as _, WriteOp,
     WriteRequest,
 };
+use model::codec::Blob;
+use model::id::{NodeId, RegionId, RequestId, SessionId, Slot, TenantId};
+use model::meta::TenantChange;
 use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor};
 use model::tenant::service::Tenancy as _;
 use model::tenant::{Policy, ReplicationSettings};
@@ -51,7 +51,7 @@ pub(super) struct Shared {
 
 /// The outcome of a write.
 enum End {
-    Done(Box<model::service::WriteReply>),
+    Done(Box<interface::WriteReply>),
     /// The write changed nothing.
     Refused(Option<Refused>),
     Unknown,

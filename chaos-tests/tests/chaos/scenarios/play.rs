@@ -15,7 +15,7 @@ pub(crate) const SERVES_WITHIN: Duration = Duration::from_secs(10);
 
 /// Time limit until a node is refused because its disk has lost data that the node had acknowledged.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(8);
-/// Exit code of a node whose disk is refused: see `node/src/exit.rs`.
+/// Exit code of a node whose disk is refused: see `node/environment/src/exit.rs`.
 const REFUSED_EXIT_CODE: i32 = 71;
 /// Time limit until a node with an empty disk has joined.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,8 +8,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use http::header::{self, HeaderName, HeaderValue};
+use interface::{WatchEvent, WatchStream};
 use model::id::{SessionId, Version};
-use model::service::{WatchEvent, WatchStream};
 use serde_json::Value;
 use tokio::time::Interval;
 

@@ -21,9 +21,9 @@ use std::time::Duration;
 
 use futures::stream::StreamExt;
 use http::Method;
+use interface::{StoredSession, Watch, WatchEvent};
 use model::calendar::Month;
 use model::id::{SessionId, Version};
-use model::service::{StoredSession, Watch, WatchEvent};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 
 use super::{check_exists, read_latest};

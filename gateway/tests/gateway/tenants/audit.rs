@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use http_body_util::Full;
-use model::service::Failure;
+use interface::Failure;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -52,7 +52,7 @@ async fn changes_of_a_tenant_are_recorded_and_a_forged_record_is_found() {
     assert_eq!(revoked.status, StatusCode::OK);
     let exported = get(&setup, &owner, "/api/v2/audit").await;
     let whole = String::from_utf8(exported.body.to_vec()).expect("text");
-    let verified = gateway::verify_export(&whole, None).expect("it is whole");
+    let verified = api::export::verify(&whole, None).expect("it is whole");
     assert_eq!(verified.tenant, "acme");
     let lines: Vec<Value> = whole
         .lines()
@@ -78,7 +78,7 @@ async fn changes_of_a_tenant_are_recorded_and_a_forged_record_is_found() {
         );
     }
     let changed = whole.replace("Ada", "Eve");
-    assert!(gateway::verify_export(&changed, None).is_err());
+    assert!(api::export::verify(&changed, None).is_err());
     let others = get(&setup, &other, "/api/v2/audit").await;
     let others = String::from_utf8(others.body.to_vec()).expect("text");
     assert!(!others.contains(&id) && others.contains("\"other\""));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::{Method, StatusCode};
-use model::service::Failure;
+use interface::Failure;
 use model::tenant::slot_of;
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
-use model::service::{Failure, Refused, RegionOutages};
+use interface::{Failure, Refused, RegionOutages};
 use serde_json::{Value, json};
 
 use super::{SESSIONS, ask, create, create_key, create_tenant, get, operator, set_limits, text};

@@ -7,9 +7,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::*;
-use crate::config::KubernetesConfig;
 use crate::scale::kubernetes::Kubernetes;
 use crate::scale::provider::Provider as _;
+use environment::config::KubernetesConfig;
 
 const SET: &str = "/apis/apps/v1/namespaces/shop/statefulsets/psp/scale";
 const EDGES: &str = "/apis/apps/v1/namespaces/shop/deployments/psp-edge/scale";

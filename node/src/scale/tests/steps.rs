@@ -78,7 +78,7 @@ impl Bench {
 
     fn with_edges(max_edges: u32) -> Self {
         let config = ScaleConfig {
-            provider: ProviderKind::Exec,
+            provider: environment::config::ProviderKind::Exec,
             max_edges,
             ..ScaleConfig::default()
         };

@@ -6,9 +6,9 @@ use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use environment::clock::SystemClock;
 use model::calendar::{Day, Month};
 use model::time::Clock as _;
-use node::clock::SystemClock;
 use serde_json::Value;
 
 use super::template::Captures;

@@ -1,8 +1,8 @@
 //! The configuration of a node: which keys of an older file are not accepted any more. Each file is also given as
 //! `--set` arguments and as `PSPD_` variables.
 
-use node::config::{Config, Source};
-use node::exit::chain;
+use environment::config::{Config, Source};
+use environment::exit::chain;
 use toml::{Table, Value};
 
 use super::report::Difference;

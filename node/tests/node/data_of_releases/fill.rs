@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::document::format_date;
+use model::date::format_date;
 use model::time::UnixMillis;
 use reqwest::Method;
 use serde_json::{Value, json};

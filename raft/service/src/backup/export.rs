@@ -9,11 +9,11 @@
 
 use std::sync::Arc;
 
+use interface::Failure;
 use model::backup::{ExportRequest, Frame};
 use model::codec::{self, Blob};
 use model::id::{GroupId, SessionKey, TenantId};
 use model::meta::tenants;
-use model::service::Failure;
 use model::shard::{self, Live, Location, Moved, Record, ShardHead, TenantKeys};
 use model::state::{Key, StateError, StateRead as _};
 use model::tenant::key::MAX_ALL_KEYS;
@@ -24,10 +24,10 @@ use tokio::time::{Instant, sleep_until};
 use super::ledgers::LedgerReader;
 use super::{Backups, STEP_TIMEOUT};
 use crate::Service;
-use crate::content::ContentError;
+use crate::encryption::content::ContentError;
+use crate::encryption::keys::KeyRing;
 use crate::error::{NotReadyReason, TryError};
-use crate::keys::KeyRing;
-use crate::view::View;
+use crate::node::view::View;
 
 /// About how many bytes a piece has.
 const PIECE_BYTES: usize = 1 << 20;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use interface::Refused;
 use model::backup::Frame;
 use model::calendar::Month;
 use model::format::Format;
@@ -11,7 +12,6 @@ use model::id::{GroupId, TenantId};
 use model::limits::MAX_BOOKED_ACTIVATIONS;
 use model::meta::history::{self, BillingStart};
 use model::meta::{MetaState, TenantCommand, tenants};
-use model::service::Refused;
 use model::shard::{
     self, BillingStep, Command, LedgerHead, LedgerOrigin, LedgerPart, LedgerPosition,
     LedgerRestore, LedgerSummary, Outcome, Rejection,
@@ -20,10 +20,10 @@ use model::state::StateError;
 use tokio::time::Instant;
 
 use super::{Backups, STEP_TIMEOUT};
+use crate::billing::ledgers::DELIVERY_TIMEOUT;
 use crate::error::TryError;
-use crate::ledgers::DELIVERY_TIMEOUT;
-use crate::view::View;
-use raft::shard::ShardGroup;
+use crate::node::view::View;
+use raft_api::shard::ShardGroup;
 
 /// Records in one part.
 const PAGE_RECORDS: usize = 1000;

@@ -14,28 +14,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use interface::{Failure, Refused};
 use model::backup::Frame;
 use model::codec::Blob;
 use model::format::Format;
 use model::id::{SessionId, SessionKey, TenantId};
 use model::meta::{MetaCommand, MetaOutcome, TenantCommand, tenants};
 use model::placement;
-use model::service::{Failure, Refused};
 use model::shard::{
     Command, KeyCommand, Outcome, Rejection, SessionTransfer, TenantKeyStep, TenantKeys,
 };
 use tokio::time::Instant;
 
 use crate::Service;
-use crate::content::{ContentError, open_summary};
+use crate::billing::ledgers::Ledgers;
 use crate::core_parts::Core;
+use crate::encryption::content::{ContentError, open_summary};
 use crate::error::{NotReadyReason, TryError};
-use crate::ledgers::Ledgers;
-use crate::links::group_in_region;
-use crate::local_node::LocalNode;
-use crate::names::Names;
-use crate::proposer::Proposer;
-use crate::regions::Regions;
+use crate::node::local_node::LocalNode;
+use crate::regions::states::Regions;
+use crate::routing::links::group_in_region;
+use crate::routing::proposer::Proposer;
+use crate::sessions::names::Names;
 use crate::tenancy::keys::ApiKeys;
 
 /// Sessions, or chunks of bodies, that are restored at a time.

@@ -7,21 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use interface::{NoPermit, ReadReply, WriteRequest};
 use model::id::{GroupId, NodeId, SessionKey};
 use model::limits::MAX_NOT_AFTER;
-use model::service::{NoPermit, ReadReply, WriteRequest};
 use tokio::time::Instant;
 
 use crate::error::{NotReadyReason, TryError};
 use crate::parts::Parts;
-use crate::proposer::is_idempotent;
-use crate::shard_writer::WriteJob;
-use crate::wire::name_check::NameCheck;
-use crate::wire::{Reply, Request};
-use raft::shard::ShardGroup;
+use crate::routing::proposer::is_idempotent;
+use crate::routing::wire::name_check::NameCheck;
+use crate::routing::wire::{Reply, Request};
+use crate::sessions::shard_writer::WriteJob;
+use raft_api::shard::ShardGroup;
 
 impl Parts {
-    /// See [`raft::shard::ServiceHandler::handle`].
+    /// See [`raft_api::shard::ServiceHandler::handle`].
     pub(crate) async fn handle(&self, from: NodeId, group: GroupId, body: &Bytes) -> Bytes {
         let reply = match self.carry_out(from, group, body).await {
             Ok(reply) => reply,

@@ -7,15 +7,15 @@ use model::codec;
 use model::id::{SessionId, SessionKey, TenantId};
 use model::shard::{Record, ShardHead};
 use model::state::{Key, StateError, StateRead as _};
-use model::tenant::analytics::SessionAnalytics;
+use model::tenant::analytics::{CountedSession, SessionAnalytics};
 use model::time::UnixMillis;
 
-use crate::content::{self, ContentError};
+use crate::encryption::content::{self, ContentError};
+use crate::encryption::keys::KeyRing;
 use crate::error::TryError;
-use crate::keys::KeyRing;
-use crate::local_node::LocalNode;
-use crate::router::query::{GroupQuery, Queried};
-use crate::view::View;
+use crate::node::local_node::LocalNode;
+use crate::node::view::View;
+use crate::routing::router::query::{GroupQuery, Queried};
 
 /// Records that are read at a time.
 const PAGE_RECORDS: usize = 256;
@@ -70,7 +70,15 @@ fn analyze(
             let session_key = SessionKey::new(tenant, session);
             let key = content::load_key(view, keys, session_key)?;
             let summary = content::open_summary(&key, session_key, &live.summary)?;
-            analytics.add(&summary, live.created, live.expires, live.plain_bytes, now);
+            let counted = CountedSession {
+                domains: summary.domains,
+                tags: summary.tags,
+                login_expires: summary.login_expires,
+                created: live.created,
+                expires: live.expires,
+                bytes: live.plain_bytes,
+            };
+            analytics.add(&counted, now);
         }
     }
     Ok(analytics)

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
+use interface::Refused;
 use model::format::Format;
 use model::id::{RegionId, RequestId, TenantId};
 use model::meta::{self, MetaCommand, MetaOutcome, TenantChange, TenantCommand, tenants};
-use model::service::Refused;
 use model::tenant::service::Propagation;
 use model::tenant::{Tenant, is_title};
 
@@ -15,14 +15,14 @@ use super::CHANGE_TIMEOUT;
 use super::identify::Authenticator;
 use super::names::{NamesQuery, SEAL_TIMEOUT, SealedNames, invalid_title};
 use crate::core_parts::Core;
+use crate::encryption::secret::random;
 use crate::error::{NotReadyReason, TryError};
-use crate::local_node::LocalNode;
-use crate::router::Router;
-use crate::router::query::{CONFIRM_TIMEOUT, NodeRequest};
-use crate::secret::random;
-use crate::storage_limits::StorageLimits;
-use crate::view::View;
-use raft::shard::ProposeError;
+use crate::node::local_node::LocalNode;
+use crate::node::view::View;
+use crate::routing::router::Router;
+use crate::routing::router::query::{CONFIRM_TIMEOUT, NodeRequest};
+use crate::tenancy::storage_limits::StorageLimits;
+use raft_api::shard::ProposeError;
 
 /// Makes and changes tenants and plans.
 pub(crate) struct Tenants {

@@ -17,12 +17,12 @@ use model::shard::{self, Command, Outcome, Rejection};
 use tokio::time::Instant;
 
 use super::usage::Usage;
-use crate::background::Job;
+use crate::billing::ledgers::DELIVERY_TIMEOUT;
 use crate::error::TryError;
-use crate::ledgers::DELIVERY_TIMEOUT;
-use crate::links::Links;
-use crate::view::View;
-use raft::shard::ShardGroup;
+use crate::node::background::Job;
+use crate::node::view::View;
+use crate::routing::links::Links;
+use raft_api::shard::ShardGroup;
 
 /// Pages of a shard's activations that are delivered at a time. There are many after the region of a ledger was lost.
 const CONCURRENT_PAGES: usize = 4;

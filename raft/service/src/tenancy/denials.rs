@@ -6,16 +6,16 @@
 
 use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
+use interface::Refused;
 use model::id::TenantId;
-use model::service::Refused;
 use model::shard::{Command, KeyCommand};
 use model::tenant::{KeyHash, KeyId};
 use tokio::time::Instant;
 
 use super::keys::ApiKeys;
-use crate::background::Job;
+use crate::billing::ledgers::DELIVERY_TIMEOUT;
 use crate::error::TryError;
-use crate::ledgers::DELIVERY_TIMEOUT;
+use crate::node::background::Job;
 
 /// Revocations that are delivered at a time.
 const CONCURRENT_DENIALS: usize = 16;

@@ -21,10 +21,10 @@ use tokio::time::Instant;
 use super::remote_keys::RemoteKeyCache;
 use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
-use crate::local_node::LocalNode;
-use crate::regions::Regions;
-use crate::router::Router;
-use crate::view::View;
+use crate::node::local_node::LocalNode;
+use crate::node::view::View;
+use crate::regions::states::Regions;
+use crate::routing::router::Router;
 
 /// How long a key's permissions are cached.
 const CACHE_TTL: Duration = Duration::from_millis(100);

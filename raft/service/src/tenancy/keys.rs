@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures::future::join_all;
+use interface::Refused;
 use model::calendar::Month;
 use model::format::Format;
 use model::id::{RegionId, TenantId};
 use model::meta::TenantCommand;
 use model::placement;
-use model::service::Refused;
 use model::shard::{self, Command, KeyCommand, Outcome, Rejection};
 use model::tenant::invoice::Terms;
 use model::tenant::key::{MAX_KEYS, MAX_SESSION_KEYS};
@@ -30,13 +30,13 @@ use super::identify::Authenticator;
 use super::names::SealedNames;
 use crate::core_parts::Core;
 use crate::error::TryError;
-use crate::local_node::LocalNode;
-use crate::proposer::Proposer;
-use crate::regions::Regions;
-use crate::router::Router;
-use crate::router::query::{CONFIRM_TIMEOUT, NodeRequest};
-use crate::shard_writer::too_many_requests;
-use crate::view::View;
+use crate::node::local_node::LocalNode;
+use crate::node::view::View;
+use crate::regions::states::Regions;
+use crate::routing::proposer::Proposer;
+use crate::routing::router::Router;
+use crate::routing::router::query::{CONFIRM_TIMEOUT, NodeRequest};
+use crate::sessions::shard_writer::too_many_requests;
 
 /// How long the answer to a revocation waits for the directories to record it.
 const REVOKE_TIMEOUT: Duration = Duration::from_millis(1500);

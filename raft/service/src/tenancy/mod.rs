@@ -12,6 +12,9 @@
 //! | `analytics.rs` | statistics of a tenant's sessions |
 //! | `delivery.rs` | brings activations to the ledgers |
 //! | `denials.rs` | brings revocations of keys into the logs |
+//! | `storage_limits.rs` | limits the bytes that a tenant stores |
+//! | `session_limits.rs` | counts sessions that are older than their tenant's limit |
+//! | `tenant_store.rs` | takes the calls of the gateway |
 
 pub(crate) mod analytics;
 pub(crate) mod changes;
@@ -21,6 +24,9 @@ pub(crate) mod identify;
 pub(crate) mod keys;
 pub(crate) mod names;
 pub(crate) mod remote_keys;
+pub(crate) mod session_limits;
+pub(crate) mod storage_limits;
+pub(crate) mod tenant_store;
 #[cfg(test)]
 mod tests;
 pub(crate) mod usage;

@@ -25,9 +25,9 @@ use tokio::time::{Instant, timeout};
 
 use super::identify::Authenticator;
 use crate::error::{NotReadyReason, TryError};
-use crate::local_node::LocalNode;
-use crate::router::query::{GroupQuery, Queried};
-use crate::view::View;
+use crate::node::local_node::LocalNode;
+use crate::node::view::View;
+use crate::routing::router::query::{GroupQuery, Queried};
 
 /// A cached record is refreshed after this time.
 const REFRESH_AFTER: Duration = Duration::from_secs(2);

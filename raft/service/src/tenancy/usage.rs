@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use bincode::{Decode, Encode};
 use futures::future::{join_all, try_join_all};
+use interface::Refused;
 use model::calendar::{Day, Month};
 use model::format::Format;
 use model::id::{GroupId, RegionId, TenantId};
 use model::meta::history;
-use model::service::Refused;
 use model::shard::{
     AuditEvent, AuditRecord, CallCounts, CallRequest, CallsByRegion, Command, LedgerHead,
     LedgerRecord, Outcome, RecordSources, RefusedEvent, Rejection, Report,
@@ -26,16 +26,16 @@ use super::usage_queries::{
     AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, RecordsQuery,
     RefusedQuery, RegionCallsQuery, SourcesQuery,
 };
-use crate::activations::Activations;
+use crate::billing::activations::Activations;
+use crate::billing::ledgers::Ledgers;
+use crate::billing::spending_caps::SpendingCaps;
 use crate::core_parts::Core;
 use crate::error::TryError;
-use crate::homes::Homes;
-use crate::ledgers::Ledgers;
-use crate::local_node::LocalNode;
-use crate::proposer::Proposer;
-use crate::router::Router;
-use crate::router::query::{GroupQuery, NodeRequest};
-use crate::spending_caps::SpendingCaps;
+use crate::node::local_node::LocalNode;
+use crate::regions::homes::Homes;
+use crate::routing::proposer::Proposer;
+use crate::routing::router::Router;
+use crate::routing::router::query::{GroupQuery, NodeRequest};
 
 /// Most records in one answer.
 const MAX_RECORDS: usize = 1000;

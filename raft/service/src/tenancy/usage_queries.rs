@@ -10,8 +10,8 @@ use model::shard::{
 use model::tenant::service::minutes_of;
 
 use crate::error::TryError;
-use crate::local_node::LocalNode;
-use crate::router::query::{GroupQuery, LARGE_QUERY, Queried};
+use crate::node::local_node::LocalNode;
+use crate::routing::router::query::{GroupQuery, LARGE_QUERY, Queried};
 
 /// Failed minutes in one reply.
 const MAX_MINUTES: usize = 1000;

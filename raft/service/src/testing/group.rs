@@ -15,9 +15,9 @@ use tokio::time::Instant;
 
 use super::FakeClock;
 use crate::Service;
-use raft::log_time::TimeStatus;
-use raft::shard::{BarrierError, EventSink, ProposeError, ReplicaClosed, ShardGroup};
-use raft::watch;
+use raft_api::log_time::TimeStatus;
+use raft_api::shard::{BarrierError, EventSink, ProposeError, ReplicaClosed, ShardGroup};
+use raft_api::watch;
 
 /// A fault of the next proposal of a write. Chunks, ticks and sweeps have no faults.
 #[derive(Clone, Debug)]

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use model::id::{SessionId, TenantId};
 
-use crate::keys::{KeyRing, MasterKey, open_secret};
-use crate::seal::{Kind, OVERHEAD_BYTES, Owner, key_id};
-use crate::secret::{KEY_BYTES, Secret};
+use crate::encryption::keys::{KeyRing, MasterKey, open_secret};
+use crate::encryption::seal::{Kind, OVERHEAD_BYTES, Owner, key_id};
+use crate::encryption::secret::{KEY_BYTES, Secret};
 
 /// The length of a wrapped key.
 const FORM_BYTES: usize = KEY_BYTES + OVERHEAD_BYTES;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::regions::{AP, EU, US};
-use raft::shard::PeerError;
+use raft_api::shard::PeerError;
 
 /// A connection without an answer for this long is closed.
 const IDLE: Duration = Duration::from_millis(1200);

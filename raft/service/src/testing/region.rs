@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 use super::{FakeClock, FakeGroup};
 use crate::{KeyRing, MasterKey, Service, ServiceConfig};
-use raft::shard::{
+use raft_api::shard::{
     BarrierError, MetaGroup, PeerError, Peers, ProposeError, ReplicaClosed, ServiceHandler,
     ShardGroup, Topology,
 };

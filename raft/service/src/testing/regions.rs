@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use interface::GatewayInfo;
 use model::id::{GroupId, NodeId, RegionId};
 use model::meta::{MetaCommand, MetaOutcome, MetaState, NodeAddress, RegionRecord};
 use model::placement;
-use model::service::GatewayInfo;
 use model::state::StateRead;
 use model::testing::MemoryState;
 use model::time::Clock;
@@ -27,7 +27,7 @@ use super::links::{Links, round_trip};
 use super::meta_group::FakeMetaGroup;
 use super::{FakeClock, FakeGroup};
 use crate::{KeyRing, MasterKey, Service, ServiceConfig};
-use raft::shard::{
+use raft_api::shard::{
     BarrierError, MetaGroup, PeerError, Peers, ProposeError, ReplicaClosed, ServiceHandler,
     ShardGroup, Topology,
 };

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
+use interface::{NamedRead, NamedSessions as _, NamedWrite, NoPermit, Refused};
 use model::format::Format;
 use model::id::{NodeId, SessionKey};
 use model::limits::{NAME_CLAIM_TTL, TOMBSTONE_TTL};
 use model::name::SessionName;
-use model::service::{NamedRead, NamedSessions as _, NamedWrite, NoPermit, Refused};
 use model::shard::{Command, IdempotencyTag, NameToken, name_bindings};
 
 use super::*;

@@ -1,8 +1,8 @@
 //! Erased sessions and tenants, undeleted sessions, and keys that change meanwhile.
 
+use interface::{NoPermit, Refused};
 use model::id::{NodeId, SessionKey};
 use model::meta::TenantChange;
-use model::service::{NoPermit, Refused};
 use model::shard::{Record, TenantKeys, wrapped_keys, wrapping_key};
 use model::state::{Key, StateRead as _};
 use model::tenant::service::Tenancy as _;

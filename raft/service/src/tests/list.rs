@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::service::{ListReply, ListRequest, NoPermit};
+use interface::{ListReply, ListRequest, NoPermit};
 
 use super::*;
 use crate::testing::FakeRegion;
@@ -130,7 +130,7 @@ async fn a_bounded_scan_ends_a_page_early_and_goes_on() {
 async fn deleted_sessions_are_not_listed_and_expired_ones_are_marked() {
     let region = region(1, 1);
     let at = region.clock.now().plus(Duration::from_secs(5));
-    let at = model::document::format_date(at);
+    let at = model::date::format_date(at);
     let short = create_session(
         &region,
         &format!(r#"{{"timestamps":{{"expires":"{at}"}}}}"#),

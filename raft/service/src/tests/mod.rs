@@ -16,18 +16,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::codec::Blob;
-use model::document::{Served, serve};
-use model::id::{RequestId, SessionId, Slot, TenantId, Version};
-use model::service::{
+use document::{Served, serve};
+use interface::{
     Consistency, Failure, NoPermit, ReadReply, ReadRequest, Sessions, StoredSession, WriteOp,
     WriteReply, WriteRequest,
 };
+use model::codec::Blob;
+use model::id::{RequestId, SessionId, Slot, TenantId, Version};
 use model::tenant::Policy;
 use model::time::Clock;
 
+use crate::ServiceConfig;
+use crate::encryption::secret;
 use crate::testing::FakeRegion;
-use crate::{ServiceConfig, secret};
 
 const TENANT: TenantId = TenantId::DEFAULT;
 

@@ -1,14 +1,14 @@
 //! Reads: fresh, local, expired, damaged.
 
+use interface::{NoPermit, Refused};
 use model::id::NodeId;
-use model::service::{NoPermit, Refused};
 use model::state::{Key, StateWrite};
 
 use super::*;
 
 fn expiring(region: &FakeRegion, seconds: u64) -> String {
     let at = region.clock.now().plus(Duration::from_secs(seconds));
-    let at = model::document::format_date(at);
+    let at = model::date::format_date(at);
     format!(r#"{{"name":"short","timestamps":{{"expires":"{at}"}}}}"#)
 }
 

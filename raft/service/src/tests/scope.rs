@@ -1,6 +1,6 @@
 //! API keys for a tag: sessions without the tag do not exist for them.
 
-use model::service::{NoPermit, Refused};
+use interface::{NoPermit, Refused};
 use model::shard::IdempotencyTag;
 
 use super::*;

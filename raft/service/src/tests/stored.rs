@@ -1,9 +1,9 @@
 //! Limits of the bytes that a tenant stores.
 
+use interface::{NoPermit, Refused};
 use model::format::Format;
 use model::id::NodeId;
 use model::meta::TenantChange;
-use model::service::{NoPermit, Refused};
 use model::shard::{IdempotencyTag, retained_bytes};
 use model::tenant::Limits;
 use model::tenant::service::Tenancy as _;

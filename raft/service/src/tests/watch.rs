@@ -1,13 +1,13 @@
 //! Watches: order, resumption, coalescing, ends, and nodes without a replica.
 
 use futures::StreamExt;
-use model::service::{NoPermit, Refused, WatchEvent, WatchStream};
+use interface::{NoPermit, Refused, WatchEvent, WatchStream};
 use model::shard::Command;
 
 use super::*;
 use crate::testing::FakeRegion;
 use model::placement;
-use raft::shard::EventSink;
+use raft_api::shard::EventSink;
 
 async fn watched(
     region: &FakeRegion,
@@ -117,7 +117,7 @@ async fn a_watch_delivers_the_expiry_of_a_session_and_its_renewal() {
     let region = region(2, 1);
     let expires = |seconds| {
         let at = region.clock.now().plus(Duration::from_secs(seconds));
-        let at = model::document::format_date(at);
+        let at = model::date::format_date(at);
         format!(r#"{{"timestamps":{{"expires":"{at}"}}}}"#)
     };
     let session = create_session(&region, &expires(10)).await;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use document::CleanReport;
 use futures::future::join_all;
-use model::document::CleanReport;
+use interface::{NoPermit, Refused};
 use model::id::NodeId;
-use model::service::{NoPermit, Refused};
 use model::shard::IdempotencyTag;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
-use crate::document::Summary;
 use crate::time::UnixMillis;
 
 /// Maximum number of domains, and of tags, that are counted. Further ones set [`SessionAnalytics::truncated`].
@@ -40,36 +39,46 @@ pub struct SessionAnalytics {
     pub truncated: bool,
 }
 
+/// What the statistics count of one session.
+#[derive(Clone, Debug, Default)]
+pub struct CountedSession {
+    /// The domains of its cookies.
+    pub domains: Vec<String>,
+    /// Its tags.
+    pub tags: Vec<String>,
+    /// When its first login cookie expires.
+    pub login_expires: Option<UnixMillis>,
+    /// When it was created.
+    pub created: UnixMillis,
+    /// When it expires.
+    pub expires: Option<UnixMillis>,
+    /// Bytes of its document.
+    pub bytes: u64,
+}
+
 impl SessionAnalytics {
     /// Adds a session.
-    pub fn add(
-        &mut self,
-        summary: &Summary,
-        created: UnixMillis,
-        expires: Option<UnixMillis>,
-        bytes: u64,
-        now: UnixMillis,
-    ) {
+    pub fn add(&mut self, session: &CountedSession, now: UnixMillis) {
         self.sessions = self.sessions.saturating_add(1);
-        self.bytes = self.bytes.saturating_add(bytes);
-        let expired = expires.is_some_and(|at| at <= now);
+        self.bytes = self.bytes.saturating_add(session.bytes);
+        let expired = session.expires.is_some_and(|at| at <= now);
         self.expired = self.expired.saturating_add(u64::from(expired));
         for (counts, names) in [
-            (&mut self.domains, &summary.domains),
-            (&mut self.tags, &summary.tags),
+            (&mut self.domains, &session.domains),
+            (&mut self.tags, &session.tags),
         ] {
             for name in names {
                 self.truncated |= !add_count(counts, name, 1);
             }
         }
-        let age = now.since(created);
+        let age = now.since(session.created);
         let is_younger = |days: &u64| age < day(*days);
         increment_bucket(&mut self.ages, DAYS.iter().position(is_younger));
         increment_bucket(
             &mut self.sizes,
-            SIZES.iter().position(|size| bytes <= *size),
+            SIZES.iter().position(|size| session.bytes <= *size),
         );
-        if let Some(end) = summary.login_expires {
+        if let Some(end) = session.login_expires {
             for (bucket, days) in self.login_expiries.iter_mut().zip(DAYS) {
                 let expires_within = end <= now.plus(day(days));
                 *bucket = bucket.saturating_add(u64::from(expires_within));
@@ -132,28 +141,28 @@ fn add_count(counts: &mut BTreeMap<String, u64>, name: &str, amount: u64) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::document::create;
-    use bytes::Bytes;
-
-    fn summary(text: &'static str) -> Summary {
-        let made = create(&Bytes::from_static(text.as_bytes())).expect("a document");
-        made.sections.summary().clone()
-    }
 
     #[test]
     fn sessions_are_counted_by_their_summaries() {
         let now = UnixMillis(1_800_000_000_000);
-        let one = summary(
-            r#"{"tags":["a","b"],"cookies":[
-            {"name":"sid","value":"1","domain":".x.example","path":"/","httpOnly":true,"secure":true,"sameSite":"Lax","expires":1800172800.5},
-            {"name":"ui","value":"1","domain":"y.example","path":"/","httpOnly":false,"secure":true,"sameSite":"Lax","expires":1800000001}]}"#,
-        );
-        let two = summary(r#"{"tags":["a"]}"#);
-        let mut analytics = SessionAnalytics::default();
-        analytics.add(&one, now, None, 5000, now);
-        let old = now.minus(day(40));
-        let mut other = SessionAnalytics::default();
-        other.add(&two, old, Some(now), 10, now);
+        let one = CountedSession {
+            domains: vec!["x.example".to_owned(), "y.example".to_owned()],
+            tags: vec!["a".to_owned(), "b".to_owned()],
+            login_expires: Some(now.plus(day(2))),
+            created: now,
+            expires: None,
+            bytes: 5000,
+        };
+        let two = CountedSession {
+            tags: vec!["a".to_owned()],
+            created: now.minus(day(40)),
+            expires: Some(now),
+            bytes: 10,
+            ..CountedSession::default()
+        };
+        let (mut analytics, mut other) = <(SessionAnalytics, SessionAnalytics)>::default();
+        analytics.add(&one, now);
+        other.add(&two, now);
         let both = analytics.merge(&other);
         assert_eq!((both.sessions, both.bytes, both.expired), (2, 5010, 1));
         assert_eq!(both.tags.get("a"), Some(&2));
@@ -161,21 +170,17 @@ mod tests {
         assert_eq!(both.domains.get("x.example"), Some(&1));
         assert_eq!(both.ages, [1, 0, 0, 1, 0]);
         assert_eq!(both.sizes, [1, 1, 0, 0, 0]);
-        assert_eq!(
-            both.login_expiries,
-            [0, 1, 1, 1],
-            "in two days, and only the login counts"
-        );
+        assert_eq!(both.login_expiries, [0, 1, 1, 1], "in two days");
         assert!(!both.truncated);
     }
 
     #[test]
     fn names_are_bounded() {
         let mut analytics = SessionAnalytics::default();
-        let mut one = summary("{}");
+        let mut one = CountedSession::default();
         for number in 0..MAX_NAMES + 5 {
             one.tags = vec![number.to_string()];
-            analytics.add(&one, UnixMillis(0), None, 1, UnixMillis(1));
+            analytics.add(&one, UnixMillis(1));
         }
         assert_eq!(analytics.tags.len(), MAX_NAMES);
         assert!(analytics.truncated);

@@ -7,41 +7,41 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 
-use crate::access_log::LastServed;
-use crate::deadline::deadline_in;
-use crate::erase::{ErasureQuery, PurgedErasures};
-use crate::error::TryError;
-use crate::failover::conflicts::{ConflictingQuery, ConflictsQuery};
-use crate::homes::LocationQuery;
-use crate::key_rotation::queries::{HasMasterKey, KeysChanged, TenantKeysQuery};
-use crate::leases::continuity::KnowsRegionState;
-use crate::ledgers::queries::{
+use crate::billing::ledgers::queries::{
     InvoiceQuery, KeySeatsQuery, MissedCallsQuery, MonthQuery, OutagesQuery, RightsQuery,
     UnbookedQuery,
 };
-use crate::list::merge::IdsQuery;
-use crate::moves::LocationAfterMoveQuery;
-use crate::names::cleanup::NameErasureQuery;
+use crate::encryption::key_rotation::queries::{HasMasterKey, KeysChanged, TenantKeysQuery};
+use crate::error::TryError;
 use crate::parts::Parts;
-use crate::reads::revisions::RevisionsQuery;
-use crate::replication::queries::{FeedProgressQuery, LastChangeQuery, ReplicaCountQuery};
-use crate::residency::ResidencyChanged;
-use crate::router::query::{GroupQuery, NodeRequest};
-use crate::session_limits::{CountersQuery, ElsewhereQuery};
-use crate::storage_limits::LiveBytesQuery;
-use crate::successors::TakenOverQuery;
+use crate::regions::access_log::LastServed;
+use crate::regions::failover::conflicts::{ConflictingQuery, ConflictsQuery};
+use crate::regions::homes::LocationQuery;
+use crate::regions::leases::continuity::KnowsRegionState;
+use crate::regions::moves::LocationAfterMoveQuery;
+use crate::regions::replication::queries::{FeedProgressQuery, LastChangeQuery, ReplicaCountQuery};
+use crate::regions::residency::ResidencyChanged;
+use crate::regions::successors::TakenOverQuery;
+use crate::routing::deadline::deadline_in;
+use crate::routing::router::query::{GroupQuery, NodeRequest};
+use crate::routing::wire::{Encoded, NotUnderstood};
+use crate::sessions::erase::{ErasureQuery, PurgedErasures};
+use crate::sessions::list::merge::IdsQuery;
+use crate::sessions::names::cleanup::NameErasureQuery;
+use crate::sessions::reads::revisions::RevisionsQuery;
 use crate::tenancy::analytics::AnalyticsQuery;
 use crate::tenancy::changes::SyncCopies;
 use crate::tenancy::keys::DenyKey;
 use crate::tenancy::names::NamesQuery;
 use crate::tenancy::remote_keys::{ApiKeyQuery, ApiKeysQuery};
+use crate::tenancy::session_limits::{CountersQuery, ElsewhereQuery};
+use crate::tenancy::storage_limits::LiveBytesQuery;
 use crate::tenancy::usage::ReleaseCalls;
 use crate::tenancy::usage_queries::{
     AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, RecordsQuery,
     RefusedQuery, RegionCallsQuery, SourcesQuery,
 };
-use crate::wire::{Encoded, NotUnderstood};
-use raft::shard::ShardGroup;
+use raft_api::shard::ShardGroup;
 
 impl Parts {
     /// Answers a query from a replica on this node.

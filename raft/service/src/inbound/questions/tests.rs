@@ -8,7 +8,7 @@ use model::tenant::{KeyHash, KeyId};
 use model::time::UnixMillis;
 
 use super::*;
-use crate::wire::Request;
+use crate::routing::wire::Request;
 
 const TIME: Duration = Duration::from_millis(1500);
 /// The bytes of a frame before its head.

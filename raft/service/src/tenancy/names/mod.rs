@@ -22,28 +22,28 @@ use std::time::Duration;
 use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 use bincode::{Decode, Encode};
 use futures::future::join_all;
+use interface::Refused;
 use model::format::Format;
 use model::id::{RegionId, TenantId};
 use model::meta::{TenantChange, TenantCommand, tenants};
 use model::placement;
-use model::service::Refused;
 use model::shard::{Command, Outcome, Rejection, TenantKeyStep, TenantKeys};
 use model::tenant::service::NewKey;
 use model::tenant::{ApiKey, MAX_TITLE, SEALED, Tenant, is_sealed, is_title, title_of};
 use tokio::time::Instant;
 
 use super::CHANGE_TIMEOUT;
-use crate::content::ContentError;
 use crate::core_parts::Core;
+use crate::encryption::content::ContentError;
+use crate::encryption::seal::SealError;
+use crate::encryption::secret::Secret;
 use crate::error::{NotReadyReason, TryError};
-use crate::local_node::LocalNode;
-use crate::regions::Regions;
-use crate::router::Router;
-use crate::router::query::{GroupQuery, Queried};
-use crate::seal::SealError;
-use crate::secret::Secret;
-use crate::view::View;
-use raft::shard::ShardGroup;
+use crate::node::local_node::LocalNode;
+use crate::node::view::View;
+use crate::regions::states::Regions;
+use crate::routing::router::Router;
+use crate::routing::router::query::{GroupQuery, Queried};
+use raft_api::shard::ShardGroup;
 
 /// How long a change waits for its names to be sealed.
 pub(crate) const SEAL_TIMEOUT: Duration = Duration::from_secs(3);

@@ -6,13 +6,13 @@ mod keys;
 use std::sync::Arc;
 use std::time::Duration;
 
+use interface::{
+    Consistency, Failure, NoPermit, ReadRequest, Refused, Sessions as _, WriteOp, WriteRequest,
+};
 use model::calendar::Month;
 use model::id::{NodeId, RequestId, SessionId, Slot, TenantId};
 use model::meta::TenantChange;
 use model::placement;
-use model::service::{
-    Consistency, Failure, NoPermit, ReadRequest, Refused, Sessions as _, WriteOp, WriteRequest,
-};
 use model::shard::AuditEvent;
 use model::tenant::service::{HeldCalls, KeyLookup, NewKey, Tenancy as _};
 use model::tenant::{KeyHash, KeyId, Policy, Retention, Role, slot_of};
@@ -20,8 +20,9 @@ use model::time::Clock as _;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
+use crate::encryption::secret;
 use crate::testing::{AP, EU, FakeRegion, FakeRegions, Fault, US};
-use crate::{Service, ServiceConfig, secret};
+use crate::{Service, ServiceConfig};
 
 fn config() -> ServiceConfig {
     ServiceConfig {

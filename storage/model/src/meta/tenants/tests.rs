@@ -1,7 +1,7 @@
 //! Tests the commands for tenants and plans.
 
 use super::*;
-use crate::document::parse_date;
+use crate::date::parse_date;
 use crate::id::{NodeId, RegionId};
 use crate::meta::{self, MetaCommand, MetaEntry, NodeAddress, RegionRecord};
 use crate::tenant::{MAX_SEALED, MAX_TITLE, SEALED};

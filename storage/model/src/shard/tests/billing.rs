@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::calendar::{Day, Month};
-use crate::document::parse_date;
+use crate::date::parse_date;
 use crate::limits::INVOICE_CLOSE_DELAY;
 use crate::tenant::Retention;
 use crate::tenant::service::CallGrant;

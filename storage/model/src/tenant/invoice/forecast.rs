@@ -62,7 +62,7 @@ impl Forecast {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::document::parse_date;
+    use crate::date::parse_date;
 
     fn forecast(so_far: u64, earlier: &[u64], now: &str) -> [u64; 3] {
         let made = Forecast::new(so_far, earlier, parse_date(now).expect("a date"));

@@ -119,7 +119,7 @@ fn the_most_keys_at_one_time_count_also_after_they_are_removed() {
     account.on("2026-10-20").make_key(4, |_| {});
     let peak = account.on("2026-12-05").peak("2026-10");
     assert_eq!(peak.ids, [1, 2, 3].map(|number| KeyId([number; 8])));
-    assert!(crate::document::format_date(peak.at).starts_with("2026-10-02"));
+    assert!(crate::date::format_date(peak.at).starts_with("2026-10-02"));
     assert_eq!(done(account.store.keys(account.tenant)).unwrap().len(), 2);
     assert_eq!(account.keys("2026-11"), 2);
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::FutureExt as _;
 
 use super::*;
-use crate::document::parse_date;
+use crate::date::parse_date;
 use crate::format::Format;
 use crate::id::{SessionId, TenantId};
 use crate::meta::TenantChange;

@@ -1,0 +1,63 @@
+//! The decisions of the autoscaler.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The answer of `GET /admin/v1/scale`. Fields are only added, never renamed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScaleStatus {
+    /// The node that decides.
+    pub decider: u64,
+    /// Its `scale.provider`.
+    pub provider: ProviderKind,
+    /// The decision on nodes that store sessions.
+    pub nodes: Verdict,
+    /// The decision on edges.
+    pub edges: Verdict,
+    /// What each node of the region reports, by its id.
+    #[serde(default)]
+    pub load: BTreeMap<u64, Load>,
+}
+
+/// The present decision on nodes, or on edges.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// How many there are.
+    pub present: u32,
+    /// How many there should be.
+    pub wanted: u32,
+    /// Why, in words.
+    pub reason: String,
+}
+
+/// A node's load. Shares are thousandths of what it may use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Load {
+    /// Its share of the processors.
+    pub cpu: u32,
+    /// Its share of the memory.
+    pub memory: u32,
+    /// The part of `memory` that is within `storage.memory`.
+    pub memory_fixed: u32,
+    /// The used share of its disk.
+    pub disk: u32,
+    /// The part of `disk` that is outside the data folder.
+    pub disk_fixed: u32,
+    /// Requests of clients a second.
+    pub requests: u64,
+}
+
+/// What starts and stops nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ProviderKind {
+    /// Nothing: the wanted numbers are only reported.
+    #[default]
+    None,
+    /// A program of the operator's.
+    Exec,
+    /// The API of Kubernetes.
+    Kubernetes,
+}

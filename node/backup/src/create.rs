@@ -1,0 +1,309 @@
+//! Creates a backup. Each shard is read from one of its replicas, and only what was written since the last backup is
+//! stored again.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use model::format::Format;
+use model::id::{RegionId, SessionKey, TenantId};
+use model::status::GroupStatus;
+use tokio::time::sleep;
+
+use super::cluster_tenants::{ClusterTenants, read_tenants};
+use super::keys::{self, KeyChanges, KeyFile, NAME_KEYS, current_keys};
+use super::ledgers;
+use super::moved_sessions::{MovedSessions, newest, without_older};
+use super::proof::Proof;
+use super::set::{self, BackupSet, FORMAT, FORMAT_WITH_LEDGERS, Group};
+use super::shard::ShardReader;
+use super::source::{SourceCluster, with_retries};
+use super::store::BackupStore;
+use super::verify::list_of;
+use client::Http;
+use environment::console;
+use environment::exit::{Exit, Problem};
+
+/// Sessions that left their shard up to this long before the backup began may still be moving. It also allows for
+/// clocks that differ.
+const MARGIN: Duration = Duration::from_mins(10);
+/// How often a new name is tried, because other backups may begin in the same millisecond.
+const MAX_NAME_ATTEMPTS: usize = 100;
+
+/// The options of a backup.
+#[derive(Clone, Copy)]
+pub struct CreateOptions {
+    /// Store everything, also what the last backup has.
+    pub full: bool,
+    /// Continue without shards that do not answer.
+    pub partial: bool,
+}
+
+/// Backs up a cluster. What its last backup in this place has is not stored again.
+pub async fn create(
+    servers: &Http,
+    place: &BackupStore,
+    wanted: CreateOptions,
+) -> Result<BackupSet, Problem> {
+    let source = SourceCluster::open(servers).await?;
+    match source.missing() {
+        Some(text) if wanted.partial => {
+            console::note(&format!(
+                "{text}: the backup does not have their sessions and ledgers"
+            ));
+        }
+        Some(text) => {
+            let hint = "try again when they answer; --partial continues without their sessions, except those that other regions have taken over";
+            return Err(Problem::new(Exit::Unavailable, text).hint(hint));
+        }
+        None => {}
+    }
+    let base = if wanted.full {
+        None
+    } else {
+        base_of(servers, place, &source).await?
+    };
+    let name = new_name(place).await?;
+    let (mut groups, missing) = read_shards(&source, place, &name, base.as_ref()).await?;
+    // Ledgers are read after the shards, so that they have all use of the sessions in the backup.
+    let has_ledgers = Format(source.cluster.format) >= Format::LEDGER_EVENTS;
+    if has_ledgers {
+        ledgers::back_up(&source, place, &name, base.as_ref(), &mut groups).await?;
+    }
+    // Tenants are read after the shards, so that every session's tenant is in the backup.
+    let (found, _) = update_name_keys(&source, place).await?;
+    let object = format!("tenants/{name}");
+    let mut set = BackupSet {
+        format: if has_ledgers {
+            FORMAT_WITH_LEDGERS
+        } else {
+            FORMAT
+        },
+        tenants: place.put(&object, found.frames.into()).await?,
+        name,
+        cluster: source.cluster.cluster.clone(),
+        proof: None,
+        groups,
+        missing,
+    };
+    set.proof = Proof::make(servers, &set.hash()?).await?;
+    if set.proof.is_none() {
+        console::note("the backup is not authenticated, because the nodes run version 0.1.0");
+    }
+    // The table of contents is written last: it makes the backup complete.
+    place.flush().await?;
+    set.store(place).await?;
+    place.flush().await?;
+    Ok(set)
+}
+
+/// The last backup in this place, if it is an authentic one of this cluster.
+async fn base_of(
+    servers: &Http,
+    place: &BackupStore,
+    source: &SourceCluster<'_>,
+) -> Result<Option<BackupSet>, Problem> {
+    let Some(name) = set::list(place).await?.pop() else {
+        return Ok(None);
+    };
+    let last = BackupSet::load(place, Some(&name)).await?;
+    let fits = last.cluster == source.cluster.cluster && is_authentic(servers, &last).await?;
+    Ok(fits.then_some(last))
+}
+
+/// Reserves a name that no other backup has.
+async fn new_name(place: &BackupStore) -> Result<String, Problem> {
+    for _ in 0..MAX_NAME_ATTEMPTS {
+        let name = Timestamp::now().strftime("%Y%m%dT%H%M%S%3fZ").to_string();
+        if place.reserve(&format!("tenants/{name}")).await? {
+            return Ok(name);
+        }
+        sleep(Duration::from_millis(1)).await;
+    }
+    Err(Problem::new(Exit::Unavailable, "too many backups begin at once").hint("try again"))
+}
+
+/// Whether the last backup can be the base of a new one. It must be authentic, because the new backup authenticates
+/// everything that it takes over.
+async fn is_authentic(servers: &Http, last: &BackupSet) -> Result<bool, Problem> {
+    let hash = last.hash()?;
+    let is_authentic = match &last.proof {
+        Some(proof) => matches!(proof.check(servers, &hash).await, Ok(true)),
+        // Nodes of version 0.1.0 cannot authenticate backups. If this is still so, the last backup is accepted.
+        None => Proof::make(servers, &hash).await?.is_none(),
+    };
+    if !is_authentic {
+        console::note("the last backup is not authenticated, so everything is stored again");
+    }
+    Ok(is_authentic)
+}
+
+/// Stores what has changed in each shard since the last backup, then looks for sessions that moved meanwhile. Also
+/// returns how many of these were not found.
+async fn read_shards(
+    source: &SourceCluster<'_>,
+    place: &BackupStore,
+    set: &str,
+    base: Option<&BackupSet>,
+) -> Result<(Vec<Group>, u64), Problem> {
+    let mut erased = KeyChanges::of_tenants(read_tenants(source).await?.erased);
+    let mut began = began(source);
+    let (mut groups, mut moved) = (Vec::new(), MovedSessions::default());
+    for status in source.shards() {
+        let name = &status.group;
+        environment::progress::say(&format!(
+            "backing up {name}, {} shards are done",
+            groups.len()
+        ));
+        let mut before = base.iter().flat_map(|base| &base.groups);
+        let before = before.find(|it| it.group == *name);
+        let file = KeyFile::read(place, name).await?;
+        let mut shard = match read_shard(source, status, place, set, before, began).await {
+            Err(problem) if problem.exit() == Exit::Refused && began.is_some() => {
+                console::note(
+                    "some nodes run an older version: sessions that move during the backup may be missing",
+                );
+                began = None;
+                read_shard(source, status, place, set, before, None).await
+            }
+            read => read,
+        }?;
+        moved.note(region_of(name), &shard);
+        let mut change = std::mem::take(&mut shard.change);
+        change.tenants.clone_from(&erased.tenants);
+        erased.erased.extend(change.erased.iter().copied());
+        store_keys(source, status, file, change).await?;
+        groups.push(shard.finish(name).await?);
+    }
+    let missing = moved.find(source, place, set, &mut groups).await?;
+    drop_older(place, set, &mut groups).await?;
+    keys::purge(place, &erased).await?;
+    Ok((groups, missing))
+}
+
+/// The time in milliseconds since which sessions that left a shard may still be moving. `None` if sessions cannot move.
+fn began(source: &SourceCluster<'_>) -> Option<u64> {
+    let now = Timestamp::now().as_duration().unsigned_abs();
+    let began = now.saturating_sub(MARGIN).as_millis();
+    let began = u64::try_from(began).unwrap_or(u64::MAX);
+    source.has_moves().then_some(began)
+}
+
+/// Reads a shard with the last backup as the base, or all of it if the base lacks too much.
+async fn read_shard<'a>(
+    source: &SourceCluster<'_>,
+    status: &GroupStatus,
+    place: &'a BackupStore,
+    set: &'a str,
+    before: Option<&Group>,
+    moved_since: Option<u64>,
+) -> Result<ShardReader<'a>, Problem> {
+    with_retries(|| async {
+        let mut shard = ShardReader::new(place, set, before).await?;
+        if !shard.read(source, status, moved_since).await? {
+            shard = ShardReader::new(place, set, None).await?;
+            shard.read(source, status, moved_since).await?;
+        }
+        Ok(shard)
+    })
+    .await
+}
+
+/// Removes from each list the sessions of which another list has a newer version.
+async fn drop_older(place: &BackupStore, set: &str, groups: &mut [Group]) -> Result<(), Problem> {
+    let newest = newest(place, groups).await?;
+    if newest.is_empty() {
+        return Ok(());
+    }
+    for group in groups {
+        let list = list_of(place, group).await?;
+        let rest = without_older(&list, &newest);
+        if rest.len() < list.len() {
+            group.store_list(place, set, rest).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The region of a shard, from its name.
+fn region_of(group: &str) -> Option<RegionId> {
+    let region = group.strip_prefix('r')?.split('-').next()?;
+    RegionId::new(region.parse().ok()?)
+}
+
+/// Stores the keys that a shard sent. `file` was read before that. If another backup has replaced the file since, the
+/// shard is asked again, because a key may have been destroyed and removed from the file meanwhile.
+pub(crate) async fn store_keys(
+    source: &SourceCluster<'_>,
+    status: &GroupStatus,
+    file: KeyFile<'_>,
+    change: KeyChanges,
+) -> Result<(), Problem> {
+    if file.replace(&change).await?.is_none() {
+        let ask = async || {
+            let now = current_keys(source, status).await?;
+            let tenants = read_tenants(source).await?.erased;
+            Ok(KeyChanges { tenants, ..now })
+        };
+        keys::update(file.place(), &status.group, change, ask).await?;
+    }
+    Ok(())
+}
+
+/// Removes the keys of erased sessions and tenants from all backups in a place. Returns how many there were.
+pub async fn purge_erased(servers: &Http, place: &BackupStore) -> Result<u64, Problem> {
+    let source = SourceCluster::open(servers).await?;
+    let (found, mut gone) = update_name_keys(&source, place).await?;
+    let mut erased = KeyChanges::of_tenants(found.erased);
+    for status in source.shards() {
+        let ask = async || {
+            let now = current_keys(&source, status).await?;
+            erased.erased.extend(now.erased.iter().copied());
+            let tenants = erased.tenants.clone();
+            Ok(KeyChanges { tenants, ..now })
+        };
+        gone += keys::update(place, &status.group, KeyChanges::default(), ask).await?;
+    }
+    gone += keys::purge(place, &erased).await?;
+    place.flush().await?;
+    match source.missing() {
+        None => Ok(gone),
+        Some(text) => {
+            let text = format!("{gone} keys were destroyed, but {text}");
+            let hint = "run the command again when they answer: until then, the backups still have the keys that were erased there";
+            Err(Problem::new(Exit::Unavailable, text).hint(hint))
+        }
+    }
+}
+
+/// The sessions that a tenant has in the cluster now.
+pub(crate) async fn sessions_of(
+    source: &SourceCluster<'_>,
+    tenant: TenantId,
+) -> Result<Vec<SessionKey>, Problem> {
+    if let Some(text) = source.missing() {
+        return Err(Problem::new(Exit::Unavailable, text));
+    }
+    let mut all = BTreeSet::new();
+    for status in source.shards() {
+        let now = current_keys(source, status).await?;
+        let key = now.keys.iter().map(|(key, _)| key);
+        all.extend(key.filter(|key| key.tenant == tenant));
+    }
+    Ok(all.into_iter().collect())
+}
+
+/// Adds the name keys of tenants to those of older backups, and removes those of erased tenants. Also returns how many
+/// were removed.
+async fn update_name_keys(
+    source: &SourceCluster<'_>,
+    place: &BackupStore,
+) -> Result<(ClusterTenants, u64), Problem> {
+    let mut found = ClusterTenants::default();
+    let ask = async || {
+        found = read_tenants(source).await?;
+        found.name_keys()
+    };
+    let gone = keys::update(place, NAME_KEYS, KeyChanges::default(), ask).await?;
+    Ok((found, gone))
+}

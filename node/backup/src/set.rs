@@ -1,0 +1,190 @@
+//! The table of contents of a backup.
+
+use serde::{Deserialize, Serialize};
+
+use super::lists::{SessionList, decode_entry};
+use super::proof::Proof;
+use super::store::{BackupStore, Object};
+use environment::exit::{Exit, OrProblem as _, Problem};
+
+const FOLDER: &str = "sets";
+/// The format of backups without ledgers.
+pub(crate) const FORMAT: u32 = 1;
+/// The format of backups with ledgers, since pspd 0.9.0.
+pub(crate) const FORMAT_WITH_LEDGERS: u32 = 2;
+
+/// One backup.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupSet {
+    /// The layout of this backup.
+    pub format: u32,
+    /// The time when it began, as in `20261217T093000000Z`.
+    pub name: String,
+    /// The name of the cluster.
+    pub cluster: String,
+    /// Plans, tenants and API keys.
+    pub tenants: Object,
+    /// Authenticates the backup under the master key. Backups of pspd 0.1.0 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof: Option<Proof>,
+    /// The shards.
+    pub groups: Vec<Group>,
+    /// The number of sessions that it lacks, because they were moving whenever they were looked for.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub missing: u64,
+}
+
+const fn is_zero(missing: &u64) -> bool {
+    *missing == 0
+}
+
+/// A shard in a backup.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Group {
+    /// Its name, as in `r1-s0`.
+    pub group: String,
+    /// The log time of the state, in milliseconds since 1970.
+    pub at: u64,
+    /// The number of its sessions.
+    pub sessions: u64,
+    /// The list of its sessions.
+    pub list: Object,
+    /// The packs with its sessions, the oldest first.
+    pub packs: Vec<Object>,
+    /// The [`ContentHash`] of its sessions, in hex.
+    pub content: String,
+    /// Its ledgers. Backups of clusters before format 14 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ledgers: Option<Ledgers>,
+}
+
+/// The ledgers of a shard in a backup.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Ledgers {
+    /// The summary of each.
+    pub summaries: Object,
+    /// The packs with their records and closed invoices, the oldest first.
+    pub packs: Vec<Object>,
+}
+
+impl BackupSet {
+    /// Loads the backup with this name, or the last one.
+    pub async fn load(place: &BackupStore, name: Option<&str>) -> Result<Self, Problem> {
+        let name = match name {
+            Some(name) => name.to_owned(),
+            None => {
+                let last = list(place).await?.pop();
+                last.ok_or_else(|| {
+                    Problem::new(Exit::NotFound, "there is no backup in this place")
+                })?
+            }
+        };
+        let found = place.find(&format!("{FOLDER}/{name}.json")).await?;
+        let text =
+            found.ok_or_else(|| Problem::new(Exit::NotFound, format!("no backup {name}")))?;
+        let set: Self = serde_json::from_slice(&text)
+            .or_problem(Exit::Failed, || format!("backup {name} is damaged"))?;
+        match set.format {
+            FORMAT | FORMAT_WITH_LEDGERS if set.name != name => {
+                let text = format!(
+                    "the table of contents of backup {name} belongs to backup {}",
+                    set.name
+                );
+                Err(Problem::new(Exit::Failed, text))
+            }
+            FORMAT | FORMAT_WITH_LEDGERS => Ok(set),
+            other => Err(Problem::new(
+                Exit::Failed,
+                format!(
+                    "backup {name} has format {other}, which this version of pspd does not know: use a newer one"
+                ),
+            )),
+        }
+    }
+
+    /// The ledgers of all shards.
+    pub(crate) fn ledgers(&self) -> impl Iterator<Item = &Ledgers> {
+        self.groups
+            .iter()
+            .filter_map(|group| group.ledgers.as_ref())
+    }
+
+    /// The hash of the table of contents without the proof.
+    pub(crate) fn hash(&self) -> Result<String, Problem> {
+        let all = Self {
+            proof: None,
+            ..self.clone()
+        };
+        let text = serde_json::to_vec(&all);
+        let text = text.or_problem(Exit::Failed, || "cannot write the backup".to_owned())?;
+        Ok(blake3::hash(&text).to_hex().to_string())
+    }
+
+    /// Fails if sessions are missing, and says how many.
+    pub fn check_complete(&self) -> Result<(), Problem> {
+        if self.missing == 0 {
+            return Ok(());
+        }
+        let text = format!(
+            "backup {} lacks {} sessions, which were moving whenever they were looked for",
+            self.name, self.missing
+        );
+        let hint = "it has all others; create another backup, which looks for them again";
+        Err(Problem::new(Exit::Unavailable, text).hint(hint))
+    }
+
+    /// Stores the table of contents. This makes the backup complete.
+    pub(crate) async fn store(&self, place: &BackupStore) -> Result<(), Problem> {
+        let text = serde_json::to_vec_pretty(self);
+        let text = text.or_problem(Exit::Failed, || "cannot write the backup".to_owned())?;
+        let name = format!("{FOLDER}/{}.json", self.name);
+        place.put(&name, text.into()).await.map(drop)
+    }
+
+    /// A hash of all sessions. It is the same for all backups of the same content, whatever shards the sessions are in.
+    pub fn content(&self) -> String {
+        let mut sum = ContentHash::default();
+        for group in &self.groups {
+            let mut part = [0; 32];
+            // A damaged hash is left out, so the result differs.
+            if hex::decode_to_slice(&group.content, &mut part).is_ok() {
+                sum.add(&part);
+            }
+        }
+        sum.text()
+    }
+}
+
+/// The names of all backups, the oldest first.
+pub async fn list(place: &BackupStore) -> Result<Vec<String>, Problem> {
+    let names = place.list(FOLDER).await?.into_iter();
+    let names = names.filter_map(|name| name.strip_suffix(".json").map(str::to_owned));
+    Ok(names.collect())
+}
+
+/// The sum of the hashes of sessions, modulo 2^64 in each of four parts. The order does not matter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ContentHash([u64; 4]);
+
+impl ContentHash {
+    /// The sum for all sessions of a list.
+    pub(crate) fn of(list: &SessionList) -> Self {
+        let mut sum = Self::default();
+        list.iter()
+            .for_each(|(_, row)| sum.add(&decode_entry(row).1));
+        sum
+    }
+
+    pub(crate) fn add(&mut self, hash: &[u8; 32]) {
+        for (sum, part) in self.0.iter_mut().zip(hash.chunks_exact(8)) {
+            let part = part.try_into().map_or(0, u64::from_be_bytes);
+            *sum = sum.wrapping_add(part);
+        }
+    }
+
+    pub(crate) fn text(self) -> String {
+        self.0.iter().map(|part| format!("{part:016x}")).collect()
+    }
+}

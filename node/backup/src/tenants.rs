@@ -1,0 +1,52 @@
+//! Compares the tenants of a backup with those of a cluster.
+//!
+//! The number of a tenant is unique only within its cluster. The random id of the request that created it is unique
+//! everywhere. Tenants with the same number and name also count as the same, because operators choose the names, and
+//! `pspd dev` always creates the same tenants.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use model::backup::Frame;
+use model::id::TenantId;
+use model::tenant::{Plans, Tenant};
+
+use environment::exit::{Exit, OrProblem as _, Problem};
+
+/// Plans, tenants and API keys of a backup, or of a cluster.
+#[derive(Default)]
+pub(crate) struct Tenants {
+    pub(crate) plans: Plans,
+    /// The tenants, by their number.
+    pub(crate) all: BTreeMap<TenantId, Tenant>,
+    /// The frames of the API keys, each with its tenant.
+    pub(crate) keys: Vec<(TenantId, Frame)>,
+}
+
+impl Tenants {
+    pub(crate) fn read(mut bytes: Bytes) -> Result<Self, Problem> {
+        let mut read = Self::default();
+        let damaged = || "the list of tenants is damaged".to_owned();
+        while let Some(frame) = Frame::read(&mut bytes).or_problem(Exit::Failed, damaged)? {
+            match frame {
+                Frame::Plans(plans) => read.plans = plans,
+                Frame::Tenant(tenant) => drop(read.all.insert(tenant.id, *tenant)),
+                Frame::ApiKey(_, ref key) => read.keys.push((key.tenant, frame)),
+                _ => {}
+            }
+        }
+        Ok(read)
+    }
+
+    /// Whether these include this tenant.
+    pub(crate) fn has(&self, tenant: &Tenant) -> bool {
+        let there = self.all.get(&tenant.id);
+        there.is_some_and(|it| it.made_by == tenant.made_by || it.name == tenant.name)
+    }
+
+    /// Whether the others include all of these, except `default`.
+    pub(crate) fn is_subset_of(&self, others: &Self) -> bool {
+        let mut own = self.all.values().filter(|it| it.id != TenantId::DEFAULT);
+        own.all(|tenant| others.has(tenant))
+    }
+}

@@ -1,0 +1,176 @@
+//! The arguments of `pspd cluster`, `pspd region` and `pspd node`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use super::target::Target;
+use crate::commands::output::Output;
+use environment::config::Role;
+
+#[derive(Debug, Args)]
+pub(crate) struct ClusterArgs {
+    #[command(subcommand)]
+    pub(crate) command: ClusterCommand,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Switch the cluster to the newest format of stored data that all its nodes support. This cannot be undone: older
+    /// versions of pspd cannot read it. It happens by itself 24 hours after all nodes run a new version.
+    Upgrade,
+    /// Show how many nodes and edges the autoscaler wants for a region, why, and the load of each node.
+    Scale {
+        /// The output format.
+        #[arg(short, long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
+    /// Show nodes, shards, leaders, terms, log indexes, lag and the replicas that move.
+    Status {
+        /// The output format.
+        #[arg(short, long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RegionArgs {
+    #[command(subcommand)]
+    pub(crate) command: RegionCommand,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RegionCommand {
+    /// Show nodes, leaders, round trips, sessions and replication lag of each region.
+    Status {
+        /// The output format.
+        #[arg(short, long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
+    /// Declare a region lost. 11 seconds later, other regions take over all sessions that they have copies of. The
+    /// region returns by itself. Never declare a region lost that still serves clients: what they write there becomes
+    /// conflicts.
+    Failover {
+        /// Name of the region.
+        region: String,
+        /// Declare it lost even if some of its nodes answer.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Move a region's sessions to other regions, and create no new ones there. Sessions of tenants with a session
+    /// limit, or that may use no other region, stay. Some sessions that are created with an `Idempotency-Key` still
+    /// start there, and move away.
+    Evacuate {
+        /// Name of the region.
+        region: String,
+    },
+    /// Let sessions live in an evacuated region again.
+    Return {
+        /// Name of the region.
+        region: String,
+    },
+    /// Let a region that restarted and reaches no other region serve its replicated sessions again. You confirm with
+    /// this that no other region has taken over from it. Send it to a node of that region (`--admin`). Never use it
+    /// after a `failover`: what is written on both sides becomes conflicts.
+    Serve {
+        /// Name of the region.
+        region: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NodeArgs {
+    #[command(subcommand)]
+    pub(crate) command: NodeCommand,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NodeCommand {
+    /// Print a token with which one new node can join, or as many as `--uses` says.
+    JoinToken {
+        /// How long the token is valid, in minutes: at most 1440, or 527040 (366 days) with several uses.
+        #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=527_040))]
+        minutes: u32,
+        /// How many nodes the token admits, 1 to 10000.
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        uses: u32,
+        /// Admit only a node with this role. Without it, the new node names its own role.
+        #[arg(long, value_enum)]
+        role: Option<Role>,
+        /// Admit only a node of the region with this number.
+        #[arg(long)]
+        region: Option<u16>,
+    },
+    /// Create the certificate authority of a new cluster, `ca.crt` and `ca.key`: once, on a machine that is kept safe.
+    InitCa {
+        /// Name of the cluster, the same as `cluster.name` of the nodes.
+        #[arg(long)]
+        cluster: String,
+        /// Folder to write to.
+        #[arg(long)]
+        out: PathBuf,
+    },
+    /// Create the certificate of one of a cluster's first nodes. Later nodes join with a token.
+    Issue {
+        /// Name of the cluster.
+        #[arg(long)]
+        cluster: String,
+        /// Folder with the authority.
+        #[arg(long)]
+        ca: PathBuf,
+        /// Id of the node.
+        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+        id: u64,
+        /// How long the certificate is valid, in days.
+        #[arg(long, default_value_t = 825)]
+        days: u32,
+        /// Folder for `node.crt`, `node.key` and `ca.crt`: the node's `secrets.identity`.
+        #[arg(long)]
+        out: PathBuf,
+        /// Also write `ca.key`, so that this node can admit others.
+        #[arg(long)]
+        may_admit: bool,
+    },
+    /// Start a scrub: every node reads all its stored data, to find damage. Prints the damage that is known so far.
+    Scrub,
+    /// Compact the state of one node after the other, to free the space of overwritten and deleted data. Waits for the
+    /// end and prints the result. Scrub first: otherwise a node finds all its damage during the compaction.
+    Compact,
+    /// Have a node give away its leaderships, and its replicas where other nodes can take them. It still serves
+    /// clients, but its `/readyz` answers 503. It stays drained over restarts.
+    Drain {
+        /// Id of the node: the column NODE of `pspd cluster status`.
+        id: u64,
+        /// Wait until it has given away all that it can, and show the progress. Without `--timeout`, for an hour.
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Let a drained node hold replicas and lead groups again.
+    Undrain {
+        /// Id of the node.
+        id: u64,
+    },
+    /// Remove a node for good. Its replicas move to other nodes, and its id is never used again. Refused while the
+    /// remaining nodes have no majority.
+    Remove {
+        /// Id of the node: the column NODE of `pspd cluster status`.
+        id: u64,
+        /// Remove it even without a majority. The node leaves as soon as enough other nodes answer.
+        #[arg(long)]
+        force: bool,
+        /// Wait until the node has left, and show the progress. Without `--timeout`, for an hour.
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Cancel the removal of a node that is not complete yet.
+    Keep {
+        /// Id of the node.
+        id: u64,
+    },
+}

@@ -1,0 +1,25 @@
+//! The arguments of `pspd recover`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::commands::output::Output;
+
+/// The arguments of `pspd recover`. The command's help is at its variant in `cli`.
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    /// Configuration file of the node, as for `pspd serve`. The node must not run.
+    #[arg(long)]
+    pub config: PathBuf,
+    /// Sets one key of the configuration, as for `pspd serve`.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    pub settings: Vec<String>,
+    /// Continue with this node alone. All other nodes, and every write that only they have, are given up for good.
+    /// Never use this while they may run or come back.
+    #[arg(long)]
+    pub accept_loss: bool,
+    /// The output format.
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub output: Output,
+}

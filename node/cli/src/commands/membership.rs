@@ -1,0 +1,112 @@
+//! `pspd node join-token`, `drain`, `undrain`, `remove` and `keep`: the commands that let nodes in and out.
+
+use http::Method;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::node_wait::{Goal, NodeWait};
+use super::{Context, output};
+use client::storage_nodes;
+use client::{self as api, Call, Http};
+use environment::config::Role;
+use environment::exit::{Exit, Problem};
+
+/// Path that makes join tokens.
+const TOKENS: &str = "/admin/v1/join-tokens";
+/// Path of the nodes. The path of one node has its id at the end.
+const NODES: &str = "/admin/v1/nodes";
+/// Longest validity of a token for one node, in minutes.
+const MAX_MINUTES: u32 = 24 * 60;
+
+/// The body of a request for a join token. Members without a value are left out, because older nodes refuse members
+/// that they do not know.
+#[derive(Serialize)]
+pub(super) struct TokenRequest {
+    pub(super) minutes: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) role: Option<Role>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) region: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) uses: Option<u32>,
+}
+
+/// The options of `pspd node remove`.
+#[derive(Clone, Copy)]
+pub(super) struct Removal {
+    pub(super) force: bool,
+    pub(super) wait: bool,
+}
+
+/// Prints a token with which new nodes can join.
+pub(super) async fn join_token(context: &Context, request: &TokenRequest) -> Result<(), Problem> {
+    if request.uses.is_none() && request.minutes > MAX_MINUTES {
+        let text = format!(
+            "--minutes {} is too long: a token for one node is valid for at most {MAX_MINUTES} minutes",
+            request.minutes
+        );
+        let hint = "a token with --uses 2 or more may be valid for up to 366 days";
+        return Err(Problem::new(Exit::Usage, text).hint(hint));
+    }
+    let token = make_join_token(&context.admin()?, &json!(request)).await?;
+    output::text(&token, &json!({ "token": token }), context.output())
+}
+
+/// Creates a token with which new nodes can join.
+pub(crate) async fn make_join_token(servers: &Http, body: &Value) -> Result<String, Problem> {
+    let answer = api::send(servers, Method::POST, TOKENS, body).await?;
+    let token = answer["token"].as_str().map(str::to_owned);
+    token.ok_or_else(|| Problem::new(Exit::Failed, "the answer holds no token"))
+}
+
+/// Drains a node.
+pub(super) async fn drain(context: &Context, id: u64, wait: bool) -> Result<(), Problem> {
+    let servers = storage_nodes(context.admin()?).await;
+    post(&servers, id, "drain").await?;
+    if !wait {
+        return print_id(context, id);
+    }
+    let waiting = NodeWait::prepare(&servers, id).await?;
+    let staying = waiting.until(Goal::Drained, context.deadline()).await?;
+    let result = json!({ "id": id, "staying": staying });
+    output::text(&id.to_string(), &result, context.output())
+}
+
+/// Removes a node for good.
+pub(super) async fn remove(context: &Context, id: u64, how: Removal) -> Result<(), Problem> {
+    let servers = storage_nodes(context.admin()?).await;
+    // The node that is asked may be the one that leaves, so the others are looked up first.
+    let waiting = if how.wait {
+        Some(NodeWait::prepare(&servers, id).await?)
+    } else {
+        None
+    };
+    let query = if how.force { "?force=true" } else { "" };
+    let path = format!("{NODES}/{id}{query}");
+    servers.call(&Call::new(Method::DELETE, &path)).await?;
+    if let Some(waiting) = waiting {
+        waiting.until(Goal::Gone, context.deadline()).await?;
+    }
+    print_id(context, id)
+}
+
+/// Cancels a drain (`undrain`) or a removal (`keep`).
+pub(super) async fn cancel(context: &Context, id: u64, change: &str) -> Result<(), Problem> {
+    post(&storage_nodes(context.admin()?).await, id, change).await?;
+    print_id(context, id)
+}
+
+async fn post(servers: &Http, id: u64, change: &str) -> Result<(), Problem> {
+    let path = format!("{NODES}/{id}/{change}");
+    match servers.call(&Call::new(Method::POST, &path)).await {
+        Err(problem) if problem.exit() == Exit::NotFound => Err(Problem::new(
+            Exit::Refused,
+            "the node that was asked runs an older version: upgrade all nodes first",
+        )),
+        answer => answer.map(drop),
+    }
+}
+
+fn print_id(context: &Context, id: u64) -> Result<(), Problem> {
+    output::text(&id.to_string(), &json!({ "id": id }), context.output())
+}

@@ -1,0 +1,125 @@
+//! The client commands: `pspd session`, `cluster`, `region`, `node`, `tenant`, `key`, `member`, `plan`, `usage`,
+//! `audit` and `profile`.
+//!
+//! Sessions, and what a tenant does with its own key, use the public HTTP API. The others use the admin listener, or
+//! only local files. Any node of the cluster will do: if one cannot be reached, the next one is tried. Results go to
+//! standard output, as a table or as JSON.
+
+use client::storage_nodes;
+use model::id::NodeId;
+use model::status::RegionAction;
+use serde_json::json;
+
+use crate::authority;
+use args::cluster::{ClusterCommand, NodeCommand, RegionCommand};
+use environment::exit::Problem;
+use output::Output;
+
+mod account;
+mod admin;
+pub(crate) mod args;
+mod context;
+mod file;
+mod master_key;
+mod membership;
+mod node_wait;
+pub(crate) mod output;
+mod profile;
+mod region;
+mod scale;
+mod session;
+mod status_tables;
+mod table;
+mod tenancy;
+mod usage;
+
+pub(crate) use context::Context;
+pub(crate) use membership::make_join_token;
+pub(crate) use profile::run as profile;
+pub(crate) use session::run as session;
+pub use table::Table;
+pub(crate) use tenancy::{key, member, plan, tenant};
+pub(crate) use usage::{audit, usage};
+
+/// `pspd cluster ...`
+pub(crate) async fn cluster(context: &Context, command: ClusterCommand) -> Result<(), Problem> {
+    let servers = context.admin()?;
+    match command {
+        ClusterCommand::Status { output } => admin::status(&servers, context.dev(), output).await,
+        ClusterCommand::Scale { output } => scale::status(&servers, output).await,
+        ClusterCommand::Upgrade => {
+            admin::upgrade(&storage_nodes(servers).await, context.output()).await
+        }
+    }
+}
+
+/// `pspd region ...`
+pub(crate) async fn region(context: &Context, command: RegionCommand) -> Result<(), Problem> {
+    let servers = context.admin()?;
+    let (region, act) = match command {
+        RegionCommand::Status { output } => return region::status(&servers, output).await,
+        RegionCommand::Failover { region, force } => {
+            if !force {
+                region::check_unreachable(&servers, &region).await?;
+            }
+            (region, RegionAction::Failover)
+        }
+        RegionCommand::Evacuate { region } => (region, RegionAction::Evacuate),
+        RegionCommand::Return { region } => (region, RegionAction::Return),
+        RegionCommand::Serve { region } => (region, RegionAction::Serve),
+    };
+    let output = context.output().unwrap_or(Output::Table);
+    region::change(&storage_nodes(servers).await, region, act, output).await
+}
+
+/// `pspd node ...`
+pub(crate) async fn node(context: &Context, command: NodeCommand) -> Result<(), Problem> {
+    let output = context.output();
+    match command {
+        NodeCommand::InitCa { cluster, out } => {
+            authority::create(&cluster, &out)?;
+            output::if_asked(
+                &json!({"cluster": cluster, "out": out.display().to_string()}),
+                output,
+            )
+        }
+        NodeCommand::Issue {
+            cluster,
+            ca,
+            id,
+            days,
+            out,
+            may_admit,
+        } => {
+            let certificate = authority::Certificate {
+                node: NodeId(id),
+                days,
+                may_admit,
+            };
+            authority::issue(&cluster, &ca, certificate, &out)?;
+            output::if_asked(&json!({"id": id, "out": out.display().to_string()}), output)
+        }
+        NodeCommand::JoinToken {
+            minutes,
+            role,
+            region,
+            uses,
+        } => {
+            let token = membership::TokenRequest {
+                minutes,
+                role,
+                region,
+                uses: Some(uses).filter(|uses| *uses > 1),
+            };
+            membership::join_token(context, &token).await
+        }
+        NodeCommand::Scrub => admin::scrub(&context.admin()?, output).await,
+        NodeCommand::Compact => admin::compact(&context.admin()?, output).await,
+        NodeCommand::Drain { id, wait } => membership::drain(context, id, wait).await,
+        NodeCommand::Undrain { id } => membership::cancel(context, id, "undrain").await,
+        NodeCommand::Remove { id, force, wait } => {
+            membership::remove(context, id, membership::Removal { force, wait }).await
+        }
+        NodeCommand::Keep { id } => membership::cancel(context, id, "keep").await,
+    }
+}

@@ -1,0 +1,260 @@
+//! `pspd session`: the small commands are here, the others in files of their own.
+
+mod address;
+mod list;
+mod read;
+mod watch;
+mod write;
+
+use std::time::Duration;
+
+use http::Method;
+use model::id::SessionId;
+use serde_json::{Value, json};
+
+use super::Context;
+use super::args::session::{Keep, SessionCommand};
+use super::output::{self, Output, cell, columns, print};
+use address::{Address, SESSIONS};
+use client::{Call, Http, json_of, percent_encode};
+use environment::exit::{Exit, Problem};
+use environment::progress;
+use write::Destination;
+
+/// How often to check whether an erasure is complete.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// `pspd session ...`
+pub(crate) async fn run(context: &Context, command: SessionCommand) -> Result<(), Problem> {
+    // `save` and `load` take a name without its `@`, so people leave it out elsewhere, too.
+    let is_bare_name = |id: &&String| !id.starts_with('@') && id.parse::<SessionId>().is_err();
+    let bare_name = command.ids().iter().find(is_bare_name).cloned();
+    let ended = dispatch(context, command).await;
+    ended.map_err(|problem| match bare_name {
+        Some(name) if problem.exit() == Exit::NotFound => {
+            problem.hint(format!("a name begins with @, as in @{name}"))
+        }
+        _ => problem,
+    })
+}
+
+async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Problem> {
+    let (cluster, output) = (&context.sessions()?, context.output());
+    match command {
+        SessionCommand::Save {
+            name,
+            file,
+            if_absent,
+            write,
+        } => {
+            let to = Destination {
+                session: Some(Address::name(&name)?),
+                if_absent,
+                idempotency_key: None,
+            };
+            write::store(cluster, &file, to, write, output).await
+        }
+        SessionCommand::Put {
+            file,
+            id,
+            idempotency_key,
+            write,
+        } => {
+            let to = Destination {
+                session: id.as_deref().map(Address::parse).transpose()?,
+                if_absent: false,
+                idempotency_key,
+            };
+            write::store(cluster, &file, to, write, output).await
+        }
+        SessionCommand::Load {
+            name,
+            file,
+            format,
+            read,
+        } => {
+            let document =
+                read::fetch(cluster, &Address::name(&name)?, format, read, output).await?;
+            read::deliver(&document, file.as_deref())
+        }
+        SessionCommand::Get { id, format, read } => {
+            let document =
+                read::fetch(cluster, &Address::parse(&id)?, format, read, output).await?;
+            read::deliver(&document, None)
+        }
+        SessionCommand::Ls(options) => list::list(cluster, &options).await,
+        SessionCommand::Watch { id, from, count } => {
+            watch::watch(context, cluster, Address::parse(&id)?, from, count).await
+        }
+        SessionCommand::Name { id, name } => {
+            let path = Address::parse(&id)?.path() + "/name";
+            let body = json!({"name": Address::name(&name)?.bare()});
+            let call = Call::new(Method::PUT, &path).json(body.to_string().into_bytes());
+            output::text(&id, &json_of(&cluster.call(&call).await?)?, output)
+        }
+        SessionCommand::Rm { ids } => for_each(cluster, &ids, Method::DELETE, "", output).await,
+        SessionCommand::Undelete { ids } => {
+            for_each(cluster, &ids, Method::POST, "/undelete", output).await
+        }
+        SessionCommand::Conflicts { id } => conflicts(cluster, id.as_deref(), output).await,
+        SessionCommand::Choose {
+            id,
+            conflict,
+            keep,
+            if_match,
+        } => {
+            let answer = choose(cluster, &id, &conflict, keep, if_match.as_deref()).await?;
+            output::text(&id, &answer, output)
+        }
+        SessionCommand::Erase {
+            id,
+            receipt,
+            wait,
+            yes: _,
+        } => {
+            let path = Address::parse(&id)?.path() + "/erase";
+            erase(cluster, &path, receipt_or_erase(receipt), wait, output).await
+        }
+    }
+}
+
+/// Sends the same request for each session, and prints a line for each. It stops at the first error.
+async fn for_each(
+    cluster: &Http,
+    ids: &[String],
+    method: Method,
+    route: &str,
+    output: Option<Output>,
+) -> Result<(), Problem> {
+    let sessions = ids.iter().map(|id| Address::parse(id));
+    for session in sessions.collect::<Result<Vec<_>, _>>()? {
+        let path = session.path() + route;
+        let answer = json_of(&cluster.call(&Call::new(method.clone(), &path)).await?)?;
+        // The name may pass to another session, and the id cannot.
+        let id = if session.is_name() {
+            cell(&answer["id"])
+        } else {
+            session.to_string()
+        };
+        output::text(&id, &answer, output)?;
+    }
+    Ok(())
+}
+
+async fn conflicts(
+    cluster: &Http,
+    id: Option<&str>,
+    output: Option<Output>,
+) -> Result<(), Problem> {
+    let path = match id {
+        None => "/api/v2/conflicts".to_owned(),
+        Some(id) => Address::parse(id)?.path() + "/conflicts",
+    };
+    let answer = cluster.call(&Call::new(Method::GET, &path)).await?;
+    if output != Some(Output::Table) {
+        return print(&String::from_utf8_lossy(&answer));
+    }
+    let answer = json_of(&answer)?;
+    if id.is_none() {
+        return columns(
+            ["ID", "CONFLICTS"],
+            &answer["sessions"],
+            ["id", "conflicts"],
+        );
+    }
+    let heads = ["VERSION", "FOUND", "WRITTEN", "DELETED", "BYTES"];
+    columns(
+        heads,
+        &answer["conflicts"],
+        ["version", "found", "written", "deleted", "bytes"],
+    )
+}
+
+/// Resolves a conflict.
+async fn choose(
+    cluster: &Http,
+    id: &str,
+    conflict: &str,
+    keep: Keep,
+    if_match: Option<&str>,
+) -> Result<Value, Problem> {
+    let path = format!(
+        "{}/conflicts/{}",
+        Address::parse(id)?.path(),
+        percent_encode(conflict)
+    );
+    let keep = match keep {
+        Keep::Current => "current",
+        Keep::Conflict => "conflict",
+    };
+    let body = json!({"keep": keep}).to_string();
+    let call = Call::new(Method::POST, &path).json(body.into_bytes());
+    json_of(&cluster.call(&if_at(call, if_match)).await?)
+}
+
+/// The method of a request that only reads a receipt, or erases.
+pub(super) const fn receipt_or_erase(only_receipt: bool) -> Method {
+    if only_receipt {
+        Method::GET
+    } else {
+        Method::POST
+    }
+}
+
+/// Sends a request for the erasure at this path: `POST` erases the session or tenant, `GET` only reads its receipt.
+/// Prints the receipt. With `waits`, it waits until the erasure is complete.
+pub(super) async fn erase(
+    cluster: &Http,
+    path: &str,
+    method: Method,
+    waits: bool,
+    output: Option<Output>,
+) -> Result<(), Problem> {
+    let call = Call::new(method, path);
+    // A repetition by name would erase the session that has the name by then.
+    let answer = if path.contains("/@") {
+        cluster.call(&call).await
+    } else {
+        cluster.call_with_retries(&call).await
+    };
+    let mut receipt = json_of(&answer?)?;
+    // The erasure frees a session's name: from now on, only its id finds the receipt.
+    let path = match receipt["id"].as_str() {
+        Some(id) if path.starts_with(SESSIONS) => Address::parse(id)?.path() + "/erase",
+        _ => path.to_owned(),
+    };
+    while waits && receipt["status"] != "complete" {
+        progress::say(&format!(
+            "waiting for the erasure; missing: {}",
+            receipt["missing"]
+        ));
+        tokio::time::sleep(POLL_INTERVAL).await;
+        // Nodes that do not answer are waited for, too.
+        let polled = cluster
+            .call_with_retries(&Call::new(Method::GET, &path))
+            .await;
+        receipt = json_of(&polled.map_err(|problem| {
+            problem.hint(format!(
+                "the erasure goes on, do not repeat it by name: GET {path} has its receipt"
+            ))
+        })?)?;
+    }
+    output::compact(&receipt, output)
+}
+
+/// Adds `If-Match`, so that the write is refused if the session has another version.
+fn if_at<'a>(call: Call<'a>, version: Option<&str>) -> Call<'a> {
+    match version {
+        Some(version) => call.header(
+            "if-match",
+            format!("\"{}\"", version.trim().trim_matches('"')),
+        ),
+        None => call,
+    }
+}
+
+/// The word for a form, in `--format` and in `?format=`.
+fn word_of(format: &impl clap::ValueEnum) -> String {
+    let value = format.to_possible_value();
+    value.expect("no form is skipped").get_name().to_owned()
+}

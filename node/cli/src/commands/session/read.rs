@@ -1,0 +1,122 @@
+//! `pspd session load` and `get`: a session in the form that a tool takes, or its cookies as a table.
+
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use http::Method;
+use model::date::format_date;
+use model::time::UnixMillis;
+use serde_json::Value;
+
+use super::address::Address;
+use super::word_of;
+use crate::commands::Table;
+use crate::commands::args::session::{FormatOut, ReadOptions};
+use crate::commands::output::{Output, cell};
+use client::{Call, Http, json_of, percent_encode};
+use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::{console, secrets};
+
+/// Reads a session. The result ends with a line end.
+pub(super) async fn fetch(
+    cluster: &Http,
+    session: &Address,
+    format: FormatOut,
+    options: ReadOptions,
+    output: Option<Output>,
+) -> Result<Vec<u8>, Problem> {
+    let is_text = matches!(format, FormatOut::Netscape | FormatOut::CookieHeader);
+    if is_text && output.is_some() {
+        let text = format!("--format {} is a text: leave out -o", word_of(&format));
+        return Err(Problem::new(Exit::Usage, text));
+    }
+    let is_table = output == Some(Output::Table);
+    // Playwright's form has one spelling of each attribute.
+    let asked = if is_table {
+        FormatOut::Playwright
+    } else {
+        format
+    };
+    let mut path = format!("{}?format={}", session.path(), word_of(&asked));
+    for (option, parameter, value, form) in [
+        ("--url", "url", options.url, FormatOut::CookieHeader),
+        (
+            "--playwright-version",
+            "version",
+            options.playwright_version,
+            FormatOut::Playwright,
+        ),
+    ] {
+        let Some(value) = value else { continue };
+        if format != form {
+            let text = format!("{option} needs --format {}", word_of(&form));
+            return Err(Problem::new(Exit::Usage, text));
+        }
+        path = format!("{path}&{parameter}={}", percent_encode(&value));
+    }
+    let answer = cluster.exchange(&Call::new(Method::GET, &path)).await?;
+    for warning in &answer.warnings {
+        console::note(&format!("warning: {warning}"));
+    }
+    let mut body = answer.body;
+    if is_table {
+        return Ok(cookie_table(&json_of(&body)?).text().into_bytes());
+    }
+    if !body.ends_with(b"\n") {
+        body.push(b'\n');
+    }
+    Ok(body)
+}
+
+/// The cookies of a storage state, without their values.
+fn cookie_table(state: &Value) -> Table {
+    let mut table = Table::new([
+        "DOMAIN",
+        "PATH",
+        "COOKIE",
+        "EXPIRES",
+        "SECURE",
+        "HTTP ONLY",
+        "SAME SITE",
+    ]);
+    for cookie in state["cookies"].as_array().into_iter().flatten() {
+        let seconds = cookie["expires"].as_f64().unwrap_or(-1.0);
+        let end = std::time::Duration::try_from_secs_f64(seconds).ok();
+        let end = end.and_then(|end| u64::try_from(end.as_millis()).ok());
+        table.row([
+            cell(&cookie["domain"]),
+            cell(&cookie["path"]),
+            cell(&cookie["name"]),
+            end.map_or_else(|| "session".to_owned(), |end| format_date(UnixMillis(end))),
+            cell(&cookie["secure"]),
+            cell(&cookie["httpOnly"]),
+            cell(&cookie["sameSite"]),
+        ]);
+    }
+    table
+}
+
+/// Writes a document to a file, or to standard output. A regular file is replaced in one step, with mode 0600.
+pub(super) fn deliver(document: &[u8], file: Option<&Path>) -> Result<(), Problem> {
+    let Some(file) = file.filter(|file| *file != Path::new("-")) else {
+        return console::out(document)
+            .or_problem(Exit::Failed, || "cannot write the document".to_owned());
+    };
+    let written = match fs::symlink_metadata(file) {
+        // A link, a pipe or a device stays what it is.
+        Ok(found) if !found.is_file() => {
+            let mut options = fs::OpenOptions::new();
+            let opened = options
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(0o600)
+                .open(file);
+            opened.and_then(|mut opened| opened.write_all(document))
+        }
+        _ => secrets::write_private(file, document),
+    };
+    written.or_problem(Exit::Failed, || format!("cannot write {}", file.display()))
+}

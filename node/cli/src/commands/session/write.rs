@@ -1,0 +1,235 @@
+//! `pspd session save` and `put`: sends a file as it is. The server detects its encoding and its form.
+//!
+//! A write has an `Idempotency-Key`, and is repeated once if its outcome is unknown. A new session without a name has
+//! none unless the user gives one, because that key would choose its region.
+
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use http::Method;
+use serde_json::{Map, Value, json};
+
+use super::address::{Address, SESSIONS};
+use super::{if_at, word_of};
+use crate::commands::args::session::WriteOptions;
+use crate::commands::output::{self, Output, cell};
+use client::{Answer, Call, Http, json_of};
+use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::printable::printable;
+use environment::{console, progress};
+
+/// Largest file that is read, in bytes. It is the largest document that the store accepts.
+const MAX_FILE: u64 = model::limits::MAX_DOCUMENT_BYTES as u64;
+
+/// How often `--name` and `--tag` are tried while other clients change the session.
+const MAX_LABEL_ATTEMPTS: usize = 32;
+
+/// Where a file is stored.
+pub(super) struct Destination {
+    /// `None` for a new session without a name.
+    pub(super) session: Option<Address>,
+    /// Whether the name must be free.
+    pub(super) if_absent: bool,
+    pub(super) idempotency_key: Option<String>,
+}
+
+/// Stores a file, applies `--name` and `--tag`, and prints the session's id.
+pub(super) async fn store(
+    cluster: &Http,
+    file: &Path,
+    to: Destination,
+    options: WriteOptions,
+    output: Option<Output>,
+) -> Result<(), Problem> {
+    let body = read(file.to_owned()).await?;
+    progress::say(&format!("storing {} bytes", body.len()));
+    let stored = send(cluster, body, &to, &options).await?;
+    let answer = json_of(&stored.body)?;
+    let warnings = answer["warnings"].as_array().cloned().unwrap_or_default();
+    for warning in &warnings {
+        console::note(&format!("warning: {}", printable(&cell(warning))));
+    }
+    let id = answer["id"].as_str();
+    let id = id.ok_or_else(|| Problem::new(Exit::Failed, "the answer names no session"))?;
+    let labelled = set_labels(
+        cluster,
+        id,
+        answer["session"].clone(),
+        stored.etag,
+        &options,
+    )
+    .await;
+    let etag = labelled.map_err(|problem| {
+        let text =
+            format!("the file is stored in session {id}, but setting --name and --tag failed");
+        Problem::new(Exit::Failed, text).because(problem)
+    })?;
+    let name = to.session.as_ref().filter(|session| session.is_name());
+    let result = json!({
+        "id": id, "pspName": name.map(Address::bare), "status": answer["status"],
+        "version": etag.as_deref().and_then(version_in), "warnings": warnings,
+    });
+    match output {
+        Some(_) => output::compact(&result, output),
+        None => output::print(id),
+    }
+}
+
+/// Gives `--name` and `--tag` to a session that was seen with this `ETag`. Returns its `ETag` afterwards. A patch
+/// replaces all tags, so it is made again if another client has written meanwhile.
+async fn set_labels(
+    cluster: &Http,
+    id: &str,
+    mut session: Value,
+    mut etag: Option<String>,
+    options: &WriteOptions,
+) -> Result<Option<String>, Problem> {
+    let path = Address::parse(id)?.path();
+    for _ in 0..MAX_LABEL_ATTEMPTS {
+        let labels = labels(&session, options);
+        if labels.is_empty() {
+            return Ok(etag);
+        }
+        let call = Call::new(Method::PATCH, &path)
+            .json(Value::Object(labels).to_string().into_bytes())
+            .header("idempotency-key", new_key())
+            .header("prefer", "return=minimal");
+        let refusal = match cluster.exchange_twice(&if_at(call, etag.as_deref())).await {
+            Err(problem) if problem.exit() == Exit::Refused => problem,
+            ended => return ended.map(|answer| answer.etag),
+        };
+        let now = cluster.exchange(&Call::new(Method::GET, &path)).await?;
+        if now.etag.as_deref().and_then(version_in) == etag.as_deref().and_then(version_in) {
+            return Err(refusal);
+        }
+        (session, etag) = (json_of(&now.body)?, now.etag);
+    }
+    Err(Problem::new(
+        Exit::Refused,
+        "other clients keep changing the session",
+    ))
+}
+
+async fn send(
+    cluster: &Http,
+    body: Vec<u8>,
+    to: &Destination,
+    options: &WriteOptions,
+) -> Result<Answer, Problem> {
+    let (method, mut path) = match &to.session {
+        Some(session) => (Method::PUT, session.path()),
+        None => (Method::POST, SESSIONS.to_owned()),
+    };
+    if let Some(format) = &options.format {
+        path = format!("{path}?format={}", word_of(format));
+    }
+    let call = Call {
+        body,
+        ..Call::new(method, &path)
+    };
+    let mut call = if_at(call, options.if_match.as_deref());
+    if to.if_absent {
+        call = call.header("if-none-match", "*");
+    }
+    let key = to.idempotency_key.clone();
+    if let Some(key) = key.or_else(|| to.session.is_some().then(new_key)) {
+        return cluster
+            .exchange_twice(&call.header("idempotency-key", key))
+            .await;
+    }
+    cluster.exchange(&call).await.map_err(|problem| match problem.exit() {
+        Exit::Unknown => problem.hint(
+            "the session may have been created: `pspd session ls` shows it. `pspd session save` is safe to repeat",
+        ),
+        _ => problem,
+    })
+}
+
+fn new_key() -> String {
+    hex::encode(rand::random::<[u8; 16]>())
+}
+
+/// The version in an `ETag`, without the suffixes for form, compression and id.
+fn version_in(etag: &str) -> Option<&str> {
+    etag.split(['"', '-', '@']).nth(1)
+}
+
+/// The merge patch that gives a stored session `--name` and `--tag`. It is empty if the session has them.
+fn labels(session: &Value, options: &WriteOptions) -> Map<String, Value> {
+    let mut patch = Map::new();
+    if let Some(name) = options
+        .name
+        .as_deref()
+        .filter(|name| session["name"] != *name)
+    {
+        patch.insert("name".to_owned(), name.into());
+    }
+    let mut tags = session["tags"].as_array().cloned().unwrap_or_default();
+    let before = tags.len();
+    for tag in &options.tags {
+        if !tags.iter().any(|known| known == tag) {
+            tags.push(tag.as_str().into());
+        }
+    }
+    if tags.len() > before {
+        patch.insert("tags".to_owned(), tags.into());
+    }
+    patch
+}
+
+/// Reads the file on another thread, so that `--timeout` also ends the wait for standard input.
+async fn read(file: PathBuf) -> Result<Vec<u8>, Problem> {
+    // A person may be typing the document.
+    progress::hide();
+    let body = tokio::task::spawn_blocking(move || read_now(&file)).await;
+    body.or_problem(Exit::Failed, || "cannot read the file".to_owned())?
+}
+
+fn read_now(file: &Path) -> Result<Vec<u8>, Problem> {
+    let mut body = Vec::new();
+    let (name, length) = if file == Path::new("-") {
+        let length = std::io::stdin()
+            .lock()
+            .take(MAX_FILE + 1)
+            .read_to_end(&mut body);
+        ("standard input".to_owned(), length)
+    } else {
+        let opened = std::fs::File::open(file);
+        let length = opened.and_then(|file| file.take(MAX_FILE + 1).read_to_end(&mut body));
+        (file.display().to_string(), length)
+    };
+    let length = length.or_problem(Exit::Usage, || format!("cannot read {name}"))?;
+    if u64::try_from(length).unwrap_or(u64::MAX) > MAX_FILE {
+        let text = format!("{name} is larger than a session may be");
+        return Err(Problem::new(Exit::Refused, text).hint("at most 50 MiB"));
+    }
+    if is_empty(&body) {
+        return Err(Problem::new(
+            Exit::Refused,
+            format!("{name} is empty: nothing was stored"),
+        ));
+    }
+    Ok(body)
+}
+
+/// Whether a file contains only whitespace, and perhaps a byte order mark.
+fn is_empty(body: &[u8]) -> bool {
+    match body {
+        [0xFF, 0xFE, text @ ..] | [0xFE, 0xFF, text @ ..] => text
+            .iter()
+            .all(|byte| *byte == 0 || byte.is_ascii_whitespace()),
+        [0xEF, 0xBB, 0xBF, text @ ..] | text => text.trim_ascii().is_empty(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_with_only_whitespace_is_empty() {
+        let empty = [&b""[..], b"\xEF\xBB\xBF\r\n", b" \n", b"\xFF\xFE\r\0\n\0"];
+        assert!(empty.iter().all(|it| is_empty(it)));
+        assert!(!is_empty(b"{}") && !is_empty(b"\xFE\xFF\0{\0}"));
+    }
+}

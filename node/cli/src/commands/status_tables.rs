@@ -1,0 +1,162 @@
+//! The tables of `pspd cluster status`: one of the nodes, and one of all groups.
+
+use model::status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaStatus};
+use serde_json::json;
+
+use super::output;
+use super::table::Table;
+use client::unreported;
+
+/// `positions` has the number in `pspd dev` of each node, if it has one.
+pub(super) fn tables(whole: &ClusterStatus, positions: &[Option<u16>]) -> String {
+    let ClusterStatus {
+        cluster,
+        region,
+        shards,
+        format,
+        ..
+    } = whole;
+    let head = format!("cluster {cluster}, region {region}, {shards} shards, format {format}");
+    let mut nodes = node_table(whole);
+    if positions.iter().any(Option::is_some) {
+        let cells = positions
+            .iter()
+            .map(|position| output::cell(&json!(position)));
+        nodes.insert_column(1, "DEV NODE", cells.collect());
+    }
+    format!("{head}\n\n{}\n{}", nodes.text(), group_table(whole).text())
+}
+
+fn node_table(whole: &ClusterStatus) -> Table {
+    let mut nodes = Table::new([
+        "NODE",
+        "ZONE",
+        "PHASE",
+        "REACHABLE",
+        "LEADS",
+        "REPLICAS",
+        "LOST",
+        "VERSION",
+        "RTT MS",
+        "HTTP",
+        "ADMIN",
+        "PEER",
+    ]);
+    let dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
+    for node in &whole.nodes {
+        let NodeStatus {
+            id,
+            zone,
+            phase,
+            reachable,
+            leads,
+            version,
+            rtt_micros,
+            ..
+        } = node;
+        let rtt = rtt_micros.map(|micros| format!("{}.{:03}", micros / 1000, micros % 1000));
+        nodes.row([
+            id.to_string(),
+            dash(zone),
+            dash(phase),
+            if *reachable { "yes" } else { "no" }.to_owned(),
+            leads.to_string(),
+            node.replicas.to_string(),
+            if node.lost { "yes" } else { "no" }.to_owned(),
+            dash(version),
+            rtt.unwrap_or_else(|| "-".to_owned()),
+            dash(&node.http),
+            dash(&node.admin),
+            dash(&node.peer),
+        ]);
+    }
+    nodes
+}
+
+fn group_table(whole: &ClusterStatus) -> Table {
+    let mut groups = Table::new([
+        "GROUP",
+        "LEADER",
+        "TERM",
+        "LAST",
+        "COMMITTED",
+        "APPLIED",
+        "SNAPSHOT",
+        "LOG BYTES",
+        "REPLICAS (LAG)",
+        "MOVING TO",
+    ]);
+    let leader = |node: Option<u64>| node.map_or_else(|| "none".to_owned(), |it| it.to_string());
+    let unknown = || "-".to_owned();
+    let target = |name: &str| {
+        let placed = whole.placement.iter().find(|it| it.group == name);
+        let moving = placed.filter(|it| it.is_moving());
+        moving.map_or_else(unknown, |it| ids(&it.target_replicas))
+    };
+    for group in &whole.groups {
+        groups.row([
+            group.group.clone(),
+            leader(group.leader),
+            group.term.to_string(),
+            group.last_index.to_string(),
+            group.committed_index.to_string(),
+            group.applied_index.to_string(),
+            group.snapshot_index.to_string(),
+            group.log_bytes.to_string(),
+            replicas(group),
+            target(&group.group),
+        ]);
+    }
+    for group in unreported(whole) {
+        groups.row([
+            group.group.clone(),
+            leader(group.leader),
+            unknown(),
+            unknown(),
+            unknown(),
+            unknown(),
+            unknown(),
+            unknown(),
+            ids(&group.replicas),
+            target(&group.group),
+        ]);
+    }
+    groups
+}
+
+fn ids(nodes: &[u64]) -> String {
+    let ids: Vec<String> = nodes.iter().map(u64::to_string).collect();
+    ids.join(" ")
+}
+
+fn replicas(group: &GroupStatus) -> String {
+    let one = |replica: &ReplicaStatus| {
+        let lag = replica
+            .lag
+            .map_or_else(|| "?".to_owned(), |lag| lag.to_string());
+        let role = if replica.role == "voter" {
+            ""
+        } else {
+            " learner"
+        };
+        format!("{}({lag}){role}", replica.node)
+    };
+    group.replicas.iter().map(one).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_moving_group_is_shown_even_if_none_of_its_replicas_has_reported() {
+    let whole = ClusterStatus {
+        placement: vec![model::status::GroupPlacement {
+            group: "r0-s3".to_owned(),
+            replicas: vec![1, 2, 3],
+            leader: Some(2),
+            target_replicas: vec![2, 3, 4],
+            target_leader: Some(2),
+        }],
+        ..ClusterStatus::default()
+    };
+    let text = group_table(&whole).text();
+    let row: Vec<&str> = text.lines().nth(1).unwrap().split_whitespace().collect();
+    assert_eq!(row.join(" "), "r0-s3 2 - - - - - - 1 2 3 2 3 4");
+}

@@ -1,0 +1,310 @@
+//! `pspd usage` and `pspd audit`: what a tenant used and owes, what was done with it, and the signed exports of both.
+
+use std::path::Path;
+use std::time::Duration;
+
+use http::Method;
+use model::calendar::Month;
+use model::time::Clock as _;
+use serde_json::{Value, json};
+
+use super::Context;
+use super::account::{Account, path_of};
+use super::args::tenancy::{AuditCommand, UsageCommand};
+use super::file::read_text;
+use super::output::{self, Output, cell, columns, pretty, print, table};
+use client::{Call, Http, get, json_of, percent_encode};
+use environment::clock::SystemClock;
+use environment::console;
+use environment::exit::{Exit, OrProblem as _, Problem};
+
+/// The operator's own log.
+const AUDIT: &str = "/admin/v1/audit";
+/// Longest pause within an export.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(65);
+
+/// `pspd usage ...`
+pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<(), Problem> {
+    match command {
+        UsageCommand::Show {
+            tenant,
+            from,
+            to,
+            output,
+        } => {
+            let days = [("from", from), ("to", to)].into_iter();
+            let days =
+                days.filter_map(|(name, day)| Some(format!("{name}={}", percent_encode(&day?))));
+            let path = format!("usage?{}", days.collect::<Vec<_>>().join("&"));
+            print_usage(
+                &Account::open(context, tenant).await?.get(&path).await?,
+                output,
+            )
+        }
+        UsageCommand::Invoice {
+            tenant,
+            month,
+            output,
+        } => {
+            let (tenant, month) = match (tenant, month) {
+                (Some(only), None) if is_month(&only) => (None, Some(only)),
+                both => both,
+            };
+            let month = month.unwrap_or_else(|| Month::of(SystemClock.now()).to_string());
+            let path = format!("invoices/{}", percent_encode(&month));
+            print_invoice(
+                &Account::open(context, tenant).await?.get(&path).await?,
+                output,
+            )
+        }
+        UsageCommand::Correct {
+            tenant,
+            micro_dollars,
+            text,
+            id,
+        } => {
+            let path = path_of(&tenant) + "/corrections";
+            let id = id.unwrap_or_else(|| hex::encode(rand::random::<[u8; 16]>()));
+            let operator = context.operator()?;
+            console::note(&format!(
+                "To repeat this correction without booking it twice, add --id {id}"
+            ));
+            let settings = json!({"id": id, "microDollars": micro_dollars, "text": text});
+            let call = Call::new(Method::POST, &path).json(settings.to_string().into_bytes());
+            let booked = operator.exchange_twice(&call).await?;
+            pretty(&json_of(&booked.body)?, context.output())
+        }
+        UsageCommand::Refused {
+            tenant,
+            resend,
+            discard,
+            output,
+        } => {
+            let (operator, path) = (context.operator()?, path_of(&tenant) + "/refused-events");
+            let (method, path, done) = match (resend, discard) {
+                (true, _) => (Method::POST, path + "/resend", "are sent again"),
+                (_, true) => (Method::DELETE, path, "are discarded"),
+                _ => return print_refused(&get(&operator, &path).await?, output),
+            };
+            let cleared = json_of(&operator.call(&Call::new(method, &path)).await?)?;
+            output::text(
+                &format!("{} events {done}", cleared["events"]),
+                &cleared,
+                Some(output),
+            )
+        }
+        UsageCommand::Export { format } => {
+            export(context, &format!("/api/v2/usage/export?format={format}")).await
+        }
+        UsageCommand::Verify { file, public_key } => {
+            verify(&file, public_key.as_deref(), context.output())
+        }
+    }
+}
+
+/// Whether the only argument of `invoice` is meant as a month, and not as a tenant.
+fn is_month(text: &str) -> bool {
+    text.chars()
+        .all(|c| c.is_ascii_digit() || "-./".contains(c))
+}
+
+/// A row for each day. With several regions, it is their total, and follows a row for each of them.
+fn rows_of_days(days: &Value) -> Value {
+    let mut rows = Vec::new();
+    for day in days.as_array().into_iter().flatten() {
+        let mut total = day.clone();
+        if let Some(regions) = day["regions"]
+            .as_array()
+            .filter(|regions| regions.len() > 1)
+        {
+            let row = |region: &Value| json!({"day": day["day"], "region": region["name"], "meters": region["meters"]});
+            rows.extend(regions.iter().map(row));
+            total["region"] = "all".into();
+        }
+        rows.push(total);
+    }
+    rows.into()
+}
+
+fn print_usage(usage: &Value, output: Output) -> Result<(), Problem> {
+    if output == Output::Json {
+        return pretty(usage, None);
+    }
+    let heads = ["MONTH", "ACTIVE SESSIONS", "CLOSED"];
+    table(heads, &usage["months"], |it| {
+        ["month", "activeSessions", "closed"].map(|name| it[name].clone())
+    })?;
+    print("")?;
+    let heads = [
+        "DAY", "REGION", "CREATED", "DELETED", "WRITES", "LIVE", "BYTES",
+    ];
+    table(heads, &rows_of_days(&usage["days"]), |it| {
+        let meters = &it["meters"];
+        [
+            it["day"].clone(),
+            it["region"].clone(),
+            meters["sessionsCreated"].clone(),
+            meters["sessionsDeleted"].clone(),
+            meters["writes"].clone(),
+            meters["liveSessions"].clone(),
+            meters["storedBytes"].clone(),
+        ]
+    })
+}
+
+fn print_refused(list: &Value, output: Output) -> Result<(), Problem> {
+    if output == Output::Json {
+        return pretty(list, None);
+    }
+    table(["TIME", "STATUS", "ID", "TYPE"], &list["refused"], |row| {
+        [
+            &row["time"],
+            &row["status"],
+            &row["event"]["id"],
+            &row["event"]["type"],
+        ]
+        .map(Value::clone)
+    })
+}
+
+fn print_invoice(invoice: &Value, output: Output) -> Result<(), Problem> {
+    if output == Output::Json {
+        return pretty(invoice, None);
+    }
+    let heads = [
+        "ITEM",
+        "PLAN",
+        "DAYS",
+        "QUANTITY",
+        "UNIT MICRO-DOLLARS",
+        "MICRO-DOLLARS",
+    ];
+    let names = [
+        "item",
+        "plan",
+        "days",
+        "quantity",
+        "unitMicroDollars",
+        "microDollars",
+    ];
+    columns(heads, &invoice["lines"], names)?;
+    let mut lines = invoice["lines"].as_array().into_iter().flatten();
+    if let Some(corrections) = lines.find_map(|line| line.get("corrections")) {
+        print("")?;
+        columns(
+            ["CORRECTION", "MICRO-DOLLARS", "REASON"],
+            corrections,
+            ["id", "microDollars", "text"],
+        )?;
+    }
+    let (total, status) = (&invoice["totalMicroDollars"], cell(&invoice["status"]));
+    print(&format!("\ntotal {total} micro-dollars, {status}"))
+}
+
+/// `pspd audit ...`
+pub(crate) async fn audit(context: &Context, command: AuditCommand) -> Result<(), Problem> {
+    match command {
+        AuditCommand::Ls {
+            tenant,
+            after,
+            output,
+        } => {
+            let log = if context.has_operator_key() {
+                let path = tenant.map_or_else(|| AUDIT.to_owned(), |it| path_of(&it) + "/audit");
+                pages(&context.operator()?, &path, after).await?
+            } else {
+                own_log(Account::open(context, tenant).await?.servers(), after).await?
+            };
+            if output == Output::Json {
+                return pretty(&log, None);
+            }
+            let heads = ["NUMBER", "TIME", "BY", "WHAT", "ON"];
+            columns(
+                heads,
+                &log["records"],
+                ["number", "time", "by", "what", "on"],
+            )
+        }
+        AuditCommand::Export => export(context, "/api/v2/audit").await,
+        AuditCommand::Verify { file, public_key } => {
+            verify(&file, public_key.as_deref(), context.output())
+        }
+    }
+}
+
+/// Reads an audit log from the admin listener.
+async fn pages(servers: &Http, path: &str, after: u64) -> Result<Value, Problem> {
+    let mut log = get(servers, &format!("{path}?after={after}")).await?;
+    let mut last = log["records"]
+        .as_array()
+        .and_then(|page| page.last())
+        .cloned();
+    // The server returns the records in pages.
+    while let Some(number) = last.and_then(|record| record["number"].as_u64()) {
+        let mut next = get(servers, &format!("{path}?after={number}")).await?;
+        let page = next["records"].take();
+        let page = page.as_array().map_or(&[][..], Vec::as_slice);
+        if let Some(records) = log["records"].as_array_mut() {
+            records.extend_from_slice(page);
+        }
+        last = page.last().cloned();
+    }
+    Ok(log)
+}
+
+/// Reads the audit log of the API key's tenant, in the shape that the admin listener gives.
+async fn own_log(servers: &Http, after: u64) -> Result<Value, Problem> {
+    let path = format!("/api/v2/audit?after={after}");
+    let export = servers.call(&Call::new(Method::GET, &path)).await?;
+    let lines = export.trim_ascii_end().split(|byte| *byte == b'\n');
+    let mut records = lines.map(json_of).collect::<Result<Vec<_>, _>>()?;
+    let last = records.pop().filter(|last| last["head"].is_object());
+    let last = last.ok_or_else(|| Problem::new(Exit::Unavailable, "the log broke off"))?;
+    Ok(json!({"records": records, "of": last["head"]["records"]}))
+}
+
+/// Copies an export of the API key's tenant to standard output.
+async fn export(context: &Context, path: &str) -> Result<(), Problem> {
+    if context.output().is_some() {
+        let text = "an export is signed, so -o cannot change its form";
+        return Err(Problem::new(Exit::Usage, text).hint("leave out -o"));
+    }
+    let call = Call::new(Method::GET, path);
+    let mut response = context.sessions()?.stream_any(&call).await?;
+    let broke_off = || "the export broke off: what was printed is not whole".to_owned();
+    loop {
+        let next = tokio::time::timeout(SILENCE_TIMEOUT, response.chunk()).await;
+        let next = next.or_problem(Exit::Unavailable, broke_off)?;
+        let next = next.map_err(reqwest::Error::without_url);
+        let Some(chunk) = next.or_problem(Exit::Unavailable, broke_off)? else {
+            return Ok(());
+        };
+        if !console::part(&chunk)
+            .or_problem(Exit::Failed, || "cannot write the export".to_owned())?
+        {
+            return Ok(());
+        }
+    }
+}
+
+/// Verifies an exported ledger or audit log.
+fn verify(file: &Path, public_key: Option<&str>, output: Option<Output>) -> Result<(), Problem> {
+    let text = read_text(file)?;
+    let verified = api::export::verify(&text, public_key);
+    let verified =
+        verified.or_problem(Exit::Refused, || format!("{} is not whole", file.display()))?;
+    let (last, tenant) = (verified.records, verified.tenant);
+    let records = match verified.first {
+        1 => format!("{last} records"),
+        first => format!("records {first} to {last}"),
+    };
+    let text = format!(
+        "whole: {records} of {tenant}, hash {}, signed by {}",
+        verified.hash, verified.public_key
+    );
+    let result = json!({
+        "tenant": tenant, "first": verified.first, "records": last,
+        "hash": verified.hash, "publicKey": verified.public_key,
+    });
+    output::text(&text, &result, output)
+}

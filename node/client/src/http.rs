@@ -1,0 +1,392 @@
+//! The HTTP client of all commands: adds the key, limits the time, and translates each status for the user.
+//!
+//! If a node cannot be reached, the next one is tried. A request that may have been carried out is repeated only if it
+//! has an `Idempotency-Key`, or if repeating it changes nothing.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use reqwest::{Client, RequestBuilder, Response};
+use secrecy::{ExposeSecret as _, SecretString};
+use serde_json::Value;
+use tokio::time::Instant;
+
+use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::printable::printable;
+use environment::progress;
+
+/// Longest time for one request to one node.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
+/// Longest time for an answer that is streamed.
+const STREAM_TIMEOUT: Duration = Duration::from_hours(24);
+/// How long requests that may be repeated are tried again, and the pause between two attempts.
+const RETRY_TIMEOUT: Duration = Duration::from_mins(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
+/// Longest time to connect.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A client of one cluster.
+#[derive(Clone, Debug)]
+pub struct Http {
+    client: Client,
+    servers: Vec<String>,
+    key: Option<SecretString>,
+    writes: Writes,
+}
+
+/// Counts the writes of a command that were applied, or may have been. A timeout has another exit code after one.
+#[derive(Clone, Debug, Default)]
+pub struct Writes(Arc<AtomicU64>);
+
+impl Writes {
+    /// Whether there was such a write.
+    pub fn any(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > 0
+    }
+}
+
+/// A successful answer.
+#[derive(Debug)]
+pub struct Answer {
+    /// The `ETag` header.
+    pub etag: Option<String>,
+    /// The `PSP-Warning` headers: what the server has changed or left out.
+    pub warnings: Vec<String>,
+    /// The body.
+    pub body: Vec<u8>,
+}
+
+/// A request that can be sent to any server.
+#[derive(Clone, Debug)]
+pub struct Call<'a> {
+    /// The method.
+    pub method: Method,
+    /// Path and query.
+    pub path: &'a str,
+    /// Header fields besides the key.
+    pub headers: Vec<(&'static str, String)>,
+    /// The body; empty if there is none.
+    pub body: Vec<u8>,
+}
+
+impl<'a> Call<'a> {
+    /// A request without headers and body.
+    pub const fn new(method: Method, path: &'a str) -> Self {
+        Self {
+            method,
+            path,
+            headers: Vec::new(),
+            body: Vec::new(),
+        }
+    }
+
+    /// Adds a header field.
+    pub fn header(mut self, name: &'static str, value: impl Into<String>) -> Self {
+        self.headers.push((name, value.into()));
+        self
+    }
+
+    /// Sets a body of JSON.
+    pub fn json(self, body: Vec<u8>) -> Self {
+        Self { body, ..self }.header("content-type", "application/json")
+    }
+}
+
+impl Http {
+    /// A client that tries these servers in order.
+    pub fn new(servers: Vec<String>, key: Option<SecretString>) -> Result<Self, Problem> {
+        let client = Client::builder()
+            .timeout(REQUEST_TIMEOUT)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .no_proxy()
+            .build()
+            .or_problem(Exit::Failed, || "cannot make an HTTP client".to_owned())?;
+        let servers = servers
+            .into_iter()
+            .map(|url| url.trim_end_matches('/').to_owned())
+            .collect();
+        Ok(Self {
+            client,
+            servers,
+            key,
+            writes: Writes::default(),
+        })
+    }
+
+    /// The same client, which counts its writes there.
+    pub fn counting(self, writes: Writes) -> Self {
+        Self { writes, ..self }
+    }
+
+    /// The same client for other servers.
+    pub fn with_servers(self, servers: Vec<String>) -> Self {
+        Self { servers, ..self }
+    }
+
+    /// The servers.
+    pub fn servers(&self) -> &[String] {
+        &self.servers
+    }
+
+    /// Sends a request to the first server that can be reached. Returns the body if it succeeds.
+    pub async fn call(&self, call: &Call<'_>) -> Result<Vec<u8>, Problem> {
+        Ok(self.exchange(call).await?.body)
+    }
+
+    /// The same, with the `ETag` of the answer.
+    pub async fn exchange(&self, call: &Call<'_>) -> Result<Answer, Problem> {
+        self.exchange_from(0, call).await
+    }
+
+    /// The same for a write that may be repeated. If the outcome is unknown, it is sent once more, first to another
+    /// server.
+    pub async fn exchange_twice(&self, call: &Call<'_>) -> Result<Answer, Problem> {
+        let unknown = match self.exchange(call).await {
+            Err(problem) if problem.exit() == Exit::Unknown => problem,
+            ended => return ended,
+        };
+        match self.exchange_from(1, call).await {
+            // The first attempt may still have been applied.
+            Err(problem) if problem.exit() == Exit::Unavailable => Err(unknown),
+            ended => ended,
+        }
+    }
+
+    /// Tries each server once, beginning with the one at `first`.
+    async fn exchange_from(&self, first: usize, call: &Call<'_>) -> Result<Answer, Problem> {
+        let mut last = Problem::new(Exit::Unavailable, "no server was named");
+        let mut is_answer = false;
+        let servers = self.servers.iter().cycle().skip(first);
+        for server in servers.take(self.servers.len()) {
+            let (outcome, answered) = self.attempt(server, call).await;
+            match outcome {
+                // An error from a server is more useful than the silence of another one.
+                Err(problem) if problem.exit() == Exit::Unavailable => {
+                    if answered || !is_answer {
+                        last = problem;
+                    }
+                    is_answer |= answered;
+                }
+                ended => return ended,
+            }
+        }
+        if is_answer {
+            return Err(last);
+        }
+        Err(last.hint("is the cluster running? `pspd cluster status` shows which nodes are"))
+    }
+
+    /// Sends a request to one server. Returns the outcome, and whether the server answered.
+    async fn attempt(&self, server: &str, call: &Call<'_>) -> (Result<Answer, Problem>, bool) {
+        let writes = u64::from(!call.method.is_safe());
+        self.writes.0.fetch_add(writes, Ordering::Relaxed);
+        let (outcome, answered) = match self.request(server, call).send().await {
+            Ok(response) => (read(response).await, true),
+            Err(error) => (Err(no_answer(server, error)), false),
+        };
+        let outcome = outcome.map_err(|problem| match problem.exit() {
+            // A read changes nothing, so another server may be asked.
+            Exit::Unknown if writes == 0 => problem.with_exit(Exit::Unavailable),
+            Exit::Unknown | Exit::Failed => problem,
+            _ => {
+                self.writes.0.fetch_sub(writes, Ordering::Relaxed);
+                problem
+            }
+        });
+        (outcome, answered)
+    }
+
+    /// [`Http::call`] for a request that may be repeated. It is sent again while no server answers or the outcome is
+    /// unknown, for [`RETRY_TIMEOUT`] at most.
+    pub async fn call_with_retries(&self, call: &Call<'_>) -> Result<Vec<u8>, Problem> {
+        let end = Instant::now() + RETRY_TIMEOUT;
+        let mut exit = Exit::Unavailable;
+        loop {
+            match self.call(call).await {
+                Err(problem) if matches!(problem.exit(), Exit::Unavailable | Exit::Unknown) => {
+                    if problem.exit() == Exit::Unknown {
+                        exit = Exit::Unknown;
+                    }
+                    if Instant::now() >= end {
+                        return Err(problem.with_exit(exit));
+                    }
+                    progress::say(&format!("trying again after {problem}"));
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+                ended => return ended,
+            }
+        }
+    }
+
+    /// Streams the answer of the first server that serves the request.
+    pub async fn stream_any(&self, call: &Call<'_>) -> Result<Response, Problem> {
+        let mut last = Problem::new(Exit::Unavailable, "no server was named");
+        for server in &self.servers {
+            match tokio::time::timeout(REQUEST_TIMEOUT, self.stream(server, call)).await {
+                Ok(Err(problem)) if matches!(problem.exit(), Exit::Unavailable | Exit::Unknown) => {
+                    last = problem.with_exit(Exit::Unavailable);
+                }
+                Ok(ended) => return ended,
+                Err(_late) => {
+                    last = Problem::new(Exit::Unavailable, format!("no answer from {server}"));
+                }
+            }
+        }
+        Err(last)
+    }
+
+    /// Sends a request to one server, and streams the answer.
+    pub async fn stream(&self, server: &str, call: &Call<'_>) -> Result<Response, Problem> {
+        let sent = self
+            .request(server, call)
+            .timeout(STREAM_TIMEOUT)
+            .send()
+            .await;
+        let response = sent.map_err(|error| {
+            let text = format!("no answer from {server}");
+            Problem::new(Exit::Unavailable, text).because(error.without_url())
+        })?;
+        match response.status().is_success() {
+            true => Ok(response),
+            false => Err(read(response)
+                .await
+                .err()
+                .unwrap_or_else(|| Problem::new(Exit::Failed, "the server gave no reason"))),
+        }
+    }
+
+    /// Sends a request to one server. Returns the body if it succeeds.
+    pub async fn call_server(&self, server: &str, call: &Call<'_>) -> Result<Vec<u8>, Problem> {
+        let (outcome, _answered) = self.attempt(server, call).await;
+        Ok(outcome?.body)
+    }
+
+    /// Sends a request to one server. Returns the body for any status.
+    pub async fn call_any_status(&self, server: &str, call: &Call<'_>) -> Result<Vec<u8>, Problem> {
+        let response = self.request(server, call).send().await;
+        let response = response.map_err(|error| no_answer(server, error))?;
+        let bytes = response.bytes().await.map_err(|error| {
+            Problem::new(Exit::Unknown, "the answer broke off").because(error.without_url())
+        })?;
+        Ok(bytes.to_vec())
+    }
+
+    fn request(&self, server: &str, call: &Call<'_>) -> RequestBuilder {
+        let url = format!("{server}{}", call.path);
+        let mut request = self.client.request(call.method.clone(), url);
+        if let Some(key) = &self.key {
+            request = request.bearer_auth(key.expose_secret());
+        }
+        for (name, value) in &call.headers {
+            request = request.header(*name, value);
+        }
+        if call.body.is_empty() {
+            request
+        } else {
+            request.body(call.body.clone())
+        }
+    }
+}
+
+fn no_answer(server: &str, error: reqwest::Error) -> Problem {
+    if error.is_builder() {
+        let text = "an argument has characters that a request cannot carry";
+        return Problem::new(Exit::Usage, text).because(error.without_url());
+    }
+    Problem::new(exit_of(&error), format!("no answer from {server}")).because(error.without_url())
+}
+
+/// The exit code for a request without an answer. It says whether the request may have been carried out.
+fn exit_of(error: &reqwest::Error) -> Exit {
+    if error.is_connect() {
+        Exit::Unavailable
+    } else {
+        Exit::Unknown
+    }
+}
+
+/// Reads the body of a successful answer. Any other answer becomes a problem.
+async fn read(response: Response) -> Result<Answer, Problem> {
+    let status = response.status();
+    let etag = response.headers().get(http::header::ETAG);
+    let etag = etag.and_then(|it| it.to_str().ok()).map(str::to_owned);
+    let warnings = response.headers().get_all("psp-warning").iter();
+    let warnings = warnings
+        .filter_map(|it| it.to_str().ok())
+        .map(printable)
+        .collect();
+    let bytes = response.bytes().await.map_err(|error| {
+        Problem::new(Exit::Unknown, "the answer broke off").because(error.without_url())
+    })?;
+    if status.is_success() {
+        return Ok(Answer {
+            etag,
+            warnings,
+            body: bytes.into(),
+        });
+    }
+    let exit = match status {
+        StatusCode::NOT_FOUND | StatusCode::GONE => Exit::NotFound,
+        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => Exit::Unavailable,
+        StatusCode::GATEWAY_TIMEOUT => Exit::Unknown,
+        status if status.is_client_error() => Exit::Refused,
+        _ => Exit::Failed,
+    };
+    let body: Value = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
+    let said = |field: &str| body.get(field).and_then(Value::as_str).map(printable);
+    let mut text = said("error").unwrap_or_else(|| "no reason was given".to_owned());
+    for more in ["path", "version", "details"] {
+        if let Some(value) = said(more).filter(|value| !text.contains(value.as_str())) {
+            text.push_str(&format!(" ({more}: {value})"));
+        }
+    }
+    let problem = Problem::new(exit, format!("{}: {text}", status.as_u16()));
+    Err(match (said("code"), said("requestId")) {
+        (code, Some(request)) => problem.hint(format!(
+            "code {}, request {request} in the node's log",
+            code.as_deref().unwrap_or("none")
+        )),
+        (_, None) => problem,
+    })
+}
+
+/// Parses the body of an answer.
+pub fn json_of(body: &[u8]) -> Result<Value, Problem> {
+    serde_json::from_slice(body).or_problem(Exit::Failed, || "the answer is not JSON".to_owned())
+}
+
+/// Reads JSON from the first server that can be reached.
+pub async fn get(servers: &Http, path: &str) -> Result<Value, Problem> {
+    json_of(&servers.call(&Call::new(Method::GET, path)).await?)
+}
+
+/// Sends JSON to the first server that can be reached, and returns its answer.
+pub async fn send(
+    servers: &Http,
+    method: Method,
+    path: &str,
+    body: &Value,
+) -> Result<Value, Problem> {
+    let call = Call::new(method, path).json(body.to_string().into_bytes());
+    json_of(&servers.call(&call).await?)
+}
+
+/// Encodes a part of a path or a value of a query.
+pub fn percent_encode(text: &str) -> String {
+    let mut encoded = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~') {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    encoded
+}
+
+#[test]
+fn a_filter_is_percent_encoded() {
+    assert_eq!(percent_encode("a b&c=\u{e9}"), "a%20b%26c%3D%C3%A9");
+}

@@ -1,0 +1,9 @@
+//! The HTTP client with which commands and backups call a cluster.
+
+mod cluster;
+mod http;
+mod report;
+
+pub use crate::cluster::*;
+pub use crate::http::*;
+pub use crate::report::unreported;

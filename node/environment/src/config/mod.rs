@@ -1,0 +1,384 @@
+//! The configuration of a node: each key with its meaning, unit, default and bounds.
+//!
+//! Values come from a TOML file, then from `PSPD_` variables, then from `--set` arguments; the later one wins
+//! ([`overlay`]). Unknown keys are refused. Durations and sizes need a unit. Paths are relative to the file's folder.
+//! The configuration names the files of secrets, but holds no secret. `deploy/systemd/pspd.toml` is a complete example,
+//! and a test reads it.
+
+use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use model::limits::MAX_DOCUMENT_BYTES;
+use serde::Deserialize;
+
+use crate::exit::{Exit, OrProblem as _, Problem};
+pub use model::units::{BadUnit, ByteSize, Span};
+
+mod cluster;
+mod overlay;
+#[cfg(test)]
+mod page;
+mod scale;
+#[cfg(test)]
+mod tests;
+
+pub use cluster::{ClusterConfig, Join, Member, OtherRegion, Rebuild, Role};
+pub use overlay::Source;
+pub use scale::{KubernetesConfig, ProviderKind, ScaleConfig, Thousandths};
+
+/// Upper bound of `gateway.large_request_timeout`. It keeps `not_after` within the model's bound.
+const MAX_REQUEST: Duration = Duration::from_secs(60);
+
+/// The configuration of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    /// Folder for the node's log, state and snapshots. Each node needs a folder of its own.
+    pub data: PathBuf,
+    /// Number of threads that serve requests, at least 1. Use 1 if the node shares its machine with others. Default:
+    /// `2`.
+    #[serde(default = "default_worker_threads")]
+    pub worker_threads: NonZeroUsize,
+    /// Addresses on which the node listens.
+    pub listen: Listen,
+    /// Addresses at which others reach the node. Default: the addresses in `listen`.
+    #[serde(default)]
+    pub advertise: Advertise,
+    /// The cluster that the node belongs to.
+    pub cluster: ClusterConfig,
+    /// Files with keys and certificates.
+    pub secrets: SecretFiles,
+    /// Limits of the HTTP API. Past a limit, clients get 429 or 503 at once. See [`api::limits::LimitsConfig`].
+    #[serde(default)]
+    pub gateway: api::limits::LimitsConfig,
+    /// Memory, log and scrub of the disk storage.
+    #[serde(default)]
+    pub storage: StorageLimits,
+    /// Trust in the node's copy of the tenants' API keys.
+    #[serde(default)]
+    pub keys: KeysConfig,
+    /// Export of usage records.
+    #[serde(default)]
+    pub usage: UsageConfig,
+    /// The autoscaler: see [Scaling](scaling.md). Set the same values on all nodes of a region.
+    #[serde(default)]
+    pub scale: ScaleConfig,
+    /// What the node logs.
+    #[serde(default)]
+    pub log: LogConfig,
+    /// Time limits for the steps of a shutdown.
+    #[serde(default)]
+    pub stop: StopLimits,
+}
+
+/// Addresses on which the node listens, as `IP:port`. `http` and `admin` must differ.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Listen {
+    /// For clients: HTTP/1.1 and HTTP/2 on TCP. With a certificate (`secrets.tls_certificate`) also HTTP/3, on the UDP
+    /// port with the same number.
+    pub http: SocketAddr,
+    /// For probes, metrics and administration (`/livez`, `/readyz`, `/metrics`, `/admin/v1/*`), on TCP. Most of it
+    /// needs no credential: use an address on a private network.
+    pub admin: SocketAddr,
+    /// For other nodes: QUIC with mutual TLS, on UDP.
+    pub peer: SocketAddr,
+}
+
+/// Addresses at which others reach the node. A key that is not set has the value of the node's entry in
+/// `cluster.members`, else the address in `listen`. Set what is missing there if the node listens on all addresses
+/// (`0.0.0.0`).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Advertise {
+    /// URL of the client listener, as in `https://psp.example.com`. Its port is announced to clients for HTTP/3.
+    pub http: Option<String>,
+    /// URL of the admin listener, as in `http://10.0.0.1:7400`.
+    pub admin: Option<String>,
+    /// Address of the peer listener, as `host:port`. The host may be a DNS name, which other nodes resolve again while
+    /// the node does not answer.
+    pub peer: Option<String>,
+}
+
+/// Files with keys and certificates. The node refuses a file that others than its owner and its group can read, or that
+/// others than its owner can write: use mode `0600`, `0640` or `0440`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SecretFiles {
+    /// Folder with the node's certificate for other nodes: `node.crt`, `node.key` and `ca.crt`. A node that joins
+    /// writes these files itself. With the authority's key `ca.key` in the folder, the node can admit other nodes.
+    pub identity: PathBuf,
+    /// File with the master key, which encrypts the keys of all tenants: 64 hexadecimal digits, the same on every node
+    /// that stores sessions. **Without it, no stored session can be read.** An edge needs no master key and does not
+    /// read it. While the master key is being replaced, the file has one line for each key: its number, then its digits
+    /// (`pspd key new-master` writes them). The node reads the file again every 10 seconds.
+    #[serde(default)]
+    pub master_key: PathBuf,
+    /// Program with its arguments that prints the content of the master key file, for example from a key store. Set
+    /// this or `secrets.master_key`, not both. The program has 30 seconds, and runs again every 10 seconds.
+    #[serde(default)]
+    pub master_key_command: Vec<String>,
+    /// File with the cluster secret: 64 hexadecimal digits, the same on every node. It authenticates consistency tokens
+    /// and list cursors, and signs exports.
+    pub cluster_secret: PathBuf,
+    /// File with the API key of `default`, the cluster's own tenant: at least 22 letters, digits, `-`, `_` or `.`, the
+    /// same on every node.
+    pub api_key: PathBuf,
+    /// File with the operator's key, in the form of an API key, the same on every node. It opens the administration of
+    /// tenants, plans and backups on the admin listener. Without it, tenants cannot be created.
+    #[serde(default)]
+    pub operator_key: Option<PathBuf>,
+    /// File with a token that is sent to `usage.sink` as a bearer token. Default: no token.
+    #[serde(default)]
+    pub usage_sink_token: Option<PathBuf>,
+    /// File with the secrets that sign requests to `usage.sink`, one in each line. Default: no signature.
+    pub usage_sink_secret: Option<PathBuf>,
+    /// Certificate chain of the client listener, in PEM. Set it together with `secrets.tls_key`. The node reads both
+    /// files again every 10 seconds. Default: the client listener speaks HTTP without TLS.
+    #[serde(default)]
+    pub tls_certificate: Option<PathBuf>,
+    /// Private key of the client listener, in PEM.
+    #[serde(default)]
+    pub tls_key: Option<PathBuf>,
+}
+
+impl SecretFiles {
+    /// Whether a source of the master key is configured.
+    pub fn has_master_key(&self) -> bool {
+        !self.master_key.as_os_str().is_empty() || !self.master_key_command.is_empty()
+    }
+}
+
+/// Memory, log and scrub of the disk storage.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct StorageLimits {
+    /// Memory for the caches and the write buffers of all shards together, at least `16MiB`. Default: `192MiB`.
+    pub memory: ByteSize,
+    /// Size of a shard's log above which the node takes a snapshot and purges the log before it, at least `1MiB`. A
+    /// node that was away for longer than the log reaches back gets a whole snapshot. Default: `256MiB`.
+    pub shard_log: ByteSize,
+    /// Interval between the starts of two scrubs. A scrub reads all stored data to find damage. Default: `24h`.
+    pub scrub_every: Span,
+    /// Bytes that a scrub reads in a second, at least `64KiB`. A scrub that an operator starts (`pspd node scrub`)
+    /// reads 16 times as fast. Default: `8MiB`.
+    pub scrub_rate: ByteSize,
+}
+
+impl Default for StorageLimits {
+    fn default() -> Self {
+        Self {
+            memory: ByteSize(192 << 20),
+            shard_log: ByteSize(256 << 20),
+            scrub_every: Span(Duration::from_hours(24)),
+            scrub_rate: ByteSize(8 << 20),
+        }
+    }
+}
+
+/// Trust in the node's copy of the tenants' API keys.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct KeysConfig {
+    /// For how long a node that is cut off from the cluster accepts API keys by its own copy. After that, it refuses
+    /// all keys of tenants with 503 `auth_stale`. A key that was revoked elsewhere may work here for this long.
+    /// Default: `15m`.
+    pub auth_max_age: Span,
+}
+
+/// Export of usage records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct UsageConfig {
+    /// URL (`http` or `https`) to which the node sends the usage records of every tenant, in batches of CloudEvents
+    /// 1.0. Set the same URL on every node. Each record is sent at least once, and a repeated record has the same id.
+    /// Default: records are not sent.
+    pub sink: Option<String>,
+}
+
+impl Default for KeysConfig {
+    fn default() -> Self {
+        Self {
+            auth_max_age: Span(Duration::from_mins(15)),
+        }
+    }
+}
+
+/// What the node logs.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct LogConfig {
+    /// Level, and levels of single modules, as in `info,raft=debug`. Levels are `error`, `warn`, `info`, `debug`,
+    /// `trace` and `off`. Default: `info,openraft=warn,openraft::core::heartbeat=error`.
+    pub filter: String,
+}
+
+impl Default for LogConfig {
+    fn default() -> Self {
+        Self {
+            filter: "info,openraft=warn,openraft::core::heartbeat=error".to_owned(),
+        }
+    }
+}
+
+/// Time limits for the steps of a shutdown. After its limit, the next step begins in any case. A supervisor must allow
+/// at least the sum of the limits.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct StopLimits {
+    /// For load balancers to notice the shutdown. After SIGTERM, `/readyz` answers 503 and the node hands over its
+    /// leaderships, but it serves all requests until this time is over or a second signal arrives. Default: `0ms`.
+    pub notice: Span,
+    /// For handing leaderships to other nodes. Default: `3s`.
+    pub drain: Span,
+    /// For finishing requests in progress. Default: `5s`.
+    pub grace: Span,
+    /// For closing groups and files. Default: `10s`.
+    pub close: Span,
+}
+
+impl Default for StopLimits {
+    fn default() -> Self {
+        let seconds = |count| Span(Duration::from_secs(count));
+        Self {
+            notice: seconds(0),
+            drain: seconds(3),
+            grace: seconds(5),
+            close: seconds(10),
+        }
+    }
+}
+
+fn default_worker_threads() -> NonZeroUsize {
+    NonZeroUsize::new(2).expect("not zero")
+}
+
+impl Config {
+    /// Reads the configuration from all sources, resolves relative paths and checks the values.
+    ///
+    /// # Errors
+    /// A source cannot be read, a key is unknown or missing, or a value is out of range.
+    pub fn load(source: &Source) -> Result<Self, Problem> {
+        let table = source.table()?;
+        let mut config: Self = toml::Value::Table(table)
+            .try_into()
+            .or_problem(Exit::Config, || {
+                format!("configuration {}", source.file.display())
+            })?;
+        let folder = source.file.parent().unwrap_or_else(|| Path::new("."));
+        config.resolve(folder);
+        config.validate()?;
+        Ok(config)
+    }
+
+    fn resolve(&mut self, folder: &Path) {
+        let secrets = &mut self.secrets;
+        let paths = [
+            &mut self.data,
+            &mut secrets.identity,
+            &mut secrets.master_key,
+        ]
+        .into_iter()
+        .chain([&mut secrets.cluster_secret, &mut secrets.api_key])
+        .chain([&mut self.scale.kubernetes.service_account])
+        .chain(&mut secrets.operator_key)
+        .chain(&mut secrets.usage_sink_token)
+        .chain(&mut secrets.usage_sink_secret)
+        .chain(&mut secrets.tls_certificate)
+        .chain(&mut secrets.tls_key)
+        .chain(self.cluster.join.as_mut().map(|join| &mut join.token));
+        for path in paths.filter(|path| !path.as_os_str().is_empty()) {
+            *path = folder.join(&*path);
+        }
+    }
+
+    fn validate(&self) -> Result<(), Problem> {
+        let Listen { http, admin, .. } = self.listen;
+        let cluster_rules = self.cluster.rules();
+        let (file, program) = (&self.secrets.master_key, &self.secrets.master_key_command);
+        let has_one_source = file.as_os_str().is_empty() != program.is_empty();
+        let is_keyless_edge = self.cluster.role == Role::Edge && !self.secrets.has_master_key();
+        let rules = [
+            (
+                http != admin || http.port() == 0,
+                "listen.http and listen.admin are the same address: set different ones",
+            ),
+            (
+                has_one_source || is_keyless_edge,
+                "set one of secrets.master_key and secrets.master_key_command, not both; only an edge can leave out both",
+            ),
+            (
+                self.secrets.tls_certificate.is_some() == self.secrets.tls_key.is_some(),
+                "only one of secrets.tls_certificate and secrets.tls_key is set: set both or neither",
+            ),
+            (
+                self.gateway.requests > 0 && self.gateway.connections > 0,
+                "gateway.requests or gateway.connections is 0, which would refuse every request: set at least 1",
+            ),
+            (
+                self.gateway.large_request_timeout <= MAX_REQUEST,
+                "gateway.large_request_timeout is above its maximum of 60s",
+            ),
+            (
+                self.gateway.body_bytes > MAX_DOCUMENT_BYTES,
+                "gateway.body_bytes must be above 50MiB, the size of the largest session",
+            ),
+            (
+                (self.usage.sink.as_deref())
+                    .is_none_or(|url| url.starts_with("http://") || url.starts_with("https://")),
+                "usage.sink must begin with http:// or https://",
+            ),
+            (
+                self.storage.memory.0 >= 16 << 20,
+                "storage.memory is below its minimum of 16MiB",
+            ),
+            (
+                self.storage.shard_log.0 >= 1 << 20,
+                "storage.shard_log is below its minimum of 1MiB",
+            ),
+            (
+                self.storage.scrub_rate.0 >= 64 << 10 && !self.storage.scrub_every.0.is_zero(),
+                "storage.scrub_rate is below its minimum of 64KiB, or storage.scrub_every is zero",
+            ),
+        ];
+        let scale_rules = self.scale.rules();
+        let mut rules = rules.iter().chain(&cluster_rules).chain(&scale_rules);
+        match rules.find(|(holds, _)| !holds) {
+            Some((_, broken)) => Err(Problem::new(
+                Exit::Config,
+                format!("configuration: {broken}"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The gateway's URL for others.
+    #[must_use]
+    pub fn http_url(&self) -> String {
+        let scheme = if self.secrets.tls_certificate.is_some() {
+            "https"
+        } else {
+            "http"
+        };
+        let default = || format!("{scheme}://{}", self.listen.http);
+        self.advertise.http.clone().unwrap_or_else(default)
+    }
+
+    /// The admin listener's URL for others.
+    #[must_use]
+    pub fn admin_url(&self) -> String {
+        let default = || format!("http://{}", self.listen.admin);
+        self.advertise.admin.clone().unwrap_or_else(default)
+    }
+
+    /// Where other nodes reach this one.
+    #[must_use]
+    pub fn peer_address(&self) -> String {
+        self.advertise
+            .peer
+            .clone()
+            .unwrap_or_else(|| self.listen.peer.to_string())
+    }
+}

@@ -1,0 +1,67 @@
+//! Output of commands: results go to standard output, everything else to standard error.
+//!
+//! If the reader closes the pipe, output ends without an error.
+
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
+
+use crate::exit::{Exit, Problem, chain};
+use crate::progress;
+
+/// Writes a result to standard output unchanged.
+pub fn out(bytes: &[u8]) -> io::Result<()> {
+    part(bytes).map(|_is_open| ())
+}
+
+/// Writes a part of a result that goes on. Returns `false` if the reader has closed the pipe.
+pub fn part(bytes: &[u8]) -> io::Result<bool> {
+    let written = progress::interrupt(|| {
+        let mut stdout = io::stdout().lock();
+        stdout.write_all(bytes).and_then(|()| stdout.flush())
+    });
+    match written {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        other => other.map(|()| true),
+    }
+}
+
+/// Writes a line to standard output.
+pub fn line(text: &str) -> io::Result<()> {
+    out(format!("{text}\n").as_bytes())
+}
+
+/// Writes a note for people to standard error.
+pub fn note(text: &str) {
+    // If standard error is closed, the note is lost.
+    drop(progress::interrupt(|| {
+        writeln!(io::stderr().lock(), "pspd: {text}")
+    }));
+}
+
+/// Asks a person at a terminal to type a name before its data is destroyed. Programs are not asked.
+///
+/// # Errors
+/// The typed text is not the name.
+pub fn confirm(what: &str, name: &str) -> Result<(), Problem> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    let question = format!("pspd: this destroys {what} for good. Type `{name}` to continue: ");
+    drop(io::stderr().lock().write_all(question.as_bytes()));
+    let mut typed = String::new();
+    let read = io::stdin().lock().take(1024).read_line(&mut typed);
+    if read.is_ok() && typed.trim() == name {
+        return Ok(());
+    }
+    Err(Problem::new(
+        Exit::Refused,
+        "the typed name is different: nothing was destroyed",
+    ))
+}
+
+/// Prints why a command failed, and what to do about it.
+pub fn error(problem: &Problem) {
+    note(&format!("error: {}", chain(problem)));
+    if let Some(hint) = problem.advice() {
+        note(&format!("hint: {hint}"));
+    }
+}

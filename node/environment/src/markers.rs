@@ -1,0 +1,19 @@
+//! The files by which a node tells its supervisor and its operator what has become of its data folder.
+
+use std::path::Path;
+
+/// The file that a node leaves in its data folder when the cluster has removed it. The node never reads it.
+pub const REMOVED_FILE: &str = "removed";
+
+/// Marker file in the data folder. It says that the present disk must not be used any more, and why.
+pub const REBUILD_FILE: &str = "rebuild";
+
+/// Tells supervisors and operators that this data folder is of no more use.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn mark_removed(data: &Path) -> std::io::Result<()> {
+    let text =
+        "The cluster has removed this node. It refuses this folder and the node's certificate.\n";
+    std::fs::write(data.join(REMOVED_FILE), text)
+}

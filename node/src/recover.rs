@@ -1,0 +1,176 @@
+//! `pspd recover`: shows what a surviving node has, and lets it continue alone (`raft::host::recovery`).
+//!
+//! It works on the node's folder and contacts no other node.
+
+use std::path::PathBuf;
+
+use model::date::format_date;
+use model::time::UnixMillis;
+use raft::host::Tuning;
+use raft::host::recovery::{RecoveryError, RecoveryReport, ReplicaReport, ReplicaRole, recover};
+use serde_json::{Value, json};
+
+use crate::{rebuild, retained};
+use cli::{Output, RecoverArgs, Table};
+use environment::config::{Config, Source};
+use environment::console;
+use environment::exit::{Exit, OrProblem as _, Problem};
+
+/// Reports the node's data. Changes it only with `--accept-loss`.
+pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
+    let config = Config::load(&Source::of_process(args.config, args.settings))?;
+    if rebuild::pending(&config)?.is_some() {
+        let text = "this node's disk is damaged and marked for a rebuild: it cannot be recovered";
+        return Err(
+            Problem::new(Exit::Config, text).hint("use another node that survived, or a backup")
+        );
+    }
+    let look = |accept_loss| {
+        let found = recover(&config.data, Tuning::default().state, accept_loss);
+        found.map_err(|error| not_recovered(&config, error))
+    };
+    // This fails if the node runs. Its folders must not be renamed then.
+    let mut found = look(false)?;
+    let older = retained::older_replicas(&config.data, args.accept_loss);
+    let older = older.or_problem(Exit::Failed, || {
+        format!(
+            "cannot look for older replicas in {}",
+            config.data.display()
+        )
+    })?;
+    if args.accept_loss {
+        found = look(true)?;
+    }
+    let changed = args.accept_loss && !found.is_recovered();
+    let text = match args.output {
+        Output::Json => format!("{}\n", to_json(&found, &older, changed)),
+        Output::Table => to_text(&found, &older, changed),
+    };
+    let printed = console::out(text.as_bytes());
+    printed.or_problem(Exit::Failed, || "cannot print the report".to_owned())?;
+    if changed && !config.secrets.identity.join("ca.key").exists() {
+        console::note(&format!(
+            "this node cannot admit new nodes: put the authority's `ca.key` into {} before you start it",
+            config.secrets.identity.display()
+        ));
+    }
+    Ok(())
+}
+
+fn not_recovered(config: &Config, error: RecoveryError) -> Problem {
+    let hint = match &error {
+        RecoveryError::NoData => format!(
+            "`data` in the configuration names {}: is that the folder of a node that survived?",
+            config.data.display()
+        ),
+        RecoveryError::Running => "stop `pspd serve` on this machine, then try again".to_owned(),
+        RecoveryError::ManyRegions(_) => {
+            "see docs/recovery.md: other regions can take over what they have copies of".to_owned()
+        }
+        RecoveryError::Edge | RecoveryError::Removed(_) | RecoveryError::Damaged { .. } => {
+            "use another node that survived, or a backup".to_owned()
+        }
+        RecoveryError::Folder(_) | RecoveryError::Log(_) | RecoveryError::Disk(_) => {
+            "fix the cause, then run the same command again: it continues where it stopped"
+                .to_owned()
+        }
+    };
+    Problem::new(Exit::Config, "this node cannot continue alone")
+        .because(error)
+        .hint(hint)
+}
+
+const fn role_name(role: ReplicaRole) -> &'static str {
+    match role {
+        ReplicaRole::Voter => "voter",
+        ReplicaRole::Learner => "learner",
+        ReplicaRole::Former => "former",
+        ReplicaRole::Missing => "missing",
+    }
+}
+
+fn date(written: UnixMillis) -> Option<String> {
+    (written.0 > 0).then(|| format_date(written))
+}
+
+fn to_json(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> Value {
+    let group = |replica: &ReplicaReport| {
+        json!({
+            "group": replica.group.to_string(),
+            "role": role_name(replica.role),
+            "lastTerm": replica.last_term,
+            "lastIndex": replica.last_index,
+            "committedIndex": replica.committed_index,
+            "lastWritten": date(replica.last_written),
+        })
+    };
+    let given_up = found.others.iter();
+    let given_up = given_up.map(|(node, peer)| json!({"id": node.0, "peer": peer}));
+    json!({
+        "node": found.node.0,
+        "groups": found.replicas.iter().map(group).collect::<Vec<_>>(),
+        "givenUp": given_up.collect::<Vec<_>>(),
+        "olderReplicas": older,
+        "changed": changed,
+    })
+}
+
+fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
+    let node = found.node;
+    let mut table = Table::new(["GROUP", "ROLE", "TERM", "LAST", "COMMITTED", "LAST WRITTEN"]);
+    for replica in &found.replicas {
+        table.row([
+            replica.group.to_string(),
+            role_name(replica.role).to_owned(),
+            replica.last_term.to_string(),
+            replica.last_index.to_string(),
+            replica.committed_index.to_string(),
+            date(replica.last_written).unwrap_or_else(|| "-".to_owned()),
+        ]);
+    }
+    let mut text = format!("Node {node} has these log entries:\n\n{}\n", table.text());
+    for folder in older {
+        text.push_str(&format!(
+            "Before it was rebuilt, this node had other replicas. They are in {} and may have sessions that the replicas above lack.\n\n",
+            folder.display()
+        ));
+    }
+    if found.is_recovered() {
+        text.push_str("It is the only node of its cluster already: there is nothing to give up.\n");
+        return text;
+    }
+    let others = found.others.iter();
+    let others: Vec<String> = others.map(|(id, peer)| format!("{id} ({peer})")).collect();
+    let (verb, rest) = if changed {
+        ("These nodes are given up", "is lost")
+    } else {
+        ("These nodes would be given up", "would be lost")
+    };
+    text.push_str(&format!("{verb}: {}.\n\n", others.join(", ")));
+    text.push_str(&format!(
+        "Every write that was acknowledged and is not in a log above {rest}: those after LAST WRITTEN, and perhaps some just before.\n\
+         Entries after COMMITTED are kept, even if no client was told that they were written.\n",
+    ));
+    let without = |role| {
+        let groups = found.replicas.iter().filter(|it| it.role == role);
+        let groups: Vec<String> = groups.map(|it| it.group.to_string()).collect();
+        (!groups.is_empty()).then(|| groups.join(", "))
+    };
+    if let Some(groups) = without(ReplicaRole::Missing) {
+        text.push_str(&format!(
+            "All sessions of {groups} {rest}: this node has no replica.\n"
+        ));
+    }
+    if let Some(groups) = without(ReplicaRole::Former) {
+        text.push_str(&format!(
+            "This node's data of {groups} is old, because it was no longer a replica.\n"
+        ));
+    }
+    text.push_str(if changed {
+        "\nStart this node with `pspd serve`: it serves alone. Then let new nodes join (`pspd node join-token`).\n"
+    } else {
+        "\nNothing was changed. If more nodes survived, run this on each, and continue with the one that lacks the fewest shards, then has the highest TERM, then the highest LAST.\n\
+         Make sure that the other nodes never start again, then add --accept-loss.\n"
+    });
+    text
+}

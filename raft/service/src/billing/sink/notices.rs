@@ -1,0 +1,282 @@
+//! Stores the invoices of closed months, and puts them and the marks that tenants reach into their outboxes. It
+//! concerns the ledgers that this node leads. Since format 14.
+//!
+//! All tenants are visited once when a month has closed, and once after a start. Otherwise only tenants whose ledgers
+//! have changed are. Without a usage sink, invoices are only stored.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{self, StreamExt as _};
+use model::calendar::{Day, Month};
+use model::format::Format;
+use model::id::{GroupId, TenantId};
+use model::meta::history::{self, BillingStart};
+use model::meta::tenants;
+use model::shard::{GrantedCalls, Mark, MarkKind, Outbox, OutboxStep, invoice_month};
+use model::state::{Key, StateRead as _};
+use model::tenant::invoice::{Invoice, Terms};
+use tokio::time::Instant;
+
+use super::{SinkQueue, marks};
+use crate::billing::ledgers::Ledgers;
+use crate::core_parts::Core;
+use crate::error::{NotReadyReason, TryError};
+use crate::node::background::Job;
+use crate::node::local_node::LocalNode;
+use crate::node::view::View;
+use crate::regions::states::Regions;
+use crate::tenancy::CHANGE_TIMEOUT;
+use crate::tenancy::session_limits::SessionLimits;
+use raft_api::shard::ShardGroup;
+
+/// Tenants that are read at a time.
+const PAGE_TENANTS: usize = 256;
+/// Tenants that are worked on at a time.
+const CONCURRENT_TENANTS: usize = 16;
+/// How long the marks of one tenant may take, so that a region that is away delays the others little.
+const MARKS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause after invoices could not be stored.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Closes invoices and finds marks.
+pub(crate) struct Notices {
+    node: Arc<LocalNode>,
+    regions: Arc<Regions>,
+    ledgers: Arc<Ledgers>,
+    session_limits: Arc<SessionLimits>,
+    queue: Arc<SinkQueue>,
+}
+
+fn last_closed_month(group: &Arc<dyn ShardGroup>) -> Month {
+    invoice_month(Month(0), group.log_time()).previous()
+}
+
+impl Notices {
+    pub(crate) fn new(core: &Core, queue: &Arc<SinkQueue>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            regions: Arc::clone(&core.regions),
+            ledgers: Arc::clone(&core.ledgers),
+            session_limits: Arc::clone(&core.session_limits),
+            queue: Arc::clone(queue),
+        }
+    }
+
+    fn led_shards(&self) -> Vec<Arc<dyn ShardGroup>> {
+        if self.node.writes_format(Format::LEDGER_EVENTS) != Ok(true) {
+            return Vec::new();
+        }
+        self.node.led_shards().unwrap_or_default()
+    }
+
+    /// Closes the invoices of all tenants, until the service is closed.
+    pub(crate) async fn close_invoices(&self) {
+        let mut rounds = Job::CloseInvoices.rounds(&self.node);
+        let mut done: HashMap<GroupId, (Month, bool)> = HashMap::new();
+        while rounds.next().await {
+            for group in self.led_shards() {
+                let due = (last_closed_month(&group), self.queue.changed.has_sink());
+                if done.get(&group.id()) == Some(&due) {
+                    continue;
+                }
+                match Box::pin(self.close_shard(&group)).await {
+                    Ok(()) => done.extend([(group.id(), due)]),
+                    Err(error) => {
+                        tracing::debug!(%error, "some closed invoices are not stored yet: it is tried again");
+                        rounds.set_pause(RETRY_INTERVAL);
+                    }
+                }
+            }
+        }
+    }
+
+    async fn close_shard(&self, group: &Arc<dyn ShardGroup>) -> Result<(), TryError> {
+        // A copy that is behind may lack a tenant.
+        self.node.meta()?.barrier(CHANGE_TIMEOUT).await?;
+        let (mut after, mut end) = (None, Ok(()));
+        loop {
+            let page = self
+                .node
+                .read_meta(|view| tenants::tenants_after(view, after, PAGE_TENANTS))?;
+            let Some(last) = page.last() else { return end };
+            after = Some(last.id);
+            let (links, mut own) = (self.node.links()?, Vec::new());
+            for tenant in page {
+                if self.regions.ledger_of(&links, tenant.id)? == group.id() {
+                    own.push(tenant.id);
+                }
+            }
+            let closed = stream::iter(own).map(|tenant| self.close(group, tenant));
+            let closed: Vec<_> = closed.buffer_unordered(CONCURRENT_TENANTS).collect().await;
+            end = closed.into_iter().fold(end, Result::and);
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// A tenant's terms, unless it is not known or its ledger is being restored.
+    fn terms(&self, tenant: TenantId) -> Result<Option<Terms>, TryError> {
+        self.node.read_meta(|view| {
+            let is_whole = !history::awaits_ledger(view, tenant)?;
+            Ok(Terms::load(view, tenant)?.filter(|_| is_whole))
+        })
+    }
+
+    /// Stores a tenant's closed invoices, and adds those to its outbox that have not been there.
+    async fn close(&self, group: &Arc<dyn ShardGroup>, tenant: TenantId) -> Result<(), TryError> {
+        if !group.is_leader() {
+            return Err(TryError::NotLeader(None));
+        }
+        let Some(terms) = self.terms(tenant)? else {
+            return Ok(());
+        };
+        let last = last_closed_month(group);
+        let is_stored = View::of(group)?.get(&Key::Invoice(tenant, last))?.is_some();
+        if !is_stored
+            && terms
+                .first_stored_month()
+                .is_some_and(|first| first <= last)
+        {
+            self.closed_invoice(tenant, last).await?;
+        }
+        let since = self
+            .node
+            .read_meta(|view| BillingStart::load(view, tenant))?
+            .events;
+        let Some(since) = since.filter(|_| self.queue.changed.has_sink()) else {
+            return Ok(());
+        };
+        let announced = Outbox::load(&View::of(group)?, tenant)?.announced.invoice;
+        let first = since.max(Month::of(terms.tenant.created));
+        for month in (announced.map_or(first, Month::next).max(first).0..=last.0).map(Month) {
+            let invoice = self.closed_invoice(tenant, month).await?;
+            let invoice = invoice.filter(|invoice| !invoice.lines.is_empty());
+            if let Some(invoice) = &invoice {
+                let mut reached = marks::of_spending(&terms.tenant, Day::of(month.start()));
+                reached.retain(|mark| marks::is_reached(mark, invoice));
+                self.add_marks(tenant, reached).await?;
+            }
+            let step = OutboxStep::AddInvoice(month, invoice.map(Box::new));
+            self.queue.change_outbox(tenant, step).await?;
+        }
+        Ok(())
+    }
+
+    async fn closed_invoice(
+        &self,
+        tenant: TenantId,
+        month: Month,
+    ) -> Result<Option<Invoice>, TryError> {
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
+        let invoice = Box::pin(self.ledgers.invoice(tenant, month, deadline)).await?;
+        if invoice.as_ref().is_some_and(|invoice| !invoice.closed) {
+            return Err(TryError::NotReady(NotReadyReason::ClocksDiffer));
+        }
+        Ok(invoice)
+    }
+
+    /// Looks for marks of the tenants whose ledgers have changed, until the service is closed.
+    pub(crate) async fn find_marks(&self) {
+        let mut rounds = Job::FindMarks.rounds(&self.node);
+        let mut again: HashMap<GroupId, BTreeSet<TenantId>> = HashMap::new();
+        while rounds.next().await {
+            if !self.queue.changed.has_sink() {
+                continue;
+            }
+            for group in self.led_shards() {
+                // A change of a tenant reaches its ledger before it applies, so each is visited in two rounds.
+                let mut active = self.queue.changed.take_active(group.id());
+                let mut due = again.remove(&group.id()).unwrap_or_default();
+                due.extend(&active);
+                let visits = stream::iter(due).map(|tenant| self.visit(&group, tenant));
+                let failed: Vec<_> = visits.buffer_unordered(CONCURRENT_TENANTS).collect().await;
+                active.extend(failed.into_iter().flatten());
+                again.insert(group.id(), active);
+            }
+        }
+    }
+
+    /// Adds a tenant's new marks and closed invoices to its outbox. Returns the tenant if that fails.
+    async fn visit(&self, group: &Arc<dyn ShardGroup>, tenant: TenantId) -> Option<TenantId> {
+        let marked = Box::pin(self.mark(group, tenant)).await;
+        // A restored tenant may bring closed months.
+        let closed = Box::pin(self.close(group, tenant)).await;
+        let error = marked.and(closed).err()?;
+        tracing::debug!(%error, "the marks of a tenant are not known yet: it is tried again");
+        Some(tenant)
+    }
+
+    /// Other shards are asked only for marks that the tenant has not reached yet.
+    async fn mark(&self, group: &Arc<dyn ShardGroup>, tenant: TenantId) -> Result<(), TryError> {
+        let Some(terms) = self
+            .terms(tenant)?
+            .filter(|terms| terms.tenant.erased.is_none())
+        else {
+            return Ok(());
+        };
+        let (now, limits) = (group.log_time(), terms.tenant.limits(&terms.plans));
+        let (month, deadline) = (Month::of(now), Instant::now() + MARKS_TIMEOUT);
+        let announced = Outbox::load(&View::of(group)?, tenant)?.announced;
+        let open = |kind, period, limit| {
+            let mut open = marks::of_limit(kind, period, limit);
+            open.retain(|(mark, _)| announced.accepts(mark, now));
+            open
+        };
+        let reached = |open: Vec<(Mark, u64)>, used: u64| -> Vec<Mark> {
+            open.into_iter()
+                .filter(|(_, at)| used >= *at)
+                .map(|(mark, _)| mark)
+                .collect()
+        };
+        let granted = GrantedCalls::load(&View::of(group)?, tenant)?;
+        if let Some(GrantedCalls { day, calls }) =
+            granted.filter(|granted| granted.day.next() >= Day::of(now))
+        {
+            let open = open(
+                MarkKind::CallsPerDay,
+                day,
+                limits.calls_per_day.map(u64::from),
+            );
+            self.add_marks(tenant, reached(open, calls.into())).await?;
+        }
+        let period = Day::of(month.start());
+        let live = open(
+            MarkKind::LiveSessions,
+            period,
+            limits.live_sessions.map(u64::from),
+        );
+        let bytes = open(MarkKind::StoredBytes, period, limits.stored_bytes);
+        if !live.is_empty() || !bytes.is_empty() {
+            let (_, shards) = self.ledgers.ledger_and_shards(tenant)?;
+            let counters = self
+                .session_limits
+                .counters(tenant, shards, deadline)
+                .await?;
+            let mut new = reached(live, counters.iter().map(|shard| shard.live).sum());
+            new.extend(reached(
+                bytes,
+                counters.iter().map(|shard| shard.bytes).sum(),
+            ));
+            self.add_marks(tenant, new).await?;
+        }
+        let mut spending = marks::of_spending(&terms.tenant, period);
+        spending.retain(|mark| announced.accepts(mark, now));
+        if !spending.is_empty()
+            && let Some(invoice) = self.ledgers.invoice(tenant, month, deadline).await?
+        {
+            spending.retain(|mark| marks::is_reached(mark, &invoice));
+            self.add_marks(tenant, spending).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_marks(&self, tenant: TenantId, marks: Vec<Mark>) -> Result<(), TryError> {
+        if marks.is_empty() {
+            return Ok(());
+        }
+        self.queue
+            .change_outbox(tenant, OutboxStep::AddMarks(marks))
+            .await
+    }
+}

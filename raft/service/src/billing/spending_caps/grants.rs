@@ -1,0 +1,221 @@
+//! Gets a shard rights from the tenant's ledger.
+//!
+//! Guarantee (U-5): when rights are granted, all rights that are not spent fit into the room below the cap. The spent
+//! ones are counted before the invoice is made, so each session is in the invoice, or its right counts as not spent, or
+//! both. Near the cap, the rights that other shards hold are taken back.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use interface::Refused;
+use model::calendar::Month;
+use model::id::{GroupId, TenantId};
+use model::shard::{ActivationRights, BillingStep, Command, Outcome, RightsRequest, RightsStep};
+use tokio::time::{Instant, sleep};
+
+use crate::billing::ledgers::Ledgers;
+use crate::billing::ledgers::queries::RightsQuery;
+use crate::error::{NotReadyReason, TryError};
+use crate::routing::deadline::time_left;
+use crate::routing::proposer::Proposer;
+use crate::routing::retry::retry_pause;
+use crate::routing::router::Router;
+
+/// A shard's need of a right.
+#[derive(Clone, Copy)]
+pub(super) struct Request {
+    pub(super) shard: GroupId,
+    pub(super) tenant: TenantId,
+    /// In micro-dollars.
+    pub(super) cap: i64,
+    /// The month and the tenant's settings that the right is for.
+    pub(super) wanted: ActivationRights,
+}
+
+/// The rights of all shards of a tenant.
+#[derive(Default)]
+struct Counted {
+    /// How many were used or given up.
+    spent: u64,
+    /// The shards that have some left, each with the record by which it gives them up.
+    held: Vec<(GroupId, ActivationRights)>,
+}
+
+/// Asks ledgers for rights, and takes them back from shards.
+pub(super) struct Grants {
+    pub(super) router: Arc<Router>,
+    pub(super) proposer: Arc<Proposer>,
+    pub(super) ledgers: Arc<Ledgers>,
+}
+
+impl Grants {
+    /// Returns when the shard has received at least one right. `waiting` is the number of activations that need one.
+    ///
+    /// # Errors
+    /// [`Refused::SpendingCap`] if the invoice has no room for another session.
+    pub(super) async fn get(
+        &self,
+        request: Request,
+        waiting: u32,
+        deadline: Instant,
+    ) -> Result<(), TryError> {
+        while !self.ask_ledger(request, waiting, deadline).await? {
+            sleep(retry_pause().min(time_left(deadline)?)).await;
+        }
+        Ok(())
+    }
+
+    /// Has all shards give up their rights of a month.
+    pub(super) async fn take_back_all(
+        &self,
+        tenant: TenantId,
+        month: Month,
+        deadline: Instant,
+    ) -> Result<(), TryError> {
+        let counted = self.count(tenant, month, deadline).await?;
+        self.take_back(tenant, counted.held, deadline).await
+    }
+
+    /// Asks once. Returns `false` if other shards held all rights; these are then taken back.
+    async fn ask_ledger(
+        &self,
+        request: Request,
+        waiting: u32,
+        deadline: Instant,
+    ) -> Result<bool, TryError> {
+        let Request {
+            shard,
+            tenant,
+            cap,
+            wanted,
+        } = request;
+        let month = wanted.month;
+        let counted = self.count(tenant, month, deadline).await?;
+        let invoice = self.ledgers.invoice(tenant, month, deadline).await?;
+        // The shard's log time is just before the tenant's first month.
+        let invoice = invoice.ok_or(TryError::NotReady(NotReadyReason::ClocksDiffer))?;
+        let room = invoice.room_below(cap);
+        if room == 0 {
+            // Sessions that need no right have filled the room that these rights were for.
+            if let Err(error) = self.take_back(tenant, counted.held, deadline).await {
+                tracing::debug!(%error, "shards keep rights although a spending cap is reached");
+            }
+            let spent = invoice.total;
+            return Err(Refused::SpendingCap { cap, spent }.into());
+        }
+        let (ledger, shards) = self.ledgers.ledger_and_shards(tenant)?;
+        let grant = RightsStep::Grant(RightsRequest {
+            shard,
+            month,
+            corrections: invoice.corrections(),
+            limit: room.saturating_add(counted.spent),
+            shards: u32::try_from(shards.len()).unwrap_or(u32::MAX),
+            waiting,
+        });
+        let Outcome::RightsGranted { after, up_to } =
+            self.step(ledger, tenant, grant, deadline).await?
+        else {
+            return Err(TryError::Unknown);
+        };
+        if after == up_to {
+            // These were granted before this round began, so their shards have had time to use them.
+            self.take_back(tenant, counted.held, deadline).await?;
+            return Ok(false);
+        }
+        let rights = ActivationRights {
+            granted: up_to,
+            spent: after,
+            ..wanted
+        };
+        self.step(shard, tenant, RightsStep::Receive(rights), deadline)
+            .await?;
+        Ok(true)
+    }
+
+    /// Asks all shards of a tenant for their rights in a month.
+    async fn count(
+        &self,
+        tenant: TenantId,
+        month: Month,
+        deadline: Instant,
+    ) -> Result<Counted, TryError> {
+        let (ledger, mut shards) = self.ledgers.ledger_and_shards(tenant)?;
+        if !shards.contains(&ledger) {
+            shards.push(ledger);
+        }
+        let queries = shards
+            .iter()
+            .map(|shard| self.router.query(*shard, RightsQuery(tenant), deadline));
+        let mut answers: BTreeMap<_, _> = shards
+            .iter()
+            .copied()
+            .zip(try_join_all(queries).await?)
+            .collect();
+        let granted = answers
+            .get_mut(&ledger)
+            .map(|(_, granted)| std::mem::take(granted));
+        if granted
+            .as_ref()
+            .is_some_and(|granted| granted.month > month)
+        {
+            // The ledger grants for the next month already, which the next try asks for.
+            return Err(TryError::NotReady(NotReadyReason::ClocksDiffer));
+        }
+        let granted = granted
+            .filter(|granted| granted.month == month)
+            .unwrap_or_default();
+        let mut counted = Counted::default();
+        for (shard, last) in granted.by_shard {
+            // A region that the tenant has left has no sessions any more, so it spends no right.
+            let Some((own, _)) = answers.get(&shard) else {
+                counted.spent = counted.spent.saturating_add(last);
+                continue;
+            };
+            let own = own.unwrap_or_default();
+            // A shard in a later month spends no right of this one.
+            let spent = match own.month.cmp(&month) {
+                Ordering::Less => 0,
+                Ordering::Equal => own.spent.min(last),
+                Ordering::Greater => last,
+            };
+            counted.spent = counted.spent.saturating_add(spent);
+            if spent < last {
+                let none = ActivationRights {
+                    month,
+                    granted: last,
+                    spent: last,
+                    ..own
+                };
+                counted.held.push((shard, none));
+            }
+        }
+        Ok(counted)
+    }
+
+    async fn take_back(
+        &self,
+        tenant: TenantId,
+        held: Vec<(GroupId, ActivationRights)>,
+        deadline: Instant,
+    ) -> Result<(), TryError> {
+        let steps = held
+            .into_iter()
+            .map(|(shard, none)| self.step(shard, tenant, RightsStep::Receive(none), deadline));
+        try_join_all(steps).await.map(drop)
+    }
+
+    pub(super) async fn step(
+        &self,
+        group: GroupId,
+        tenant: TenantId,
+        step: RightsStep,
+        deadline: Instant,
+    ) -> Result<Outcome, TryError> {
+        let command = Command::Billing(BillingStep::Rights(tenant, step));
+        self.proposer
+            .propose_to_group(group, &command, deadline)
+            .await
+    }
+}

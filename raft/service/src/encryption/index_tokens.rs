@@ -1,0 +1,99 @@
+//! Computes the index tokens by which a tenant's sessions are found in a shard ([`model::shard::IndexToken`]).
+//!
+//! A token is the beginning of a keyed BLAKE3 hash. The key is random and belongs to one tenant in one shard. A disk
+//! without keys shows which of a tenant's sessions have a text in common, and not which text. The index key is stored
+//! and wrapped like the keys of sessions.
+
+use document::Summary;
+use model::id::{SessionKey, TenantId};
+use model::name::SessionName;
+use model::shard::{INDEX_KEY_ID, IndexToken, NameToken, TenantKeys};
+use model::state::{Key, StateRead};
+
+use crate::encryption::content::ContentError;
+use crate::encryption::keys::{KeyRing, SealingKey};
+use crate::encryption::secret::Secret;
+
+/// The kind of a text, as the first byte of the hashed input. So a name never finds a tag.
+const NAME: u8 = 1;
+const TAG: u8 = 2;
+const UNIQUE_NAME: u8 = 3;
+
+/// Computes a tenant's index tokens in one shard.
+pub(crate) struct IndexTokenizer(Secret);
+
+impl IndexTokenizer {
+    /// Loads the tenant's index key. `None` if the tenant never had a session in this shard.
+    pub(crate) fn load(
+        state: &impl StateRead,
+        ring: &KeyRing,
+        tenant: TenantId,
+    ) -> Result<Option<Self>, ContentError> {
+        let Some(form) = state.get(&Key::WrappedKey(tenant, INDEX_KEY_ID))? else {
+            return Ok(None);
+        };
+        let known = ring.opened_keys.lock().find(&form);
+        if let Some(key) = known {
+            return Ok(Some(Self(key)));
+        }
+        let keys = TenantKeys::load(state, tenant)?;
+        let SealingKey(key) =
+            ring.open_session_key(&keys, SessionKey::new(tenant, INDEX_KEY_ID), &form)?;
+        ring.opened_keys.lock().keep(&form, &key);
+        Ok(Some(Self(key)))
+    }
+
+    fn token<const BYTES: usize>(&self, what: u8, text: &str) -> [u8; BYTES] {
+        let mut hasher = blake3::Hasher::new_keyed(self.0.bytes());
+        hasher.update(&[what]).update(text.as_bytes());
+        let mut token = [0; BYTES];
+        hasher.finalize_xof().fill(&mut token);
+        token
+    }
+
+    /// The token of a name.
+    pub(crate) fn of_name(&self, name: &str) -> IndexToken {
+        self.token(NAME, name)
+    }
+
+    /// The token under which a name's binding is stored.
+    pub(crate) fn of_unique_name(&self, name: &SessionName) -> NameToken {
+        self.token(UNIQUE_NAME, name.as_str())
+    }
+
+    /// The token of a tag.
+    pub(crate) fn of_tag(&self, tag: &str) -> IndexToken {
+        self.token(TAG, tag)
+    }
+
+    /// All tokens of a session, each once.
+    pub(crate) fn of(&self, summary: &Summary) -> Vec<IndexToken> {
+        let tags = summary.tags.iter().map(|tag| self.of_tag(tag));
+        let mut index_tokens: Vec<IndexToken> = tags.chain([self.of_name(&summary.name)]).collect();
+        index_tokens.sort_unstable();
+        index_tokens.dedup();
+        index_tokens
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_of_one_text_of_one_kind_under_one_key() {
+        let (one, two) = (
+            IndexTokenizer(Secret::random()),
+            IndexTokenizer(Secret::random()),
+        );
+        assert_eq!(one.of_tag("a"), one.of_tag("a"));
+        assert_ne!(one.of_tag("a"), one.of_tag("b"));
+        assert_ne!(one.of_tag("a"), one.of_name("a"));
+        assert_ne!(one.of_tag("a"), two.of_tag("a"));
+        let summary = Summary {
+            tags: ["a", "b", "a"].map(str::to_owned).into(),
+            ..Summary::default()
+        };
+        assert_eq!(one.of(&summary).len(), 3);
+    }
+}

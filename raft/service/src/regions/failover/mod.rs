@@ -1,0 +1,55 @@
+//! The loss of a region, the takeover of its sessions, and its return (`model::meta::RegionState`,
+//! `model::shard::FailoverStep`).
+//!
+//! | file | what |
+//! |---|---|
+//! | `failure_detector.rs` | watches the state of all regions, and declares a region lost whose lease is not renewed |
+//! | `takeover.rs` | turns the copies of a lost region's sessions into live sessions |
+//! | `rejoin.rs` | a region that was lost follows the regions that took over, then it serves again |
+//! | `conflicts.rs` | delivers what was written on a lost branch of history to the region in which the session lives |
+//!
+//! A request for a session only checks whether this node may still serve it (`leases/`). A list also waits
+//! for takeovers that are not complete. Everything else runs in the background.
+
+pub(crate) mod conflicts;
+mod failure_detector;
+pub(crate) mod rejoin;
+mod takeover;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use crate::core_parts::Core;
+use crate::node::local_node::LocalNode;
+use crate::regions::leases::Leases;
+use crate::regions::replication::Replication;
+use crate::regions::states::Regions;
+use crate::regions::successors::Successors;
+use crate::routing::proposer::Proposer;
+use crate::routing::router::Router;
+
+/// Declares regions lost, takes over from them, and brings its own region back.
+pub(crate) struct Failover {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    regions: Arc<Regions>,
+    leases: Arc<Leases>,
+    replication: Arc<Replication>,
+    successors: Arc<Successors>,
+    proposer: Arc<Proposer>,
+}
+
+impl Failover {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            leases: Arc::clone(&core.leases),
+            replication: Arc::clone(&core.replication),
+            successors: Arc::clone(&core.successors),
+            proposer: Arc::clone(&core.proposer),
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Sessions get and lose copies, and move between regions. The third region follows and delays no move, whatever keys
+//! it has.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use interface::{Failure, NoPermit, Sessions as _, WriteOp};
+use model::id::{RegionId, SessionId};
+use model::meta::TenantChange;
+use model::state::Key;
+use model::tenant::replication::{FailoverMode, ReplicationMode};
+use model::tenant::service::Tenancy as _;
+
+use super::{Clients, REQUEST, make_tenant, replication, until, until_passed};
+use crate::encryption::seal::{Kind, has_kind};
+use crate::testing::{AP, EU, US};
+
+/// The region that a session leaves, the one that it moves to, and the one that only has a copy.
+const DIRECTIONS: [[RegionId; 3]; 6] = [
+    [EU, US, AP],
+    [EU, AP, US],
+    [US, EU, AP],
+    [US, AP, EU],
+    [AP, EU, US],
+    [AP, US, EU],
+];
+
+impl Clients {
+    async fn relocate(&self, session: SessionId, [from, to, _]: [RegionId; 3]) {
+        let service = self.regions.service(from);
+        let moved = service.relocate(self.tenant, session, to, REQUEST).await;
+        moved.unwrap();
+    }
+
+    /// Moves a session, and waits until its new region serves it and the third region has what is written there.
+    async fn must_move(&self, session: SessionId, way: [RegionId; 3]) {
+        let [_, to, third] = way;
+        self.relocate(session, way).await;
+        until(&format!("it is served after {way:?}"), async || {
+            self.write(to, session, 2).await.ok()
+        })
+        .await;
+        self.until_copied(third, session, "2").await;
+    }
+
+    /// Asserts that every session's key is stored under its tenant's key.
+    fn must_have_stored_forms(&self) {
+        for region in [EU, US, AP] {
+            for state in self.regions.stored(region) {
+                for (key, form) in &state.0 {
+                    let is_wrong = matches!(key, Key::WrappedKey(..)) && !has_kind(form, Kind::Key);
+                    assert!(!is_wrong, "{key:?} in {region:?}");
+                }
+            }
+        }
+    }
+
+    /// Gives all nodes a second master key, and has the cluster use it.
+    pub(super) async fn change_master_key(&self) {
+        for region in [EU, US, AP] {
+            self.regions.write_master_keys(region, &[1, 2]);
+        }
+        until("the cluster has a master key", async || {
+            self.regions.service(EU).use_master_key(2).await.ok()
+        })
+        .await;
+    }
+
+    /// Waits until no key is under the first master key.
+    pub(super) async fn until_rewrapped(&self) {
+        until("tenants' keys are under the new master key", async || {
+            for region in [EU, US, AP] {
+                let status = self.regions.service(region).master_key().await.ok()?;
+                let is_done = status.current == 2 && status.wrapped.keys().eq([&2]);
+                (is_done && !status.leftovers).then_some(())?;
+            }
+            Some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_moves_in_all_directions_after_the_master_key_was_changed() {
+    let (users, _) = Clients::new(
+        replication(ReplicationMode::Geo, FailoverMode::Automatic),
+        &[],
+    )
+    .await;
+    users.change_master_key().await;
+    users.until_rewrapped().await;
+    for way in DIRECTIONS {
+        let session = users.create(way[0]).await;
+        users.write(way[0], session, 1).await.unwrap();
+        users.until_copied(way[2], session, "1").await;
+        users.must_move(session, way).await;
+    }
+    users.must_have_stored_forms();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_moves_before_its_third_region_has_a_copy() {
+    let wanted = (
+        replication(ReplicationMode::Geo, FailoverMode::Automatic),
+        &[][..],
+    );
+    let (mut users, _) = Clients::new(wanted.0, wanted.1).await;
+    for (number, way) in (2..).zip(DIRECTIONS) {
+        // A new tenant has no keys in the third region.
+        users.tenant = make_tenant(
+            &users.regions,
+            &format!("tenant-{number}"),
+            wanted.0,
+            wanted.1,
+        )
+        .await;
+        let session = users.create(way[0]).await;
+        users.must_move(session, way).await;
+    }
+    users.must_have_stored_forms();
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_that_are_wanted_again_before_all_were_dropped_are_sent_anew() {
+    let wanted = replication(ReplicationMode::Geo, FailoverMode::Automatic);
+    let (users, ids) = Clients::new(wanted, &[]).await;
+    for region in [US, AP] {
+        users.until_copied(region, ids[0], "1").await;
+    }
+    let change = async |copies| {
+        let service = users.regions.service(EU);
+        let changed = service
+            .tenancy()
+            .change_tenant(users.tenant, TenantChange::Replication(copies));
+        changed.await.unwrap();
+    };
+    // The home region cannot see that no other region has copies any more.
+    users.regions.cut(EU, AP);
+    change(replication(ReplicationMode::None, FailoverMode::Automatic)).await;
+    until("the successor has no copy", async || {
+        let stored = users.regions.stored(US);
+        let keys = stored.iter().flat_map(|state| state.0.keys());
+        let mut bodies = keys.filter(|key| matches!(key, Key::Body(..)));
+        bodies.next().is_none().then_some(())
+    })
+    .await;
+    change(wanted).await;
+    users.regions.heal(EU, AP);
+    for id in ids {
+        users.until_copied(US, id, "1").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_that_was_away_learns_of_an_erasure_that_followed_a_deletion() {
+    let (users, ids) = Clients::new(
+        replication(ReplicationMode::Geo, FailoverMode::Automatic),
+        &[],
+    )
+    .await;
+    for id in &ids {
+        users.must_move(*id, [EU, US, AP]).await;
+    }
+    users.regions.kill(AP);
+    for id in &ids {
+        let request = users.request(*id, WriteOp::Delete);
+        users
+            .regions
+            .service(US)
+            .write(request, &NoPermit)
+            .await
+            .unwrap();
+    }
+    // Deletions are sent to the other regions every half second.
+    until_passed(Duration::from_millis(600)).await;
+    let service = users.regions.service(US);
+    let erased = ids.iter();
+    let erased = erased.map(|id| service.erase(users.tenant, *id, REQUEST));
+    for end in join_all(erased).await {
+        end.unwrap();
+    }
+    users.regions.start(AP).await;
+    for id in ids {
+        until("the copy is gone, too", async || {
+            users.local_name(AP, id).await.is_none().then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_whose_answer_was_lost_is_not_refused_after_its_session_has_moved_and_ended() {
+    let (users, _) = Clients::new(
+        replication(ReplicationMode::None, FailoverMode::Manual),
+        &[],
+    )
+    .await;
+    let session = users.create(EU).await;
+    let meanwhile = async {
+        until("the write has arrived", async || {
+            (users.name(EU, session).await? == "7").then_some(())
+        })
+        .await;
+        users.regions.cut(EU, AP);
+        users.regions.cut(US, AP);
+        users.relocate(session, [EU, US, AP]).await;
+        let deletion = users.request(session, WriteOp::Delete);
+        users
+            .regions
+            .service(US)
+            .write(deletion, &NoPermit)
+            .await
+            .unwrap();
+        until_passed(Duration::from_secs(2)).await;
+        users.regions.heal(EU, AP);
+        users.regions.heal(US, AP);
+    };
+    let (written, ()) = tokio::join!(users.write(AP, session, 7), meanwhile);
+    assert!(
+        matches!(written, Ok(()) | Err(Failure::Unknown)),
+        "{written:?}"
+    );
+}

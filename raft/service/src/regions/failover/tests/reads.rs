@@ -1,0 +1,79 @@
+//! Reads that meet an old pointer, a damaged copy, or a copy whose home region does not answer.
+
+use std::time::Duration;
+
+use interface::{Consistency, NoPermit, Sessions as _, WriteOp};
+use model::codec::Blob;
+use model::date::format_date;
+use model::state::{Key, StateWrite as _};
+use model::tenant::replication::{FailoverMode, ReplicationMode};
+use model::time::Clock as _;
+
+use super::{Clients, replication, until};
+use crate::testing::{AP, EU, FakeRegions, US};
+
+#[tokio::test(start_paused = true)]
+async fn two_reads_at_once_find_a_session_whose_remembered_home_is_wrong() {
+    let (users, ids) = Clients::new(
+        replication(ReplicationMode::None, FailoverMode::Manual),
+        &[],
+    )
+    .await;
+    // The node remembers a region in which the session lived long ago, and which knows nothing of it any more.
+    let service = users.regions.service(AP);
+    service.parts.core.homes.home_cache.learn(ids[0], US, 9);
+    let reads = [Consistency::Linearizable, Consistency::Local];
+    let reads = reads.map(|consistency| users.read(AP, ids[0], consistency));
+    for read in futures::future::join_all(reads).await {
+        assert_eq!(read.unwrap(), "1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_local_read_goes_to_the_home_when_the_copy_is_damaged() {
+    let (users, ids) = Clients::new(
+        replication(ReplicationMode::Geo, FailoverMode::Automatic),
+        &[],
+    )
+    .await;
+    users.until_copied(US, ids[0], "1").await;
+    let body = Key::Body(users.tenant, ids[0]);
+    users.regions.damage(US, |state| state.delete(body));
+    users.regions.service(US).parts.core.documents.cache.clear();
+    assert_eq!(users.local_name(US, ids[0]).await.as_deref(), Some("1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_expires_also_while_its_region_is_silent() {
+    let (users, ids) =
+        Clients::new(replication(ReplicationMode::Geo, FailoverMode::Manual), &[]).await;
+    let expires = users.regions.clock.now().plus(Duration::from_secs(20));
+    let date = format_date(expires);
+    let text = format!(r#"{{"name": "brief", "timestamps": {{"expires": "{date}"}}}}"#);
+    let write = users.request(ids[0], WriteOp::Patch(Blob(text.into())));
+    users
+        .regions
+        .service(EU)
+        .write(write, &NoPermit)
+        .await
+        .unwrap();
+    users.until_copied(US, ids[0], "brief").await;
+    users.regions.kill(EU);
+    assert_eq!(users.local_name(US, ids[0]).await.as_deref(), Some("brief"));
+    until("the copy has expired", async || {
+        users.local_name(US, ids[0]).await.is_none().then_some(())
+    })
+    .await;
+    assert!(users.regions.clock.now() >= expires);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_a_replica_reads_the_copy_of_its_region() {
+    let wanted = replication(ReplicationMode::Geo, FailoverMode::Manual);
+    let (users, ids) = Clients::in_regions(FakeRegions::with_peers(), wanted, &[]).await;
+    users.until_copied(US, ids[0], "1").await;
+    users.regions.drain_first(US);
+    users.until_copied(US, ids[0], "1").await;
+    users.regions.kill(EU);
+    assert_eq!(users.local_name(US, ids[0]).await.as_deref(), Some("1"));
+}

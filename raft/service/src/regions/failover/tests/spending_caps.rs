@@ -1,0 +1,168 @@
+//! A spending cap holds to the micro-dollar, over all regions.
+
+use futures::future::join_all;
+use interface::{Refused, WriteReply};
+use model::calendar::Month;
+
+use super::*;
+use crate::testing::{AP, US};
+
+/// The price of a session, in micro-dollars.
+const PRICE: i64 = 10_000;
+
+impl Clients {
+    /// Clients of a tenant without sessions, whose cap permits this many.
+    async fn capped(sessions: i64) -> Self {
+        let regions = FakeRegions::new([1.0; 3]);
+        let tenant = make_tenant(&regions, "payg", ReplicationSettings::default(), &[]).await;
+        let users = Self { regions, tenant };
+        users
+            .set(TenantChange::SpendingCap(Some(sessions * PRICE)))
+            .await;
+        users
+    }
+
+    async fn try_create(
+        &self,
+        from: RegionId,
+        tag: Option<IdempotencyTag>,
+    ) -> Result<WriteReply, Failure> {
+        let id = self.id(from, tag.as_ref()).await;
+        let request = WriteRequest {
+            idempotency: tag,
+            ..self.request(id, WriteOp::Create(Blob::default()))
+        };
+        self.regions.service(from).write(request, &NoPermit).await
+    }
+
+    /// Creates sessions with ten clients in each region, until the cap refuses each client. Returns the sessions.
+    async fn fill(&self) -> Vec<SessionId> {
+        let client = async |from| {
+            let mut made = Vec::new();
+            loop {
+                match self.try_create(from, None).await {
+                    Ok(reply) => made.push(reply.session),
+                    refused if is_at_cap(&refused) => return made,
+                    Err(failure) => panic!("{failure}"),
+                }
+            }
+        };
+        let clients = [EU, US, AP].into_iter().cycle().take(30);
+        join_all(clients.map(client)).await.concat()
+    }
+
+    async fn total(&self) -> i64 {
+        let (service, month) = (
+            self.regions.service(EU),
+            Month::of(self.regions.clock.now()),
+        );
+        let invoice = service.tenancy().invoice(self.tenant, month).await;
+        invoice.unwrap().unwrap().total
+    }
+}
+
+const fn is_at_cap<T>(end: &Result<T, Failure>) -> bool {
+    matches!(end, Err(Failure::Refused(Refused::SpendingCap { .. })))
+}
+
+#[tokio::test(start_paused = true)]
+async fn creates_that_race_in_three_regions_end_exactly_at_the_cap() {
+    for sessions in [0, 1, 50, 300] {
+        let users = Clients::capped(sessions).await;
+        assert_eq!(users.fill().await.len(), usize::try_from(sessions).unwrap());
+        assert_eq!(users.total().await, sessions * PRICE);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rights_that_shards_hold_end_with_a_lower_cap_and_with_a_correction() {
+    let users = Clients::capped(100_000).await;
+    let hold_rights = async || {
+        for from in [EU, US, AP] {
+            users.create(from).await;
+        }
+    };
+    hold_rights().await;
+    users.set(TenantChange::SpendingCap(Some(10 * PRICE))).await;
+    assert_eq!(users.fill().await.len(), 7);
+    users
+        .set(TenantChange::SpendingCap(Some(1000 * PRICE)))
+        .await;
+    hold_rights().await;
+    let service = users.regions.service(EU);
+    let charge =
+        service
+            .tenancy()
+            .correct(users.tenant, [1; 16], 985 * PRICE, "a charge".to_owned());
+    charge.await.unwrap();
+    assert_eq!(users.fill().await.len(), 2);
+    users.set(TenantChange::SpendingCap(None)).await;
+    for _ in 0..10 {
+        hold_rights().await;
+    }
+    assert_eq!(users.total().await, 1030 * PRICE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_create_that_is_repeated_at_the_cap_gets_its_first_answer() {
+    let users = Clients::capped(1).await;
+    let tag = Some(IdempotencyTag {
+        key: [1; 32],
+        fingerprint: [2; 32],
+    });
+    let first = users.try_create(EU, tag).await.unwrap();
+    assert!(is_at_cap(&users.try_create(EU, None).await));
+    let again = users.try_create(US, tag).await.unwrap();
+    assert_eq!((again.session, again.replayed), (first.session, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_tenant_chooses_whether_the_cap_refuses_older_sessions() {
+    let users = Clients::capped(5).await;
+    let ids = users.fill().await;
+    users.total().await;
+    users.next_month();
+    users.set(TenantChange::SpendingCap(Some(2 * PRICE))).await;
+    users.set(TenantChange::CapRefusesUse(true)).await;
+    users.read(US, ids[0], Consistency::Local).await.unwrap();
+    users.write(AP, ids[1], 1).await.unwrap();
+    assert!(is_at_cap(&users.read(US, ids[2], Consistency::Local).await));
+    assert!(is_at_cap(
+        &users.read(AP, ids[3], Consistency::Linearizable).await
+    ));
+    assert!(is_at_cap(&users.write(EU, ids[4], 1).await));
+    // Sessions that are billed already go on.
+    users.write(EU, ids[0], 2).await.unwrap();
+    assert_eq!(users.total().await, 2 * PRICE);
+    users.set(TenantChange::CapRefusesUse(false)).await;
+    users
+        .read(AP, ids[3], Consistency::Linearizable)
+        .await
+        .unwrap();
+    users.write(EU, ids[4], 1).await.unwrap();
+    assert!(is_at_cap(&users.try_create(EU, None).await));
+    assert_eq!(users.total().await, 4 * PRICE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fee_above_the_cap_blocks_no_session_that_is_included() {
+    let users = Clients::capped(0).await;
+    users.set(TenantChange::Plan("enterprise".to_owned())).await;
+    users.create(US).await;
+    assert!(users.total().await > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn local_reads_are_billed_again_once_the_cap_is_removed() {
+    let users = Clients::capped(100).await;
+    users.set(TenantChange::CapRefusesUse(true)).await;
+    let session = users.create(EU).await;
+    users.total().await;
+    users.next_month();
+    users.set(TenantChange::SpendingCap(None)).await;
+    users.read(EU, session, Consistency::Local).await.unwrap();
+    until("the read is billed", async || {
+        (users.total().await == PRICE).then_some(())
+    })
+    .await;
+}

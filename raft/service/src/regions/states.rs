@@ -1,0 +1,309 @@
+//! Knows which regions are lost, and chooses regions for a tenant: those that it may use, and the nearest of them.
+//!
+//! Each node decides this from its own copy of the meta group. In a cluster of one region, nothing is looked up.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use interface::{GatewayInfo, Refused, RegionOutages};
+use model::id::{GroupId, RegionId, SessionKey, TenantId};
+use model::meta::{MetaState, RegionState, tenants};
+use model::placement;
+use model::shard::FeedPosition;
+use model::tenant::Residency;
+use parking_lot::{Mutex, RwLock};
+use tokio::time::Instant;
+
+use crate::error::{NotReadyReason, TryError};
+use crate::node::local_node::LocalNode;
+use crate::routing::links::{Links, group_in_region};
+
+/// How long the order of the regions is cached.
+const ORDER_TTL: Duration = Duration::from_millis(500);
+
+/// The healthy regions, the nearest first, and when their order was computed.
+#[derive(Default)]
+pub(crate) struct RegionOrder(Mutex<Option<(Instant, Vec<RegionId>)>>);
+
+/// Regions in which this node reaches a majority of the nodes that store sessions, the nearest first. The node's own
+/// region comes first if the node itself stores sessions.
+fn order(edges: &[GatewayInfo], own: RegionId, stores: bool) -> Vec<RegionId> {
+    #[derive(Default)]
+    struct Reachability {
+        nodes: usize,
+        reached: usize,
+        nearest: Option<Duration>,
+    }
+    let mut regions: BTreeMap<RegionId, Reachability> = BTreeMap::new();
+    for edge in edges.iter().filter(|edge| !edge.is_edge) {
+        let seen = regions.entry(edge.region.0).or_default();
+        seen.nodes += 1;
+        seen.reached += usize::from(edge.reachable);
+        if let Some(round_trip) = edge.round_trip.filter(|_| edge.reachable) {
+            seen.nearest = Some(seen.nearest.map_or(round_trip, |it| it.min(round_trip)));
+        }
+    }
+    let mut healthy: Vec<_> = regions
+        .into_iter()
+        .filter(|(_, seen)| seen.reached * 2 > seen.nodes)
+        .map(|(region, seen)| {
+            let far = seen.nearest.unwrap_or(Duration::MAX);
+            (!(stores && region == own), far, region)
+        })
+        .collect();
+    healthy.sort_unstable();
+    healthy.into_iter().map(|(.., region)| region).collect()
+}
+
+/// What this node knows of the cluster's regions.
+pub(crate) struct Regions {
+    node: Arc<LocalNode>,
+    /// The meta group's state, as this node saw it last.
+    meta_state: RwLock<Arc<MetaState>>,
+    region_order: RegionOrder,
+}
+
+impl Regions {
+    pub(crate) fn new(node: &Arc<LocalNode>) -> Self {
+        Self {
+            node: Arc::clone(node),
+            meta_state: RwLock::default(),
+            region_order: RegionOrder::default(),
+        }
+    }
+
+    /// See [`interface::Sessions::nearest`].
+    pub(crate) fn nearest(&self, among: &dyn Fn(RegionId) -> bool) -> RegionId {
+        let Ok(links) = self.node.links() else {
+            return self.node.region;
+        };
+        if !links.directory.has_other_regions() {
+            return self.node.region;
+        }
+        let mut near = self.region_order.0.lock();
+        let fresh = near
+            .as_ref()
+            .is_some_and(|(at, _)| at.elapsed() < ORDER_TTL);
+        if !fresh {
+            let (edges, stores) = (links.directory.gateways(), !links.directory.is_edge());
+            *near = Some((Instant::now(), order(&edges, self.node.region, stores)));
+        }
+        let mut healthy = near.iter().flat_map(|(_, regions)| regions);
+        let found = healthy.find(|region| among(**region) && self.accepts_sessions(**region));
+        let found = found.copied();
+        drop(near);
+        found.unwrap_or_else(|| {
+            // No region is healthy, so the request waits for one that it may use.
+            let all = links.directory.regions().into_iter();
+            let mut may = all.map(|(region, _)| region).filter(|it| among(*it));
+            match among(self.node.region) {
+                true => self.node.region,
+                false => may.next().unwrap_or(self.node.region),
+            }
+        })
+    }
+
+    /// See [`interface::Sessions::outages`].
+    pub(crate) fn outages(&self, among: &dyn Fn(RegionId) -> bool) -> RegionOutages {
+        let mut outages = RegionOutages::default();
+        let links = self.node.links().ok();
+        let Some(links) = links.filter(|links| links.directory.has_other_regions()) else {
+            return outages;
+        };
+        let nodes = links.directory.gateways();
+        let healthy = order(&nodes, self.node.region, false);
+        let storing = nodes.into_iter().filter(|node| !node.is_edge);
+        let names: BTreeMap<RegionId, String> = storing.map(|node| node.region).collect();
+        for (region, name) in names.into_iter().filter(|(region, _)| among(*region)) {
+            if self.is_lost(region) {
+                outages.lost.push(name);
+            } else if !healthy.contains(&region) {
+                outages.unreachable.push(name);
+            }
+        }
+        outages
+    }
+
+    /// Whether a region accepts sessions: it is neither lost nor being evacuated.
+    pub(crate) fn accepts_sessions(&self, region: RegionId) -> bool {
+        let standing = self.region_state(region);
+        standing.lost.is_none() && !standing.evacuated
+    }
+
+    /// The regions that a tenant may use. `None` if the cluster has only one region.
+    pub(crate) fn residency(
+        &self,
+        links: &Links,
+        tenant: TenantId,
+    ) -> Result<Option<Residency>, TryError> {
+        if !links.directory.has_other_regions() {
+            return Ok(None);
+        }
+        // The operator has no tenant record. Its audit log is in the ledger region of the cluster's own tenant.
+        let tenant = match tenant {
+            TenantId::OPERATOR => TenantId::DEFAULT,
+            tenant => tenant,
+        };
+        // A node that does not know the tenant yet must not store its data in a region that may be forbidden.
+        let found = self.node.read_meta(|view| tenants::load(view, tenant))?;
+        let found = found.ok_or(TryError::NotReady(NotReadyReason::Stale))?;
+        Ok(Some(found.residency))
+    }
+
+    /// Refuses a region that a tenant's sessions may not use.
+    pub(crate) fn check_residency(
+        &self,
+        tenant: TenantId,
+        region: RegionId,
+    ) -> Result<(), TryError> {
+        let residency = self.residency(&self.node.links()?, tenant)?;
+        match residency.is_none_or(|it| it.allows(region)) {
+            true => Ok(()),
+            false => Err(Refused::Residency.into()),
+        }
+    }
+
+    /// The group that has a tenant's ledger.
+    pub(crate) fn ledger_of(&self, links: &Links, tenant: TenantId) -> Result<GroupId, TryError> {
+        let (own, shards) = links.directory.region();
+        let ledger_region = self
+            .residency(links, tenant)?
+            .map_or(own, |it| it.ledger_region);
+        if ledger_region == own {
+            return Ok(placement::ledger_group(tenant, own, shards));
+        }
+        let mut regions = links.directory.regions().into_iter();
+        let found = regions.find(|(region, _)| *region == ledger_region);
+        let (region, shards) = found.ok_or(TryError::NotReady(NotReadyReason::Stale))?;
+        Ok(placement::ledger_group(tenant, region, shards))
+    }
+
+    /// The groups that may have sessions of a tenant, in order.
+    pub(crate) fn shards_of(
+        &self,
+        links: &Links,
+        tenant: TenantId,
+    ) -> Result<Vec<GroupId>, TryError> {
+        let residency = self.residency(links, tenant)?;
+        let reaches = |region| residency.as_ref().is_none_or(|it| it.may_have_data(region));
+        let regions = links.directory.regions().into_iter();
+        Ok(regions
+            .filter(|(region, _)| reaches(*region))
+            .flat_map(|(region, shards)| placement::shard_groups(region, shards))
+            .collect())
+    }
+
+    /// The tenant's ledger region: its directory has all of the tenant's keys.
+    pub(crate) fn ledger_region_of(&self, tenant: TenantId) -> Result<RegionId, TryError> {
+        let residency = self.residency(&self.node.links()?, tenant)?;
+        Ok(residency.map_or(self.node.region, |it| it.ledger_region))
+    }
+
+    /// The regions whose directories may have a tenant's keys.
+    pub(crate) fn regions_of_keys(&self, tenant: TenantId) -> Result<Vec<RegionId>, TryError> {
+        let links = self.node.links()?;
+        let residency = self.residency(&links, tenant)?;
+        let allows = |region: &RegionId| residency.as_ref().is_none_or(|it| it.allows(*region));
+        let regions = links.directory.regions().into_iter();
+        Ok(regions.map(|(region, _)| region).filter(allows).collect())
+    }
+
+    /// Whether this region's directory has the tenant's keys, or at least those that were made since the tenant may use
+    /// the region.
+    pub(crate) fn stores_keys_of(&self, tenant: TenantId) -> Result<bool, TryError> {
+        let residency = self.residency(&self.node.links()?, tenant)?;
+        Ok(residency.is_none_or(|it| it.allows(self.node.region)))
+    }
+
+    /// The groups that may store something of a session, this region's first.
+    pub(crate) fn groups_for_session(
+        &self,
+        links: &Links,
+        SessionKey { tenant, session }: SessionKey,
+    ) -> Result<Vec<GroupId>, TryError> {
+        let residency = self.residency(links, tenant)?;
+        let reaches = |region| residency.as_ref().is_none_or(|it| it.may_have_data(region));
+        let regions = links.directory.regions().into_iter();
+        let regions = regions.filter(|(region, _)| reaches(*region));
+        let mut regions: Vec<RegionId> = regions.map(|(region, _)| region).collect();
+        regions.sort_by_key(|region| *region != self.node.region);
+        let groups = regions.into_iter();
+        groups
+            .map(|region| group_in_region(links, session, region))
+            .collect()
+    }
+
+    /// The meta group's state, as this node saw it last.
+    pub(crate) fn meta_state(&self) -> Arc<MetaState> {
+        Arc::clone(&self.meta_state.read())
+    }
+
+    /// Takes a newer state of the meta group.
+    pub(crate) fn set_meta_state(&self, state: Arc<MetaState>) {
+        *self.meta_state.write() = state;
+    }
+
+    /// The state of a region, as far as this node knows.
+    pub(crate) fn region_state(&self, region: RegionId) -> RegionState {
+        self.meta_state().region_state(region)
+    }
+
+    /// Whether a region is lost, as far as this node knows.
+    pub(crate) fn is_lost(&self, region: RegionId) -> bool {
+        self.meta_state().is_lost(region)
+    }
+
+    /// Whether a region is lost now, and another region takes over its session with this position in the feed. `None`:
+    /// the session has no copies.
+    pub(crate) fn is_taken_over_from(
+        &self,
+        region: RegionId,
+        change: Option<FeedPosition>,
+    ) -> bool {
+        let lost = self.region_state(region).lost;
+        lost.is_some_and(|lost| change.is_some_and(|it| it.leased || lost.by_operator))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::id::NodeId;
+
+    use super::*;
+
+    fn region(number: u16) -> RegionId {
+        RegionId::new(number).expect("in range")
+    }
+
+    fn edge(node: u64, at: u16, millis: u64, reachable: bool) -> GatewayInfo {
+        GatewayInfo {
+            node: NodeId(node),
+            region: (region(at), at.to_string()),
+            url: String::new(),
+            round_trip: Some(Duration::from_millis(millis)),
+            jitter: Duration::ZERO,
+            is_edge: false,
+            reachable,
+        }
+    }
+
+    #[test]
+    fn the_nearest_region_is_ones_own_while_it_is_well() {
+        let mut edges = vec![
+            edge(1, 1, 0, true),
+            edge(2, 1, 1, true),
+            edge(3, 1, 1, false),
+            edge(4, 2, 90, true),
+            edge(5, 3, 40, true),
+        ];
+        let regions = |numbers: [u16; 3]| numbers.map(region).to_vec();
+        assert_eq!(order(&edges, region(1), true), regions([1, 3, 2]));
+        // For a node that stores nothing, its own region is only as near as its round trips are.
+        assert_eq!(order(&edges, region(2), false), regions([1, 3, 2]));
+        edges[1].reachable = false;
+        assert_eq!(order(&edges, region(1), true), [region(3), region(2)]);
+        edges[4].is_edge = true;
+        assert_eq!(order(&edges, region(1), true), [region(2)]);
+    }
+}

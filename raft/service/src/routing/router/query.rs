@@ -1,0 +1,181 @@
+//! Typed questions to other nodes: queries of a group's state, and requests to a node.
+//!
+//! Each is one type, beside the code that asks it. The type has its number on the wire, the type of its answer, and the
+//! code that answers it, on this node or on another one. `inbound/questions/` lists the types that a node answers.
+//!
+//! Nodes of two releases ask each other during an upgrade. So the number and the fields of a type never change, and a new
+//! type is asked only once the cluster writes a format that has it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bincode::{Decode, Encode};
+use futures::future::join_all;
+use model::id::{GroupId, NodeId};
+use model::tenant::service::Propagation;
+use tokio::time::Instant;
+
+use super::Router;
+use crate::error::TryError;
+use crate::node::local_node::LocalNode;
+use crate::node::view::View;
+use crate::routing::deadline::time_left;
+use crate::routing::wire::encoded::Encoded;
+use crate::routing::wire::{NotUnderstood, Reply, Request};
+use raft_api::shard::ShardGroup;
+
+/// How long another node has to answer a [`NodeRequest`].
+pub(crate) const CONFIRM_TIMEOUT: Duration = Duration::from_millis(800);
+/// The job size of a query that may read much. So it runs on a thread of low priority (`worker_threads.rs`).
+pub(crate) const LARGE_QUERY: usize = 1 << 20;
+
+/// A query of a group's state. Any replica answers it, and shows every write that was acknowledged before.
+pub(crate) trait GroupQuery: Encode + Decode<()> + Send + Sync {
+    /// Names the query on the wire.
+    const NUMBER: u8;
+    /// Names the answer on the wire.
+    const ANSWER_NUMBER: u8 = Self::NUMBER;
+    /// What the replica answers.
+    type Answer: Encode + Decode<()> + Send;
+    /// The part of the service that the answer needs.
+    type Part: Sync;
+
+    /// Answers from a replica on this node.
+    fn answer(
+        &self,
+        part: &Self::Part,
+        at: Queried<'_>,
+    ) -> impl Future<Output = Result<Self::Answer, TryError>> + Send;
+}
+
+/// The replica that answers a query.
+pub(crate) struct Queried<'a> {
+    pub(crate) group: &'a Arc<dyn ShardGroup>,
+    /// Has every write that was acknowledged before the query.
+    pub(crate) view: View,
+    pub(crate) deadline: Instant,
+}
+
+/// A request to a node that is not about a group.
+pub(crate) trait NodeRequest: Encode + Decode<()> + Sync {
+    /// Names the request on the wire.
+    const NUMBER: u8;
+    /// The part of the service that carries it out.
+    type Part: Sync;
+
+    /// Carries it out on this node. The answer is a number, 0 where the type says nothing else.
+    fn answer(&self, part: &Self::Part) -> impl Future<Output = Result<u32, TryError>> + Send;
+}
+
+impl Router {
+    /// Queries the state of a group: on the local replica if there is one, else on another node.
+    pub(crate) async fn query<Q: GroupQuery<Part = LocalNode>>(
+        &self,
+        group: GroupId,
+        query: Q,
+        deadline: Instant,
+    ) -> Result<Q::Answer, TryError> {
+        self.query_with(&*self.node, group, query, deadline).await
+    }
+
+    /// The same for a query whose answer needs another part of the service.
+    pub(crate) async fn query_with<Q: GroupQuery>(
+        &self,
+        part: &Q::Part,
+        group: GroupId,
+        query: Q,
+        deadline: Instant,
+    ) -> Result<Q::Answer, TryError> {
+        let links = self.node.links()?;
+        if let Some(local) = links.directory.local_replica(group) {
+            match self.query_local(part, &local, &query, deadline).await {
+                Err(error) if error.may_retry() || error == TryError::Damaged => {}
+                end => return end,
+            }
+        }
+        let asked = |timeout: Duration| Request::Query(Encoded::new(Q::NUMBER, &(&query, timeout)));
+        match self.ask_replicas(&links, group, asked, deadline).await? {
+            Reply::Queried(answer) => Ok(answer.value(Q::ANSWER_NUMBER)?),
+            _ => Err(NotUnderstood.into()),
+        }
+    }
+
+    /// Queries a replica on this node.
+    pub(crate) async fn query_local<Q: GroupQuery>(
+        &self,
+        part: &Q::Part,
+        group: &Arc<dyn ShardGroup>,
+        query: &Q,
+        deadline: Instant,
+    ) -> Result<Q::Answer, TryError> {
+        let timeout = time_left(deadline)?.min(self.node.config.barrier_timeout);
+        group.barrier(timeout).await?;
+        let view = View::of(group)?;
+        let at = Queried {
+            group,
+            view,
+            deadline,
+        };
+        query.answer(part, at).await
+    }
+
+    /// Sends a request to another node.
+    pub(crate) async fn request_node<R: NodeRequest>(
+        &self,
+        node: NodeId,
+        request: &R,
+    ) -> Result<u32, TryError> {
+        let links = self.node.links()?;
+        let deadline = Instant::now() + CONFIRM_TIMEOUT;
+        let request = Request::Node(Encoded::new(R::NUMBER, request));
+        // The transport needs a known group here, and its value has no effect.
+        match self
+            .ask(&links, node, GroupId::Meta, request, deadline)
+            .await
+        {
+            Ok(Reply::Node(number)) => Ok(number),
+            Ok(_) => Err(NotUnderstood.into()),
+            Err(error) => Err(error.into_read_error()),
+        }
+    }
+
+    /// Sends a request to a node that may be this one.
+    pub(crate) async fn request_any_node<R: NodeRequest>(
+        &self,
+        part: &R::Part,
+        node: NodeId,
+        request: &R,
+    ) -> Result<u32, TryError> {
+        if node == self.node.links()?.directory.me() {
+            request.answer(part).await
+        } else {
+            self.request_node(node, request).await
+        }
+    }
+
+    /// Sends a request to all nodes of all regions, this one included.
+    pub(crate) async fn notify_all<R: NodeRequest>(
+        &self,
+        part: &R::Part,
+        request: &R,
+    ) -> Propagation {
+        let Ok(links) = self.node.links() else {
+            return Propagation::default();
+        };
+        let tell = |node: NodeId| async move {
+            (
+                node,
+                self.request_any_node(part, node, request).await.is_ok(),
+            )
+        };
+        let mut spread = Propagation::default();
+        for (node, is_notified) in join_all(links.directory.nodes().into_iter().map(tell)).await {
+            if is_notified {
+                spread.confirmed.push(node);
+            } else {
+                spread.missing.push(node);
+            }
+        }
+        spread
+    }
+}

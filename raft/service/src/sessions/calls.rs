@@ -1,0 +1,259 @@
+//! Implements [`Sessions`]: passes each call of the gateway to the part of the service that carries it out. After
+//! an undeletion or the choice in a conflict, it also has the session's name bound again (`names/assign.rs`).
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use interface::{
+    ConflictChoice, ConflictSummary, Failure, GatewayInfo, ListReply, ListRequest, NamedSessions,
+    ReadReply, ReadRequest, Receipt, RegionOutages, RunPermit, Sessions, Watch, WriteReply,
+    WriteRequest,
+};
+use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
+use model::placement;
+use model::shard::Revision;
+use model::tenant::Policy;
+
+use crate::Service;
+use crate::routing::deadline::deadline_in;
+use crate::routing::wire::payloads::MoveRequest;
+
+#[async_trait]
+impl Sessions for Service {
+    fn own_region(&self) -> RegionId {
+        self.parts.core.node.region
+    }
+
+    fn regions(&self) -> Vec<RegionId> {
+        let links = self.parts.core.node.links();
+        let known = links.map(|links| links.directory.regions());
+        let known = known.unwrap_or_else(|_starting| vec![(self.parts.core.node.region, 0)]);
+        known.into_iter().map(|(region, _)| region).collect()
+    }
+
+    fn nearest(&self, among: &dyn Fn(RegionId) -> bool) -> RegionId {
+        self.parts.core.regions.nearest(among)
+    }
+
+    fn successor(&self, region: RegionId, tenant: TenantId) -> Option<RegionId> {
+        let successor = self.parts.core.successors.successor_of(region, tenant);
+        successor.unwrap_or(Some(region))
+    }
+
+    fn outages(&self, among: &dyn Fn(RegionId) -> bool) -> RegionOutages {
+        self.parts.core.regions.outages(among)
+    }
+
+    fn gateways(&self) -> Vec<GatewayInfo> {
+        let links = self.parts.core.node.links();
+        links.map_or_else(|_starting| Vec::new(), |links| links.directory.gateways())
+    }
+
+    fn leader_url(&self, session: SessionId) -> Option<String> {
+        self.parts.writes.leader_url(session)
+    }
+
+    fn by_name(&self) -> Option<&dyn NamedSessions> {
+        Some(self)
+    }
+
+    async fn write(
+        &self,
+        request: WriteRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
+        self.parts.writes.write(request, None, permit).await
+    }
+
+    async fn read(
+        &self,
+        request: ReadRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ReadReply, Failure> {
+        self.parts.reads.read(&request, permit).await
+    }
+
+    async fn revisions(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        timeout: Duration,
+    ) -> Result<Vec<(Version, Revision)>, Failure> {
+        self.parts
+            .reads
+            .revisions(SessionKey { tenant, session }, timeout)
+            .await
+    }
+
+    async fn relocate(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        to: RegionId,
+        timeout: Duration,
+    ) -> Result<Version, Failure> {
+        let request = MoveRequest {
+            tenant,
+            session,
+            to,
+        };
+        self.parts
+            .moves
+            .relocate(request, deadline_in(timeout))
+            .await
+    }
+
+    async fn is_known(&self, tenant: TenantId, session: SessionId) -> Result<bool, Failure> {
+        let known = self
+            .parts
+            .core
+            .homes
+            .knows(SessionKey { tenant, session })
+            .await;
+        known.map_err(|error| error.into_failure(false))
+    }
+
+    async fn erase(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        timeout: Duration,
+    ) -> Result<Receipt, Failure> {
+        let erased = self
+            .parts
+            .erasures
+            .erase(SessionKey { tenant, session }, deadline_in(timeout));
+        erased.await.map_err(|error| error.into_failure(false))
+    }
+
+    async fn erasure(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+    ) -> Result<Option<Receipt>, Failure> {
+        let receipt = self.parts.erasures.receipt(tenant, Some(session)).await;
+        receipt.map_err(|error| error.into_failure(false))
+    }
+
+    async fn undelete(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        policy: Policy,
+        timeout: Duration,
+    ) -> Result<Version, Failure> {
+        let deadline = deadline_in(timeout);
+        let key = SessionKey { tenant, session };
+        let undeleted = self.parts.erasures.undelete(key, policy, deadline).await;
+        let (version, was_back) = undeleted.map_err(|error| error.into_failure(false))?;
+        // The session is back, so a failure from here on is an unknown outcome. A repeated request decides on the name.
+        let renamed = if was_back {
+            self.parts.names.reconcile_name(key, deadline).await
+        } else {
+            self.parts.names.reconcile_undeleted(key, deadline).await
+        };
+        Ok(renamed
+            .map_err(|_undecided| Failure::Unknown)?
+            .unwrap_or(version))
+    }
+
+    async fn conflicts(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        timeout: Duration,
+    ) -> Result<Vec<ConflictSummary>, Failure> {
+        let deadline = deadline_in(timeout);
+        let found = self
+            .parts
+            .conflicts
+            .conflicts(SessionKey { tenant, session }, deadline);
+        found.await.map_err(|error| error.into_failure(false))
+    }
+
+    async fn sessions_with_conflicts(
+        &self,
+        tenant: TenantId,
+        timeout: Duration,
+    ) -> Result<Vec<(SessionId, u32)>, Failure> {
+        let found = self
+            .parts
+            .conflicts
+            .conflicting(tenant, deadline_in(timeout));
+        found.await.map_err(|error| error.into_failure(false))
+    }
+
+    async fn resolve_conflict(
+        &self,
+        key: SessionKey,
+        choice: ConflictChoice,
+        policy: Policy,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let deadline = deadline_in(timeout);
+        if !choice.take_lost {
+            let chosen = self
+                .parts
+                .conflicts
+                .choose(key, choice, policy, deadline)
+                .await;
+            return chosen.map_err(|error| error.into_failure(false));
+        }
+        let name = self.parts.names.current_name(key, deadline).await?;
+        let chosen = self
+            .parts
+            .conflicts
+            .choose(key, choice, policy, deadline)
+            .await;
+        chosen.map_err(|error| error.into_failure(false))?;
+        // The lost content may bring a name, or lack one that was given since. The choice cannot be repeated, so it
+        // counts whatever becomes of the name.
+        let mut named = self
+            .parts
+            .names
+            .reconcile_name(key, deadline)
+            .await
+            .map(drop);
+        if let Some(name) = name {
+            named = self
+                .parts
+                .names
+                .give_name(key, &name, policy, deadline)
+                .await;
+        }
+        if let Err(error) = named {
+            tracing::warn!(%error, "the name of a session was not bound again after a conflict");
+        }
+        Ok(())
+    }
+
+    async fn list(
+        &self,
+        request: ListRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ListReply, Failure> {
+        self.parts.lists.list(&request, permit).await
+    }
+
+    async fn watch(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        from: Option<Version>,
+    ) -> Result<Watch, Failure> {
+        self.parts.watches.watch(tenant, session, from).await
+    }
+
+    fn leaderless(&self) -> Vec<GroupId> {
+        let Ok(links) = self.parts.core.node.links() else {
+            return Vec::new();
+        };
+        let (region, shards) = links.directory.region();
+        placement::all_groups(region, shards)
+            .filter(|group| {
+                let local = links.directory.local_replica(*group);
+                local.is_some_and(|local| local.leader().is_none())
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,112 @@
+//! Opens the documents of sessions: decrypts them from a view of a shard, or takes them from the cache.
+
+use std::sync::Arc;
+
+use document::Sections;
+use model::id::{SessionKey, Version};
+use model::shard::{Conflict, Live, Revision};
+
+use crate::encryption::content::{self, ContentError};
+use crate::error::TryError;
+use crate::node::local_node::LocalNode;
+use crate::node::view::{View, job_size};
+use crate::sessions::cache::{Cache, DecryptedDocument};
+
+/// Opens stored documents.
+pub(crate) struct Documents {
+    node: Arc<LocalNode>,
+    pub(crate) cache: Cache,
+}
+
+impl Documents {
+    pub(crate) fn new(node: &Arc<LocalNode>) -> Self {
+        Self {
+            node: Arc::clone(node),
+            cache: Cache::new(node.config.cache_bytes, node.metrics.cache_bytes.clone()),
+        }
+    }
+
+    /// The document of a session as this view has it. Comes from the cache if possible.
+    pub(crate) async fn open(
+        &self,
+        view: &View,
+        session_key: SessionKey,
+        live: &Live,
+    ) -> Result<Arc<DecryptedDocument>, TryError> {
+        if let Some(plain) = self.cache.get(&session_key, live.version) {
+            self.node.metrics.cache_hits.increment(1);
+            return Ok(plain);
+        }
+        self.node.metrics.cache_misses.increment(1);
+        let (view, keys) = (view.clone(), Arc::clone(&self.node.keys));
+        let job = move || -> Result<DecryptedDocument, ContentError> {
+            let key = content::load_key(&view, &keys, session_key)?;
+            let body = content::load_body(&view, session_key)?;
+            let sections = content::open_body(&view, &key, session_key, &body)?;
+            Ok(DecryptedDocument { key, sections })
+        };
+        let plain = Arc::new(
+            self.node
+                .worker_threads
+                .run(job_size(live.plain_bytes), job)
+                .await??,
+        );
+        self.cache.insert(session_key, live.version, &plain);
+        Ok(plain)
+    }
+
+    /// An older version of a session, if it is kept.
+    pub(crate) async fn open_revision(
+        &self,
+        view: &View,
+        session_key: SessionKey,
+        version: Version,
+    ) -> Result<Option<(Revision, Sections)>, TryError> {
+        let Some(revision) = Revision::load(view, session_key, version)? else {
+            return self.open_lost(view, session_key, version).await;
+        };
+        let (view, keys) = (view.clone(), Arc::clone(&self.node.keys));
+        let job = move || -> Result<Sections, ContentError> {
+            let key = content::load_key(&view, &keys, session_key)?;
+            let body = content::load_old_body(&view, session_key, version)?;
+            content::open_body(&view, &key, session_key, &body)
+        };
+        let sections = self
+            .node
+            .worker_threads
+            .run(job_size(revision.plain_bytes), job)
+            .await??;
+        Ok(Some((revision, sections)))
+    }
+
+    /// A conflicting version that was lost with a region, until a client or an operator has chosen.
+    async fn open_lost(
+        &self,
+        view: &View,
+        session_key: SessionKey,
+        version: Version,
+    ) -> Result<Option<(Revision, Sections)>, TryError> {
+        let conflict = Conflict::load(view, session_key, version)?;
+        let Some((live, body)) = conflict.and_then(|conflict| conflict.content) else {
+            return Ok(None);
+        };
+        let revision = Revision {
+            written: live.updated,
+            replaced: live.updated,
+            until: None,
+            plain_bytes: live.plain_bytes,
+            chunks: Vec::new(),
+        };
+        let (view, keys) = (view.clone(), Arc::clone(&self.node.keys));
+        let job = move || -> Result<Sections, ContentError> {
+            let key = content::load_key(&view, &keys, session_key)?;
+            content::open_body(&view, &key, session_key, &body)
+        };
+        let sections = self
+            .node
+            .worker_threads
+            .run(job_size(live.plain_bytes), job)
+            .await??;
+        Ok(Some((revision, sections)))
+    }
+}

@@ -1,0 +1,324 @@
+//! Erases sessions, reports how far an erasure is (its receipt), and restores deleted sessions.
+//!
+//! A session is erased in every region that its tenant may ever have used. The first region that takes the erasure
+//! sends it to the others, until all have it (`moves/redirects.rs`). A whole tenant is erased in the meta group, and the
+//! leaders of all shards follow (`key_rotation/`).
+//!
+//! A receipt is never stored. Each time, the shards are asked for the number of the erasure, and all nodes of their
+//! regions whether their disks are rid of everything up to it (`purge_erased.rs`). A node that does not answer counts
+//! as not confirmed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bincode::{Decode, Encode};
+use futures::future::join_all;
+use interface::{Receipt, Refused};
+use model::format::Format;
+use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
+use model::placement;
+use model::shard::{self, Command, Erase, Outcome, Rejection};
+use model::tenant::Policy;
+use tokio::time::Instant;
+
+use crate::core_parts::Core;
+use crate::encryption::tenant_keys::erasure_of_names;
+use crate::error::{NotReadyReason, TryError};
+use crate::node::local_node::LocalNode;
+use crate::regions::homes::{ALL_REGIONS_TIMEOUT, Homes};
+use crate::regions::states::Regions;
+use crate::routing::proposer::Proposer;
+use crate::routing::router::Router;
+use crate::routing::router::query::{GroupQuery, NodeRequest, Queried};
+use crate::sessions::names::Names;
+use crate::tenancy::session_limits::SessionLimits;
+
+/// Timeout for one region, before the next one is tried.
+pub(crate) const REGION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Erases and undeletes sessions.
+pub(crate) struct Erasures {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    regions: Arc<Regions>,
+    homes: Arc<Homes>,
+    proposer: Arc<Proposer>,
+    session_limits: Arc<SessionLimits>,
+    names: Arc<Names>,
+}
+
+impl Erasures {
+    pub(crate) fn new(core: &Core, names: &Arc<Names>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            homes: Arc::clone(&core.homes),
+            proposer: Arc::clone(&core.proposer),
+            session_limits: Arc::clone(&core.session_limits),
+            names: Arc::clone(names),
+        }
+    }
+
+    /// See [`interface::Sessions::erase`].
+    pub(crate) async fn erase(
+        &self,
+        key: SessionKey,
+        deadline: Instant,
+    ) -> Result<Receipt, TryError> {
+        let mut groups = self.regions.groups_for_session(&self.node.links()?, key)?;
+        let erase = |notify_regions| {
+            let session = key.session;
+            Command::Erase(
+                key.tenant,
+                Erase::Session {
+                    session,
+                    notify_regions,
+                },
+            )
+        };
+        let (notify_regions, mut end) = (
+            groups.len() > 1,
+            Err(TryError::NotReady(NotReadyReason::Unreachable)),
+        );
+        for (place, group) in groups.iter().enumerate() {
+            let until = deadline.min(Instant::now() + REGION_TIMEOUT);
+            end = self
+                .proposer
+                .propose_accepted(*group, erase(notify_regions), until)
+                .await;
+            if end.is_ok() {
+                groups.remove(place);
+                break;
+            }
+        }
+        end?;
+        let until = Instant::now() + ALL_REGIONS_TIMEOUT;
+        let others = groups.iter();
+        // A region that does not answer now gets the erasure later.
+        join_all(others.map(|group| self.proposer.propose_accepted(*group, erase(false), until)))
+            .await;
+        Ok(self
+            .receipt(key.tenant, Some(key.session))
+            .await?
+            .unwrap_or_default())
+    }
+
+    /// The receipt for the erasure of a session, or of a whole tenant. `None` if nothing was erased. It first
+    /// removes the bindings of names that an erased session still has.
+    pub(crate) async fn receipt(
+        &self,
+        tenant: TenantId,
+        session: Option<SessionId>,
+    ) -> Result<Option<Receipt>, TryError> {
+        let links = self.node.links()?;
+        let groups = match session {
+            Some(session) => self
+                .regions
+                .groups_for_session(&links, SessionKey { tenant, session })?,
+            None => {
+                let mut groups = self.regions.shards_of(&links, tenant)?;
+                if self.node.read_meta(Format::load)? >= Format::SEALED_NAMES {
+                    // The directory may have the tenant's name key.
+                    groups.push(placement::directory_group(
+                        self.regions.ledger_region_of(tenant)?,
+                    ));
+                }
+                groups
+            }
+        };
+        let until = Instant::now() + ALL_REGIONS_TIMEOUT;
+        let queries = groups.iter();
+        let queries = queries.map(|group| {
+            self.router
+                .query(*group, ErasureQuery { tenant, session }, until)
+        });
+        let queried = join_all(queries).await;
+        let (mut regions, mut silent) = (BTreeSet::new(), None);
+        let mut erased: BTreeMap<RegionId, Vec<(GroupId, u64)>> = BTreeMap::new();
+        for (group, queried) in groups.into_iter().zip(queried) {
+            let Some(region) = group.region() else {
+                continue;
+            };
+            match queried {
+                Ok(Some(number)) => {
+                    erased.entry(region).or_default().push((group, number));
+                }
+                queried => {
+                    regions.insert(region);
+                    silent = queried.err().or(silent);
+                }
+            }
+        }
+        // The erasure of a tenant begins in the meta group, so the shards may not have it yet.
+        if erased.is_empty() && (session.is_some() || silent.is_some()) {
+            return silent.map_or(Ok(None), Err);
+        }
+        if let Some(session) = session {
+            let until = Instant::now() + ALL_REGIONS_TIMEOUT;
+            let key = SessionKey { tenant, session };
+            for (group, number) in self.names.erase_bindings(key, until).await? {
+                match (group.region(), number) {
+                    (Some(region), Ok(number)) => {
+                        erased.entry(region).or_default().push((group, number));
+                    }
+                    (region, _) => regions.extend(region),
+                }
+            }
+        }
+        let asked = erased.into_iter().flat_map(|(region, groups)| {
+            let nodes = links.directory.nodes_of(region).into_iter();
+            nodes.map(move |node| (node, groups.clone()))
+        });
+        let asked = asked.map(|(node, groups)| self.unless_purged(node, groups));
+        let nodes = join_all(asked).await.into_iter().flatten().collect();
+        Ok(Some(Receipt {
+            regions: regions.into_iter().collect(),
+            nodes,
+        }))
+    }
+
+    /// Returns the node if its disk may still have what was erased, or if it does not answer.
+    async fn unless_purged(&self, node: NodeId, erasures: Vec<(GroupId, u64)>) -> Option<NodeId> {
+        let count = u32::try_from(erasures.len()).unwrap_or(u32::MAX);
+        let ask = PurgedErasures(erasures);
+        let gone = self.router.request_any_node(&*self.node, node, &ask).await;
+        (gone != Ok(count)).then_some(node)
+    }
+
+    /// See [`interface::Sessions::undelete`]. Asks all regions: the session ended in its last home, and its birth
+    /// region may have dropped the pointer to it. Also returns whether the session was back already.
+    pub(crate) async fn undelete(
+        &self,
+        key: SessionKey,
+        policy: Policy,
+        deadline: Instant,
+    ) -> Result<(Version, bool), TryError> {
+        let mut slot_shard = None;
+        if policy.session_limit.is_some() {
+            slot_shard = self
+                .session_limits
+                .count(key.tenant, &policy, deadline)
+                .await?;
+        }
+        let mut end = TryError::from(Refused::NotFound);
+        for group in self.regions.groups_for_session(&self.node.links()?, key)? {
+            let until = deadline.min(Instant::now() + REGION_TIMEOUT);
+            match self
+                .undelete_in(group, key, policy, slot_shard, until)
+                .await
+            {
+                Ok(Outcome::Written {
+                    version, replayed, ..
+                }) => {
+                    if let Some(region) = group.region() {
+                        self.homes
+                            .home_cache
+                            .learn(key.session, region, version.epoch);
+                    }
+                    return Ok((version, replayed));
+                }
+                Ok(Outcome::Rejected(Rejection::SessionLimit { cap })) => {
+                    return Err(Refused::SessionLimit { cap }.into());
+                }
+                Ok(Outcome::Rejected(Rejection::NotFound | Rejection::Moved(_))) => {}
+                Ok(_) => end = TryError::Unknown,
+                Err(error @ TryError::Refused(Refused::SessionLimit { .. })) => return Err(error),
+                Err(error) => end = error,
+            }
+        }
+        Err(end)
+    }
+
+    /// Undeletes a session in one group. `slot_shard` enforces the tenant's limit of live sessions, if it has to count
+    /// other shards.
+    async fn undelete_in(
+        &self,
+        group: GroupId,
+        key: SessionKey,
+        policy: Policy,
+        slot_shard: Option<GroupId>,
+        deadline: Instant,
+    ) -> Result<Outcome, TryError> {
+        let with_limit = |session_limit| Command::Undelete {
+            tenant: key.tenant,
+            session: key.session,
+            policy: Policy {
+                session_limit,
+                ..policy
+            },
+        };
+        let propose = |limit| {
+            let command = with_limit(limit);
+            Box::pin(async move {
+                self.proposer
+                    .propose_to_group(group, &command, deadline)
+                    .await
+            })
+        };
+        let slot_shard = slot_shard.filter(|slot_shard| *slot_shard != group);
+        let (Some(slot_shard), Some(limit)) = (slot_shard, policy.session_limit) else {
+            return propose(policy.session_limit).await;
+        };
+        // With a limit of 0, a group only says whether it could undelete the session.
+        let mut outcome = propose(Some(0)).await;
+        if matches!(
+            outcome,
+            Ok(Outcome::Rejected(Rejection::SessionLimit { .. }))
+        ) {
+            self.session_limits
+                .reserve(slot_shard, key, limit, deadline)
+                .await?;
+            outcome = propose(None).await;
+        } else if !matches!(outcome, Ok(Outcome::Written { .. })) {
+            return outcome;
+        }
+        // An earlier try may have left the reservation of a session that is live.
+        if matches!(outcome, Ok(_) | Err(TryError::Refused(_))) {
+            self.session_limits.release(slot_shard, key).await;
+        }
+        outcome
+    }
+}
+
+/// The number of the erasure of a session, or of a whole tenant. `None` if nothing was erased.
+#[derive(Encode, Decode)]
+pub(crate) struct ErasureQuery {
+    pub(crate) tenant: TenantId,
+    pub(crate) session: Option<SessionId>,
+}
+
+impl GroupQuery for ErasureQuery {
+    const NUMBER: u8 = 12;
+    const ANSWER_NUMBER: u8 = 11;
+    type Answer = Option<u64>;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        if self.session.is_none() && at.group.id() == placement::directory_group(node.region) {
+            return Ok(erasure_of_names(&at.view, self.tenant)?);
+        }
+        Ok(shard::erasure(&at.view, self.tenant, self.session)?)
+    }
+}
+
+/// Answers how many of these erasures have left the node's disk completely.
+#[derive(Encode, Decode)]
+pub(crate) struct PurgedErasures(pub(crate) Vec<(GroupId, u64)>);
+
+impl NodeRequest for PurgedErasures {
+    const NUMBER: u8 = 6;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode) -> Result<u32, TryError> {
+        let directory = node.links()?.directory;
+        let is_gone = |(group, number): &&(GroupId, u64)| {
+            directory
+                .purged_erasures(*group)
+                .is_none_or(|done| done >= *number)
+        };
+        let gone = self.0.iter().filter(is_gone).count();
+        Ok(u32::try_from(gone).unwrap_or(u32::MAX))
+    }
+}

@@ -1,0 +1,338 @@
+//! Merges the shards' parts to a page over several regions, in order of the sessions' ids.
+//!
+//! Sessions move between regions while a client lists them page by page. An id never changes, so a session that exists
+//! throughout is on the page to which its id belongs, wherever it lives.
+//!
+//! The shards are not read at one moment. A session that moves meanwhile may be in two parts: then the newer version
+//! counts. Or it is in no part: then `moved.rs` finds it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bincode::{Decode, Encode};
+use futures::future::try_join_all;
+use interface::{Cursor, ListReply, ListRequest};
+use model::id::{GroupId, SessionId, TenantId};
+use model::limits::MAX_LIST;
+use tokio::time::Instant;
+
+use super::moved::{PageDraft, part_of};
+use super::{Counted, Lists, listed};
+use crate::error::TryError;
+use crate::node::local_node::LocalNode;
+use crate::routing::deadline::time_left;
+use crate::routing::links::{Links, group_in_region};
+use crate::routing::router::query::{GroupQuery, LARGE_QUERY, Queried};
+use crate::routing::wire::payloads::{PartRequest, Row};
+
+/// Rows that a shard is asked for first, if another shard has most of the next sessions.
+const FIRST_ROWS: usize = 16;
+/// Records that such a shard may read first: it passes over those of sessions that live in other regions.
+const FIRST_RECORDS: usize = 128;
+
+/// A shard's sessions, in order, as far as they were read.
+struct Source {
+    group: GroupId,
+    counted: Counted,
+    /// All sessions up to this one were read.
+    read_to: Option<SessionId>,
+    /// Sessions that were read and are not on the page yet.
+    rows: VecDeque<Row>,
+    /// How many rows to ask for next, and how many records the shard may read for them.
+    batch: usize,
+    records: usize,
+    /// Whether the shard has no sessions after `read_to`.
+    is_over: bool,
+}
+
+impl Source {
+    /// Whether the shard may have a session before this one that was not read.
+    fn may_precede(&self, session: Option<SessionId>) -> bool {
+        let is_unread = self.rows.is_empty() && !self.is_over;
+        is_unread && session.is_none_or(|session| self.read_to < Some(session))
+    }
+}
+
+/// A merge that is under way.
+struct Merge<'a> {
+    lists: &'a Lists,
+    links: &'a Links,
+    request: &'a ListRequest,
+    deadline: Instant,
+    sources: Vec<Source>,
+    /// How many further records may be read.
+    scan: usize,
+}
+
+impl<'a> Merge<'a> {
+    fn new(
+        lists: &'a Lists,
+        links: &'a Links,
+        request: &'a ListRequest,
+        counted: Vec<(GroupId, Counted)>,
+        after: Option<SessionId>,
+        deadline: Instant,
+    ) -> Self {
+        let source = |(group, counted): (GroupId, Counted)| Source {
+            group,
+            counted,
+            read_to: after,
+            rows: VecDeque::new(),
+            batch: FIRST_ROWS,
+            records: FIRST_RECORDS,
+            // A session that comes there later has moved, and is found as such.
+            is_over: counted.live == 0,
+        };
+        Self {
+            lists,
+            links,
+            request,
+            deadline,
+            sources: counted.into_iter().map(source).collect(),
+            scan: lists.node.config.max_list_records,
+        }
+    }
+
+    /// The sessions after an id, `most` at most.
+    async fn read(mut self, after: Option<SessionId>, most: usize) -> Result<PageDraft, TryError> {
+        let mut rows = BTreeMap::new();
+        while rows.len() < most {
+            let wanted = (most - rows.len()).min(MAX_LIST);
+            match self.next(wanted).await? {
+                Some(row) => rows.insert(row.session, row),
+                None => break,
+            };
+        }
+        let last = rows.last_key_value().map(|(session, _)| *session);
+        let end = match last.filter(|_| rows.len() == most) {
+            _ if self.is_over() => None,
+            Some(last) => Some(last),
+            None => self.complete_to(),
+        };
+        Ok(PageDraft { after, end, rows })
+    }
+
+    /// The next session. `None` at the end, or if no more records may be read.
+    async fn next(&mut self, wanted: usize) -> Result<Option<Row>, TryError> {
+        loop {
+            let fronts = self.sources.iter().filter_map(|source| source.rows.front());
+            let first = fronts.map(|row| row.session).min();
+            if !self.sources.iter().any(|source| source.may_precede(first)) {
+                return Ok(first.and_then(|first| self.take(first)));
+            }
+            if self.scan == 0 {
+                return Ok(None);
+            }
+            self.read_on(first, wanted).await?;
+        }
+    }
+
+    /// Removes a session from all sources, and returns its newest row.
+    fn take(&mut self, session: SessionId) -> Option<Row> {
+        let is_next = |row: &mut Row| row.session == session;
+        let rows = self.sources.iter_mut();
+        let rows = rows.filter_map(|source| source.rows.pop_front_if(is_next));
+        rows.max_by_key(|row| row.version)
+    }
+
+    /// Reads more from each shard that may have a session before `first`.
+    async fn read_on(&mut self, first: Option<SessionId>, wanted: usize) -> Result<(), TryError> {
+        let next = self.complete_to();
+        let most = self.birth_group(next);
+        let mut asked = Vec::new();
+        for (at, source) in self.sources.iter_mut().enumerate() {
+            if !source.may_precede(first) {
+                continue;
+            }
+            if Some(source.group) == most {
+                (source.batch, source.records) = (wanted, self.scan);
+            }
+            let part = PartRequest {
+                limit: source.batch.min(wanted),
+                scan: source.records.min(self.scan),
+                ..part_of(self.request, source.read_to, time_left(self.deadline)?)
+            };
+            source.batch = source.batch.saturating_mul(4);
+            source.records = source.records.saturating_mul(4);
+            asked.push((at, part));
+        }
+        let parts = asked.iter().map(|(at, part)| {
+            let source = &self.sources[*at];
+            self.lists.part(
+                self.links,
+                source.group,
+                source.counted,
+                part.clone(),
+                self.deadline,
+            )
+        });
+        let parts = try_join_all(parts).await?;
+        for ((at, _), part) in asked.iter().zip(parts) {
+            let source = &mut self.sources[*at];
+            self.scan = self.scan.saturating_sub(part.scanned);
+            source.read_to = part.last.max(source.read_to);
+            source.is_over = !part.more;
+            source.rows.extend(part.rows);
+        }
+        Ok(())
+    }
+
+    /// The shard that probably has most of the sessions after an id, because they were born there.
+    fn birth_group(&self, after: Option<SessionId>) -> Option<GroupId> {
+        match after {
+            Some(after) => group_in_region(self.links, after, after.birth_region()).ok(),
+            None => self.sources.first().map(|source| source.group),
+        }
+    }
+
+    /// All sessions up to this id were read. `None` if that holds for no id.
+    fn complete_to(&self) -> Option<SessionId> {
+        let open = self.sources.iter().filter(|source| !source.is_over);
+        open.map(|source| source.read_to).min().flatten()
+    }
+
+    fn is_over(&self) -> bool {
+        let mut sources = self.sources.iter();
+        sources.all(|source| source.is_over && source.rows.is_empty())
+    }
+}
+
+impl Lists {
+    /// A page of a tenant's sessions in these shards.
+    pub(super) async fn merged_page(
+        &self,
+        links: &Links,
+        request: &ListRequest,
+        counted: Vec<(GroupId, Counted)>,
+        deadline: Instant,
+    ) -> Result<ListReply, TryError> {
+        let is_filtered =
+            request.tag.is_some() || request.name.is_some() || request.scope.is_some();
+        let total: u64 = counted.iter().map(|(_, counted)| counted.live).sum();
+        let mut page = ListReply {
+            total: if is_filtered { 0 } else { total },
+            ..ListReply::default()
+        };
+        if request.limit == 0 {
+            return Ok(page);
+        }
+        let groups: Vec<GroupId> = counted.iter().map(|(group, _)| *group).collect();
+        let (mut after, mut skip) = (request.after.map(|after| after.session), request.offset);
+        let live = usize::try_from(total).unwrap_or(usize::MAX);
+        if !is_filtered && skip >= live.saturating_add(MAX_LIST) {
+            return Ok(page);
+        }
+        if skip > 0 && !is_filtered {
+            after = self.skip(&groups, request, after, skip, deadline).await?;
+            skip = 0;
+            if after.is_none() {
+                return Ok(page);
+            }
+        }
+        // The offset is applied after the sessions that have moved are added.
+        let most = request.limit.min(MAX_LIST).saturating_add(skip);
+        let merge = Merge::new(self, links, request, counted, after, deadline);
+        let mut draft = merge.read(after, most).await?;
+        let of = (request, groups.as_slice());
+        self.add_moved(links, of.0, of.1, &mut draft, deadline)
+            .await?;
+        let mut rows: Vec<Row> = draft.rows.into_values().collect();
+        if rows.len() > most {
+            rows.truncate(most);
+            draft.end = rows.last().map(|last| last.session);
+        }
+        // The sum of the shards' counts may be wrong by the sessions that move meanwhile.
+        let is_whole = request.after.is_none() && request.offset == 0 && draft.end.is_none();
+        if is_filtered || is_whole {
+            page.total = u64::try_from(rows.len()).unwrap_or(u64::MAX);
+        }
+        rows.drain(..skip.min(rows.len()));
+        page.sessions = rows.into_iter().map(listed).collect();
+        page.next = draft.end.map(|session| Cursor {
+            region: session.birth_region(),
+            session,
+        });
+        Ok(page)
+    }
+
+    /// Skips `count` sessions after one, and returns the last of them. `None` if no session follows.
+    async fn skip(
+        &self,
+        groups: &[GroupId],
+        request: &ListRequest,
+        mut after: Option<SessionId>,
+        mut count: usize,
+        deadline: Instant,
+    ) -> Result<Option<SessionId>, TryError> {
+        loop {
+            let parts = self.ids_after(groups, request, after, count, deadline);
+            let mut parts = parts.await?;
+            // Asked twice: a session that has moved from a shard that is read late to one that was read before is in
+            // the second answer.
+            parts.extend(
+                self.ids_after(groups, request, after, count, deadline)
+                    .await?,
+            );
+            let complete_to = parts.iter().filter_map(|(_, read_to)| *read_to).min();
+            let is_complete = |id: &SessionId| complete_to.is_none_or(|end| *id <= end);
+            let ids = parts.into_iter().flat_map(|(ids, _)| ids);
+            let mut ids: Vec<SessionId> = ids.filter(is_complete).collect();
+            ids.sort_unstable();
+            ids.dedup();
+            if let Some(last) = ids.get(count - 1) {
+                return Ok(Some(*last));
+            }
+            count -= ids.len();
+            if complete_to.is_none() {
+                return Ok(None);
+            }
+            after = complete_to;
+        }
+    }
+
+    /// For each shard, about `count` of a tenant's next ids, and the last id up to which the shard was searched: `None`
+    /// if it has no more.
+    async fn ids_after(
+        &self,
+        groups: &[GroupId],
+        request: &ListRequest,
+        after: Option<SessionId>,
+        count: usize,
+        deadline: Instant,
+    ) -> Result<Vec<(Vec<SessionId>, Option<SessionId>)>, TryError> {
+        let tenant = request.tenant;
+        let queries = groups.iter().map(|group| {
+            self.router.query(
+                *group,
+                IdsQuery {
+                    tenant,
+                    after,
+                    count,
+                },
+                deadline,
+            )
+        });
+        try_join_all(queries).await
+    }
+}
+
+/// About `count` ids of a tenant's sessions after one, of those that live in the shard or are staged there. Also answers
+/// the last id up to which the shard was searched: `None` if there are no more. Since format 10.
+#[derive(Encode, Decode)]
+pub(crate) struct IdsQuery {
+    pub(crate) tenant: TenantId,
+    pub(crate) after: Option<SessionId>,
+    pub(crate) count: usize,
+}
+
+impl GroupQuery for IdsQuery {
+    const NUMBER: u8 = 24;
+    const ANSWER_NUMBER: u8 = 21;
+    type Answer = (Vec<SessionId>, Option<SessionId>);
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let (tenant, after, count, view) = (self.tenant, self.after, self.count, at.view);
+        let read = move || super::ids(&view, tenant, after, count);
+        Ok(node.worker_threads.run(LARGE_QUERY, read).await??)
+    }
+}

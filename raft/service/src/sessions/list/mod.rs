@@ -1,0 +1,366 @@
+//! Lists a page of a tenant's sessions.
+//!
+//! First, every shard is brought up to date and counted, all at the same time. In one region, the shards are then read
+//! in order until the page is full ([`Lists::page`]). Over several regions, their parts are merged in order of the
+//! sessions' ids (`merge.rs`), because sessions move between regions while they are listed (`moved.rs`).
+//!
+//! The records that are read and the bytes of one shard's part are limited. At a limit, the page ends early and names
+//! the session after which to continue.
+//!
+//! A list does not show one point in time. Each shard's part does.
+
+pub(crate) mod merge;
+mod moved;
+mod scan;
+
+pub(crate) use scan::ids;
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use interface::{Cursor, Failure, ListReply, ListRequest, ListedSession, RunPermit};
+use model::format::Format;
+use model::id::{GroupId, SessionId, TenantId};
+use model::limits::MAX_LIST;
+use model::shard::{self, IndexToken, ShardHead};
+use tokio::time::Instant;
+
+use crate::core_parts::Core;
+use crate::encryption::index_tokens::IndexTokenizer;
+use crate::error::{NotReadyReason, TryError};
+use crate::node::local_node::LocalNode;
+use crate::node::permits::{release_if_far, release_when_slow};
+use crate::node::view::View;
+use crate::regions::leases::Leases;
+use crate::regions::replication::Replication;
+use crate::regions::states::Regions;
+use crate::regions::successors::Successors;
+use crate::routing::deadline::{deadline_in, time_left};
+use crate::routing::links::{Links, group_in_region};
+use crate::routing::router::Router;
+use crate::routing::wire::payloads::{Part, PartRequest, Row};
+use crate::routing::wire::{Reply, Request};
+use raft_api::shard::ShardGroup;
+
+/// A record that is scanned counts as this many bytes in the size of a job for the worker threads.
+const BYTES_OF_WORK_PER_RECORD: usize = 4096;
+
+impl PartRequest {
+    const fn is_filtered(&self) -> bool {
+        self.tag.is_some() || self.name.is_some() || self.scope.is_some()
+    }
+
+    /// An index token that all requested sessions have.
+    fn index_token(&self, tokenizer: &IndexTokenizer) -> Option<IndexToken> {
+        let name = self.name.iter().map(|name| tokenizer.of_name(name));
+        let tags = self.tag.iter().chain(&self.scope);
+        name.chain(tags.map(|tag| tokenizer.of_tag(tag))).next()
+    }
+}
+
+/// How many live sessions a tenant has in a group. `is_local` if the replica on this node was brought up to date for
+/// this.
+#[derive(Clone, Copy, Debug)]
+struct Counted {
+    live: u64,
+    is_local: bool,
+}
+
+/// Whether these groups, which are sorted, belong to several regions.
+fn has_several_regions(groups: &[GroupId]) -> bool {
+    let region = |group: &GroupId| match group {
+        GroupId::Shard(region, _) => Some(*region),
+        GroupId::Meta => None,
+    };
+    groups.first().and_then(region) != groups.last().and_then(region)
+}
+
+/// The cursor of a page that ends with this session of a group.
+const fn cursor(group: GroupId, last: Option<SessionId>) -> Option<Cursor> {
+    match (group, last) {
+        (GroupId::Shard(region, _), Some(session)) => Some(Cursor { region, session }),
+        _ => None,
+    }
+}
+
+/// Lists a tenant's sessions.
+pub(crate) struct Lists {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    regions: Arc<Regions>,
+    leases: Arc<Leases>,
+    replication: Arc<Replication>,
+    successors: Arc<Successors>,
+}
+
+impl Lists {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            leases: Arc::clone(&core.leases),
+            replication: Arc::clone(&core.replication),
+            successors: Arc::clone(&core.successors),
+        }
+    }
+
+    /// See [`interface::Sessions::list`].
+    pub(crate) async fn list(
+        &self,
+        request: &ListRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ListReply, Failure> {
+        let begun = Instant::now();
+        let deadline = deadline_in(request.timeout);
+        let page = pin!(self.page(request, deadline, permit));
+        let page = release_when_slow(&self.node, permit, page).await;
+        self.node.metrics.list_seconds.record(begun.elapsed());
+        page.map_err(|error| error.into_failure(false))
+    }
+
+    async fn page(
+        &self,
+        request: &ListRequest,
+        deadline: Instant,
+        permit: &dyn RunPermit,
+    ) -> Result<ListReply, TryError> {
+        let links = self.node.links()?;
+        let all = self.regions.shards_of(&links, request.tenant)?;
+        let _released = (all.iter()).find_map(|group| release_if_far(&self.node, *group, permit));
+        self.successors
+            .until_taken_over(&links, request.tenant, deadline)
+            .await?;
+        let groups = self.successors.serving_shards(&links, request.tenant)?;
+        let counts = groups
+            .iter()
+            .map(|group| self.count(&links, *group, request.tenant, deadline));
+        let counts = try_join_all(counts).await?;
+        // Since this format, every node answers the queries that a merge needs.
+        if has_several_regions(&all) && self.node.read_meta(Format::load)? >= Format::DROP_CHUNKS {
+            let counted = groups.into_iter().zip(counts).collect();
+            return self.merged_page(&links, request, counted, deadline).await;
+        }
+        self.page_by_shard(&links, request, &groups, &counts, deadline)
+            .await
+    }
+
+    /// A page whose sessions are in order of their shards, then of their ids.
+    async fn page_by_shard(
+        &self,
+        links: &Links,
+        request: &ListRequest,
+        groups: &[GroupId],
+        counts: &[Counted],
+        deadline: Instant,
+    ) -> Result<ListReply, TryError> {
+        let filtered = request.tag.is_some() || request.name.is_some() || request.scope.is_some();
+        let begin = |after: Cursor| group_in_region(links, after.session, after.region);
+        let first = request.after.map(begin);
+        let first = first.transpose()?;
+        let mut page = ListReply {
+            total: if filtered {
+                0
+            } else {
+                counts.iter().map(|counted| counted.live).sum()
+            },
+            ..ListReply::default()
+        };
+        if request.limit == 0 {
+            return Ok(page);
+        }
+        let mut last = request.after;
+        let mut skip = request.offset;
+        let mut scan = self.node.config.max_list_records;
+        let limit = request.limit.min(MAX_LIST);
+        // The region that the cursor names may be lost by now. Its sessions then live in other regions.
+        let from = groups.partition_point(|group| Some(*group) < first);
+        for (at, (group, counted)) in groups.iter().zip(counts).enumerate().skip(from) {
+            let after = request.after.filter(|_| first == Some(*group));
+            let after = after.map(|after| after.session);
+            let live = usize::try_from(counted.live).unwrap_or(usize::MAX);
+            if live == 0 || !filtered && after.is_none() && skip >= live {
+                skip -= if filtered { 0 } else { live };
+                continue;
+            }
+            let part = PartRequest {
+                tenant: request.tenant,
+                after,
+                skip,
+                limit: limit - page.sessions.len(),
+                tag: request.tag.clone(),
+                name: request.name.clone(),
+                scope: request.scope.clone(),
+                // Skipped sessions are not opened, so they do not count towards the limit.
+                scan: scan + if filtered { 0 } else { skip.min(live) },
+                timeout: time_left(deadline)?,
+            };
+            let part = self.part(links, *group, *counted, part, deadline).await?;
+            skip -= part.skipped;
+            scan = scan.saturating_sub(part.scanned - if filtered { 0 } else { part.skipped });
+            last = cursor(*group, part.last).or(last);
+            if filtered {
+                let matches = part.rows.len() + part.skipped;
+                page.total += u64::try_from(matches).unwrap_or(u64::MAX);
+            }
+            page.sessions.extend(part.rows.into_iter().map(listed));
+            let later = counts[at + 1..].iter().any(|counted| counted.live > 0);
+            let full = page.sessions.len() >= limit || scan == 0;
+            if part.more || full && later {
+                page.next = last;
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    /// The tenant's live sessions in a group, from a replica that is up to date.
+    async fn count(
+        &self,
+        links: &Links,
+        group: GroupId,
+        tenant: TenantId,
+        deadline: Instant,
+    ) -> Result<Counted, TryError> {
+        if let Some(local) = links.directory.local_replica(group) {
+            match self.count_here(&local, tenant, deadline).await {
+                Err(error) if error.may_retry() => {}
+                end => {
+                    return end.map(|live| Counted {
+                        live,
+                        is_local: true,
+                    });
+                }
+            }
+        }
+        let request = |timeout| Request::Count(tenant, timeout);
+        match self
+            .router
+            .ask_replicas(links, group, request, deadline)
+            .await?
+        {
+            Reply::Counted(live) => Ok(Counted {
+                live,
+                is_local: false,
+            }),
+            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
+        }
+    }
+
+    /// Brings a local replica up to date, and counts the tenant's live sessions in it.
+    pub(crate) async fn count_here(
+        &self,
+        group: &Arc<dyn ShardGroup>,
+        tenant: TenantId,
+        deadline: Instant,
+    ) -> Result<u64, TryError> {
+        let timeout = time_left(deadline)?.min(self.node.config.barrier_timeout);
+        group.barrier(timeout).await?;
+        Ok(shard::live_sessions(&View::of(group)?, tenant)?)
+    }
+
+    /// One shard's part of a page, from the local replica if that is up to date, and otherwise from another node.
+    async fn part(
+        &self,
+        links: &Links,
+        group: GroupId,
+        counted: Counted,
+        request: PartRequest,
+        deadline: Instant,
+    ) -> Result<Part, TryError> {
+        // A local replica that was counted is up to date. One that could not be counted is not asked.
+        if counted.is_local
+            && let Some(local) = links.directory.local_replica(group)
+        {
+            match self.part_here(&local, request.clone()).await {
+                Err(error) if error.may_retry() || error == TryError::Damaged => {}
+                end => return end,
+            }
+        }
+        let asked = |timeout| {
+            Request::List(PartRequest {
+                timeout,
+                ..request.clone()
+            })
+        };
+        match self
+            .router
+            .ask_replicas(links, group, asked, deadline)
+            .await?
+        {
+            Reply::Listed(part) => Ok(part),
+            _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
+        }
+    }
+
+    /// A part from the replica on this node. The caller has brought the replica up to date.
+    pub(crate) async fn part_here(
+        &self,
+        group: &Arc<dyn ShardGroup>,
+        request: PartRequest,
+    ) -> Result<Part, TryError> {
+        let scanned = self.scan_here(group, request, scan::Selection::All).await?;
+        Ok(scanned.part)
+    }
+
+    /// The same for sessions that have come from other regions lately. Also returns the ids of sessions that are staged
+    /// here, or have left again.
+    pub(crate) async fn list_arrived_here(
+        &self,
+        group: &Arc<dyn ShardGroup>,
+        request: PartRequest,
+    ) -> Result<(Part, Vec<SessionId>), TryError> {
+        let scanned = self.scan_here(group, request, scan::Selection::RecentlyMoved);
+        let scanned = scanned.await?;
+        Ok((scanned.part, scanned.moving))
+    }
+
+    /// Reads a part from the local replica, and waits until clients may see everything in it.
+    async fn scan_here(
+        &self,
+        group: &Arc<dyn ShardGroup>,
+        request: PartRequest,
+        among: scan::Selection,
+    ) -> Result<scan::Scanned, TryError> {
+        let view = View::of(group)?;
+        let now = group.log_time().max(ShardHead::load(&view)?.log_time);
+        let live = shard::live_sessions(&view, request.tenant)?;
+        let records = usize::try_from(live).unwrap_or(usize::MAX);
+        let keys = Arc::clone(&self.node.keys);
+        let (tenant, deadline) = (request.tenant, deadline_in(request.timeout));
+        let notes = self.replication.last_acknowledged(group, tenant)?;
+        let job = move || {
+            let reader = scan::Reader {
+                view: &view,
+                keys: &keys,
+                request: &request,
+                now,
+                notes: &notes,
+            };
+            reader.scan(among)
+        };
+        let work = records.saturating_mul(BYTES_OF_WORK_PER_RECORD);
+        let scanned = self.node.worker_threads.run(work, job).await??;
+        self.replication
+            .until_all_acknowledged(group, tenant, &scanned.changes, deadline)
+            .await?;
+        for change in &scanned.shown_acknowledged {
+            self.leases.may_serve(group.id(), Some(*change))?;
+        }
+        Ok(scanned)
+    }
+}
+
+fn listed(row: Row) -> ListedSession {
+    ListedSession {
+        session: row.session,
+        version: row.version,
+        created: row.created,
+        updated: row.updated,
+        expires: row.expires,
+        expired: row.expired,
+        bytes: row.bytes,
+        summary: row.summary,
+    }
+}

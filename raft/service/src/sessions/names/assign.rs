@@ -1,0 +1,227 @@
+//! Names for sessions that exist: a name that a client gives, and the name of a session that comes back by an
+//! undeletion, a restore, a takeover or the choice in a conflict.
+//!
+//! A session that comes back keeps its name if no other session has it. Otherwise it loses it, in a new version.
+
+use bytes::Bytes;
+use interface::{Failure, NameState, NoPermit, Refused, WriteOp, WriteRequest};
+use model::codec::Blob;
+use model::format::Format;
+use model::id::{RequestId, SessionId, SessionKey, TenantId, Version};
+use model::limits::NAME_CLAIM_TTL;
+use model::meta::tenants;
+use model::name::SessionName;
+use model::shard::NameBinding;
+use model::tenant::{Plans, Policy};
+use model::time::UnixMillis;
+use tokio::time::Instant;
+
+use super::Names;
+use crate::encryption::secret::random;
+use crate::error::{NotReadyReason, TryError};
+use crate::node::view::View;
+use crate::routing::wire::name_check::{NameAction, NameCheck};
+use crate::routing::wire::payloads::Swap;
+
+/// A binding that says nothing of a session: it is closed, and knows no epoch.
+pub(super) const fn unbound(session: SessionId) -> NameBinding {
+    NameBinding {
+        session,
+        epoch: 0,
+        open_until: UnixMillis(0),
+        previous: None,
+    }
+}
+
+/// The failure of a step that cannot have carried out the client's request, whatever its own outcome is.
+pub(super) fn nothing_changed(failure: Failure) -> Failure {
+    match failure {
+        Failure::Unknown => TryError::NotReady(NotReadyReason::NoQuorum).into_failure(false),
+        failure => failure,
+    }
+}
+
+impl Names {
+    /// See [`interface::NamedSessions::give_name`].
+    pub(crate) async fn give_name(
+        &self,
+        key: SessionKey,
+        name: &SessionName,
+        policy: Policy,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let format = self.node.needs_format(Format::SESSION_NAMES);
+        format.map_err(|error| error.into_failure(false))?;
+        let mut binding = unbound(key.session);
+        let mut state = self.inspect(key.tenant, &binding, deadline).await?;
+        loop {
+            let is_named = match state {
+                NameState::Named(own, _) if own != *name => {
+                    return Err(Refused::AlreadyNamed.into());
+                }
+                NameState::Named(_, epoch) => {
+                    binding.epoch = epoch;
+                    true
+                }
+                NameState::Unnamed(epoch) => {
+                    binding.epoch = epoch;
+                    binding.open_until = self.node.clock.now().plus(NAME_CLAIM_TTL);
+                    false
+                }
+                NameState::Pending | NameState::Ended | NameState::Missing => {
+                    return Err(Refused::NotFound.into());
+                }
+            };
+            if !self.bind(key.tenant, name, binding, deadline).await? {
+                return Err(Refused::NameTaken.into());
+            }
+            if is_named {
+                return Ok(());
+            }
+            let request = WriteRequest {
+                policy,
+                ..self.empty_write(key, deadline)
+            };
+            let check = NameCheck::new(NameAction::Give(name.clone()), &binding);
+            match self.writes.write(request, Some(&check), &NoPermit).await {
+                Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
+                end => return end.map(drop),
+            }
+        }
+    }
+
+    /// Binds a session's name to it again, or takes the name from it if another session has it. Returns the version
+    /// that the removal made. It can be repeated.
+    pub(crate) async fn reconcile_name(
+        &self,
+        key: SessionKey,
+        deadline: Instant,
+    ) -> Result<Option<Version>, Failure> {
+        self.bind_or_remove(key, true, deadline).await
+    }
+
+    /// The same for a session that an undeletion has just brought back. While the bindings are lost, no node can tell
+    /// whether its name is free, so it loses it.
+    pub(crate) async fn reconcile_undeleted(
+        &self,
+        key: SessionKey,
+        deadline: Instant,
+    ) -> Result<Option<Version>, Failure> {
+        let may_bind = !self.are_bindings_lost(key.tenant);
+        self.bind_or_remove(key, may_bind, deadline).await
+    }
+
+    /// The name that a session has now.
+    pub(crate) async fn current_name(
+        &self,
+        key: SessionKey,
+        deadline: Instant,
+    ) -> Result<Option<SessionName>, Failure> {
+        Ok(match self.state_of(key, deadline).await? {
+            NameState::Named(name, _) => Some(name),
+            _ => None,
+        })
+    }
+
+    /// The state of a session, whatever names are bound to it. In a format without names, none has one.
+    async fn state_of(&self, key: SessionKey, deadline: Instant) -> Result<NameState, Failure> {
+        match self.node.needs_format(Format::SESSION_NAMES) {
+            Ok(()) => {
+                self.inspect(key.tenant, &unbound(key.session), deadline)
+                    .await
+            }
+            Err(TryError::NotReady(NotReadyReason::Upgrading)) => Ok(NameState::Unnamed(0)),
+            Err(error) => Err(error.into_failure(false)),
+        }
+    }
+
+    async fn bind_or_remove(
+        &self,
+        key: SessionKey,
+        may_bind: bool,
+        deadline: Instant,
+    ) -> Result<Option<Version>, Failure> {
+        let mut binding = unbound(key.session);
+        let mut state = self.state_of(key, deadline).await?;
+        while let NameState::Named(name, epoch) = state {
+            binding.epoch = epoch;
+            if may_bind && self.bind(key.tenant, &name, binding, deadline).await? {
+                break;
+            }
+            let policy = self.policy_of(key.tenant);
+            let request = WriteRequest {
+                policy: policy.map_err(|error| error.into_failure(false))?,
+                ..self.empty_write(key, deadline)
+            };
+            let check = NameCheck::new(NameAction::Remove(name), &binding);
+            match self.writes.write(request, Some(&check), &NoPermit).await {
+                Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
+                end => return end.map(|reply| Some(reply.version)),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Binds a name to the session of `wanted`, for its epoch at least. Returns `false` if another session has the
+    /// name, or may be about to get it.
+    async fn bind(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        wanted: NameBinding,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let (mut expected, mut new) = (None, wanted);
+        loop {
+            let swap = Some(Swap { expected, new });
+            expected = self.binding(tenant, name, swap, deadline).await?;
+            new = match expected {
+                None => wanted,
+                Some(stored) if stored.session == wanted.session => NameBinding {
+                    epoch: stored.epoch.max(wanted.epoch),
+                    open_until: stored.open_until.max(wanted.open_until),
+                    ..stored
+                },
+                Some(stored) => match self.inspect(tenant, &stored, deadline).await? {
+                    NameState::Named(own, _) if own == *name => return Ok(false),
+                    NameState::Pending => return Ok(false),
+                    state => NameBinding {
+                        previous: self.predecessor(&stored, &state),
+                        ..wanted
+                    },
+                },
+            };
+            if expected == Some(new) {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// A write that leaves the session's document as it is.
+    pub(super) fn empty_write(&self, key: SessionKey, deadline: Instant) -> WriteRequest {
+        let time = deadline.saturating_duration_since(Instant::now());
+        WriteRequest {
+            tenant: key.tenant,
+            session: key.session,
+            request: RequestId(random()),
+            not_after: self.node.clock.now().plus(time),
+            op: WriteOp::Put(Blob(Bytes::from_static(b"{}"))),
+            if_match: None,
+            idempotency: None,
+            want_document: false,
+            policy: Policy::default(),
+            tag: None,
+        }
+    }
+
+    /// The settings for a change of one of a tenant's sessions that no client has asked for.
+    fn policy_of(&self, tenant: TenantId) -> Result<Policy, TryError> {
+        let query = |view: &View| Ok((tenants::load(view, tenant)?, Plans::load(view)?));
+        let (record, plans) = self.node.read_meta(query)?;
+        Ok(record.map_or_else(Policy::default, |record| Policy {
+            version: record.version,
+            retention: record.retention(&plans),
+            ..Policy::default()
+        }))
+    }
+}

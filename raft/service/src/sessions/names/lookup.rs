@@ -1,0 +1,224 @@
+//! One request's way from a name to its session: first by the cached binding, then by the stored one.
+//!
+//! The request tries a binding. If the session's leader finds it out of date, the lookup renews it, replaces it, or
+//! ends with "not found".
+
+use futures::future::join_all;
+use interface::{Failure, NameState, Refused, Released, RunPermit};
+use model::id::{GroupId, SessionId, SessionKey, TenantId, Version};
+use model::limits::NAME_CLAIM_TTL;
+use model::name::SessionName;
+use model::shard::{Location, NameBinding, Predecessor};
+use tokio::time::Instant;
+
+use super::Names;
+use super::assign::nothing_changed;
+use crate::encryption::secret::random;
+use crate::regions::homes::{LocationQuery, SEARCH_TIMEOUT};
+use crate::routing::deadline::time_left;
+use crate::routing::wire::payloads::Swap;
+
+/// The state of one request's lookup.
+pub(super) struct NameLookup<'a> {
+    names: &'a Names,
+    tenant: TenantId,
+    name: &'a SessionName,
+    deadline: Instant,
+    permit: &'a dyn RunPermit,
+    /// If the request may create the session: an id with the region and the slot that it is to have.
+    birth: Option<SessionId>,
+    /// Whether the last binding came from this node's cache.
+    is_cached: bool,
+}
+
+impl<'a> NameLookup<'a> {
+    pub(super) const fn new(
+        names: &'a Names,
+        tenant: TenantId,
+        name: &'a SessionName,
+        birth: Option<SessionId>,
+        deadline: Instant,
+        permit: &'a dyn RunPermit,
+    ) -> Self {
+        Self {
+            names,
+            tenant,
+            name,
+            deadline,
+            permit,
+            birth,
+            is_cached: false,
+        }
+    }
+
+    /// Whether the last binding came from the cache. Its session then had the name in its epoch.
+    pub(super) const fn is_cached(&self) -> bool {
+        self.is_cached
+    }
+
+    /// The first binding to try.
+    pub(super) async fn first(&mut self) -> Result<NameBinding, Failure> {
+        if let Some(cached) = self.names.name_cache.get(self.tenant, self.name)
+            && !self.has_ended_in_lost_region(&cached).await
+        {
+            self.is_cached = true;
+            return Ok(cached);
+        }
+        self.stored(self.claim(None, None)).await
+    }
+
+    /// The binding to try after one whose session the caller may not see. The cache keeps that one, for other callers.
+    pub(super) async fn after_hidden(&mut self) -> Result<NameBinding, Failure> {
+        if !std::mem::take(&mut self.is_cached) {
+            return Err(Refused::NotFound.into());
+        }
+        self.stored(None).await
+    }
+
+    /// The binding to try after `tried`, whose session is in this state.
+    pub(super) async fn next(
+        &mut self,
+        tried: NameBinding,
+        state: &NameState,
+    ) -> Result<NameBinding, Failure> {
+        time_left(self.deadline).map_err(|late| late.into_failure(false))?;
+        // The session has the name in a later epoch: it has moved, was taken over, or has come back.
+        let renewed = match state {
+            NameState::Named(name, epoch) if name == self.name => Some(NameBinding {
+                epoch: *epoch,
+                ..tried
+            }),
+            _ => None,
+        };
+        if self.is_cached {
+            return self.leave_cache(renewed).await;
+        }
+        let expected = Some(tried);
+        let swap = match (renewed, state) {
+            (Some(new), _) => Some(Swap { expected, new }),
+            (None, NameState::Pending) => None,
+            (None, _) => self.claim(expected, self.names.predecessor(&tried, state)),
+        };
+        self.stored(Some(swap.ok_or(Refused::NotFound)?)).await
+    }
+
+    /// Notes that the binding's session has the name.
+    pub(super) fn succeeded(&self, binding: NameBinding) {
+        // While the bindings are lost, a request may use an epoch that no stored binding confirms. That is not cached.
+        let cached = self.names.name_cache.get(self.tenant, self.name);
+        if !self.is_cached || cached == Some(binding) {
+            self.names
+                .name_cache
+                .insert(self.tenant, self.name, binding);
+        }
+    }
+
+    async fn leave_cache(&mut self, renewed: Option<NameBinding>) -> Result<NameBinding, Failure> {
+        let Some(renewed) = renewed else {
+            self.names.name_cache.remove(self.tenant, self.name);
+            self.is_cached = false;
+            return self.stored(self.claim(None, None)).await;
+        };
+        if self.names.are_bindings_lost(self.tenant) {
+            // No name is bound anew during the loss, so the session's own name counts.
+            return Ok(renewed);
+        }
+        let stored = self.binding(None);
+        let stored = stored.await?;
+        self.names.name_cache.remove(self.tenant, self.name);
+        self.is_cached = false;
+        if let Some(stored) = stored.filter(|stored| stored.session == renewed.session) {
+            return Ok(stored);
+        }
+        // The session has come back, and its name may have been bound to another one meanwhile.
+        let key = SessionKey::new(self.tenant, renewed.session);
+        let reconciled = self.names.reconcile_name(key, self.deadline).await;
+        reconciled.map_err(nothing_changed)?;
+        self.stored(self.claim(None, None)).await
+    }
+
+    /// The swap that binds the name to a new session, if the request may create one.
+    fn claim(&self, expected: Option<NameBinding>, previous: Option<Predecessor>) -> Option<Swap> {
+        let birth = self.birth?;
+        let new = NameBinding {
+            session: SessionId::new(birth.birth_region(), birth.slot(), random()),
+            epoch: Version::FIRST.epoch,
+            open_until: self.names.node.clock.now().plus(NAME_CLAIM_TTL),
+            previous,
+        };
+        Some(Swap { expected, new })
+    }
+
+    /// Reads or swaps the binding. The permit is released if it is stored in another region.
+    async fn binding(&self, swap: Option<Swap>) -> Result<Option<NameBinding>, Failure> {
+        let region = self.names.binding_region(self.tenant);
+        let is_far = region.is_ok_and(|(region, _)| region != self.names.node.region);
+        let _released = is_far.then(|| Released::new(self.permit));
+        self.names
+            .binding(self.tenant, self.name, swap, self.deadline)
+            .await
+    }
+
+    /// The stored binding after a swap. One whose session cannot be asked, but is known to have ended, is replaced.
+    async fn stored(&self, mut swap: Option<Swap>) -> Result<NameBinding, Failure> {
+        loop {
+            let stored = self.binding(swap);
+            let next = match stored.await? {
+                Some(binding) if self.has_ended_in_lost_region(&binding).await => {
+                    let previous = self.names.predecessor(&binding, &NameState::Ended);
+                    self.claim(Some(binding), previous)
+                }
+                Some(binding) => return Ok(binding),
+                // The expected binding was removed meanwhile.
+                None if swap.is_some_and(|swap| swap.expected.is_some()) => self.claim(None, None),
+                None => None,
+            };
+            swap = Some(next.ok_or(Refused::NotFound)?);
+        }
+    }
+
+    /// Whether a binding's session would be asked in a lost region, and the other regions have only its tombstone, of
+    /// the binding's epoch or a later one. Without this, the name would stay unusable until that region returns.
+    async fn has_ended_in_lost_region(&self, binding: &NameBinding) -> bool {
+        let (names, session) = (self.names, binding.session);
+        if !names.homes.is_home_lost(session) {
+            return false;
+        }
+        let key = SessionKey::new(self.tenant, session);
+        let groups = names
+            .node
+            .links()
+            .and_then(|links| names.regions.groups_for_session(&links, key));
+        let mut groups = groups.unwrap_or_default();
+        groups.retain(
+            |group| !matches!(group, GroupId::Shard(region, _) if names.regions.is_lost(*region)),
+        );
+        let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
+        let query = |group| names.router.query(group, LocationQuery(key), until);
+        let mut has_ended = false;
+        for reply in join_all(groups.into_iter().map(query)).await {
+            match reply {
+                Ok(Location::Here(..)) => return false,
+                Ok(Location::Deleted(version)) => {
+                    has_ended |= version.is_none_or(|version| version.epoch >= binding.epoch);
+                }
+                _ => {}
+            }
+        }
+        has_ended
+    }
+}
+
+impl Names {
+    /// The predecessor for a binding that replaces `old`, whose session is in this state. A session that never had the
+    /// name does not count.
+    pub(super) fn predecessor(&self, old: &NameBinding, state: &NameState) -> Option<Predecessor> {
+        if *state != NameState::Ended {
+            return old.previous;
+        }
+        Some(Predecessor {
+            session: old.session,
+            replaced: self.node.clock.now(),
+        })
+    }
+}

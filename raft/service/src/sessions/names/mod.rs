@@ -1,0 +1,116 @@
+//! Sessions by name: implements [`NamedSessions`]. `docs/design/names.md` explains the protocol.
+//!
+//! | file | content |
+//! |---|---|
+//! | `bindings.rs` | reads and swaps the binding of a name, in the tenant's ledger region |
+//! | `cache.rs` | the bindings that this node has used |
+//! | `lookup.rs` | one request's way from a name to its session |
+//! | `requests.rs` | writes and reads by name |
+//! | `assign.rs` | names for existing sessions, and for sessions that come back |
+//! | `cleanup.rs` | removes the bindings of erased and vanished sessions |
+//!
+//! Guarantee: a request by name reaches a session only if the session has that name, in an epoch for which the name
+//! was bound to it. A binding is replaced only when its session can never again have the name in that epoch.
+
+mod assign;
+pub(crate) mod bindings;
+mod cache;
+pub(crate) mod cleanup;
+mod lookup;
+mod requests;
+
+pub(crate) use cache::NameCache;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use interface::{Failure, NamedRead, NamedSessions, NamedWrite, ReadReply, RunPermit, WriteReply};
+use model::id::{SessionId, SessionKey, TenantId};
+use model::name::SessionName;
+use model::tenant::Policy;
+
+use crate::Service;
+use crate::core_parts::Core;
+use crate::node::local_node::LocalNode;
+use crate::node::permits::release_when_slow;
+use crate::regions::homes::Homes;
+use crate::regions::states::Regions;
+use crate::routing::deadline::deadline_in;
+use crate::routing::proposer::Proposer;
+use crate::routing::router::Router;
+use crate::sessions::reads::Reads;
+use crate::sessions::writes::Writes;
+
+#[async_trait]
+impl NamedSessions for Service {
+    async fn write_named(
+        &self,
+        write: NamedWrite,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
+        let written = pin!(self.parts.names.write_named(write, permit));
+        release_when_slow(&self.parts.core.node, permit, written).await
+    }
+
+    async fn read_named(
+        &self,
+        read: NamedRead,
+        permit: &dyn RunPermit,
+    ) -> Result<(SessionId, ReadReply), Failure> {
+        let found = pin!(self.parts.names.read_named(read, permit));
+        release_when_slow(&self.parts.core.node, permit, found).await
+    }
+
+    async fn resolve(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        timeout: Duration,
+    ) -> Result<SessionId, Failure> {
+        let deadline = deadline_in(timeout);
+        self.parts.names.resolve(tenant, name, deadline).await
+    }
+
+    async fn give_name(
+        &self,
+        key: SessionKey,
+        name: &SessionName,
+        policy: Policy,
+        timeout: Duration,
+    ) -> Result<(), Failure> {
+        let deadline = deadline_in(timeout);
+        self.parts
+            .names
+            .give_name(key, name, policy, deadline)
+            .await
+    }
+}
+
+/// Finds sessions by name, and binds names to them.
+pub(crate) struct Names {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    regions: Arc<Regions>,
+    homes: Arc<Homes>,
+    proposer: Arc<Proposer>,
+    writes: Arc<Writes>,
+    reads: Arc<Reads>,
+    pub(crate) name_cache: NameCache,
+}
+
+impl Names {
+    pub(crate) fn new(core: &Core, writes: &Arc<Writes>, reads: &Arc<Reads>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            regions: Arc::clone(&core.regions),
+            homes: Arc::clone(&core.homes),
+            proposer: Arc::clone(&core.proposer),
+            writes: Arc::clone(writes),
+            reads: Arc::clone(reads),
+            name_cache: NameCache::default(),
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Writes and reads by name. With a cached binding, each takes the same round trips as one by id.
+
+use interface::{
+    Failure, NameState, NamedRead, NamedWrite, NoPermit, ReadReply, ReadRequest, Refused,
+    RunPermit, WriteOp, WriteReply, WriteRequest,
+};
+use model::codec::Blob;
+use model::id::{SessionId, SessionKey, TenantId, Version};
+use model::limits::IDEMPOTENCY_TTL;
+use model::name::SessionName;
+use model::shard::{NameBinding, Predecessor};
+use tokio::time::Instant;
+
+use super::Names;
+use super::assign::{nothing_changed, unbound};
+use super::lookup::NameLookup;
+use crate::routing::deadline::deadline_in;
+use crate::routing::wire::name_check::{NameAction, NameCheck};
+
+/// The versions that belong to one session.
+fn versions_of(
+    versions: &[(SessionId, Version)],
+    session: SessionId,
+) -> impl Iterator<Item = Version> {
+    let own = versions.iter().filter(move |(owner, _)| *owner == session);
+    own.map(|(_, version)| *version)
+}
+
+/// Whether a state is what a binding of this name says.
+fn confirms(state: &NameState, name: &SessionName, binding: &NameBinding) -> bool {
+    matches!(state, NameState::Named(own, epoch) if own == name && *epoch == binding.epoch)
+}
+
+impl Names {
+    /// See [`interface::NamedSessions::write_named`].
+    pub(super) async fn write_named(
+        &self,
+        write: NamedWrite,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
+        let NamedWrite { name, request, .. } = &write;
+        let may_create =
+            write.may_create && write.only.is_none() && matches!(request.op, WriteOp::Put(_));
+        let (action, birth) = if may_create {
+            (NameAction::Save(name.clone()), Some(request.session))
+        } else {
+            (NameAction::Use(name.clone()), None)
+        };
+        let deadline = deadline_in(request.not_after.since(self.node.clock.now()));
+        let mut lookup = NameLookup::new(self, request.tenant, name, birth, deadline, permit);
+        let mut binding = lookup.first().await?;
+        let mut tried = None;
+        loop {
+            if let Some(previous) = binding.previous.filter(|it| tried != Some(it.session))
+                && let Some(reply) = self.replay_at(previous, &write, permit).await?
+            {
+                return Ok(reply);
+            }
+            if write.only.is_some_and(|only| only != binding.session) {
+                binding = lookup.after_hidden().await?;
+                continue;
+            }
+            let mut request = request.clone();
+            request.session = binding.session;
+            if let Some(versions) = &mut request.if_match {
+                versions.extend(versions_of(&write.if_match, binding.session));
+            }
+            let check = NameCheck::new(action.clone(), &binding);
+            let state = match self.writes.write(request, Some(&check), permit).await {
+                Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
+                end => {
+                    if end.as_ref().is_ok_and(|reply| !reply.replayed) {
+                        lookup.succeeded(binding);
+                    }
+                    return end;
+                }
+            };
+            tried = Some(binding.session);
+            binding = lookup.next(binding, &state).await?;
+        }
+    }
+
+    /// The answer that a write with the same idempotency key got from the session that had the name before. Without
+    /// this, a repeated deletion would delete that session's successor.
+    async fn replay_at(
+        &self,
+        previous: Predecessor,
+        write: &NamedWrite,
+        permit: &dyn RunPermit,
+    ) -> Result<Option<WriteReply>, Failure> {
+        let is_recent = self.node.clock.now() <= previous.replaced.plus(IDEMPOTENCY_TTL);
+        let previous = previous.session;
+        let is_visible = write.only.is_none_or(|only| only == previous);
+        if write.request.idempotency.is_none() || !is_recent || !is_visible {
+            return Ok(None);
+        }
+        // A lost region cannot answer. Only a deletion does such harm when it is repeated that it must wait.
+        if write.request.op != WriteOp::Delete && self.homes.is_home_lost(previous) {
+            return Ok(None);
+        }
+        let op = match write.request.op {
+            // Its answer has a report.
+            WriteOp::Clean => WriteOp::Clean,
+            _ => WriteOp::Patch(Blob::default()),
+        };
+        let request = WriteRequest {
+            session: previous,
+            op,
+            ..write.request.clone()
+        };
+        let check = NameCheck::new(NameAction::Inspect, &unbound(previous));
+        match self.writes.write(request, Some(&check), permit).await {
+            Err(Failure::Refused(Refused::OutdatedBinding(_))) => Ok(None),
+            end => end.map(Some),
+        }
+    }
+
+    /// See [`interface::NamedSessions::read_named`].
+    pub(super) async fn read_named(
+        &self,
+        read: NamedRead,
+        permit: &dyn RunPermit,
+    ) -> Result<(SessionId, ReadReply), Failure> {
+        let NamedRead { name, request, .. } = &read;
+        let deadline = deadline_in(request.timeout);
+        let mut lookup = NameLookup::new(self, request.tenant, name, None, deadline, permit);
+        let mut binding = lookup.first().await?;
+        loop {
+            let session = binding.session;
+            if read.only.is_some_and(|only| only != session) {
+                binding = lookup.after_hidden().await?;
+                continue;
+            }
+            let mut request = ReadRequest {
+                session,
+                at_least: versions_of(&read.seen, session).next(),
+                timeout: deadline.saturating_duration_since(Instant::now()),
+                ..request.clone()
+            };
+            let known = versions_of(&read.known, session);
+            request.known_versions.extend(known);
+            let reply = self.reads.read(&request, permit).await;
+            let shows_name = match &reply {
+                Ok(ReadReply::Found { stored, .. }) => {
+                    stored.version.epoch == binding.epoch
+                        && stored.sections.summary().unique_name.as_ref() == Some(name)
+                }
+                Ok(ReadReply::Unchanged { version, .. }) => {
+                    version.epoch == binding.epoch && lookup.is_cached()
+                }
+                Err(Failure::Refused(Refused::NotFound | Refused::Expired { .. })) => false,
+                Err(failure) => return Err(failure.clone()),
+            };
+            if !shows_name {
+                let state = self.inspect(request.tenant, &binding, deadline).await?;
+                if !confirms(&state, name, &binding) {
+                    binding = lookup.next(binding, &state).await?;
+                    continue;
+                }
+            }
+            lookup.succeeded(binding);
+            return Ok((session, reply?));
+        }
+    }
+
+    /// See [`interface::NamedSessions::resolve`].
+    pub(super) async fn resolve(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        deadline: Instant,
+    ) -> Result<SessionId, Failure> {
+        let mut lookup = NameLookup::new(self, tenant, name, None, deadline, &NoPermit);
+        let mut binding = lookup.first().await?;
+        loop {
+            let state = self.inspect(tenant, &binding, deadline).await?;
+            if confirms(&state, name, &binding) {
+                lookup.succeeded(binding);
+                return Ok(binding.session);
+            }
+            if state == NameState::Ended && !lookup.is_cached() {
+                return Ok(binding.session);
+            }
+            // A refused save has claimed the name of a deleted session.
+            if let (NameState::Pending | NameState::Missing, Some(previous)) =
+                (&state, binding.previous)
+                && !lookup.is_cached()
+                && self
+                    .inspect(tenant, &unbound(previous.session), deadline)
+                    .await?
+                    == NameState::Ended
+            {
+                return Ok(previous.session);
+            }
+            binding = lookup.next(binding, &state).await?;
+        }
+    }
+
+    /// Asks the leader of a binding's session for the session's state. Nothing is changed or billed.
+    pub(super) async fn inspect(
+        &self,
+        tenant: TenantId,
+        binding: &NameBinding,
+        deadline: Instant,
+    ) -> Result<NameState, Failure> {
+        let request = self.empty_write(SessionKey::new(tenant, binding.session), deadline);
+        let check = NameCheck::new(NameAction::Inspect, binding);
+        match self.writes.write(request, Some(&check), &NoPermit).await {
+            Err(Failure::Refused(Refused::OutdatedBinding(state))) => Ok(state),
+            // No region has such an id.
+            Err(Failure::Refused(Refused::NotFound)) => Ok(NameState::Missing),
+            Err(failure) => Err(nothing_changed(failure)),
+            Ok(_) => Err(Failure::Unknown),
+        }
+    }
+}

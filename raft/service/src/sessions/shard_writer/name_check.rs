@@ -1,0 +1,95 @@
+//! On a session's leader: compares the session with the binding that a write by name has followed.
+//!
+//! Guarantee: once the leader has said that a binding can no longer create its session or give it the name, no write
+//! does so, also not one that was proposed earlier.
+
+use interface::{NameState, Refused};
+use model::id::{SessionKey, Version};
+use model::limits::MAX_NOT_AFTER;
+use model::name::SessionName;
+use model::shard::{Command, Live, Record, ShardHead};
+use model::time::UnixMillis;
+
+use super::{RoundResult, ShardWriter, WriteJob};
+use crate::encryption::content;
+use crate::error::{NotReadyReason, TryError, from_tick_error};
+use crate::node::view::View;
+use crate::regions::homes::find_live;
+use crate::routing::wire::name_check::NameCheck;
+
+impl ShardWriter {
+    /// Checks a write by name against the session's record in `view`, at the log time `now`. The caller holds the
+    /// session's write lock. `None` if the write may go on.
+    pub(super) async fn check_name(
+        &self,
+        job: &WriteJob<'_>,
+        check: &NameCheck,
+        view: &View,
+        record: Option<&Record>,
+        now: UnixMillis,
+    ) -> Result<Option<RoundResult>, TryError> {
+        let key = job.session_key();
+        let is_open = now <= check.open_until;
+        if !matches!(record, Some(Record::Live(_))) {
+            // Fails if the session lives in another region, or is arriving.
+            find_live(view, key, record.cloned())?;
+        }
+        let state = match record {
+            Some(Record::Live(live)) => {
+                self.leases.may_serve(job.group.id(), live.feed_position)?;
+                require_epoch(live.version, check)?;
+                let epoch = live.version.epoch;
+                match self.name_of(view, key, live)? {
+                    Some(name) => NameState::Named(name, epoch),
+                    None if is_open && epoch == check.epoch => NameState::Pending,
+                    None => NameState::Unnamed(epoch),
+                }
+            }
+            Some(Record::Tombstone(tombstone)) => {
+                require_epoch(tombstone.version, check)?;
+                // A takeover would bring the session back if the successor region lacks the deletion.
+                self.replication
+                    .until_acknowledged(job.group, key, job.deadline)
+                    .await?;
+                NameState::Ended
+            }
+            Some(_) => NameState::Ended,
+            None if is_open => NameState::Pending,
+            None => NameState::Missing,
+        };
+        if check.permits(&state, record.is_some()) {
+            return Ok(None);
+        }
+        // A write that began while the binding was open may be in the log, and not applied yet. Any entry after it
+        // shows that, and moves the log time of all later leaders past the binding's end.
+        let may_be_late = ShardHead::load(view)?.log_time <= check.open_until.plus(MAX_NOT_AFTER);
+        if may_be_late && matches!(state, NameState::Missing | NameState::Unnamed(_)) {
+            let fence = job.group.propose(Command::Sweep, job.deadline).await;
+            fence.map_err(from_tick_error)?;
+            if Record::load(&View::of(job.group)?, key.tenant, key.session)?.as_ref() != record {
+                return Ok(Some(RoundResult::Again));
+            }
+        }
+        Ok(Some(RoundResult::Refuse(Refused::OutdatedBinding(state))))
+    }
+
+    /// The name of a session. It opens the summary only, which is small.
+    fn name_of(
+        &self,
+        view: &View,
+        key: SessionKey,
+        live: &Live,
+    ) -> Result<Option<SessionName>, TryError> {
+        let sealing_key = content::load_key(view, &self.node.keys, key)?;
+        Ok(content::open_summary(&sealing_key, key, &live.summary)?.unique_name)
+    }
+}
+
+/// Fails if the binding knows a later epoch of the session than this region, which then has not heard yet where the
+/// session lives.
+fn require_epoch(version: Version, check: &NameCheck) -> Result<(), TryError> {
+    if version.epoch < check.epoch {
+        return Err(TryError::NotReady(NotReadyReason::Moving));
+    }
+    Ok(())
+}

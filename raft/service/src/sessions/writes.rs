@@ -1,0 +1,311 @@
+//! Carries out a client's write: on this node or on the leader's, with retries until it has an outcome or its time is
+//! over.
+//!
+//! Guarantees: all tries have the same request id, so the write is applied at most once. If a try may have been applied
+//! and no node has confirmed it, the answer is [`Failure::Unknown`], never "not applied". The bytes of writes in
+//! progress are bounded; past the bound, a write is refused at once.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use interface::{
+    Failure, LOCAL_WORK_TIME, NameState, Refused, Released, RunPermit, WriteReply, WriteRequest,
+    release_after,
+};
+use model::id::{GroupId, NodeId, SessionId, SessionKey, Version};
+use model::limits::MAX_NOT_AFTER;
+use tokio::time::{Instant, sleep};
+
+use crate::core_parts::Core;
+use crate::error::TryError;
+use crate::node::local_node::LocalNode;
+use crate::node::permits::{release_if_far, release_when_slow};
+use crate::regions::access_log::AccessLog;
+use crate::regions::homes::{Homes, LookupState};
+use crate::regions::replication::Replication;
+use crate::routing::deadline::time_left;
+use crate::routing::links::Links;
+use crate::routing::retry::retry_pause;
+use crate::routing::router::{RemoteCallError, Router, Target};
+use crate::routing::wire::name_check::NameCheck;
+use crate::routing::wire::payloads::body_bytes;
+use crate::routing::wire::{MAX_BODY_BYTES, Reply, Request};
+use crate::sessions::admission::{ByteLimit, busy_failure};
+use crate::sessions::session_sizes::{SessionSizes, WriteTime};
+use crate::sessions::shard_writer::{ShardWriter, WriteJob};
+
+/// Storing a byte may take this many times as long as sending it. A try that is cut short loses what it has stored, so
+/// the factor is generous.
+const STORE_TIME_FACTOR: usize = 4;
+
+/// Whether a write that would change something is refused because its session does not exist.
+fn says_ended(error: &TryError, name: Option<&NameCheck>) -> bool {
+    let is_gone = matches!(
+        error,
+        TryError::Refused(
+            Refused::NotFound | Refused::OutdatedBinding(NameState::Ended | NameState::Missing)
+        )
+    );
+    is_gone && !name.is_some_and(NameCheck::only_inspects)
+}
+
+/// Takes clients' writes to the leaders of their sessions.
+pub(crate) struct Writes {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    homes: Arc<Homes>,
+    replication: Arc<Replication>,
+    sizes: Arc<SessionSizes>,
+    access_log: Arc<AccessLog>,
+    shard_writer: Arc<ShardWriter>,
+    /// The gateway limits the number of requests, and their bodies as they arrive. A converted body can be much larger.
+    bodies: ByteLimit,
+}
+
+impl Writes {
+    pub(crate) fn new(core: &Core, shard_writer: &Arc<ShardWriter>) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            homes: Arc::clone(&core.homes),
+            replication: Arc::clone(&core.replication),
+            sizes: Arc::clone(&core.sizes),
+            access_log: Arc::clone(&core.access_log),
+            shard_writer: Arc::clone(shard_writer),
+            bodies: ByteLimit::new(core.node.config.max_request_bytes),
+        }
+    }
+
+    /// See [`interface::Sessions::write`]. `name`: what a write by name needs of the session's name.
+    pub(crate) async fn write(
+        &self,
+        mut request: WriteRequest,
+        name: Option<&NameCheck>,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
+        let Some(_admitted) = self.bodies.admit(body_bytes(&request.op)) else {
+            self.node.metrics.refused_busy.increment(1);
+            return Err(busy_failure());
+        };
+        if body_bytes(&request.op) > MAX_BODY_BYTES {
+            return Err(Refused::TooLarge.into());
+        }
+        let now = self.node.clock.now();
+        request.not_after = request.not_after.min(now.plus(MAX_NOT_AFTER));
+        let begun = Instant::now();
+        let mut time = WriteTime::new(&request, now, begun);
+        let stored = self.sizes.known_size(&request);
+        time.allow(&mut request, stored);
+        let written = pin!(self.write_until(request, name, time, permit));
+        let result = release_when_slow(&self.node, permit, written).await;
+        // An outdated binding is a step of a lookup, and no end of a client's write.
+        if !matches!(result, Err(Failure::Refused(Refused::OutdatedBinding(_)))) {
+            self.node.metrics.write_ended(begun.elapsed(), &result);
+        }
+        result
+    }
+
+    /// See [`interface::Sessions::leader_url`].
+    pub(crate) fn leader_url(&self, session: SessionId) -> Option<String> {
+        let links = self.node.links().ok()?;
+        let group = self.homes.group_of(&links, session).ok()?;
+        // A client that went to another region, or past an edge, would leave the gateway that is nearest to it.
+        let is_here = matches!(group, GroupId::Shard(region, _) if region == self.node.region);
+        match self.router.known_leader(&links, group)? {
+            Target::Node(node) if is_here && !links.directory.is_edge() => {
+                links.directory.other_gateway_url(node)
+            }
+            Target::Node(_) | Target::Local(_) => None,
+        }
+    }
+
+    async fn write_until(
+        &self,
+        mut request: WriteRequest,
+        name: Option<&NameCheck>,
+        mut time: WriteTime,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure> {
+        let begun = Instant::now();
+        // Whether an earlier try may have been applied.
+        let mut uncertain = false;
+        // Nodes that have just failed to carry out the request.
+        let mut avoid = Vec::new();
+        let mut was_redirected = false;
+        let mut lookup = LookupState::default();
+        loop {
+            self.homes.begin_try(request.session, &mut lookup);
+            let tried = self.try_write(&request, name, &time, &mut avoid, &mut lookup, permit);
+            let error = match tried.await {
+                Ok(reply) => {
+                    self.sizes.learn_size(&reply);
+                    return Ok(reply);
+                }
+                Err(error) => error,
+            };
+            uncertain |= error == TryError::Unknown;
+            let is_slow = error.may_retry() && begun.elapsed() >= self.node.config.try_timeout;
+            if is_slow && let Some(bytes) = self.sizes.ask_size(&request, &mut time).await {
+                if uncertain {
+                    // Keep `not_after`: the session remembers the earlier try only until then, and a later try could
+                    // apply again.
+                    time.stored = bytes;
+                } else {
+                    time.allow(&mut request, bytes);
+                }
+            }
+            let deadline = time.deadline;
+            if self
+                .homes
+                .is_redirected(request.session, &error, &mut lookup)
+                && Instant::now() < deadline
+            {
+                continue;
+            }
+            // The session may have taken an earlier try, moved, and been deleted. Its birth region then remembers no
+            // request, and says that there is no such session although the write was applied.
+            if uncertain && says_ended(&error, name) && self.node.has_other_regions() {
+                return Err(Failure::Unknown);
+            }
+            let again = error.may_retry()
+                || uncertain
+                    && matches!(
+                        error,
+                        TryError::Busy | TryError::DiskFull | TryError::Damaged
+                    );
+            // Follow a redirect to the named leader without a pause, but not twice in a row: two nodes may name each
+            // other.
+            was_redirected = matches!(error, TryError::NotLeader(Some(_))) && !was_redirected;
+            let pause = if was_redirected {
+                Duration::ZERO
+            } else {
+                retry_pause()
+            };
+            let again = again && (uncertain || error.is_worth_retrying(begun));
+            if !again || !self.node.is_attached() || Instant::now() + pause >= deadline {
+                return Err(error.into_failure(uncertain));
+            }
+            self.node.metrics.retries.increment(1);
+            sleep(pause).await;
+        }
+    }
+
+    async fn try_write(
+        &self,
+        request: &WriteRequest,
+        name: Option<&NameCheck>,
+        time: &WriteTime,
+        avoid: &mut Vec<NodeId>,
+        lookup: &mut LookupState,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, TryError> {
+        let links = self.node.links()?;
+        let key = SessionKey::new(request.tenant, request.session);
+        let group = self.homes.group_for(&links, key)?;
+        let bytes = STORE_TIME_FACTOR * body_bytes(&request.op).max(time.stored);
+        let deadline = self.node.try_deadline(time.deadline, bytes);
+        match self.router.leader(&links, group, avoid)? {
+            Target::Local(local) => {
+                self.access_log.note_local_use(group, key);
+                let job = WriteJob {
+                    group: &local,
+                    request,
+                    name,
+                    deadline,
+                    permit,
+                };
+                self.shard_writer.write_here(&job).await
+            }
+            Target::Node(node) => {
+                let is_long = deadline > Instant::now() + 2 * self.node.config.try_timeout;
+                let _released = if is_long {
+                    Some(Released::new(permit))
+                } else {
+                    release_if_far(&self.node, group, permit)
+                };
+                let tried = pin!(self.write_there(&links, node, group, request, name, deadline));
+                let tried =
+                    pin!(
+                        self.homes
+                            .or_search(key, group, lookup, TryError::Unknown, tried)
+                    );
+                // One `await` for both cases: with two, `tried` would add to the size of every write's future.
+                let is_geo_sync = self.replication.must_ask_leader(key.tenant)?;
+                let grace = async {
+                    if is_geo_sync {
+                        sleep(LOCAL_WORK_TIME).await;
+                    } else {
+                        pending::<()>().await;
+                    }
+                };
+                let result = release_after(grace, permit, tried).await;
+                match &result {
+                    Ok(_) => self.router.learn_leader(group, Some(node)),
+                    Err(TryError::NotLeader(leader)) => {
+                        self.router.learn_leader(group, *leader);
+                        avoid.clear();
+                        avoid.push(node);
+                    }
+                    Err(TryError::NotReady(_) | TryError::Unknown) => avoid.push(node),
+                    Err(_) => {}
+                }
+                result
+            }
+        }
+    }
+
+    async fn write_there(
+        &self,
+        links: &Links,
+        node: NodeId,
+        group: GroupId,
+        request: &WriteRequest,
+        name: Option<&NameCheck>,
+        deadline: Instant,
+    ) -> Result<WriteReply, TryError> {
+        let time = deadline.saturating_duration_since(Instant::now());
+        // The leader has less time than this node waits, so it can still report that nothing was applied.
+        let (copy, budget) = (request.clone(), time * 4 / 5);
+        let write = match name {
+            None => Request::Write(copy, budget),
+            Some(name) => Request::WriteNamed(copy, Box::new(name.clone()), budget),
+        };
+        let (reply, replicated) = match self.router.ask(links, node, group, write, deadline).await {
+            Ok(Reply::Written(reply, replicated)) => (*reply, replicated),
+            Ok(_) => return Err(TryError::Unknown),
+            Err(error) => return Err(error.into_write_error()),
+        };
+        if !replicated {
+            let key = SessionKey::new(request.tenant, reply.session);
+            self.until_replicated_there(links, node, group, key, reply.version, deadline)
+                .await?;
+        }
+        Ok(reply)
+    }
+
+    /// Waits until a write that another node has applied may be acknowledged. This is needed only during an upgrade:
+    /// see [`Reply::Written`].
+    async fn until_replicated_there(
+        &self,
+        links: &Links,
+        node: NodeId,
+        group: GroupId,
+        key: SessionKey,
+        version: Version,
+        deadline: Instant,
+    ) -> Result<(), TryError> {
+        loop {
+            let budget = time_left(deadline).map_err(|_over| TryError::Unknown)?;
+            let wait = Request::AwaitReplicated(key, version, budget);
+            match self.router.ask(links, node, group, wait, deadline).await {
+                Ok(Reply::Replicated) => return Ok(()),
+                Err(RemoteCallError::NotSent | RemoteCallError::Failed(TryError::Busy)) => {
+                    sleep(retry_pause()).await;
+                }
+                _ => return Err(TryError::Unknown),
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The stored and transmitted bytes of a [`Summary`].
+//!
+//! The fields follow each other in their order. The last two share one tag, so that a summary without a unique name has
+//! the bytes that it had before format 11, also inside other values.
+
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+use bincode::{Decode, Encode};
+
+use super::summary::Summary;
+
+const HAS_LOGIN_EXPIRY: u8 = 1;
+const HAS_UNIQUE_NAME: u8 = 2;
+
+impl Encode for Summary {
+    fn encode<E: Encoder>(&self, to: &mut E) -> Result<(), EncodeError> {
+        self.name.encode(to)?;
+        self.description.encode(to)?;
+        self.tags.encode(to)?;
+        self.cookie_count.encode(to)?;
+        self.origin_count.encode(to)?;
+        self.domains.encode(to)?;
+        self.domain_count.encode(to)?;
+        self.source.encode(to)?;
+        self.captured.encode(to)?;
+        let expiry = self.login_expires.map_or(0, |_| HAS_LOGIN_EXPIRY);
+        let name = self.unique_name.as_ref().map_or(0, |_| HAS_UNIQUE_NAME);
+        (expiry | name).encode(to)?;
+        if let Some(expires) = self.login_expires {
+            expires.encode(to)?;
+        }
+        if let Some(name) = &self.unique_name {
+            name.encode(to)?;
+        }
+        Ok(())
+    }
+}
+
+impl<Context> Decode<Context> for Summary {
+    fn decode<D: Decoder<Context = Context>>(from: &mut D) -> Result<Self, DecodeError> {
+        let mut summary = Self {
+            name: Decode::decode(from)?,
+            description: Decode::decode(from)?,
+            tags: Decode::decode(from)?,
+            cookie_count: Decode::decode(from)?,
+            origin_count: Decode::decode(from)?,
+            domains: Decode::decode(from)?,
+            domain_count: Decode::decode(from)?,
+            source: Decode::decode(from)?,
+            captured: Decode::decode(from)?,
+            login_expires: None,
+            unique_name: None,
+        };
+        let tag = u8::decode(from)?;
+        if tag > HAS_LOGIN_EXPIRY | HAS_UNIQUE_NAME {
+            return Err(DecodeError::Other("a summary has an unknown field"));
+        }
+        if tag & HAS_LOGIN_EXPIRY != 0 {
+            summary.login_expires = Some(Decode::decode(from)?);
+        }
+        if tag & HAS_UNIQUE_NAME != 0 {
+            summary.unique_name = Some(Decode::decode(from)?);
+        }
+        Ok(summary)
+    }
+}
+
+bincode::impl_borrow_decode!(Summary);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use primitives::codec;
+    use primitives::time::UnixMillis;
+
+    #[test]
+    fn only_a_unique_name_changes_the_bytes_of_a_summary() {
+        let rows = [
+            (None, None, "00"),
+            (Some(7), None, "0107"),
+            (None, Some("ab"), "02026162"),
+            (Some(7), Some("ab"), "0307026162"),
+        ];
+        for (expires, name, end) in rows {
+            let summary = Summary {
+                name: "n".to_owned(),
+                login_expires: expires.map(UnixMillis),
+                unique_name: name.map(|name| name.parse().unwrap()),
+                ..Summary::default()
+            };
+            let bytes = codec::encode(&summary);
+            assert_eq!(hex::encode(&bytes), format!("06016e0000000000000000{end}"));
+            assert_eq!(codec::decode::<Summary>(&bytes).unwrap(), summary);
+        }
+    }
+}

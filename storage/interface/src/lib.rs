@@ -1,0 +1,427 @@
+//! [`Sessions`]: the interface between the gateway and the replicated store.
+//!
+//! The gateway uses it, `service` implements it, and `node` connects the two. A call ends with an answer, with a final
+//! refusal ([`Refused`]), or with a failure that says whether anything may have changed ([`Failure`]).
+
+mod list;
+mod names;
+mod permit;
+
+pub use list::{Cursor, ListReply, ListRequest, ListedSession};
+pub use model::service::{Failure, GatewayInfo, NameState, Receipt, Refused};
+pub use names::{NamedRead, NamedSessions, NamedWrite};
+pub use permit::{LOCAL_WORK_TIME, NoPermit, Released, RunPermit, release_after, wait_released};
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bincode::{Decode, Encode};
+use futures::Stream;
+
+use document::{CleanReport, Sections};
+use model::codec::Blob;
+use model::id::{RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
+use model::shard::{IdempotencyTag, Revision};
+use model::tenant::Policy;
+use model::time::UnixMillis;
+
+/// The kind of a write. The body has the client's bytes without their content coding, not yet parsed.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum WriteOp {
+    /// Creates a session from a body of API version 2.
+    Create(Blob),
+    /// Creates a session from a body of API version 1.
+    CreateV1(Blob),
+    /// Replaces those fields of the session that the body has.
+    Put(Blob),
+    /// Applies a JSON merge patch (RFC 7396) to the whole document.
+    Patch(Blob),
+    /// Removes expired cookies.
+    Clean,
+    /// Deletes the session.
+    Delete,
+}
+
+/// A write, as the gateway passes it to the store and as the store sends it to the leader's node.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct WriteRequest {
+    /// The session's owner.
+    pub tenant: TenantId,
+    /// The session. For a creation, the id that the gateway made.
+    pub session: SessionId,
+    /// The same for every retry.
+    pub request: RequestId,
+    /// Until when the client waits, by the gateway's wall clock; at most `limits::MAX_NOT_AFTER` ahead.
+    pub not_after: UnixMillis,
+    /// The kind of write.
+    pub op: WriteOp,
+    /// `If-Match`: the session must have one of these versions.
+    pub if_match: Option<Vec<Version>>,
+    /// The client's idempotency key, hashed.
+    pub idempotency: Option<IdempotencyTag>,
+    /// Whether the answer must have the document.
+    pub want_document: bool,
+    /// The settings of the tenant that `apply` needs.
+    pub policy: Policy,
+    /// If set, the caller can only see sessions with this tag.
+    pub tag: Option<String>,
+}
+
+/// A session with its document in the form in which answers are made.
+#[derive(Clone, Debug)]
+pub struct StoredSession {
+    /// The session.
+    pub session: SessionId,
+    /// Its version.
+    pub version: Version,
+    /// Log time of its creation.
+    pub created: UnixMillis,
+    /// Log time of its last change.
+    pub updated: UnixMillis,
+    /// When it expires, if ever.
+    pub expires: Option<UnixMillis>,
+    /// The document in sections.
+    pub sections: Sections,
+}
+
+/// The result of a write.
+#[derive(Clone, Debug)]
+pub struct WriteReply {
+    /// The session. An idempotency key may name another one than the request.
+    pub session: SessionId,
+    /// The version that the request made. For a deletion, the deleted version.
+    pub version: Version,
+    /// The document, if the request wants it. For a repeated request, it may be newer than `version`.
+    pub stored: Option<StoredSession>,
+    /// The result of a [`WriteOp::Clean`].
+    pub clean: Option<CleanReport>,
+    /// Whether an earlier attempt, or an earlier request with the same idempotency key, made the change.
+    pub replayed: bool,
+}
+
+/// Which writes a read must show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Consistency {
+    /// All that were acknowledged before the read began.
+    Linearizable,
+    /// Those that the nearest replica or copy has.
+    Local,
+}
+
+/// A read of one session.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ReadRequest {
+    /// The session's owner.
+    pub tenant: TenantId,
+    /// The session.
+    pub session: SessionId,
+    /// Which writes the answer must show.
+    pub consistency: Consistency,
+    /// The version in the client's `PSP-Consistency` token. The answer is not older and belongs to the same history.
+    pub at_least: Option<Version>,
+    /// Versions that the client has. If the session has one of them, the answer needs no document.
+    pub known_versions: Vec<Version>,
+    /// The time limit.
+    pub timeout: Duration,
+    /// If set, the caller can only see sessions with this tag.
+    pub tag: Option<String>,
+    /// The older version to read instead of the current one.
+    pub revision: Option<Version>,
+}
+
+/// An answer to a read.
+#[derive(Clone, Debug)]
+pub enum ReadReply {
+    /// The session.
+    Found {
+        /// Its document.
+        stored: Box<StoredSession>,
+        /// The upper bound of a local answer's age. `None` for a linearizable read.
+        staleness: Option<Duration>,
+    },
+    /// The session has this version, which the client already has.
+    Unchanged {
+        /// The version.
+        version: Version,
+        /// See [`ReadReply::Found`].
+        staleness: Option<Duration>,
+    },
+}
+
+/// A change that a watch delivers.
+#[derive(Clone, Debug)]
+pub enum WatchEvent {
+    /// The session was created or changed.
+    Updated {
+        /// The content.
+        stored: Box<StoredSession>,
+        /// Whether versions before this one may be missing, because they are no longer stored or the client was too
+        /// slow.
+        resync: bool,
+    },
+    /// The session was deleted.
+    Deleted {
+        /// The version that the deletion made.
+        version: Version,
+    },
+    /// The session has expired. It can still be renewed.
+    Expired {
+        /// The version that expired.
+        version: Version,
+    },
+}
+
+/// Changes of one session, in the order of their versions.
+pub type WatchStream = Pin<Box<dyn Stream<Item = WatchEvent> + Send>>;
+
+/// A watch of one session.
+pub struct Watch {
+    /// The watch begins after this version. A client that loses the connection before the first change can continue
+    /// from it.
+    pub after: Version,
+    /// The changes.
+    pub changes: WatchStream,
+}
+
+/// A choice that ends a conflict.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConflictChoice {
+    /// The version on the lost branch.
+    pub version: Version,
+    /// Whether the session takes the content of the lost branch, in a new epoch. Otherwise it keeps its content.
+    pub take_lost: bool,
+    /// If set, the choice is refused unless the session has one of these versions now.
+    pub if_match: Option<Vec<Version>>,
+}
+
+/// A conflict: a version of a session on a branch that was lost with a region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ConflictSummary {
+    /// The last version on that branch. It can be read like an older version.
+    pub version: Version,
+    /// When the conflict was found.
+    pub found: UnixMillis,
+    /// When the version was written; `None` if the session was deleted there.
+    pub written: Option<UnixMillis>,
+    /// Length of its document before compression, in bytes.
+    pub bytes: u64,
+}
+
+/// The names of the regions that are away, as one node sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RegionOutages {
+    /// Regions that are declared lost, and have not finished their return.
+    pub lost: Vec<String>,
+    /// Other regions in which the node reaches no majority of the nodes that store sessions.
+    pub unreachable: Vec<String>,
+}
+
+/// The replicated store, as the gateway sees it. A method that takes the request's [`RunPermit`] releases it while it
+/// waits for another region.
+#[async_trait]
+pub trait Sessions: Send + Sync + 'static {
+    /// The region of this node.
+    fn own_region(&self) -> RegionId;
+
+    /// All regions, in order.
+    fn regions(&self) -> Vec<RegionId> {
+        vec![self.own_region()]
+    }
+
+    /// The nearest region, as far as this node knows, that is well and that `among` accepts. The node's own region if
+    /// there is none.
+    fn nearest(&self, _among: &dyn Fn(RegionId) -> bool) -> RegionId {
+        self.own_region()
+    }
+
+    /// The region that serves a tenant's sessions of `region`: its successor if it is lost, otherwise the region
+    /// itself. `None` if there is no such region.
+    fn successor(&self, region: RegionId, _tenant: TenantId) -> Option<RegionId> {
+        Some(region)
+    }
+
+    /// The regions that are away, of those that `among` accepts. None in a cluster of one region. It never waits.
+    fn outages(&self, _among: &dyn Fn(RegionId) -> bool) -> RegionOutages {
+        RegionOutages::default()
+    }
+
+    /// The gateways of all regions, as this node sees them.
+    fn gateways(&self) -> Vec<GatewayInfo> {
+        Vec::new()
+    }
+
+    /// The URL of the gateway on the node that leads a session's shard, as far as known. `None` if a client gains
+    /// nothing by it: this node leads or is an edge, the session lives in another region, or both nodes have one URL.
+    /// It never waits.
+    fn leader_url(&self, _session: SessionId) -> Option<String> {
+        None
+    }
+
+    /// The same sessions by name. `None` if the store knows no names.
+    fn by_name(&self) -> Option<&dyn NamedSessions> {
+        None
+    }
+
+    /// Applies a write once, and answers when a quorum has it on disk. It retries with the same request id until
+    /// `not_after`.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn write(
+        &self,
+        request: WriteRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<WriteReply, Failure>;
+
+    /// Reads a session.
+    ///
+    /// # Errors
+    /// See [`Failure`]; a read changes nothing, so never [`Failure::Unknown`].
+    async fn read(
+        &self,
+        request: ReadRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ReadReply, Failure>;
+
+    /// The stored older versions of a session, the oldest first. The caller must have checked that the client may read
+    /// the session.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn revisions(
+        &self,
+        _tenant: TenantId,
+        _session: SessionId,
+        _timeout: Duration,
+    ) -> Result<Vec<(Version, Revision)>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Moves a session to another region. Its content stays the same, in a new epoch.
+    ///
+    /// # Errors
+    /// See [`Failure`]. After [`Failure::Unknown`] the session lives in one of the two regions, and the call can be
+    /// repeated.
+    async fn relocate(
+        &self,
+        _tenant: TenantId,
+        _session: SessionId,
+        _to: RegionId,
+        _timeout: Duration,
+    ) -> Result<Version, Failure> {
+        Err(Refused::Invalid("there is no other region".to_owned()).into())
+    }
+
+    /// Whether any region knows the session, also as deleted or erased. A region that does not answer counts as one
+    /// that may know it.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn is_known(&self, _tenant: TenantId, _session: SessionId) -> Result<bool, Failure> {
+        Ok(true)
+    }
+
+    /// Erases a session for good: its key is removed from every log, disk and region. Its id is refused from then on.
+    ///
+    /// # Errors
+    /// See [`Failure`]. The call can be repeated.
+    async fn erase(
+        &self,
+        _tenant: TenantId,
+        _session: SessionId,
+        _timeout: Duration,
+    ) -> Result<Receipt, Failure> {
+        Err(Refused::Invalid("nothing can be erased here".to_owned()).into())
+    }
+
+    /// The state of a session's erasure; `None` if it was not erased.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn erasure(
+        &self,
+        _tenant: TenantId,
+        _session: SessionId,
+    ) -> Result<Option<Receipt>, Failure> {
+        Ok(None)
+    }
+
+    /// Restores a session that was deleted less than `limits::TOMBSTONE_TTL` ago, with its content, in a new epoch.
+    ///
+    /// # Errors
+    /// See [`Failure`]; [`Refused::NotFound`] when it was not deleted, or erased.
+    async fn undelete(
+        &self,
+        _tenant: TenantId,
+        _session: SessionId,
+        _policy: Policy,
+        _timeout: Duration,
+    ) -> Result<Version, Failure> {
+        Err(Refused::NotFound.into())
+    }
+
+    /// The conflicts of a session, the oldest first.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn conflicts(
+        &self,
+        _tenant: TenantId,
+        _session: SessionId,
+        _timeout: Duration,
+    ) -> Result<Vec<ConflictSummary>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// A tenant's sessions with conflicts and the number of these, in order, at most `limits::MAX_LIST`.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn sessions_with_conflicts(
+        &self,
+        _tenant: TenantId,
+        _timeout: Duration,
+    ) -> Result<Vec<(SessionId, u32)>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Ends a conflict.
+    ///
+    /// # Errors
+    /// See [`Failure`]; [`Refused::NoRevision`] when there is none with this version.
+    async fn resolve_conflict(
+        &self,
+        _session_key: SessionKey,
+        _choice: ConflictChoice,
+        _policy: Policy,
+        _timeout: Duration,
+    ) -> Result<(), Failure> {
+        Err(Refused::NoRevision.into())
+    }
+
+    /// Lists a page of a tenant's sessions. It shows every write that was acknowledged before.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn list(
+        &self,
+        request: ListRequest,
+        permit: &dyn RunPermit,
+    ) -> Result<ListReply, Failure>;
+
+    /// Delivers the changes of a session after the version `from`, or from now on with `None`. The stream ends when the
+    /// session is deleted or the node stops.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn watch(
+        &self,
+        tenant: TenantId,
+        session: SessionId,
+        from: Option<Version>,
+    ) -> Result<Watch, Failure>;
+
+    /// The groups that have no leader as far as this node knows, for `/readyz`.
+    fn leaderless(&self) -> Vec<model::id::GroupId>;
+}

@@ -1,0 +1,71 @@
+//! Requests for lists of sessions, and their answers.
+
+use std::time::Duration;
+
+use bincode::{Decode, Encode};
+
+use document::Summary;
+use model::id::{RegionId, SessionId, TenantId, Version};
+use model::time::UnixMillis;
+
+/// The end of a page of a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Cursor {
+    /// The region that listed the page's last session. The session may have moved since.
+    pub region: RegionId,
+    /// The page's last session.
+    pub session: SessionId,
+}
+
+/// A request for a page of a tenant's sessions.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct ListRequest {
+    /// The sessions' owner.
+    pub tenant: TenantId,
+    /// The page begins after this session.
+    pub after: Option<Cursor>,
+    /// The number of sessions to skip after that.
+    pub offset: usize,
+    /// The maximum number of sessions to return; at most `limits::MAX_LIST`.
+    pub limit: usize,
+    /// Lists only sessions with this tag.
+    pub tag: Option<String>,
+    /// Lists only sessions with this name.
+    pub name: Option<String>,
+    /// If set, the caller can only see sessions with this tag.
+    pub scope: Option<String>,
+    /// The time limit.
+    pub timeout: Duration,
+}
+
+/// A session in a list.
+#[derive(Clone, Debug)]
+pub struct ListedSession {
+    /// The session.
+    pub session: SessionId,
+    /// Its version.
+    pub version: Version,
+    /// Log time of its creation.
+    pub created: UnixMillis,
+    /// Log time of its last change.
+    pub updated: UnixMillis,
+    /// When it expires, if ever.
+    pub expires: Option<UnixMillis>,
+    /// Whether it has expired.
+    pub expired: bool,
+    /// Length of the document's sections in bytes.
+    pub bytes: u64,
+    /// What a list shows of the document. It has no cookie's value.
+    pub summary: Summary,
+}
+
+/// A page of a list.
+#[derive(Clone, Debug, Default)]
+pub struct ListReply {
+    /// The sessions.
+    pub sessions: Vec<ListedSession>,
+    /// How many sessions the tenant has, over all pages. With a filter, how many of the examined sessions match.
+    pub total: u64,
+    /// Where this page ends, if there may be another one.
+    pub next: Option<Cursor>,
+}
