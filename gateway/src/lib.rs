@@ -66,6 +66,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use http::HeaderValue;
 use interface::Sessions;
 use model::tenant::service::{HeldCalls, Tenancy};
@@ -140,70 +141,72 @@ impl Gateway {
     ///
     /// # Errors
     /// See [`StartError`].
-    pub async fn start(
+    pub fn start(
         config: GatewayConfig,
         secrets: Secrets,
         sessions: Arc<dyn Sessions>,
         tenancy: Arc<dyn Tenancy>,
         clock: Arc<dyn Clock>,
         hooks: Arc<dyn AdminHooks>,
-    ) -> Result<Self, StartError> {
-        let metrics = Metrics::new(routes::labels());
-        let app = App::new(config.limits, &secrets, sessions, tenancy, clock, metrics);
-        let app = Arc::new(app);
-        drop(secrets);
-        let server = Server::new(Arc::clone(&app));
-        let certificates = config.tls.map(Certificates::load).transpose()?;
-        let tls = certificates
-            .clone()
-            .map(Certificates::acceptor)
-            .transpose()?;
-        let listen = |address| move |source| StartError::Listen { address, source };
-        let listener = Listener::bind(config.http, tls, server.clone())
-            .await
-            .map_err(listen(config.http))?;
-        let address = listener.address().map_err(listen(config.http))?;
-        let http3 = match &certificates {
-            Some(certificates) => {
-                let port = config.public_port.unwrap_or_else(|| address.port());
-                Some(http3(address, port, certificates, &server)?)
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let metrics = Metrics::new(routes::labels());
+            let app = App::new(config.limits, &secrets, sessions, tenancy, clock, metrics);
+            let app = Arc::new(app);
+            drop(secrets);
+            let server = Server::new(Arc::clone(&app));
+            let certificates = config.tls.map(Certificates::load).transpose()?;
+            let tls = certificates
+                .clone()
+                .map(Certificates::acceptor)
+                .transpose()?;
+            let listen = |address| move |source| StartError::Listen { address, source };
+            let listener = Listener::bind(config.http, tls, server.clone())
+                .await
+                .map_err(listen(config.http))?;
+            let address = listener.address().map_err(listen(config.http))?;
+            let http3 = match &certificates {
+                Some(certificates) => {
+                    let port = config.public_port.unwrap_or_else(|| address.port());
+                    Some(http3(address, port, certificates, &server)?)
+                }
+                None => None,
+            };
+            let socket = TcpListener::bind(config.admin)
+                .await
+                .map_err(listen(config.admin))?;
+            let addresses = Addresses {
+                http: address,
+                admin: socket.local_addr().map_err(listen(config.admin))?,
+            };
+            let admin = Admin {
+                app: Arc::clone(&app),
+                hooks,
+                stop: CancellationToken::new(),
+                tasks: TaskTracker::new(),
+            };
+            let mut listeners = tokio::task::JoinSet::new();
+            listeners.spawn(listener.run());
+            if let Some(http3) = http3 {
+                listeners.spawn(http3.run());
             }
-            None => None,
-        };
-        let socket = TcpListener::bind(config.admin)
-            .await
-            .map_err(listen(config.admin))?;
-        let addresses = Addresses {
-            http: address,
-            admin: socket.local_addr().map_err(listen(config.admin))?,
-        };
-        let admin = Admin {
-            app: Arc::clone(&app),
-            hooks,
-            stop: CancellationToken::new(),
-            tasks: TaskTracker::new(),
-        };
-        let mut listeners = tokio::task::JoinSet::new();
-        listeners.spawn(listener.run());
-        if let Some(http3) = http3 {
-            listeners.spawn(http3.run());
-        }
-        listeners.spawn(admin.clone().run(socket));
-        let mut reports = tokio::task::JoinSet::new();
-        reports.spawn(report_calls(Arc::clone(&app)));
-        reports.spawn(report_denials(Arc::clone(&app)));
-        listeners.spawn(end_streams(Arc::clone(&app), true));
-        // A task of its own: lookups in a silent region must not delay those on this node.
-        listeners.spawn(end_streams(Arc::clone(&app), false));
-        if let Some(certificates) = certificates {
-            listeners.spawn(listener::reload(certificates, server));
-        }
-        Ok(Self {
-            addresses,
-            app,
-            admin,
-            listeners,
-            reports,
+            listeners.spawn(admin.clone().run(socket));
+            let mut reports = tokio::task::JoinSet::new();
+            reports.spawn(report_calls(Arc::clone(&app)));
+            reports.spawn(report_denials(Arc::clone(&app)));
+            listeners.spawn(end_streams(Arc::clone(&app), true));
+            // A task of its own: lookups in a silent region must not delay those on this node.
+            listeners.spawn(end_streams(Arc::clone(&app), false));
+            if let Some(certificates) = certificates {
+                listeners.spawn(listener::reload(certificates, server));
+            }
+            Ok(Self {
+                addresses,
+                app,
+                admin,
+                listeners,
+                reports,
+            })
         })
     }
 
@@ -227,37 +230,39 @@ impl Gateway {
 
     /// Shuts down: `/readyz` says `draining`, no connection is accepted, watches end, and running requests get at most
     /// `grace` to finish. Requests that are still running then are cut off, and their clients do not learn the outcome.
-    pub async fn drain(mut self, grace: Duration) {
-        self.announce_drain();
-        self.app.draining.cancel();
-        self.app.tasks.close();
-        if timeout(grace, self.app.tasks.wait()).await.is_err() {
-            tracing::warn!(
-                connections = self.app.tasks.len(),
-                "connections cut off at the end of the grace period"
-            );
-            self.app.cut_off.cancel();
-            self.app.tasks.wait().await;
-        }
-        let (app, reports) = (Arc::clone(&self.app), &mut self.reports);
-        let last = async {
-            // Two reports must not run at the same time.
-            while reports.join_next().await.is_some() {}
-            let calls = app.call_counts.report(&*app.tenancy, app.clock.now());
-            tokio::join!(calls, app.denials.report(&*app.tenancy));
-        };
-        if timeout(FINAL_REPORT_TIMEOUT, last).await.is_err() {
-            tracing::warn!("the last call counts were not reported");
-        }
-        self.admin.stop.cancel();
-        self.admin.tasks.close();
-        if timeout(Duration::from_secs(1), self.admin.tasks.wait())
-            .await
-            .is_err()
-        {
-            tracing::warn!("admin connections cut off");
-        }
-        self.listeners.shutdown().await;
+    pub fn drain(mut self, grace: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.announce_drain();
+            self.app.draining.cancel();
+            self.app.tasks.close();
+            if timeout(grace, self.app.tasks.wait()).await.is_err() {
+                tracing::warn!(
+                    connections = self.app.tasks.len(),
+                    "connections cut off at the end of the grace period"
+                );
+                self.app.cut_off.cancel();
+                self.app.tasks.wait().await;
+            }
+            let (app, reports) = (Arc::clone(&self.app), &mut self.reports);
+            let last = async {
+                // Two reports must not run at the same time.
+                while reports.join_next().await.is_some() {}
+                let calls = app.call_counts.report(&*app.tenancy, app.clock.now());
+                tokio::join!(calls, app.denials.report(&*app.tenancy));
+            };
+            if timeout(FINAL_REPORT_TIMEOUT, last).await.is_err() {
+                tracing::warn!("the last call counts were not reported");
+            }
+            self.admin.stop.cancel();
+            self.admin.tasks.close();
+            if timeout(Duration::from_secs(1), self.admin.tasks.wait())
+                .await
+                .is_err()
+            {
+                tracing::warn!("admin connections cut off");
+            }
+            self.listeners.shutdown().await;
+        })
     }
 }
 

@@ -229,7 +229,7 @@ impl AdminApi for HostAdmin {
 /// The next piece of an export. An error ends the stream.
 async fn next_piece(export: Option<Export>) -> Option<(io::Result<Bytes>, Option<Export>)> {
     let mut export = export?;
-    match export.next().await {
+    match export.next_piece().await {
         Ok(None) => None,
         Ok(Some(piece)) => Some((Ok(piece.into()), Some(export))),
         Err(failure) => Some((Err(io::Error::other(failure)), None)),

@@ -240,7 +240,7 @@ impl Machine {
         };
         let started = timeout(
             limit,
-            Host::start_on(config, engines, clock, connect, attach),
+            Host::start_on(config, engines, clock, Box::new(connect), Box::new(attach)),
         )
         .await;
         let host = match started {

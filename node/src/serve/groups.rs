@@ -84,7 +84,7 @@ async fn start_host(
             events: Arc::<Service>::clone(service),
         }
     };
-    let started = Host::start(host, clock, attach).await;
+    let started = Host::start(host, clock, Box::new(attach)).await;
     started.map_err(host_problem)
 }
 

@@ -51,6 +51,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use interface::Failure;
 use model::id::{GroupId, NodeId, RegionId, SessionKey, TenantId};
 use model::shard::{Event, EventKind};
@@ -104,29 +105,31 @@ impl Service {
     }
 
     /// Runs all background work until the service is closed: usage, moves, geo-replication, failover, and keys.
-    pub async fn run_background(&self) {
-        tokio::join!(
-            self.parts.usage.deliver_usage(),
-            self.parts.notices.close_invoices(),
-            self.parts.notices.find_marks(),
-            self.parts.heartbeats.write_heartbeats(),
-            self.parts.api_keys.deliver_denials(),
-            self.parts.moves.finish_moves(),
-            self.parts.moves.follow_users(),
-            self.parts.residency.enforce_residency(),
-            self.parts.feed.send_changes(),
-            self.parts.feed.record_degraded_writes(),
-            self.parts.reads.query_replica_ages(),
-            self.parts.failover.watch_regions(),
-            self.parts.core.leases.maintain_lease(),
-            self.parts.failover.take_over(),
-            self.parts.failover.rejoin(),
-            self.parts.conflicts.deliver_conflicts(),
-            self.parts.key_rotation.maintain_keys(),
-            self.parts.core.storage_limits.maintain_stored_bytes(),
-            self.parts.names.remove_unused_bindings(),
-            self.parts.shard_writer.drop_failed_chunks()
-        );
+    pub fn run_background(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            tokio::join!(
+                self.parts.usage.deliver_usage(),
+                self.parts.notices.close_invoices(),
+                self.parts.notices.find_marks(),
+                self.parts.heartbeats.write_heartbeats(),
+                self.parts.api_keys.deliver_denials(),
+                self.parts.moves.finish_moves(),
+                self.parts.moves.follow_users(),
+                self.parts.residency.enforce_residency(),
+                self.parts.feed.send_changes(),
+                self.parts.feed.record_degraded_writes(),
+                self.parts.reads.query_replica_ages(),
+                self.parts.failover.watch_regions(),
+                self.parts.core.leases.maintain_lease(),
+                self.parts.failover.take_over(),
+                self.parts.failover.rejoin(),
+                self.parts.conflicts.deliver_conflicts(),
+                self.parts.key_rotation.maintain_keys(),
+                self.parts.core.storage_limits.maintain_stored_bytes(),
+                self.parts.names.remove_unused_bindings(),
+                self.parts.shard_writer.drop_failed_chunks()
+            );
+        })
     }
 
     /// The events that a usage sink lacks.
@@ -139,36 +142,44 @@ impl Service {
     ///
     /// # Errors
     /// If the node starts or stops, or its state cannot be read.
-    pub async fn homes(&self) -> Result<RegionsReport, Failure> {
-        let counts = self.parts.session_counts().await;
-        counts.map_err(|error| error.into_failure(false))
+    pub fn homes(&self) -> BoxFuture<'_, Result<RegionsReport, Failure>> {
+        Box::pin(async move {
+            let counts = self.parts.session_counts().await;
+            counts.map_err(|error| error.into_failure(false))
+        })
     }
 
     /// Makes this master key wrap the keys of all tenants. Every node that stores sessions must have it.
     ///
     /// # Errors
     /// If a node does not confirm the key, a newer one is in use, or the meta group refuses. Always on an edge.
-    pub async fn use_master_key(&self, key: u32) -> Result<(), Failure> {
-        let used = self.parts.key_rotation.use_master_key(key).await;
-        used.map_err(|error| error.into_failure(false))
+    pub fn use_master_key(&self, key: u32) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let used = self.parts.key_rotation.use_master_key(key).await;
+            used.map_err(|error| error.into_failure(false))
+        })
     }
 
     /// The master keys of this node, and the number of tenant keys under each, in the shards that it leads.
     ///
     /// # Errors
     /// If the node starts or stops, or its state cannot be read. Always on an edge.
-    pub async fn master_key(&self) -> Result<MasterKeyStatus, Failure> {
-        let status = self.parts.key_rotation.master_key().await;
-        status.map_err(|error| error.into_failure(false))
+    pub fn master_key(&self) -> BoxFuture<'_, Result<MasterKeyStatus, Failure>> {
+        Box::pin(async move {
+            let status = self.parts.key_rotation.master_key().await;
+            status.map_err(|error| error.into_failure(false))
+        })
     }
 
     /// Changes the status of a region, for example declares it lost.
     ///
     /// # Errors
     /// If there is no such region, or if the meta group refuses the change.
-    pub async fn change_region(&self, request: RegionRequest) -> Result<(), Failure> {
-        let changed = self.parts.failover.handle_region_request(&request).await;
-        changed.map_err(|error| error.into_failure(false))
+    pub fn change_region(&self, request: RegionRequest) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let changed = self.parts.failover.handle_region_request(&request).await;
+            changed.map_err(|error| error.into_failure(false))
+        })
     }
 
     /// Ends all watches, clears the cache of decrypted documents, detaches from the groups, and refuses further

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use model::codec::{self, Blob};
 use model::format::Format;
 use model::id::{NodeId, RegionId, RequestId};
@@ -122,23 +123,25 @@ pub struct JoinRequest {
 ///
 /// # Errors
 /// See [`ClusterChangeError`].
-pub async fn join(
+pub fn join<'a>(
     through: SocketAddr,
-    token: &JoinToken,
-    attempt: &JoinAttempt,
+    token: &'a JoinToken,
+    attempt: &'a JoinAttempt,
     join_request: JoinRequest,
     own: Arc<dyn Disk>,
-) -> Result<Joined, ClusterChangeError> {
-    let request = encode_request(&join_request, attempt, token.secret);
-    let request = |protocol| {
-        with_program(
-            protocol,
-            request.clone(),
-            &Program::this_program(Format::NEWEST),
-        )
-    };
-    let answer = asking::ask(through, token.authority, request, META_TIMEOUT).await;
-    accept(answer, attempt, join_request.cluster, own).await
+) -> BoxFuture<'a, Result<Joined, ClusterChangeError>> {
+    Box::pin(async move {
+        let request = encode_request(&join_request, attempt, token.secret);
+        let request = |protocol| {
+            with_program(
+                protocol,
+                request.clone(),
+                &Program::this_program(Format::NEWEST),
+            )
+        };
+        let answer = asking::ask(through, token.authority, request, META_TIMEOUT).await;
+        accept(answer, attempt, join_request.cluster, own).await
+    })
 }
 
 /// Joins in place of a node whose disk is lost or refused, with the certificate of that node. Repeated calls give one
@@ -146,24 +149,26 @@ pub async fn join(
 ///
 /// # Errors
 /// See [`ClusterChangeError`].
-pub async fn rejoin(
+pub fn rejoin(
     through: SocketAddr,
     old: &Identity,
     mut join_request: JoinRequest,
     own: Arc<dyn Disk>,
-) -> Result<Joined, ClusterChangeError> {
-    join_request.replaces = Some(old.node());
-    let attempt = JoinAttempt::for_rebuild(old)?;
-    let request = encode_request(&join_request, &attempt, [0; 32]);
-    let request = |protocol| {
-        with_program(
-            protocol,
-            request.clone(),
-            &Program::this_program(Format::NEWEST),
-        )
-    };
-    let answer = asking::ask_as(through, old, request, META_TIMEOUT).await;
-    accept(answer, &attempt, join_request.cluster, own).await
+) -> BoxFuture<'_, Result<Joined, ClusterChangeError>> {
+    Box::pin(async move {
+        join_request.replaces = Some(old.node());
+        let attempt = JoinAttempt::for_rebuild(old)?;
+        let request = encode_request(&join_request, &attempt, [0; 32]);
+        let request = |protocol| {
+            with_program(
+                protocol,
+                request.clone(),
+                &Program::this_program(Format::NEWEST),
+            )
+        };
+        let answer = asking::ask_as(through, old, request, META_TIMEOUT).await;
+        accept(answer, &attempt, join_request.cluster, own).await
+    })
 }
 
 pub(super) fn encode_request(

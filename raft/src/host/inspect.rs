@@ -8,6 +8,7 @@ use std::io;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use model::id::{GroupId, NodeId, SessionId, SessionKey, TenantId};
 use model::meta::MetaState;
 use model::shard::Record;
@@ -279,19 +280,23 @@ impl Host {
     }
 
     /// Has a replica take a snapshot of what it has applied, and purge the log before it except for `kept` entries.
-    pub async fn snapshot_and_purge(&self, group: GroupId, kept: u64) {
-        if let Some(opened) = self.inner.open_replica(group) {
-            super::maintenance::snapshot_and_purge(&opened, kept).await;
-        }
+    pub fn snapshot_and_purge(&self, group: GroupId, kept: u64) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Some(opened) = self.inner.open_replica(group) {
+                super::maintenance::snapshot_and_purge(&opened, kept).await;
+            }
+        })
     }
 
     /// Has a leading replica transfer its leadership to `to`. Returns whether the transfer has begun.
-    pub async fn transfer_leadership(&self, group: GroupId, to: NodeId) -> bool {
-        let Some(opened) = self.inner.open_replica(group) else {
-            return false;
-        };
-        let replica = Arc::clone(&opened.replica);
-        replica.role().is_ready_leader && replica.transfer_leadership(to).await
+    pub fn transfer_leadership(&self, group: GroupId, to: NodeId) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let Some(opened) = self.inner.open_replica(group) else {
+                return false;
+            };
+            let replica = Arc::clone(&opened.replica);
+            replica.role().is_ready_leader && replica.transfer_leadership(to).await
+        })
     }
 }
 

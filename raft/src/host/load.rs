@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use model::codec::{self, Blob};
 use model::id::{GroupId, NodeId};
@@ -151,12 +152,14 @@ impl Host {
 
     /// What the nodes of this region have published, edges and this node included. Takes a second at most. A node is
     /// missing if it does not answer, has published nothing, or runs a program before 0.7.0.
-    pub async fn published_in_region(&self) -> BTreeMap<NodeId, Bytes> {
-        let reports = collect(&self.inner, |node| self.inner.is_in_own_region(node)).await;
-        let published = reports
-            .into_iter()
-            .map(|(node, report)| (node, report.published.0));
-        published.filter(|(_, bytes)| !bytes.is_empty()).collect()
+    pub fn published_in_region(&self) -> BoxFuture<'_, BTreeMap<NodeId, Bytes>> {
+        Box::pin(async move {
+            let reports = collect(&self.inner, |node| self.inner.is_in_own_region(node)).await;
+            let published = reports
+                .into_iter()
+                .map(|(node, report)| (node, report.published.0));
+            published.filter(|(_, bytes)| !bytes.is_empty()).collect()
+        })
     }
 
     /// The size of the file system with this node's data, and its free bytes. `None` if they cannot be read.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use model::id::NodeId;
 use model::meta::{MetaCommand, NodePhase};
 use model::placement::directory_group;
@@ -15,13 +16,18 @@ impl Host {
     /// # Errors
     /// When the meta group does not accept it, or this node does not have the authority's key.
     /// [`ClusterChangeError::Upgrading`] for more than one use while the cluster writes a format before 12.
-    pub async fn create_join_token(
+    pub fn create_join_token(
         &self,
         validity: Duration,
         lets_in: TokenScope,
         uses: u32,
-    ) -> Result<JoinToken, ClusterChangeError> {
-        admit::create_join_token(&self.inner, validity, lets_in, uses).await
+    ) -> BoxFuture<'_, Result<JoinToken, ClusterChangeError>> {
+        Box::pin(admit::create_join_token(
+            &self.inner,
+            validity,
+            lets_in,
+            uses,
+        ))
     }
 
     /// Drains a node: it gives its leaderships away, and its replicas where other nodes can take them. It keeps serving
@@ -30,20 +36,28 @@ impl Host {
     /// # Errors
     /// When the meta group does not accept it: the node is unknown, leaving, or the last one of its region that can
     /// lead. [`ClusterChangeError::Upgrading`] while the cluster writes a format before 12.
-    pub async fn drain_node(&self, node: NodeId, retire: bool) -> Result<(), ClusterChangeError> {
-        propose(&self.inner, MetaCommand::Drain { node, retire })
-            .await
-            .map(drop)
+    pub fn drain_node(
+        &self,
+        node: NodeId,
+        retire: bool,
+    ) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
+        Box::pin(async move {
+            propose(&self.inner, MetaCommand::Drain { node, retire })
+                .await
+                .map(drop)
+        })
     }
 
     /// Cancels [`Self::drain_node`].
     ///
     /// # Errors
     /// As there.
-    pub async fn undrain_node(&self, node: NodeId) -> Result<(), ClusterChangeError> {
-        propose(&self.inner, MetaCommand::Undrain { node })
-            .await
-            .map(drop)
+    pub fn undrain_node(&self, node: NodeId) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
+        Box::pin(async move {
+            propose(&self.inner, MetaCommand::Undrain { node })
+                .await
+                .map(drop)
+        })
     }
 
     /// This node's phase; `None` until it knows the cluster.
@@ -64,8 +78,12 @@ impl Host {
     ///
     /// # Errors
     /// When the meta group does not accept it. Without `force`, also when the remaining nodes would have no quorum.
-    pub async fn remove(&self, node: NodeId, force: bool) -> Result<(), ClusterChangeError> {
-        removal::remove(&self.inner, node, force).await
+    pub fn remove(
+        &self,
+        node: NodeId,
+        force: bool,
+    ) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
+        Box::pin(removal::remove(&self.inner, node, force))
     }
 
     /// Cancels [`Self::remove`], as long as the node is not removed yet.
@@ -73,8 +91,8 @@ impl Host {
     /// # Errors
     /// When the meta group does not accept it; [`ClusterChangeError::Upgrading`] while the cluster's format lacks the
     /// command.
-    pub async fn cancel_removal(&self, node: NodeId) -> Result<(), ClusterChangeError> {
-        removal::cancel(&self.inner, node).await
+    pub fn cancel_removal(&self, node: NodeId) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
+        Box::pin(removal::cancel(&self.inner, node))
     }
 
     /// Admits a node as a join does, without the exchange over QUIC. The same request gets the same node id.
@@ -82,13 +100,19 @@ impl Host {
     /// # Errors
     /// When the meta group does not accept it.
     #[cfg(any(test, feature = "testing"))]
-    pub async fn admit_for_test(
+    pub fn admit_for_test(
         &self,
         request: model::id::RequestId,
         region: model::id::RegionId,
         address: model::meta::NodeAddress,
         replaces: Option<NodeId>,
-    ) -> Result<(NodeId, model::meta::MetaState), ClusterChangeError> {
-        admit::admit_for_test(&self.inner, request, region, address, replaces).await
+    ) -> BoxFuture<'_, Result<(NodeId, model::meta::MetaState), ClusterChangeError>> {
+        Box::pin(admit::admit_for_test(
+            &self.inner,
+            request,
+            region,
+            address,
+            replaces,
+        ))
     }
 }

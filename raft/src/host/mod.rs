@@ -78,6 +78,7 @@ mod router;
 mod scrub;
 mod silence;
 mod space;
+mod start;
 mod startup_stores;
 mod status;
 mod token;
@@ -91,35 +92,26 @@ pub use inspect::{InspectedReplica, ReplicaFacts, StateHash, save_joined_map};
 pub use join_attempt::JoinAttempt;
 pub use permission::known_role;
 pub use scrub::{ScrubPace, ScrubReport};
+pub use start::{Attach, Connect};
 pub use token::{BadToken, JoinToken, TokenScope};
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use model::format::Format;
 use model::id::{GroupId, NodeId};
 use model::meta::MetaState;
 use model::status::{ClusterStatus, StateHashes};
-use model::time::Clock;
-use parking_lot::{Mutex, RwLock};
 use storage::log::{LogEngine, LogStats};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::blocking::blocking;
-use crate::copy_pace::CopyPace;
-use crate::error::{Fatal, StartError};
-use crate::log_time::{ClusterClock, NodeClocks};
-use crate::reads::ReadIndexClient;
-use crate::sleep::SleepWatch;
-use crate::transport::{InboundHandler, Transport};
+use crate::error::Fatal;
+use crate::log_time::ClusterClock;
 use crate::watch;
 use inner::Inner;
-use open::open;
 pub(crate) use space::DiskSpace;
 
 /// How long the host's background tasks may take to end.
@@ -139,144 +131,6 @@ impl std::fmt::Debug for Host {
 }
 
 impl Host {
-    /// Starts a host on real disks and QUIC. `attach` builds the service on the [`HostHandle`] that it gets.
-    ///
-    /// # Errors
-    /// See [`StartError`].
-    pub async fn start(
-        config: HostConfig,
-        clock: Arc<dyn Clock>,
-        attach: impl FnOnce(HostHandle) -> AttachedService,
-    ) -> Result<Self, StartError> {
-        let transport = config.transport.clone();
-        let (engines, config) = blocking(move || Engines::on_disk(&config).map(|it| (it, config)))
-            .await
-            .map_err(|error| StartError::Config(error.to_string()))??;
-        let connect = |inbound| Transport::start(transport, inbound);
-        Self::start_on(config, engines, clock, connect, attach).await
-    }
-
-    /// Starts a host on given engines and a given transport, for tests and simulations.
-    ///
-    /// # Errors
-    /// See [`StartError`].
-    pub async fn start_on(
-        config: HostConfig,
-        mut engines: Engines,
-        clock: Arc<dyn Clock>,
-        connect: impl FnOnce(Arc<dyn InboundHandler>) -> Result<Transport, transport::StartError>,
-        attach: impl FnOnce(HostHandle) -> AttachedService,
-    ) -> Result<Self, StartError> {
-        let (opened, engines, config) =
-            blocking(move || open(&mut engines, &config).map(|opened| (opened, engines, config)))
-                .await
-                .map_err(|error| StartError::Config(error.to_string()))??;
-        let me = config.transport.identity.node();
-        let inner = Arc::new(Inner {
-            me,
-            region: config.region,
-            region_name: config.region_name,
-            shards: config.shards,
-            seed: config.seed,
-            other_regions: config.other_regions,
-            cluster_of_missing_data: opened.cluster_of_missing_data,
-            translate: config.translate,
-            addresses: address::Addresses::new(config.address),
-            copy_pace: Arc::new(CopyPace::new(config.tuning.copy_rate)),
-            tuning: config.tuning,
-            authority: config.authority,
-            log: Mutex::new(Some(opened.log)),
-            space: Arc::default(),
-            state: engines.state,
-            startup_stores: opened.startup_stores,
-            folder: engines.groups,
-            clocks: Arc::new(NodeClocks::new(me, clock)),
-            cluster_clock: OnceLock::new(),
-            sleep: SleepWatch::new(),
-            node_files: Arc::new(opened.node_files),
-            format: Arc::new(opened.format),
-            is_new: opened.is_new,
-            transport: OnceLock::new(),
-            reads: OnceLock::new(),
-            service: OnceLock::new(),
-            opening: tokio::sync::Mutex::new(()),
-            groups: RwLock::new(BTreeMap::new()),
-            map: watch::Sender::new(Arc::new(opened.map)),
-            peers: Mutex::default(),
-            draining: AtomicBool::new(false),
-            health: health::Health::default(),
-            repairs: repair::Repairs::default(),
-            retained_data: retained::RetainedData::default(),
-            departures: opened.departures,
-            published: Mutex::default(),
-            has_caught_up: AtomicBool::new(false),
-            scrub: scrub::Scrubber::default(),
-            compact: compact::Compactor::default(),
-            erasure_purger: purge_erased::ErasurePurger::default(),
-            fatal: watch::Sender::new(None),
-            hashing: Arc::new(Semaphore::new(1)),
-            tasks: TaskTracker::new(),
-            stop: CancellationToken::new(),
-        });
-        let transport = router::connect(&inner, connect).await?;
-        let reads = ReadIndexClient::new(transport.clone(), inner.tasks.clone());
-        // No other code sets these cells, so each keeps the value given here.
-        inner.reads.get_or_init(|| reads);
-        inner.transport.get_or_init(|| transport);
-        address::apply_map(&inner).await;
-        let attached = attach(host_handle::of(&inner));
-        inner.service.get_or_init(|| attached);
-        let host = Self { inner };
-        #[cfg(any(test, feature = "testing"))]
-        if !host.inner.tuning.startup_delay.is_zero() {
-            tokio::time::sleep(host.inner.tuning.startup_delay).await;
-        }
-        for group in groups::wanted(&host.inner) {
-            if let Err(error) = groups::open(&host.inner, group).await {
-                host.stop().await;
-                return Err(error);
-            }
-        }
-        host.inner.startup_stores.clear();
-        host.start_loops();
-        Ok(host)
-    }
-
-    fn start_loops(&self) {
-        let inner = &self.inner;
-        inner.tasks.spawn(heartbeat::run(Arc::clone(inner)));
-        inner.tasks.spawn(probe::run(Arc::clone(inner)));
-        inner.tasks.spawn(address::search(Arc::clone(inner)));
-        inner.tasks.spawn(address::announce(Arc::clone(inner)));
-        inner.tasks.spawn(maintenance::sweep(Arc::clone(inner)));
-        inner.tasks.spawn(maintenance::limit_log(Arc::clone(inner)));
-        inner.tasks.spawn(health::watch_disk(Arc::clone(inner)));
-        inner
-            .tasks
-            .spawn(health::watch_processor(Arc::clone(inner)));
-        inner.tasks.spawn(scrub::run(Arc::clone(inner)));
-        inner
-            .tasks
-            .spawn(scrub::check_suspect_snapshots(Arc::clone(inner)));
-        inner.tasks.spawn(compact::run(Arc::clone(inner)));
-        inner.tasks.spawn(purge_erased::run(Arc::clone(inner)));
-        let maps = inner.map.subscribe();
-        inner
-            .tasks
-            .spawn(maintenance::save_map(Arc::clone(inner), maps));
-        inner
-            .tasks
-            .spawn(maintenance::follow_map(Arc::clone(inner)));
-        inner.tasks.spawn(balance::run(Arc::clone(inner)));
-        inner.tasks.spawn(placement::run(Arc::clone(inner)));
-        inner.tasks.spawn(planner::run(Arc::clone(inner)));
-        inner.tasks.spawn(departure::run(Arc::clone(inner)));
-        inner.tasks.spawn(upgrade::run(Arc::clone(inner)));
-        if !inner.seed.is_empty() {
-            inner.tasks.spawn(bootstrap::run(Arc::clone(inner)));
-        }
-    }
-
     /// This node.
     #[must_use]
     pub fn node(&self) -> NodeId {
@@ -302,8 +156,8 @@ impl Host {
     }
 
     /// Hashes of this node's replicas, for which all of their state is read. `None` while another call is in progress.
-    pub async fn hashes(&self) -> Option<StateHashes> {
-        hashes::hashes(&self.inner).await
+    pub fn hashes(&self) -> BoxFuture<'_, Option<StateHashes>> {
+        Box::pin(hashes::hashes(&self.inner))
     }
 
     /// Groups that are open on this node and whose leader it does not know.
@@ -395,7 +249,7 @@ impl Host {
 
     /// The transport, to read its statistics and to replace its certificate.
     #[must_use]
-    pub fn transport(&self) -> &Transport {
+    pub fn transport(&self) -> &transport::Transport {
         self.inner.transport()
     }
 
@@ -418,8 +272,8 @@ impl Host {
     }
 
     /// Transfers all leaderships within `limit` and starts no more elections. Returns how many are left.
-    pub async fn drain(&self, limit: Duration) -> usize {
-        balance::drain(&self.inner, limit).await
+    pub fn drain(&self, limit: Duration) -> BoxFuture<'_, usize> {
+        Box::pin(balance::drain(&self.inner, limit))
     }
 
     /// Allows this node to start elections again after [`Self::drain`].
@@ -432,8 +286,8 @@ impl Host {
     ///
     /// # Errors
     /// [`ClusterChangeError::Refused`] names the nodes that do not read it or do not answer.
-    pub async fn upgrade(&self) -> Result<Format, ClusterChangeError> {
-        upgrade::upgrade(&self.inner).await
+    pub fn upgrade(&self) -> BoxFuture<'_, Result<Format, ClusterChangeError>> {
+        Box::pin(upgrade::upgrade(&self.inner))
     }
 
     /// Whether the cluster was just created, and does not write the newest format yet.
@@ -455,33 +309,36 @@ impl Host {
     }
 
     /// Stops the tasks, groups, transport and log. It transfers no leadership: call [`Self::drain`] first.
-    pub async fn stop(&self) {
-        let inner = &self.inner;
-        inner.stop.cancel();
-        let open: Vec<GroupId> = inner.groups.read().keys().copied().collect();
-        futures::future::join_all(open.into_iter().map(|group| groups::close(inner, group))).await;
-        if let Some(transport) = inner.transport.get() {
-            transport.close().await;
-        }
-        inner.tasks.close();
-        if timeout(TASKS_STOP_TIMEOUT, inner.tasks.wait())
-            .await
-            .is_err()
-        {
-            tracing::warn!(left = inner.tasks.len(), "tasks of the host did not end");
-        }
-        inner.undo_unseen_raise().await;
-        // Also after its own restart, this node must recognize a peer that comes back with an old disk.
-        let files = Arc::clone(&inner.node_files);
-        let saved = blocking(move || files.save_peers()).await;
-        if let Ok(Err(error)) = saved {
-            tracing::warn!(%error, "the peers' restart counters were not saved");
-        }
-        inner.startup_stores.clear();
-        let log = inner.log.lock().take();
-        let closed = blocking(move || log.map_or(Ok(()), LogEngine::close)).await;
-        if let Ok(Err(error)) = closed {
-            tracing::error!(%error, "the log was not closed cleanly");
-        }
+    pub fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            inner.stop.cancel();
+            let open: Vec<GroupId> = inner.groups.read().keys().copied().collect();
+            futures::future::join_all(open.into_iter().map(|group| groups::close(inner, group)))
+                .await;
+            if let Some(transport) = inner.transport.get() {
+                transport.close().await;
+            }
+            inner.tasks.close();
+            if timeout(TASKS_STOP_TIMEOUT, inner.tasks.wait())
+                .await
+                .is_err()
+            {
+                tracing::warn!(left = inner.tasks.len(), "tasks of the host did not end");
+            }
+            inner.undo_unseen_raise().await;
+            // Also after its own restart, this node must recognize a peer that comes back with an old disk.
+            let files = Arc::clone(&inner.node_files);
+            let saved = blocking(move || files.save_peers()).await;
+            if let Ok(Err(error)) = saved {
+                tracing::warn!(%error, "the peers' restart counters were not saved");
+            }
+            inner.startup_stores.clear();
+            let log = inner.log.lock().take();
+            let closed = blocking(move || log.map_or(Ok(()), LogEngine::close)).await;
+            if let Ok(Err(error)) = closed {
+                tracing::error!(%error, "the log was not closed cleanly");
+            }
+        })
     }
 }

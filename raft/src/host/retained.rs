@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use model::id::{GroupId, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -84,9 +85,11 @@ impl RetainedData {
 impl Host {
     /// Retains the replicas that this node had under an earlier id, below `folder`. Deletes each as soon as the cluster
     /// holds everything in it without that id.
-    pub async fn retain(&self, node: NodeId, folder: PathBuf) {
-        let state = self.inner.state.clone();
-        self.retain_on(state, node, folder).await;
+    pub fn retain(&self, node: NodeId, folder: PathBuf) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let state = self.inner.state.clone();
+            self.retain_on(state, node, folder).await;
+        })
     }
 
     /// Like [`Self::retain`], for state that another engine stores.

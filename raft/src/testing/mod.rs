@@ -258,7 +258,9 @@ impl Cluster {
                 events: echo,
             }
         };
-        machine.host = Some(Host::start_on(config, engines, clock, connect, attach).await?);
+        machine.host = Some(
+            Host::start_on(config, engines, clock, Box::new(connect), Box::new(attach)).await?,
+        );
         Ok(())
     }
 

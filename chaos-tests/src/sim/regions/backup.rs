@@ -213,7 +213,7 @@ async fn export(
     let read = async {
         let mut export = endpoint.service.export(group, request.clone()).await?;
         let mut bytes = Vec::new();
-        while let Some(mut piece) = export.next().await? {
+        while let Some(mut piece) = export.next_piece().await? {
             bytes.append(&mut piece);
         }
         Ok::<_, Failure>(Bytes::from(bytes))

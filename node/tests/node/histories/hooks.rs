@@ -112,7 +112,7 @@ impl AdminHooks for Hooks {
         let found = found.ok_or_else(|| Refused::Invalid("there is no such group".to_owned()))?;
         let mut export = self.service.export(found, request).await?;
         let mut pieces: Vec<io::Result<Bytes>> = Vec::new();
-        while let Some(piece) = export.next().await? {
+        while let Some(piece) = export.next_piece().await? {
             pieces.push(Ok(Bytes::from(piece)));
         }
         Ok(Box::pin(stream::iter(pieces)))

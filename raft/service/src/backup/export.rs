@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use interface::Failure;
 use model::backup::{ExportRequest, Frame};
 use model::codec::{self, Blob};
@@ -78,19 +79,25 @@ impl Service {
     ///
     /// # Errors
     /// If this node has no replica of the group, or cannot bring it up to date.
-    pub async fn export(&self, group: GroupId, request: ExportRequest) -> Result<Export, Failure> {
-        let export = self.parts.backups.export(group, &request).await;
-        let (view, mut next) = export.map_err(|error| error.into_failure(false))?;
-        if request.only.is_some() && matches!(next, Next::Sessions(_)) {
-            next = Next::Selected(0);
-        }
-        Ok(Export {
-            backups: Arc::clone(&self.parts.backups),
-            view,
-            request,
-            next,
-            sessions: 0,
-            paused_until: None,
+    pub fn export(
+        &self,
+        group: GroupId,
+        request: ExportRequest,
+    ) -> BoxFuture<'_, Result<Export, Failure>> {
+        Box::pin(async move {
+            let export = self.parts.backups.export(group, &request).await;
+            let (view, mut next) = export.map_err(|error| error.into_failure(false))?;
+            if request.only.is_some() && matches!(next, Next::Sessions(_)) {
+                next = Next::Selected(0);
+            }
+            Ok(Export {
+                backups: Arc::clone(&self.parts.backups),
+                view,
+                request,
+                next,
+                sessions: 0,
+                paused_until: None,
+            })
         })
     }
 }
@@ -100,57 +107,59 @@ impl Export {
     ///
     /// # Errors
     /// If the state cannot be read.
-    pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
-        if let Some(until) = self.paused_until {
-            sleep_until(until).await;
-        }
-        let begun = Instant::now();
-        let piece = match std::mem::replace(&mut self.next, Next::Over) {
-            Next::Over => return Ok(None),
-            // `pspd` before version 0.3.0 never sets `since`, and cannot read the keys of names.
-            Next::Tenants(after) => {
-                let with_names = self.request.since.is_some();
-                self.backups.tenants_after(&self.view, after, with_names)
+    pub fn next_piece(&mut self) -> BoxFuture<'_, Result<Option<Vec<u8>>, Failure>> {
+        Box::pin(async move {
+            if let Some(until) = self.paused_until {
+                sleep_until(until).await;
             }
-            Next::Sessions(from) => {
-                let reader = self.reader();
-                let read = move || reader.sessions_from(from);
-                let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
-                read.and_then(|piece| Ok(piece?))
-            }
-            Next::Selected(from) => {
-                let (reader, all) = (self.reader(), self.request.only.clone());
-                let read = move || reader.only(&all.unwrap_or_default(), from);
-                let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
-                read.and_then(|piece| Ok(piece?))
-            }
-            Next::Ledgers(mut reader) => {
-                let read = move || {
-                    let mut bytes = Vec::new();
-                    let has_more = reader.read(&mut bytes, PIECE_BYTES)?;
-                    let next = if has_more {
-                        Next::Ledgers(reader)
-                    } else {
-                        Next::Over
+            let begun = Instant::now();
+            let piece = match std::mem::replace(&mut self.next, Next::Over) {
+                Next::Over => return Ok(None),
+                // `pspd` before version 0.3.0 never sets `since`, and cannot read the keys of names.
+                Next::Tenants(after) => {
+                    let with_names = self.request.since.is_some();
+                    self.backups.tenants_after(&self.view, after, with_names)
+                }
+                Next::Sessions(from) => {
+                    let reader = self.reader();
+                    let read = move || reader.sessions_from(from);
+                    let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
+                    read.and_then(|piece| Ok(piece?))
+                }
+                Next::Selected(from) => {
+                    let (reader, all) = (self.reader(), self.request.only.clone());
+                    let read = move || reader.only(&all.unwrap_or_default(), from);
+                    let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
+                    read.and_then(|piece| Ok(piece?))
+                }
+                Next::Ledgers(mut reader) => {
+                    let read = move || {
+                        let mut bytes = Vec::new();
+                        let has_more = reader.read(&mut bytes, PIECE_BYTES)?;
+                        let next = if has_more {
+                            Next::Ledgers(reader)
+                        } else {
+                            Next::Over
+                        };
+                        Ok::<_, StateError>(Piece {
+                            bytes,
+                            next,
+                            sessions: 0,
+                        })
                     };
-                    Ok::<_, StateError>(Piece {
-                        bytes,
-                        next,
-                        sessions: 0,
-                    })
-                };
-                let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
-                read.and_then(|piece| Ok(piece?))
+                    let read = self.backups.node.worker_threads.run(WORK_BYTES, read).await;
+                    read.and_then(|piece| Ok(piece?))
+                }
+            };
+            let mut piece = piece.map_err(|error| error.into_failure(false))?;
+            self.paused_until = Some(Instant::now() + begun.elapsed() * PAUSE_FACTOR);
+            self.sessions += piece.sessions;
+            if matches!(piece.next, Next::Over) {
+                Frame::End(self.sessions).write(&mut piece.bytes);
             }
-        };
-        let mut piece = piece.map_err(|error| error.into_failure(false))?;
-        self.paused_until = Some(Instant::now() + begun.elapsed() * PAUSE_FACTOR);
-        self.sessions += piece.sessions;
-        if matches!(piece.next, Next::Over) {
-            Frame::End(self.sessions).write(&mut piece.bytes);
-        }
-        self.next = piece.next;
-        Ok(Some(piece.bytes))
+            self.next = piece.next;
+            Ok(Some(piece.bytes))
+        })
     }
 
     fn reader(&self) -> Reader {

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use interface::{Failure, Refused};
 use model::backup::Frame;
@@ -66,9 +67,11 @@ impl Service {
     ///
     /// # Errors
     /// See [`Failure`]. The same frames may be restored again.
-    pub async fn restore(&self, frames: Vec<Frame>) -> Result<u64, Failure> {
-        let restored = self.parts.backups.restore(frames).await;
-        restored.map_err(|error| error.into_failure(false))
+    pub fn restore(&self, frames: Vec<Frame>) -> BoxFuture<'_, Result<u64, Failure>> {
+        Box::pin(async move {
+            let restored = self.parts.backups.restore(frames).await;
+            restored.map_err(|error| error.into_failure(false))
+        })
     }
 }
 

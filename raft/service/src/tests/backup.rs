@@ -20,7 +20,7 @@ async fn exported(
     let shards = placement::group_in_region(session, region, 3);
     let mut export = service.export(shards, request).await.unwrap();
     let mut bytes = Vec::new();
-    while let Some(mut piece) = export.next().await.unwrap() {
+    while let Some(mut piece) = export.next_piece().await.unwrap() {
         bytes.append(&mut piece);
     }
     let mut bytes = Bytes::from(bytes);

@@ -18,6 +18,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures::future::BoxFuture;
 use interface::Failure;
 use model::format::Format;
 use model::id::TenantId;
@@ -199,16 +200,18 @@ impl SinkQueue {
     ///
     /// # Errors
     /// If the log did not take the note. The events are then sent again.
-    pub async fn confirm(&self, batch: &SinkBatch) -> Result<(), Failure> {
-        let (tenant, number) = (batch.tenant, batch.after + batch.events.len() as u64);
-        let confirmed = match batch.stream {
-            SinkStream::Ledger => {
-                self.propose(tenant, Command::SinkAcknowledged { tenant, number })
-                    .await
-            }
-            SinkStream::Outbox => self.change_outbox(tenant, OutboxStep::Sent(number)).await,
-        };
-        confirmed.map_err(fail)
+    pub fn confirm<'a>(&'a self, batch: &'a SinkBatch) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let (tenant, number) = (batch.tenant, batch.after + batch.events.len() as u64);
+            let confirmed = match batch.stream {
+                SinkStream::Ledger => {
+                    self.propose(tenant, Command::SinkAcknowledged { tenant, number })
+                        .await
+                }
+                SinkStream::Outbox => self.change_outbox(tenant, OutboxStep::Sent(number)).await,
+            };
+            confirmed.map_err(fail)
+        })
     }
 
     /// Sets aside the first event of a batch, which the sink has refused for good with this HTTP status.
@@ -216,13 +219,19 @@ impl SinkQueue {
     /// # Errors
     /// If the log did not take the note, the tenant has too many such events, or the cluster writes a format before 14.
     /// The event is then sent again.
-    pub async fn set_aside(&self, batch: &SinkBatch, status: u16) -> Result<(), Failure> {
-        let step = OutboxStep::SetAside {
-            stream: batch.stream,
-            number: batch.after + 1,
-            status,
-        };
-        self.change_outbox(batch.tenant, step).await.map_err(fail)
+    pub fn set_aside<'a>(
+        &'a self,
+        batch: &'a SinkBatch,
+        status: u16,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let step = OutboxStep::SetAside {
+                stream: batch.stream,
+                number: batch.after + 1,
+                status,
+            };
+            self.change_outbox(batch.tenant, step).await.map_err(fail)
+        })
     }
 
     pub(crate) async fn change_outbox(
