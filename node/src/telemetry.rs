@@ -26,22 +26,68 @@ const FOREIGN_LEVELS: [(&str, &str); 10] = [
     ("quiet", "off"),
 ];
 
-/// Name of the module with the log lines of the replicated service.
-const SERVICE: &str = "service";
+/// Where modules of earlier releases are now: their old parent, their new parent, and their names.
+const MOVED_MODULES: [(&str, &str, &str); 9] = [
+    ("raft::", "", "service transport"),
+    (
+        "raft::",
+        "raft_api::",
+        "blocking log_time random shard sleep watch",
+    ),
+    (
+        "service::",
+        "service::billing::",
+        "activations heartbeats ledgers sink spending_caps",
+    ),
+    (
+        "service::",
+        "service::encryption::",
+        "content index_tokens key_rotation keys pack seal secret tenant_keys wrap",
+    ),
+    (
+        "service::",
+        "service::node::",
+        "background local_node permits view worker_threads",
+    ),
+    (
+        "service::",
+        "service::regions::",
+        "access_log backfill failover feed homes leases moves replication residency session_counts successors",
+    ),
+    (
+        "service::",
+        "service::routing::",
+        "deadline links proposer retry router wire",
+    ),
+    (
+        "service::",
+        "service::sessions::",
+        "admission cache documents erase list names queue reads session_sizes shard_writer watch writes",
+    ),
+    (
+        "service::",
+        "service::tenancy::",
+        "session_limits storage_limits tenant_store",
+    ),
+];
 
 /// Translates one directive of a filter, such as `info` or `raft=debug`: levels of other programs to ours, and earlier
 /// module names to the current ones.
 ///
-/// The replicated service was a part of `raft` once. So a filter for `raft` also covers it, and `raft::service` means
-/// it.
+/// The service and the transport were parts of `raft` once, so a filter for `raft` also covers them. As each filter
+/// does for names that begin with it, it covers `raft_api`.
 fn translated(directive: &str) -> String {
-    let directive = with_own_level(directive);
-    let module = directive.split(['=', '[']).next().unwrap_or_default();
-    let rest = &directive[module.len()..];
-    match module.strip_prefix("raft") {
-        Some("") => format!("{directive},{SERVICE}{rest}"),
-        Some(inner) if inner == "::service" || inner.starts_with("::service::") => {
-            format!("{}{rest}", inner.trim_start_matches("::"))
+    let mut directive = with_own_level(directive);
+    for (old, new, names) in MOVED_MODULES {
+        let below = directive.strip_prefix(old).unwrap_or_default();
+        let name = below.split([':', '=', '[']).next().unwrap_or_default();
+        if names.split(' ').any(|moved| moved == name) {
+            directive = format!("{new}{below}");
+        }
+    }
+    match directive.strip_prefix("raft") {
+        Some(rest) if rest.is_empty() || rest.starts_with(['=', '[']) => {
+            format!("{directive},service{rest},transport{rest}")
         }
         _ => directive,
     }
@@ -122,7 +168,12 @@ mod tests {
             ("none", "off"),
             ("raft", "raft"),
             ("raft::service=debug", "service=debug"),
-            ("raft::service::moves", "service::moves"),
+            ("raft::service::moves", "service::regions::moves"),
+            (
+                "service::watch::hub=warn",
+                "service::sessions::watch::hub=warn",
+            ),
+            ("raft::transport::pool=trace", "transport::pool=trace"),
         ] {
             assert_eq!(shown(foreign), shown(own));
             assert!(shown(own).is_some());
@@ -130,6 +181,7 @@ mod tests {
         assert_eq!(shown("raft=loud"), None);
         let both = shown("info,raft=debug").unwrap();
         assert!(both.contains("raft=debug") && both.contains("service=debug"));
+        assert!(both.contains("transport=debug"));
         let narrower = shown("raft::service=debug,raft=warn").unwrap();
         assert!(narrower.contains("service=debug"), "{narrower}");
     }
