@@ -8,6 +8,16 @@ use model::id::{GroupId, NodeId};
 /// Why a host did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
+    /// The data in the folder has another draft of a format than this program. Drafts are not migrated.
+    #[error("the data was written by pspd {program} in {written}; this program reads {own}")]
+    OtherDraft {
+        /// The version of the program that wrote it.
+        program: String,
+        /// The format and draft of the data, in words.
+        written: String,
+        /// Those of this program, in words.
+        own: String,
+    },
     /// A newer program wrote the data in the folder, in a format that this program does not read. The data is
     /// undamaged.
     #[error(

@@ -3,7 +3,8 @@
 //!
 //! The note names the newest format that any log entry in the folder may have, and the program that wrote it. It is on
 //! disk before the entry is. So an older program that is started on the folder can say which program it needs, and does
-//! not take the data for damaged.
+//! not take the data for damaged. For a format that is not released, the note also names its draft, which only programs
+//! of the same draft read.
 
 use std::io;
 use std::sync::Arc;
@@ -17,10 +18,15 @@ use storage::disk::Disk;
 use tokio::time::Instant;
 
 use crate::blocking::blocking;
+use crate::error::StartError;
 use crate::node_files;
 
 /// The file with the note, in the folder of the small files.
 const NOTE: &str = "format";
+/// Begins the program in a note about entries that the node could not apply.
+const LATER: &str = "later than ";
+/// Stands between the program and the number of its draft.
+const DRAFT: &str = ", draft ";
 /// Pause after a failed attempt to write the note, so that a full disk does not delay each append.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The version of this program.
@@ -33,16 +39,29 @@ pub(crate) struct FormatNote {
     pub(crate) format: Format,
     /// The version of the program that wrote it.
     pub(crate) program: String,
+    /// The draft of the format, if that program was built before its release.
+    pub(crate) draft: Option<u16>,
 }
 
 impl FormatNote {
     fn parse(text: &Bytes) -> Option<Self> {
         let text = std::str::from_utf8(text).ok()?;
         let (format, program) = text.trim_end().split_once(' ')?;
+        let (program, draft) = match program.split_once(DRAFT) {
+            Some((program, draft)) => (program, Some(draft.parse().ok()?)),
+            None => (program, None),
+        };
         Some(Self {
             format: Format(format.parse().ok()?),
             program: program.to_owned(),
+            draft,
         })
+    }
+
+    /// Whether the format has changed between the program that wrote the data and this one.
+    pub(crate) fn is_of_other_draft(&self) -> bool {
+        // An older program that only received entries does not know their draft.
+        !self.program.starts_with(LATER) && self.draft != self.format.draft()
     }
 }
 
@@ -54,6 +73,29 @@ pub(crate) fn read_note(own: &dyn Disk) -> Option<FormatNote> {
         |error| tracing::warn!(%error, "cannot read the note about the data's format"),
     );
     FormatNote::parse(&read.ok()??)
+}
+
+/// Refuses a folder that may have data of a newer format than this program reads, or of another draft.
+pub(crate) fn refuse_unreadable(own: &dyn Disk, newest: Format) -> Result<(), StartError> {
+    let describe = |format: Format, draft: Option<u16>| match draft {
+        Some(draft) => format!("draft {draft} of format {format}"),
+        None => format!("the released format {format}"),
+    };
+    match read_note(own) {
+        Some(written) if written.format > newest => Err(StartError::NewerFormat {
+            program: written.program,
+            format: written.format,
+            own: VERSION,
+            oldest: Format::OLDEST,
+            newest,
+        }),
+        Some(written) if written.is_of_other_draft() => Err(StartError::OtherDraft {
+            written: describe(written.format, written.draft),
+            own: describe(written.format, written.format.draft()),
+            program: written.program,
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// The cluster's format, and the note in the node's folder.
@@ -74,8 +116,11 @@ pub(crate) struct ClusterFormat {
 impl ClusterFormat {
     /// Reads the note. Blocks.
     pub(crate) fn open(own: Arc<dyn Disk>) -> Self {
-        let noted = read_note(&*own).map_or(Format::OLDEST, |written| written.format);
-        let noted = noted.0;
+        let noted = read_note(&*own).map_or(Format::OLDEST.0, |note| {
+            // An older program's note about a draft is written again, with the draft's number.
+            let lacks_draft = note.draft != note.format.draft();
+            note.format.0.saturating_sub(u16::from(lacks_draft))
+        });
         Self {
             own,
             applied: AtomicU16::new(Format::OLDEST.0),
@@ -131,9 +176,10 @@ impl ClusterFormat {
             return Ok(());
         }
         // A leader with a newer program may send entries that this program cannot apply.
-        let program = match format <= Format::NEWEST {
-            true => VERSION.to_owned(),
-            false => format!("later than {VERSION}"),
+        let program = match format.draft() {
+            Some(draft) => format!("{VERSION}{DRAFT}{draft}"),
+            None if format <= Format::NEWEST => VERSION.to_owned(),
+            None => format!("{LATER}{VERSION}"),
         };
         let text = format!("{format} {program}\n");
         *failed = Some(Instant::now());
@@ -169,8 +215,34 @@ mod tests {
         let expected = FormatNote {
             format: later,
             program: format!("later than {VERSION}"),
+            draft: None,
         };
         assert_eq!(read_note(&disk.crash(CrashKeeps::Nothing)), Some(expected));
+    }
+
+    #[tokio::test]
+    async fn a_folder_of_another_draft_is_refused_in_words() {
+        let (disk, newest) = (SimDisk::new(5), Format::NEWEST);
+        let opens = |note: String| {
+            node_files::write(&disk, NOTE, note.as_bytes()).unwrap();
+            refuse_unreadable(&disk, newest).map_err(|error| error.to_string())
+        };
+        let refused = opens(format!("{newest} 0.10.0, draft 0")).unwrap_err();
+        assert!(
+            refused.contains(&format!("pspd 0.10.0 in draft 0 of format {newest}")),
+            "{refused}"
+        );
+        assert!(opens("14 0.9.0, draft 3".to_owned()).is_err());
+        assert_eq!(
+            opens(format!("{newest} 0.10.0")).is_ok(),
+            newest.draft().is_none()
+        );
+        assert_eq!(opens("14 0.9.0".to_owned()), Ok(()));
+        assert_eq!(opens(format!("{newest} later than 0.9.0")), Ok(()));
+        let format = Arc::new(ClusterFormat::open(Arc::new(disk.clone())));
+        format.note(newest).await;
+        assert_eq!(read_note(&disk).unwrap().draft, newest.draft());
+        assert!(refuse_unreadable(&disk, newest).is_ok());
     }
 
     #[test]

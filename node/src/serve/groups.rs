@@ -111,6 +111,11 @@ fn host_problem(error: StartError) -> Problem {
                 .because(error)
                 .hint(rebuild::REBUILD_HINT);
         }
+        StartError::OtherDraft { .. } => {
+            let text = "a format changes until it is released, and this program cannot read the node's folder";
+            let hint = "run the build that wrote the data, which is intact; or start with empty folders, as `pspd dev --data` does with a new name";
+            return Problem::new(Exit::Config, text).because(error).hint(hint);
+        }
         StartError::NewerFormat { .. } => {
             let hint = "install that version of pspd or a later one; the data is intact";
             return Problem::new(

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use model::format::Format;
 use model::id::{GroupId, NodeId};
 use model::meta::MetaState;
-use storage::disk::Disk;
 use storage::incarnation::{IncarnationCounter, IncarnationError};
 use storage::log::{LogEngine, OpenError};
 
@@ -62,7 +61,7 @@ fn open_log(engines: &mut Engines, config: &HostConfig) -> Result<LogEngine, Sta
 pub(super) fn open(engines: &mut Engines, config: &HostConfig) -> Result<StartupState, StartError> {
     let me = config.transport.identity.node();
     // Before anything else is read: what a newer program wrote may look damaged.
-    refuse_newer(&*engines.own, config.tuning.newest_format)?;
+    format::refuse_unreadable(&*engines.own, config.tuning.newest_format)?;
     if let Some(reason) = node_files::refusal_of(&*engines.own).map_err(StartError::NodeFiles)? {
         return Err(StartError::Refused { reason });
     }
@@ -148,20 +147,6 @@ fn restore_map(engines: &Engines, files: &NodeFiles, me: NodeId) -> MetaState {
         tracing::warn!(%error, "the cluster map cannot be saved: the next start restores it again");
     }
     map.meta
-}
-
-/// Refuses a folder that may have data of a newer format than this program reads.
-pub(super) fn refuse_newer(own: &dyn Disk, newest: Format) -> Result<(), StartError> {
-    match format::read_note(own) {
-        Some(written) if written.format > newest => Err(StartError::NewerFormat {
-            program: written.program,
-            format: written.format,
-            own: format::VERSION,
-            oldest: Format::OLDEST,
-            newest,
-        }),
-        _ => Ok(()),
-    }
 }
 
 fn own_files_error(error: std::io::Error) -> StartError {

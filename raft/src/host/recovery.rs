@@ -29,9 +29,9 @@ use storage::db::StateConfig;
 use storage::log::{GroupLog, LogConfig, LogEngine, LogId, OpenError, Vote};
 
 use super::config::Engines;
-use super::open::refuse_newer;
 use crate::entries::{Effects, GroupEntry, apply_entry};
 use crate::error::StartError;
+use crate::format::refuse_unreadable;
 use crate::log_store;
 use crate::message;
 use crate::node_files::{self, ClusterMap};
@@ -153,7 +153,7 @@ pub(crate) fn recover_on(
     sizes: LogConfig,
     accept_loss: bool,
 ) -> Result<RecoveryReport, RecoveryError> {
-    refuse_newer(&*engines.own, Format::NEWEST)?;
+    refuse_unreadable(&*engines.own, Format::NEWEST)?;
     let opened = LogEngine::open(Arc::clone(&engines.log), sizes);
     let (log, _) = opened.map_err(|error| match error {
         OpenError::Locked => RecoveryError::Running,

@@ -12,6 +12,7 @@
 //! | 12 | pspd 0.7.0 | targets of groups, draining nodes, join tokens for several nodes |
 //! | 13 | pspd 0.8.0 | periods of plans, stored invoices, exact spending caps |
 //! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
+//! | 15 | pspd 0.10.0, not released | none yet |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -19,9 +20,9 @@
 //! is applied by the group's format. The meta group's format is the cluster's, and leaders write entries in it. A node
 //! with an old copy of the meta group may write entries in an older format; all replicas still apply them alike.
 //!
-//! **A change of a stored type, of a log entry or of `apply` is a new format.** Give it the next number in this table.
-//! Keep the behaviour of older formats, and choose by [`Format`] in `apply`. A format that a released program can write
-//! never changes again.
+//! **A change of a stored type, of a log entry or of `apply` belongs to the next release's format.** Until that release,
+//! the format is a draft: raise [`DRAFT`] with each such change. Keep the behavior of older formats, and choose by
+//! [`Format`] in `apply`. A format that a released program can write never changes again.
 
 use std::fmt;
 
@@ -31,6 +32,9 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 /// The format's number in a log entry is smaller by this: entries begin with 1 for format 6.
 const BEFORE_ENTRIES: u16 = 5;
 
+/// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
+pub const DRAFT: Option<u16> = Some(1);
+
 /// The number of a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Format(pub u16);
@@ -39,7 +43,7 @@ impl Format {
     /// The oldest format that this program reads and writes.
     pub const OLDEST: Self = Self(6);
     /// The newest format that this program reads and writes.
-    pub const NEWEST: Self = Self(14);
+    pub const NEWEST: Self = Self(15);
     /// The first format that counts the bytes of older versions and deleted sessions ([`Key::RetainedBytes`]), and in
     /// which plans may limit stored bytes.
     pub const RETAINED_BYTES: Self = Self(8);
@@ -77,6 +81,12 @@ impl Format {
     /// The first format in which ledgers can be restored and have an outbox ([`Key::Outbox`]), regions record their
     /// outages and count their own calls, API keys can be seats, and a limit of live sessions counts all shards.
     pub const LEDGER_EVENTS: Self = Self(14);
+
+    /// The draft of this format that this program writes; `None` if the format is released.
+    #[must_use]
+    pub fn draft(self) -> Option<u16> {
+        DRAFT.filter(|_| self == Self::NEWEST)
+    }
 
     /// The format's number in log entries, in their field `apply_version`.
     #[must_use]
@@ -126,6 +136,6 @@ mod tests {
     fn entries_of_the_first_released_program_name_format_six() {
         assert_eq!(Format::of_apply_version(1), Format(6));
         assert_eq!(Format(6).apply_version(), 1);
-        assert_eq!(Format::NEWEST.apply_version(), 9);
+        assert_eq!(Format::NEWEST.apply_version(), 10);
     }
 }

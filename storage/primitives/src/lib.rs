@@ -14,5 +14,6 @@ pub mod date;
 pub mod id;
 pub mod limits;
 pub mod name;
+pub mod tagged;
 pub mod time;
 pub mod units;

@@ -1,0 +1,133 @@
+//! Tagged fields for stored types, so that a later format can add a field without a second type or codec.
+//!
+//! A value is the tag and the bincode of each field, in the order of their declaration, and then the tag 0. An optional
+//! field with its default value is left out: adding one changes no bytes that exist. An unknown tag is refused, because
+//! a replica that skipped it would differ from the others.
+
+use bincode::de::{Decode, Decoder};
+use bincode::error::DecodeError;
+
+/// Implements bincode's traits for a struct with tagged fields. Tags begin with 1 and are never used again. A field that
+/// is added to a released type is `optional`, and comes last.
+#[macro_export]
+macro_rules! tagged_fields {
+    ($name:ident { $($tag:literal: $field:ident),* } optional { $($optional_tag:literal: $optional:ident),* }) => {
+        impl bincode::Encode for $name {
+            fn encode<E: bincode::enc::Encoder>(&self, encoder: &mut E) -> Result<(), bincode::error::EncodeError> {
+                // A field without a tag does not compile.
+                let Self { $($field,)* $($optional,)* } = self;
+                $(bincode::Encode::encode(&($tag as u16, $field), encoder)?;)*
+                $(if !$crate::tagged::is_default($optional) {
+                    bincode::Encode::encode(&($optional_tag as u16, $optional), encoder)?;
+                })*
+                bincode::Encode::encode(&0_u16, encoder)
+            }
+        }
+
+        impl<C> bincode::Decode<C> for $name {
+            fn decode<D: bincode::de::Decoder<Context = C>>(decoder: &mut D) -> Result<Self, bincode::error::DecodeError> {
+                let mut fields = $crate::tagged::Fields::new(decoder)?;
+                let value = Self {
+                    $($field: fields.required($tag)?,)*
+                    $($optional: fields.optional($optional_tag)?.unwrap_or_default(),)*
+                };
+                fields.end().map(|()| value)
+            }
+        }
+
+        bincode::impl_borrow_decode!($name);
+    };
+}
+
+/// Whether an optional field is left out.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Reads the fields of one value, for [`tagged_fields`].
+#[derive(Debug)]
+pub struct Fields<'a, D> {
+    decoder: &'a mut D,
+    next_tag: u16,
+}
+
+impl<'a, D: Decoder> Fields<'a, D> {
+    /// Reads the first tag.
+    pub fn new(decoder: &'a mut D) -> Result<Self, DecodeError> {
+        let next_tag = u16::decode(decoder)?;
+        Ok(Self { decoder, next_tag })
+    }
+
+    /// Reads the field with this tag, if it is the next one.
+    pub fn optional<T: Decode<D::Context>>(&mut self, tag: u16) -> Result<Option<T>, DecodeError> {
+        if self.next_tag != tag {
+            return Ok(None);
+        }
+        let value = T::decode(self.decoder)?;
+        self.next_tag = u16::decode(self.decoder)?;
+        Ok(Some(value))
+    }
+
+    /// Reads the field with this tag, which must be the next one.
+    pub fn required<T: Decode<D::Context>>(&mut self, tag: u16) -> Result<T, DecodeError> {
+        let missing = || DecodeError::OtherString(format!("field {tag} is missing"));
+        self.optional(tag)?.ok_or_else(missing)
+    }
+
+    /// Checks that no field is left.
+    pub fn end(self) -> Result<(), DecodeError> {
+        match self.next_tag {
+            0 => Ok(()),
+            tag => Err(DecodeError::OtherString(format!(
+                "field {tag} is not known"
+            ))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::codec::{decode, encode};
+
+    #[derive(Debug, PartialEq)]
+    struct Before {
+        id: u8,
+    }
+    tagged_fields!(Before { 1: id } optional {});
+
+    #[derive(Debug, PartialEq)]
+    struct After {
+        id: u8,
+        name: String,
+        count: u32,
+    }
+    tagged_fields!(After { 1: id } optional { 2: name, 3: count });
+
+    #[test]
+    fn a_later_field_changes_no_bytes_until_it_is_used() {
+        let after = |count| After {
+            id: 7,
+            name: String::new(),
+            count,
+        };
+        let old = encode(&(Before { id: 7 }, 9_u8));
+        assert_eq!(old.as_ref(), [6, 1, 7, 0, 9]);
+        assert_eq!(decode::<(After, u8)>(&old).unwrap(), (after(0), 9));
+        assert_eq!(encode(&(after(0), 9_u8)), old);
+        let new = encode(&after(5));
+        assert_eq!(new.as_ref(), [6, 1, 7, 3, 5, 0]);
+        assert_eq!(decode::<After>(&new).unwrap(), after(5));
+    }
+
+    #[test]
+    fn unknown_missing_repeated_and_cut_fields_are_refused() {
+        for bytes in [
+            &[6, 1, 7, 4, 5, 0][..],
+            &[6, 3, 5, 0],
+            &[6, 1, 7, 3, 5, 3, 5, 0],
+            &[6, 1, 7],
+        ] {
+            assert!(decode::<After>(bytes).is_err(), "{bytes:?}");
+        }
+    }
+}
