@@ -20,9 +20,9 @@ run: ## Run a three-node region on this machine (NODES, PORT and DATA change it;
 	@.ci/build run $(if $(PSPD),"$(PSPD)")
 	.run/pspd dev --nodes $(NODES) --port $(PORT) --data $(DATA)
 
-test: ## Run the tests of the merge check: Rust, browser, client packages, Helm chart, scripts
+test: ## Run the tests of the merge check: Rust, browser, client packages, Helm chart, scripts (CRATE=gateway runs only that crate's)
 	@.ci/setup build test
-	@.ci/test
+	@.ci/test $(if $(CRATE),crate $(CRATE))
 
 full: ## Run those and the long tests; build the documentation and the benchmarks; then, as root, three fault scenarios
 	@.ci/setup build test chaos
