@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-/// The answer of `GET /admin/v1/cluster`: the cluster as one node sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The cluster as one node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterStatus {
     /// The cluster's random id, in hex.
     pub cluster: String,
@@ -18,7 +19,7 @@ pub struct ClusterStatus {
     pub region: u16,
     /// Number of shards of that region.
     pub shards: u16,
-    /// The format that the cluster writes (`model::format`). Zero from pspd 0.1.0, which writes format 6.
+    /// The format that the cluster writes. Zero from pspd 0.1.0, which writes format 6.
     #[serde(default)]
     pub format: u16,
     /// All regions.
@@ -90,7 +91,7 @@ impl ClusterStatus {
 }
 
 /// Where a group is and where it should be, as one node knows it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupPlacement {
     /// `meta`, or region and shard as in `r1-s0`.
     pub group: String,
@@ -119,7 +120,7 @@ impl GroupPlacement {
 }
 
 /// A region.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegionStatus {
     /// Its number.
     pub region: u16,
@@ -136,7 +137,7 @@ pub struct RegionStatus {
 }
 
 /// The health of another region, as one node sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegionHealth {
     /// Its name.
     pub name: String,
@@ -144,13 +145,12 @@ pub struct RegionHealth {
     pub nodes: u64,
     /// Number of those nodes that this node reaches.
     pub reachable: u64,
-    /// Median of the last round trips to the nearest of those nodes, in microseconds; `None` while unknown.
+    /// Median of the last round trips to the nearest of those nodes, in microseconds; null while unknown.
     pub rtt_micros: Option<u64>,
 }
 
-/// The answer of `GET /admin/v1/regions`: the regions' health, and where the sessions of the shards live that this node
-/// leads.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The health of the regions, and where the sessions live whose shards this node leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegionsReport {
     /// The node's region.
     pub region: String,
@@ -165,17 +165,17 @@ pub struct RegionsReport {
     /// How far other regions are behind these shards, by their names. Empty if no session has copies.
     #[serde(default)]
     pub following: BTreeMap<String, ReplicationLag>,
-    /// Versions on lost branches for which no client or operator has chosen yet, by the tenants' names.
+    /// The number of unresolved conflicts, by the tenants' names.
     #[serde(default)]
     pub conflicts: BTreeMap<String, u64>,
-    /// Milliseconds since the node last renewed its region's lease. `None` if it has no lease, or if no tenant wants
+    /// Milliseconds since the node last renewed its region's lease. Null if it has no lease, or if no tenant wants
     /// automatic failover.
     #[serde(default)]
     pub lease_millis: Option<u64>,
 }
 
-/// An operator's request for a region: the body of `POST /admin/v1/regions`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// An operator's request for a region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RegionRequest {
     /// Its name.
@@ -184,8 +184,9 @@ pub struct RegionRequest {
     pub act: RegionAction,
 }
 
-/// What an operator can do with a region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// What an operator can do with a region. `failover` declares it lost, `evacuate` moves its sessions away, `return`
+/// lets sessions live there again, and `serve` states that no other region has taken over from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RegionAction {
     /// Declare the region lost: other regions take over the sessions of which they have copies.
@@ -200,7 +201,7 @@ pub enum RegionAction {
 }
 
 /// How far a region is behind the changes of another region's shards.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicationLag {
     /// Upper bound of the changes that it lacks.
     pub backlog: u64,
@@ -208,9 +209,8 @@ pub struct ReplicationLag {
     pub lag_millis: u64,
 }
 
-/// The answer of `GET /admin/v1/master-key`: a node's master keys, and how many tenants' keys each of them wraps in the
-/// shards that the node leads.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A node's master keys, and how many tenants' keys each of them wraps in the shards that the node leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MasterKeyStatus {
     /// Number of the master key that wraps tenants' keys.
     pub current: u32,
@@ -226,7 +226,7 @@ pub struct MasterKeyStatus {
 }
 
 /// A node, as another node sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "these facts are independent of each other"
@@ -274,7 +274,7 @@ pub struct NodeStatus {
 }
 
 /// A group, as its replica on the answering node sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct GroupStatus {
     /// `meta`, or region and shard as in `r1-s0`.
     pub group: String,
@@ -305,7 +305,7 @@ impl GroupStatus {
 }
 
 /// A replica of a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicaStatus {
     /// Its node.
     pub node: u64,
@@ -317,8 +317,8 @@ pub struct ReplicaStatus {
     pub lag: Option<u64>,
 }
 
-/// The answer of `GET /admin/v1/hashes`: hashes of the replicas on one node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The hashes of the replicas on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StateHashes {
     /// The node that answers.
     pub node: u64,
@@ -327,13 +327,13 @@ pub struct StateHashes {
 }
 
 /// The hash of one replica's state. Replicas of a group with the same applied index have the same hash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StateHash {
     /// `meta`, or region and shard as in `r1-s0`.
     pub group: String,
     /// The last applied index at the time of the hash.
     pub applied_index: u64,
-    /// A hash of all replicated state, in hex. `None` if the state could not be read in time.
+    /// A hash of all replicated state, in hex. Null if the state could not be read in time.
     pub hash: Option<String>,
     /// How many keys it covers.
     pub keys: u64,

@@ -29,6 +29,8 @@ pub use tenants::{TenantChange, TenantCommand};
 use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::{Decode, Encode};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::codec;
 use crate::format::Format;
@@ -96,8 +98,11 @@ impl NodePhase {
     }
 }
 
-/// What a node is for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+/// A `store` node stores sessions and serves clients. An `edge` only serves clients.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema,
+)]
+#[serde(rename_all = "lowercase")]
 pub enum NodeRole {
     /// It serves clients and may have replicas of its region's shards.
     #[default]

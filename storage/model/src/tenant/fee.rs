@@ -5,9 +5,10 @@ use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// What a fee is charged for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Per {
     /// Each developer of the tenant.
@@ -17,15 +18,15 @@ pub enum Per {
 }
 
 /// A monthly fee.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Fee {
     /// Micro-dollars for each seat.
     pub micro_dollars: i64,
     /// What a seat is.
     pub per: Per,
-    /// So many API keys without a member are one more seat; at least 1. `None`: they are free. Only for
-    /// [`Per::Developer`]. Since format 14.
+    /// The number of API keys without a member that count as one more seat; at least 1. Without it, such keys are free.
+    /// Only for a fee per developer. Needs format 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys_per_seat: Option<u32>,
 }

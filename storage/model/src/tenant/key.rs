@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::codec;
 use crate::format::Format;
@@ -25,9 +26,22 @@ pub const MAX_REPLACEMENTS: usize = 1000;
 /// Maximum number of all API keys of a tenant.
 pub const MAX_ALL_KEYS: usize = MAX_KEYS + MAX_SESSION_KEYS + 2 * MAX_REPLACEMENTS;
 
-/// What an API key or member may do. Each role includes the ones before it.
+/// What an API key or member may do. A `reader` reads sessions and usage. A `member` also changes sessions. An `owner`
+/// also changes API keys, members and spending limits.
 #[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize,
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Encode,
+    Decode,
+    Serialize,
+    Deserialize,
+    ToSchema,
 )]
 #[serde(rename_all = "camelCase")]
 pub enum Role {

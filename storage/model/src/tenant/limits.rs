@@ -5,28 +5,30 @@ use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::plan::MAX_SESSION_LIMIT;
 use crate::format::Format;
 use crate::limits::MAX_DOCUMENT_BYTES;
 
 /// The limits of a tenant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Limits {
-    /// Maximum number of live sessions, up to [`MAX_SESSION_LIMIT`]. The limit is exact. `None` is without limit.
-    #[serde(default)]
+    /// Maximum number of live sessions. The limit is exact. Null means no limit.
+    #[schema(maximum = 1000)]
     pub live_sessions: Option<u32>,
-    /// Maximum number of calls in a day in UTC, over all nodes. `None` is without limit.
-    #[serde(default)]
+    /// Maximum number of calls in a day in UTC, over all nodes. Null means no limit.
     pub calls_per_day: Option<u32>,
     /// Maximum number of calls in a second on one node, on average.
+    #[schema(minimum = 1)]
     pub calls_per_second: u32,
     /// Maximum number of calls on one node at once, after a time with fewer calls.
+    #[schema(minimum = 1)]
     pub burst: u32,
-    /// Maximum size of the documents of all live sessions, in bytes before compression. `None` is without limit. Needs
+    /// Maximum size of the documents of all live sessions, in bytes before compression. Null means no limit. Needs
     /// format 8.
-    #[serde(default)]
+    #[schema(minimum = 1)]
     pub stored_bytes: Option<u64>,
 }
 

@@ -45,6 +45,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::calendar::Month;
 use crate::format::Format;
@@ -70,11 +71,12 @@ pub const MAX_ALERTS: usize = 16;
 const MAX_LOG_TIME_SKEW: Duration = Duration::from_secs(5);
 
 /// The terms of a tenant from a month on.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Term {
-    /// The first month of these terms.
-    #[serde(serialize_with = "plan::as_text")]
+    /// The first month of these terms, as in `2026-11`.
+    #[serde(serialize_with = "plan::as_text", deserialize_with = "plan::from_text")]
+    #[schema(value_type = String)]
     pub from: Month,
     /// The plan's name.
     pub plan: String,

@@ -6,7 +6,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use utoipa::openapi::{ArrayBuilder, ObjectBuilder, RefOr, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
 
 use super::{Fee, Limits, Per};
 use crate::calendar::Month;
@@ -27,25 +29,33 @@ pub(super) fn as_text<S: Serializer>(month: &impl Display, to: S) -> Result<S::O
     to.collect_str(month)
 }
 
+/// Reads a month from text.
+pub(super) fn from_text<'de, D: Deserializer<'de>>(from: D) -> Result<Month, D::Error> {
+    String::deserialize(from)?
+        .parse()
+        .map_err(de::Error::custom)
+}
+
 /// Maximum number of older versions of a session that a plan may keep.
 pub const MAX_REVISIONS: u32 = 100;
 
 /// How long sessions are kept at most, and how many of their older versions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Retention {
     /// Days after its creation at which a session expires.
-    #[serde(default)]
+    #[schema(minimum = 1)]
     pub days: Option<u32>,
     /// Days after its last write at which a session expires.
-    #[serde(default)]
+    #[schema(minimum = 1)]
     pub unwritten_days: Option<u32>,
-    /// How many older versions of a session are kept, at most [`MAX_REVISIONS`]. If neither this nor `revision_days` is
-    /// set, none.
-    #[serde(default)]
+    /// How many older versions of a session are kept. The default is 100 with `revisionDays`, and none without.
+    #[schema(maximum = 100)]
     pub revisions: Option<u32>,
     /// Days after its replacement at which an older version is removed.
-    #[serde(default)]
+    #[schema(minimum = 1)]
     pub revision_days: Option<u32>,
 }
 
@@ -106,10 +116,10 @@ impl Retention {
 }
 
 /// A tier of a price.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Tier {
-    /// The last session of the tier; `None` in the last tier.
+    /// The last session of the tier; null in the last tier.
     pub up_to: Option<u64>,
     /// Micro-dollars for each session.
     pub micro_dollars: i64,
@@ -132,6 +142,24 @@ pub enum SessionPrice {
         tiers: Vec<Tier>,
     },
 }
+
+/// One object for all variants: the published schema has this shape, and a derived one would be a `oneOf`.
+impl PartialSchema for SessionPrice {
+    fn schema() -> RefOr<Schema> {
+        let text = "The price of a month's active sessions. `included`: the fee includes them. `volume`: all have the \
+            price of the last one's tier. `graduated`: each has the price of its own tier.";
+        let model = ObjectBuilder::new().schema_type(Type::String);
+        let model = model.enum_values(Some(["included", "volume", "graduated"]));
+        ObjectBuilder::new()
+            .description(Some(text))
+            .property("model", model)
+            .required("model")
+            .property("tiers", ArrayBuilder::new().items(Tier::schema()))
+            .into()
+    }
+}
+
+impl ToSchema for SessionPrice {}
 
 impl SessionPrice {
     pub(super) const fn tiers(&self) -> &[Tier] {
@@ -173,7 +201,7 @@ impl SessionPrice {
 const MAX_PRICE: i64 = 1_000_000_000;
 
 /// One version of a plan.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Plan {
     /// The limits of its tenants.
@@ -183,7 +211,7 @@ pub struct Plan {
     pub fee: Option<Fee>,
     /// The price of active sessions.
     pub sessions: SessionPrice,
-    /// The promised share of successful requests, in millionths. `None` promises nothing.
+    /// The promised share of successful requests, in millionths. Null promises nothing.
     #[serde(default)]
     pub availability_ppm: Option<u32>,
     /// How long sessions are kept.

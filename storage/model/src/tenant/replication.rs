@@ -6,12 +6,16 @@
 
 use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::id::RegionId;
 use crate::tenant::Residency;
 
-/// Whether sessions have copies, and when a write is acknowledged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+/// Whether sessions have copies in other regions. With `geo`, the copies are asynchronous. With `geo-sync`, the region
+/// that would take over has each write before it is acknowledged.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReplicationMode {
     /// Sessions have no copies.
@@ -24,8 +28,11 @@ pub enum ReplicationMode {
     GeoSync,
 }
 
-/// What happens to writes with [`ReplicationMode::GeoSync`] while the successor does not answer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+/// What happens to `geo-sync` writes while the region that would take over does not answer: `stop` refuses them, and
+/// `degrade` acknowledges them without that region.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum SilentSuccessor {
     /// Writes are refused.
@@ -35,8 +42,10 @@ pub enum SilentSuccessor {
     Degrade,
 }
 
-/// What starts a takeover by the successor.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+/// Whether an operator (`manual`) or the cluster (`automatic`) starts the takeover of a lost region.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum FailoverMode {
     /// An operator starts it.
@@ -46,15 +55,24 @@ pub enum FailoverMode {
     Automatic,
 }
 
-/// A tenant's settings for copies.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+/// A tenant's settings for copies of its sessions in other regions.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, ToSchema,
+)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[schema(as = Copies)]
 pub struct ReplicationSettings {
     /// Whether sessions have copies, and when a write is acknowledged.
+    #[serde(default)]
+    #[schema(required)]
     pub mode: ReplicationMode,
-    /// What happens to writes while the successor does not answer.
+    /// What happens to writes while the region that would take over does not answer.
+    #[serde(default)]
+    #[schema(required)]
     pub when_silent: SilentSuccessor,
     /// What starts a takeover.
+    #[serde(default)]
+    #[schema(required)]
     pub failover: FailoverMode,
 }
 

@@ -1,0 +1,234 @@
+//! Tenants, their members and plans. Amounts of money are whole micro-dollars.
+
+use std::collections::BTreeMap;
+
+use model::tenant::{Limits, Plan, ReplicationSettings, Retention, Role, Term};
+use serde::{Deserialize, Deserializer, Serialize};
+use utoipa::ToSchema;
+
+use crate::Open;
+
+/// A customer of the store, with its settings.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Tenant {
+    /// Its unique name.
+    pub name: String,
+    /// Its name for people.
+    pub title: String,
+    /// When it was created.
+    #[schema(format = DateTime)]
+    pub created: String,
+    /// The name of its present plan.
+    #[schema(required)]
+    pub plan: Option<String>,
+    /// The number of developers that it pays for.
+    pub developers: Option<u32>,
+    /// The number of teams that it pays for.
+    pub teams: Option<u32>,
+    /// Whether the operator has suspended it.
+    pub suspended: bool,
+    /// When its erasure began. Null if it is not erased.
+    pub erased: Option<String>,
+    /// Its own limits, or those of its plan.
+    #[schema(value_type = Limits)]
+    pub limits: Open<Limits>,
+    /// Its own retention, or that of its plan.
+    #[schema(value_type = Retention)]
+    pub retention: Open<Retention>,
+    /// Its plans and seats over time, the oldest first.
+    pub terms: Vec<Term>,
+    /// Its members.
+    pub members: Vec<Member>,
+    /// The most that it wants to spend in a month. Null means no cap.
+    pub spending_cap_micro_dollars: Option<i64>,
+    /// Whether the spending cap also refuses the first read or write of an older session in a month.
+    #[serde(default)]
+    pub spending_cap_refuses_use: bool,
+    /// The monthly amounts at which it gets an alert.
+    pub alerts_micro_dollars: Vec<i64>,
+    /// The only regions that store its sessions and keys. Null means all regions.
+    #[schema(required)]
+    pub regions: Option<Vec<String>>,
+    /// The region that stores its ledger.
+    pub ledger_region: String,
+    /// Whether other regions have copies of its sessions.
+    #[schema(value_type = ReplicationSettings)]
+    pub copies: Open<ReplicationSettings>,
+    /// A number that grows with each change of the tenant.
+    pub version: u64,
+}
+
+/// A page of up to 1,000 tenants.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Tenants {
+    /// The tenants. The next page begins after the name of the last one.
+    pub tenants: Vec<Tenant>,
+}
+
+/// A new tenant.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewTenantInput {
+    /// Its unique name: 1 to 40 of a-z, 0-9 and inner hyphens.
+    pub name: String,
+    /// Its name for people. The default is `name`.
+    pub title: Option<String>,
+    /// The name of its plan.
+    pub plan: String,
+    /// The regions that it is pinned to. The first one stores its ledger. An empty list means all regions.
+    #[serde(default)]
+    pub regions: Vec<String>,
+}
+
+/// The settings that a tenant can change itself. A setting that is left out stays as it is.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct TenantInput {
+    /// Its name for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 200)]
+    pub title: Option<String>,
+    /// The most that it wants to spend in a month. Null removes the cap.
+    #[serde(default, deserialize_with = "given")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    pub spending_cap_micro_dollars: Option<Option<i64>>,
+    /// Whether the spending cap also refuses the first read or write of an older session in a month.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spending_cap_refuses_use: Option<bool>,
+    /// The monthly amounts at which it gets an alert.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<u64>>, max_items = 16)]
+    pub alerts_micro_dollars: Option<Vec<i64>>,
+}
+
+/// The settings of a tenant that the operator can change. A setting that is left out stays as it is.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct OperatorTenantInput {
+    /// Its name for people.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
+    /// The name of its plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// The number of teams that it pays for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub teams: Option<u32>,
+    /// Its own limits. With null, those of its plan apply.
+    #[serde(default, deserialize_with = "given")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Limits>)]
+    pub limits: Option<Option<Limits>>,
+    /// Its own retention. With null, that of its plan applies.
+    #[serde(default, deserialize_with = "given")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Retention>)]
+    pub retention: Option<Option<Retention>>,
+    /// Whether it is suspended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspended: Option<bool>,
+    /// The most that it wants to spend in a month. Null removes the cap.
+    #[serde(default, deserialize_with = "given")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    pub spending_cap_micro_dollars: Option<Option<i64>>,
+    /// Whether the spending cap also refuses the first read or write of an older session in a month.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spending_cap_refuses_use: Option<bool>,
+    /// The monthly amounts at which it gets an alert.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alerts_micro_dollars: Option<Vec<i64>>,
+    /// The regions that it is pinned to. Null or an empty list means all regions.
+    #[serde(default, deserialize_with = "given")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<String>>)]
+    pub regions: Option<Option<Vec<String>>>,
+    /// Its copies in other regions. Null means no copies.
+    #[serde(default, deserialize_with = "given")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<ReplicationSettings>)]
+    pub copies: Option<Option<ReplicationSettings>>,
+}
+
+/// Distinguishes a member that is `null` from one that is absent.
+#[expect(clippy::option_option, reason = "absent, null and a value differ")]
+fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Option<T>>, D::Error> {
+    Option::deserialize(deserializer).map(Some)
+}
+
+/// A person who belongs to a tenant.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Member {
+    /// The member's name or e-mail address.
+    pub name: String,
+    /// The most that the member's API keys permit.
+    #[schema(value_type = Role)]
+    pub role: Open<Role>,
+    /// When the member was added.
+    #[schema(format = DateTime)]
+    pub added: String,
+}
+
+/// A new member, or a new role of a member.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct MemberInput {
+    /// The member's name or e-mail address.
+    #[schema(min_length = 1, max_length = 200)]
+    pub name: String,
+    /// The most that the member's API keys permit.
+    pub role: Role,
+}
+
+/// All plans.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Plans {
+    /// The newest version of each plan, by its name.
+    pub plans: BTreeMap<String, Plan>,
+    /// For each plan whose new prices do not apply yet, the month from which they do.
+    #[serde(default)]
+    pub prices_from: BTreeMap<String, String>,
+}
+
+/// How far an erasure is.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TenantReceipt {
+    /// Whether it is complete.
+    #[schema(value_type = ErasureStatus)]
+    pub status: Open<ErasureStatus>,
+    /// What it still waits for.
+    pub missing: ErasureMissing,
+}
+
+/// An erasure is `complete` when no remaining key decrypts any remaining data, and `pending` until then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum ErasureStatus {
+    /// Some regions or nodes have not confirmed it.
+    Pending,
+    /// Nothing can be decrypted any more.
+    Complete,
+}
+
+/// The regions and nodes that have not confirmed an erasure.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ErasureMissing {
+    /// The names of regions that have not learned of it yet, or do not answer.
+    pub regions: Vec<String>,
+    /// The ids of nodes whose disks may still have some of the data, or that do not answer.
+    pub nodes: Vec<u64>,
+}
+
+/// How far the replacement of a tenant's encryption keys is.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct SealingKeyStatus {
+    /// The number of shards that have encryption keys of the tenant.
+    pub shards: u64,
+    /// The number of shards that still need an older key. The replacement is complete at 0.
+    pub pending: u64,
+}
