@@ -1,71 +1,40 @@
 //! Reads what a backup asks of a group: all its sessions, some of them, or its ledgers.
 
+use api::admin::{BackupInput, BackupSession, KnownLedger};
 use model::backup::{ExportRequest, MAX_SELECTED_SESSIONS};
 use model::calendar::Month;
 use model::id::{SessionId, SessionKey, TenantId};
 use model::shard::{LedgerHead, LedgerPosition};
 use model::time::UnixMillis;
-use serde::Deserialize;
 
 use crate::error::{ApiError, Code};
 use crate::query::Query;
 use crate::tenancy;
 
-/// The body of `POST /admin/v1/backup/GROUP`. It has one of these members.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Body {
-    sessions: Option<Vec<SessionName>>,
-    ledgers: Option<Vec<KnownLedger>>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SessionName {
-    tenant: u32,
-    session: String,
-}
-
-/// How much of a ledger an earlier backup has.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct KnownLedger {
-    tenant: u32,
-    records: u64,
-    /// In hex.
-    hash: String,
-    /// The month of its last stored invoice.
-    invoice: Option<String>,
-}
-
 fn invalid(text: String) -> ApiError {
     ApiError::new(Code::InvalidRequest, text)
 }
 
-impl SessionName {
-    fn read(&self) -> Result<SessionKey, ApiError> {
-        let bad = |_bad| invalid(format!("`{}` is not a session id", self.session));
-        let session: SessionId = self.session.parse().map_err(bad)?;
-        Ok(SessionKey::new(TenantId(self.tenant), session))
-    }
+fn session_key(wanted: &BackupSession) -> Result<SessionKey, ApiError> {
+    let bad = |_bad| invalid(format!("`{}` is not a session id", wanted.session));
+    let session: SessionId = wanted.session.parse().map_err(bad)?;
+    Ok(SessionKey::new(TenantId(wanted.tenant), session))
 }
 
-impl KnownLedger {
-    fn read(&self) -> Result<(TenantId, LedgerPosition), ApiError> {
-        let mut head = LedgerHead {
-            records: self.records,
-            hash: [0; 32],
-        };
-        hex::decode_to_slice(&self.hash, &mut head.hash)
-            .map_err(|_bad| invalid("`hash` must have 64 hexadecimal digits".to_owned()))?;
-        let invoice: Option<Month> = self.invoice.as_deref().map(tenancy::month).transpose()?;
-        Ok((TenantId(self.tenant), LedgerPosition { head, invoice }))
-    }
+fn position(known: &KnownLedger) -> Result<(TenantId, LedgerPosition), ApiError> {
+    let mut head = LedgerHead {
+        records: known.records,
+        hash: [0; 32],
+    };
+    hex::decode_to_slice(&known.hash, &mut head.hash)
+        .map_err(|_bad| invalid("`hash` must have 64 hexadecimal digits".to_owned()))?;
+    let invoice: Option<Month> = known.invoice.as_deref().map(tenancy::month).transpose()?;
+    Ok((TenantId(known.tenant), LedgerPosition { head, invoice }))
 }
 
 /// Reads the request for some sessions, or for ledgers.
 pub(crate) fn from_body(body: &[u8]) -> Result<ExportRequest, ApiError> {
-    let Body { sessions, ledgers } = tenancy::parse_json(body)?;
+    let BackupInput { sessions, ledgers } = tenancy::parse_json(body)?;
     let mut request = ExportRequest::default();
     match (sessions, ledgers) {
         (Some(sessions), None) if sessions.len() > MAX_SELECTED_SESSIONS => {
@@ -74,20 +43,10 @@ pub(crate) fn from_body(body: &[u8]) -> Result<ExportRequest, ApiError> {
             )));
         }
         (Some(sessions), None) => {
-            request.only = Some(
-                sessions
-                    .iter()
-                    .map(SessionName::read)
-                    .collect::<Result<_, _>>()?,
-            );
+            request.only = Some(sessions.iter().map(session_key).collect::<Result<_, _>>()?);
         }
         (None, Some(ledgers)) => {
-            request.ledgers = Some(
-                ledgers
-                    .iter()
-                    .map(KnownLedger::read)
-                    .collect::<Result<_, _>>()?,
-            );
+            request.ledgers = Some(ledgers.iter().map(position).collect::<Result<_, _>>()?);
         }
         _ => {
             return Err(invalid(

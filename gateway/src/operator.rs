@@ -19,6 +19,9 @@
 //!
 //! The requests below `/admin/v1/backup` are in `admin.rs`.
 
+use api::invoices::{BookedCorrection, CorrectionInput};
+use api::tenants::{MemberInput, NewTenantInput, Plans, SealingKeyStatus, Tenants};
+use api::to_json;
 use bytes::Bytes;
 use http::Method;
 use http::header::{self, HeaderValue};
@@ -27,14 +30,14 @@ use model::id::{RequestId, TenantId};
 use model::meta::{TenantChange, TenantCommand};
 use model::shard::RefusedAction;
 use model::tenant::{MAX_TITLE, Plan, Tenant, is_title};
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use crate::app::App;
 use crate::error::{ApiError, Code};
 use crate::query::Query;
 use crate::refused_events;
-use crate::tenancy::{self, KeyRequest, MemberRequest, OperatorUpdate, RegionNames, RotateRequest};
+use crate::tenancy::{self, RegionNames};
 
 /// Most tenants in one answer.
 const MAX_TENANTS: usize = 1000;
@@ -48,34 +51,18 @@ pub(crate) struct OperatorRequest<'a> {
     pub(crate) body: &'a Bytes,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NewTenantRequest {
-    name: String,
-    title: Option<String>,
-    plan: String,
-    /// The names of the regions that the tenant is pinned to, the one for its ledger first.
-    #[serde(default)]
-    regions: Vec<String>,
-}
+/// A status and a body, or an error.
+type Reply = Result<(u16, Value), ApiError>;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-struct CorrectionRequest {
-    /// Identifies the correction, so that a retry does not book another one.
-    id: Option<String>,
-    micro_dollars: i64,
-    text: String,
+fn reply(status: u16, body: &impl Serialize) -> Reply {
+    Ok((status, to_json(body)))
 }
 
 /// Answers a request of the operator with a status and JSON.
-pub(crate) async fn answer(
-    app: &App,
-    asked: &OperatorRequest<'_>,
-) -> Result<(u16, Value), ApiError> {
+pub(crate) async fn answer(app: &App, asked: &OperatorRequest<'_>) -> Reply {
     let parts: Vec<&str> = asked.path.split('/').collect();
     match (asked.method, parts.as_slice()) {
-        (&Method::GET, ["plans"]) => Ok((200, plans(app)?)),
+        (&Method::GET, ["plans"]) => plans(app),
         (&Method::PUT, ["plans", name]) => {
             let plan: Plan = tenancy::parse_json(asked.body)?;
             let command = TenantCommand::PutPlan {
@@ -88,7 +75,7 @@ pub(crate) async fn answer(
             admin
                 .grant(TenantId::OPERATOR, "plan.put", name, put)
                 .await?;
-            Ok((200, plans(app)?))
+            plans(app)
         }
         (&Method::GET, ["audit"]) => audit(app, asked, TenantId::OPERATOR).await,
         (&Method::GET, ["tenants"]) => list(app, asked).await,
@@ -114,23 +101,21 @@ fn query<'a>(asked: &'a OperatorRequest<'_>) -> Result<Query<'a>, ApiError> {
     Query::parse(asked.query).map_err(|_bad| Code::InvalidQuery.into())
 }
 
-fn plans(app: &App) -> Result<Value, ApiError> {
-    let plans = app.tenancy.plans()?;
-    let shown = |(name, versions): (&String, &std::collections::BTreeMap<_, Plan>)| {
-        let newest = versions.last_key_value()?.1;
-        Some((name.clone(), json!(newest)))
-    };
-    let shown: Map<String, Value> = plans.0.iter().filter_map(shown).collect();
+fn plans(app: &App) -> Reply {
     let next = Month::of(app.clock.now()).next();
-    let pending = plans
-        .0
-        .iter()
-        .filter(|(_, versions)| versions.contains_key(&next));
-    let pending = pending.map(|(name, _)| (name.clone(), next.to_string().into()));
-    Ok(json!({"plans": shown, "pricesFrom": pending.collect::<Map<String, Value>>()}))
+    let mut shown = Plans::default();
+    for (name, mut versions) in app.tenancy.plans()?.0 {
+        if versions.contains_key(&next) {
+            shown.prices_from.insert(name.clone(), next.to_string());
+        }
+        shown
+            .plans
+            .extend(versions.pop_last().map(|(_, newest)| (name, newest)));
+    }
+    reply(200, &shown)
 }
 
-async fn list(app: &App, asked: &OperatorRequest<'_>) -> Result<(u16, Value), ApiError> {
+async fn list(app: &App, asked: &OperatorRequest<'_>) -> Reply {
     let query = query(asked)?;
     let after = match query.get("after").filter(|name| !name.is_empty()) {
         None => None,
@@ -142,13 +127,13 @@ async fn list(app: &App, asked: &OperatorRequest<'_>) -> Result<(u16, Value), Ap
     let plans = app.tenancy.plans()?;
     let tenants = app.tenancy.tenants(after, MAX_TENANTS).await?;
     let names = RegionNames::known(&*app.sessions);
-    let shown = tenants.iter();
-    let shown = shown.map(|tenant| tenancy::tenant_json(tenant, &plans, &names));
-    Ok((200, json!({ "tenants": shown.collect::<Vec<_>>() })))
+    let shown = |tenant| tenancy::shown(tenant, &plans, &names);
+    let tenants = tenants.iter().map(shown).collect();
+    reply(200, &Tenants { tenants })
 }
 
-async fn make(app: &App, body: &Bytes) -> Result<(u16, Value), ApiError> {
-    let request: NewTenantRequest = tenancy::parse_json(body)?;
+async fn make(app: &App, body: &Bytes) -> Reply {
+    let request: NewTenantInput = tenancy::parse_json(body)?;
     let title = request.title.unwrap_or_else(|| request.name.clone());
     let names = RegionNames::known(&*app.sessions);
     let regions = names.ids(&request.regions)?;
@@ -167,18 +152,11 @@ async fn make(app: &App, body: &Bytes) -> Result<(u16, Value), ApiError> {
         .make_tenant(request.name, title, request.plan, regions);
     let made = admin.grant(TenantId::OPERATOR, "tenant.make", &on, made);
     let made = made.await?;
-    Ok((
-        201,
-        tenancy::tenant_json(&made, &app.tenancy.plans()?, &names),
-    ))
+    reply(201, &tenancy::shown(&made, &app.tenancy.plans()?, &names))
 }
 
 /// The records of an audit log after a number.
-async fn audit(
-    app: &App,
-    asked: &OperatorRequest<'_>,
-    of: TenantId,
-) -> Result<(u16, Value), ApiError> {
+async fn audit(app: &App, asked: &OperatorRequest<'_>, of: TenantId) -> Reply {
     let query = query(asked)?;
     let after = query.get("after").map_or(Ok(0), str::parse);
     let after = after.map_err(|_not_a_number| ApiError::from(Code::InvalidQuery))?;
@@ -186,30 +164,25 @@ async fn audit(
         TenantId::DEFAULT => tenancy::log_of_default(&*app.tenancy, after).await?,
         _ => tenancy::log(&*app.tenancy, of, after).await?,
     };
-    Ok((200, log))
+    reply(200, &log)
 }
 
-async fn of_tenant(
-    app: &App,
-    asked: &OperatorRequest<'_>,
-    tenant: Tenant,
-    rest: &[&str],
-) -> Result<(u16, Value), ApiError> {
+async fn of_tenant(app: &App, asked: &OperatorRequest<'_>, tenant: Tenant, rest: &[&str]) -> Reply {
     let tenancy = &*app.tenancy;
     let admin = app.operator_admin();
     let names = RegionNames::known(&*app.sessions);
-    let shown = |tenant: &Tenant| -> Result<(u16, Value), ApiError> {
+    let shown = |tenant: &Tenant| -> Reply {
         let plans = app.tenancy.plans()?;
-        Ok((200, tenancy::tenant_json(tenant, &plans, &names)))
+        reply(200, &tenancy::shown(tenant, &plans, &names))
     };
     match (asked.method, rest) {
         (&Method::GET, []) => shown(&tenant),
         (&Method::PATCH, []) => {
-            let request: OperatorUpdate = tenancy::parse_json(asked.body)?;
-            shown(&tenancy::change(&admin, tenant, request.changes(&names)?).await?)
+            let changes = tenancy::operator_changes(tenancy::parse_json(asked.body)?, &names)?;
+            shown(&tenancy::change(&admin, tenant, changes).await?)
         }
         (&Method::PUT, ["members"]) => {
-            let MemberRequest { name, role } = tenancy::parse_json(asked.body)?;
+            let MemberInput { name, role } = tenancy::parse_json(asked.body)?;
             let change = vec![TenantChange::SetMember(name, role)];
             shown(&tenancy::change(&admin, tenant, change).await?)
         }
@@ -222,15 +195,15 @@ async fn of_tenant(
         (&Method::GET, ["usage"]) => {
             let query = query(asked)?;
             let days = tenancy::days(query.get("from"), query.get("to"), app.clock.now())?;
-            Ok((
+            reply(
                 200,
-                tenancy::usage(tenancy, tenant.id, &names, days.0, days.1).await?,
-            ))
+                &tenancy::usage(tenancy, tenant.id, &names, days.0, days.1).await?,
+            )
         }
         (&Method::GET, ["invoices", month]) => {
             let (month, now) = (tenancy::month(month)?, app.clock.now());
             let invoice = tenancy::invoice_of(tenancy, tenant.id, month, now).await?;
-            Ok((200, invoice))
+            reply(200, &invoice)
         }
         (&Method::GET, ["audit"]) => audit(app, asked, tenant.id).await,
         (&Method::POST, ["corrections"]) => correct(app, tenant.id, asked.body).await,
@@ -246,15 +219,10 @@ async fn of_tenant(
     }
 }
 
-async fn refused_events(
-    app: &App,
-    method: &Method,
-    tenant: &Tenant,
-    rest: &[&str],
-) -> Result<(u16, Value), ApiError> {
+async fn refused_events(app: &App, method: &Method, tenant: &Tenant, rest: &[&str]) -> Reply {
     let action = match (method, rest) {
         (&Method::GET, []) => {
-            return Ok((200, refused_events::list(&*app.tenancy, tenant).await?));
+            return reply(200, &refused_events::list(&*app.tenancy, tenant).await?);
         }
         (&Method::DELETE, []) => RefusedAction::Discard,
         (&Method::POST, ["resend"]) => RefusedAction::Resend,
@@ -262,15 +230,15 @@ async fn refused_events(
         (_, ["resend"]) => return Err(method_not_allowed("POST")),
         _ => return Err(Code::RouteNotFound.into()),
     };
-    Ok((
+    reply(
         200,
-        refused_events::clear(&app.operator_admin(), tenant, action).await?,
-    ))
+        &refused_events::clear(&app.operator_admin(), tenant, action).await?,
+    )
 }
 
 /// Books a correction, once for each id.
-async fn correct(app: &App, tenant: TenantId, body: &Bytes) -> Result<(u16, Value), ApiError> {
-    let request: CorrectionRequest = tenancy::parse_json(body)?;
+async fn correct(app: &App, tenant: TenantId, body: &Bytes) -> Reply {
+    let request: CorrectionInput = tenancy::parse_json(body)?;
     let mut id: [u8; 16] = rand::random();
     if let Some(text) = &request.id {
         let bad = "`id` must have 32 hexadecimal digits";
@@ -289,7 +257,13 @@ async fn correct(app: &App, tenant: TenantId, body: &Bytes) -> Result<(u16, Valu
         .grant(tenant, "ledger.correct", &on, correct)
         .await
     {
-        Ok(()) => Ok((201, json!({"id": hex::encode(id), "microDollars": amount}))),
+        Ok(()) => reply(
+            201,
+            &BookedCorrection {
+                id: hex::encode(id),
+                micro_dollars: amount,
+            },
+        ),
         Err(error) if error.code() == Code::KeyReused => Err(Code::CorrectionExists.into()),
         Err(error) => Err(error),
     }
@@ -301,7 +275,7 @@ async fn erase_or_rotate(
     asked: &OperatorRequest<'_>,
     tenant: Tenant,
     what: &str,
-) -> Result<(u16, Value), ApiError> {
+) -> Reply {
     let (id, admin) = (tenant.id, app.operator_admin());
     match (asked.method, what) {
         (&Method::POST, "erase") => {
@@ -324,46 +298,40 @@ async fn erase_or_rotate(
     }
     if what == "erase" {
         let receipt = app.tenancy.erased(id).await?;
-        return Ok((200, tenancy::receipt_json(&*app.sessions, &receipt)));
+        return reply(200, &tenancy::receipt(&*app.sessions, &receipt));
     }
     sealing(app, id).await
 }
 
 /// Shows how many shards have encryption keys of the tenant, and in how many an older one is still needed.
-async fn sealing(app: &App, tenant: TenantId) -> Result<(u16, Value), ApiError> {
+async fn sealing(app: &App, tenant: TenantId) -> Reply {
     let (shards, pending) = app.tenancy.old_keys(tenant).await?;
-    Ok((200, json!({"shards": shards, "pending": pending})))
+    reply(200, &SealingKeyStatus { shards, pending })
 }
 
-async fn keys(
-    app: &App,
-    asked: &OperatorRequest<'_>,
-    tenant: &Tenant,
-    rest: &[&str],
-) -> Result<(u16, Value), ApiError> {
+async fn keys(app: &App, asked: &OperatorRequest<'_>, tenant: &Tenant, rest: &[&str]) -> Reply {
     let tenancy = &*app.tenancy;
     let admin = app.operator_admin();
     match (asked.method, rest) {
-        (&Method::GET, []) => {
-            let keys = tenancy.keys(tenant.id).await?;
-            let keys: Vec<Value> = keys.iter().map(tenancy::key_json).collect();
-            Ok((200, json!({ "keys": keys })))
-        }
+        (&Method::GET, []) => reply(200, &tenancy::keys_of(tenancy, tenant.id).await?),
         (&Method::POST, []) => {
-            let request: KeyRequest = tenancy::parse_json(asked.body)?;
-            Ok((201, tenancy::make_key(&admin, tenant, request, true).await?))
+            let request = tenancy::parse_json(asked.body)?;
+            reply(
+                201,
+                &tenancy::make_key(&admin, tenant, request, true).await?,
+            )
         }
         (&Method::DELETE, [id]) => {
             let key = (tenant.id, tenancy::key_id(id)?);
-            Ok((200, tenancy::revoke_key(&admin, key.0, key.1).await?))
+            reply(200, &tenancy::revoke_key(&admin, key.0, key.1).await?)
         }
         (&Method::POST, [id, "rotate"]) => {
-            let request: RotateRequest = tenancy::parse_json(asked.body)?;
+            let request = tenancy::parse_json(asked.body)?;
             let key = (tenant, tenancy::key_id(id)?);
-            Ok((
+            reply(
                 201,
-                tenancy::rotate_key(&admin, key.0, key.1, &request).await?,
-            ))
+                &tenancy::rotate_key(&admin, key.0, key.1, &request).await?,
+            )
         }
         (_, []) => Err(method_not_allowed("GET, POST")),
         (_, [_]) => Err(method_not_allowed("DELETE")),

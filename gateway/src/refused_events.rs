@@ -1,28 +1,30 @@
 //! Lists, resends and discards the events of a tenant that the usage sink has refused for good.
 
+use api::records::{self, ClearedEvents, RefusedEvents};
 use model::date::format_date;
 use model::id::TenantId;
 use model::shard::{RefusedAction, RefusedEvent};
 use model::tenant::Tenant;
 use model::tenant::service::Tenancy;
-use serde_json::{Value, json};
 
 use crate::error::ApiError;
 use crate::export::event_of;
 use crate::tenancy::AuditedAdmin;
 
-/// The refused events as JSON, the oldest first.
-pub(crate) async fn list(tenancy: &dyn Tenancy, tenant: &Tenant) -> Result<Value, ApiError> {
+/// The refused events, the oldest first.
+pub(crate) async fn list(
+    tenancy: &dyn Tenancy,
+    tenant: &Tenant,
+) -> Result<RefusedEvents, ApiError> {
     let refused = tenancy.refused_events(tenant.id).await?;
     let sources = tenancy.record_sources(tenant.id).await?;
-    let shown = |refused: &RefusedEvent| {
-        json!({
-            "time": format_date(refused.at),
-            "status": refused.status,
-            "event": event_of(&tenant.name, &refused.event, &sources),
-        })
+    let shown = |refused: &RefusedEvent| records::RefusedEvent {
+        time: format_date(refused.at),
+        status: refused.status,
+        event: event_of(&tenant.name, &refused.event, &sources),
     };
-    Ok(json!({"refused": refused.iter().map(shown).collect::<Vec<_>>()}))
+    let refused = refused.iter().map(shown).collect();
+    Ok(RefusedEvents { refused })
 }
 
 /// Resends or discards all of them. The answer has their number.
@@ -30,7 +32,7 @@ pub(crate) async fn clear(
     admin: &AuditedAdmin<'_>,
     tenant: &Tenant,
     action: RefusedAction,
-) -> Result<Value, ApiError> {
+) -> Result<ClearedEvents, ApiError> {
     let refused = admin.tenancy.refused_events(tenant.id).await?;
     if let Some(last) = refused.last() {
         let what = match action {
@@ -41,5 +43,7 @@ pub(crate) async fn clear(
         let cleared = admin.tenancy.clear_refused(tenant.id, action, last.number);
         admin.grant(TenantId::OPERATOR, what, &on, cleared).await?;
     }
-    Ok(json!({"events": refused.len()}))
+    Ok(ClearedEvents {
+        events: refused.len(),
+    })
 }

@@ -130,51 +130,6 @@ pub struct NodeChanged {
     pub status: String,
 }
 
-/// The autoscaler's present decision for a region.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ScaleStatus {
-    /// The id of the node that decides.
-    pub decider: u64,
-    /// What starts and stops nodes: `none`, `exec` or `kubernetes`.
-    pub provider: String,
-    /// The decision on nodes that store sessions.
-    pub nodes: Verdict,
-    /// The decision on edges.
-    pub edges: Verdict,
-    /// The load of each node of the region, by its id.
-    #[serde(default)]
-    pub load: BTreeMap<u64, Load>,
-}
-
-/// The autoscaler's decision on one kind of nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Verdict {
-    /// How many there are.
-    pub present: u32,
-    /// How many there should be.
-    pub wanted: u32,
-    /// The reason, for people.
-    pub reason: String,
-}
-
-/// A node's load. Shares are thousandths of what the node may use.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default)]
-pub struct Load {
-    /// The share of its processors.
-    pub cpu: u32,
-    /// The share of its memory.
-    pub memory: u32,
-    /// The part of `memory` that is within the setting `storage.memory`.
-    pub memory_fixed: u32,
-    /// The share of its disk.
-    pub disk: u32,
-    /// The part of `disk` that is outside the data folder.
-    pub disk_fixed: u32,
-    /// Requests of clients a second.
-    pub requests: u64,
-}
-
 /// The part of a group that a backup wants. It has exactly one of the two members.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

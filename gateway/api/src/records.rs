@@ -2,9 +2,13 @@
 //!
 //! Exports and events are written with sorted members: write these types through [`to_json`](crate::to_json).
 
+use model::date::format_date;
+use model::shard;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
+
+use crate::invoices::Correction;
 
 /// A record of a tenant's ledger.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -25,6 +29,34 @@ pub struct LedgerRecord {
     pub hash: String,
 }
 
+impl From<&shard::LedgerRecord> for LedgerRecord {
+    fn from(record: &shard::LedgerRecord) -> Self {
+        let charge = match &record.charge {
+            shard::Charge::Session { session, month } => Charge::Session {
+                session: session.to_string(),
+                month: month.to_string(),
+            },
+            shard::Charge::Correction {
+                id,
+                micro_dollars,
+                text,
+            } => Charge::Correction(Correction {
+                id: hex::encode(id),
+                micro_dollars: *micro_dollars,
+                text: text.clone(),
+            }),
+        };
+        Self {
+            number: record.number,
+            invoice: record.invoice.to_string(),
+            at: record.at.0,
+            time: format_date(record.at),
+            charge,
+            hash: hex::encode(record.hash),
+        }
+    }
+}
+
 /// What a record of a ledger books.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "kind", rename_all = "camelCase")]
@@ -37,7 +69,7 @@ pub enum Charge {
         month: String,
     },
     /// A correction by the operator.
-    Correction(crate::invoices::Correction),
+    Correction(Correction),
 }
 
 /// A record of an audit log.
@@ -60,6 +92,21 @@ pub struct AuditRecord {
     pub on: String,
     /// The hash of this record and all earlier ones, in hex.
     pub hash: String,
+}
+
+impl From<&shard::AuditRecord> for AuditRecord {
+    fn from(record: &shard::AuditRecord) -> Self {
+        Self {
+            number: record.number,
+            at: record.at.0,
+            time: format_date(record.at),
+            id: hex::encode(record.act.id),
+            by: record.act.actor.clone(),
+            what: record.act.action.clone(),
+            on: record.act.target.clone(),
+            hash: hex::encode(record.hash),
+        }
+    }
 }
 
 /// A page of up to 1,000 records of an audit log.
@@ -93,13 +140,6 @@ pub struct ExportHead {
     pub public_key: String,
     /// The signature, in hex.
     pub signature: String,
-}
-
-/// The last line of an export in JSON Lines.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct HeadLine {
-    /// The signed head.
-    pub head: ExportHead,
 }
 
 /// An event in the form of CloudEvents 1.0. A repeated event has the same `source` and `id`.

@@ -3,36 +3,37 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-/// The answer of `GET /admin/v1/scale`. Fields are only added, never renamed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The autoscaler's present decision for a region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScaleStatus {
-    /// The node that decides.
+    /// The id of the node that decides.
     pub decider: u64,
-    /// Its `scale.provider`.
+    /// That node's setting `scale.provider`.
     pub provider: ProviderKind,
     /// The decision on nodes that store sessions.
     pub nodes: Verdict,
     /// The decision on edges.
     pub edges: Verdict,
-    /// What each node of the region reports, by its id.
+    /// The load of each node of the region, by its id.
     #[serde(default)]
     pub load: BTreeMap<u64, Load>,
 }
 
 /// The present decision on nodes, or on edges.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Verdict {
     /// How many there are.
     pub present: u32,
     /// How many there should be.
     pub wanted: u32,
-    /// Why, in words.
+    /// The reason, for people.
     pub reason: String,
 }
 
 /// A node's load. Shares are thousandths of what it may use.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Load {
     /// Its share of the processors.
@@ -50,7 +51,7 @@ pub struct Load {
 }
 
 /// What starts and stops nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ProviderKind {
     /// Nothing: the wanted numbers are only reported.

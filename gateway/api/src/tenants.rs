@@ -185,7 +185,7 @@ pub struct MemberInput {
 }
 
 /// All plans.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Plans {
     /// The newest version of each plan, by its name.

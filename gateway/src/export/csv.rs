@@ -4,7 +4,9 @@
 //! formula get an apostrophe in front. So a text can differ from the ledger's, and only exports in JSON Lines can be
 //! verified.
 
-use serde_json::{Value, json};
+use api::records::ExportHead;
+use api::to_json;
+use serde_json::Value;
 
 /// The header line. Each column is named like the member of a record.
 pub(super) const COLUMNS: &str =
@@ -25,8 +27,9 @@ pub(super) fn row(record: &Value) -> String {
 }
 
 /// The last row: the signed head, as JSON in the column `text`.
-pub(super) fn head_row(head: &Value) -> String {
-    row(&json!({ "kind": "head", "text": head.to_string(), "hash": head["hash"] }))
+pub(super) fn head_row(head: &ExportHead) -> String {
+    let text = text_cell(&to_json(head).to_string());
+    format!(",,,,head,,,,,{text},{}\r\n", head.hash)
 }
 
 fn cell(value: &Value) -> String {
@@ -123,7 +126,7 @@ mod tests {
         let signer = Signer::new(&SecretBox::new(Box::new([9; 32])));
         let head = signer.head("usage", "acme", &last, &LedgerHead::default());
         export.push_str(&ExportFormat::Csv.head("acme", &head, &RecordSources::default()));
-        (export, head)
+        (export, to_json(&head))
     }
 
     #[test]

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use api::records::{self, Event, UsageAlert};
+use api::to_json;
 use model::date::format_date;
 use model::shard::{LedgerRecord, Mark, MarkKind, RecordSources, SinkEvent};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::tenancy;
 
@@ -15,39 +17,38 @@ pub(super) fn envelope(
     kind: &str,
     id: &str,
     data: Value,
-) -> Value {
+) -> Event {
     let cluster = cluster.map(|id| format!("/clusters/{}", hex::encode(id)));
-    let mut event = json!({
-        "specversion": "1.0",
-        "id": format!("{tenant}/{id}"),
-        "source": format!("{}/tenants/{tenant}/usage", cluster.unwrap_or_default()),
-        "subject": tenant,
-        "type": format!("dev.psp.{kind}"),
-        "datacontenttype": "application/json",
-    });
-    event["data"] = data;
-    event
+    Event {
+        specversion: "1.0".to_owned(),
+        id: format!("{tenant}/{id}"),
+        source: format!("{}/tenants/{tenant}/usage", cluster.unwrap_or_default()),
+        subject: tenant.to_owned(),
+        kind: format!("dev.psp.{kind}"),
+        datacontenttype: "application/json".to_owned(),
+        time: None,
+        data,
+    }
 }
 
-pub(super) fn record_event(tenant: &str, record: &LedgerRecord, sources: &RecordSources) -> Value {
-    let (id, data) = (
-        record.number.to_string(),
-        api::export::ledger_record_json(record),
-    );
-    let mut event = envelope(tenant, sources.of(record.number), "usage.record", &id, data);
-    event["time"] = format_date(record.at).into();
-    event
+pub(super) fn record_event(tenant: &str, record: &LedgerRecord, sources: &RecordSources) -> Event {
+    let id = record.number.to_string();
+    let data = to_json(&records::LedgerRecord::from(record));
+    Event {
+        time: Some(format_date(record.at)),
+        ..envelope(tenant, sources.of(record.number), "usage.record", &id, data)
+    }
 }
 
 /// An event of the tenant with this name.
 #[must_use]
-pub fn event_of(tenant: &str, event: &SinkEvent, sources: &RecordSources) -> Value {
+pub fn event_of(tenant: &str, event: &SinkEvent, sources: &RecordSources) -> Event {
     let (kind, (id, data), time) = match event {
         SinkEvent::Record(record) => return record_event(tenant, record, sources),
         SinkEvent::Invoice(invoice) => {
             let content = (
                 format!("invoice/{}", invoice.month),
-                tenancy::invoice_json(invoice),
+                to_json(&tenancy::charges(invoice)),
             );
             // A billing system takes the period of an event from its time.
             let time = invoice.month.end().minus(Duration::from_millis(1));
@@ -55,9 +56,10 @@ pub fn event_of(tenant: &str, event: &SinkEvent, sources: &RecordSources) -> Val
         }
         SinkEvent::Mark(mark, at) => ("usage.mark", mark_content(mark), *at),
     };
-    let mut event = envelope(tenant, sources.current, kind, &id, data);
-    event["time"] = format_date(time).into();
-    event
+    Event {
+        time: Some(format_date(time)),
+        ..envelope(tenant, sources.current, kind, &id, data)
+    }
 }
 
 /// The id and the data of a mark's event.
@@ -76,8 +78,11 @@ fn mark_content(mark: &Mark) -> (String, Value) {
         MarkKind::CallsPerDay => ("callsPerDay", period.to_string()),
     };
     let id = format!("mark/{period}/{name}/{value}/{percent}");
-    (
-        id,
-        json!({"mark": name, "period": period, "value": value, "percent": percent}),
-    )
+    let alert = UsageAlert {
+        mark: name.to_owned(),
+        period,
+        value,
+        percent,
+    };
+    (id, to_json(&alert))
 }

@@ -22,13 +22,14 @@ use std::io;
 use std::sync::Arc;
 
 use api::export::SignedHead;
+use api::records::{self, ExportHead};
+use api::to_json;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use bytes::Bytes;
 use model::shard::{AuditRecord, LedgerHead, LedgerRecord, RecordSources};
 use model::tenant::Tenant;
 use model::tenant::service::Tenancy;
 use secrecy::{ExposeSecret, SecretBox};
-use serde_json::{Value, json};
 
 use crate::error::{ApiError, Code};
 
@@ -76,23 +77,26 @@ impl ExportFormat {
     }
 
     fn record(self, tenant: &str, record: &LedgerRecord, sources: &RecordSources) -> String {
-        let shape = api::export::ledger_record_json(record);
+        let shape = to_json(&records::LedgerRecord::from(record));
         match self {
             Self::JsonLines => format!("{shape}\n"),
             Self::Csv => csv::row(&shape),
-            Self::CloudEvents => format!("{},\n", events::record_event(tenant, record, sources)),
+            Self::CloudEvents => format!(
+                "{},\n",
+                to_json(&events::record_event(tenant, record, sources))
+            ),
         }
     }
 
-    fn head(self, tenant: &str, head: &Value, sources: &RecordSources) -> String {
+    fn head(self, tenant: &str, head: &ExportHead, sources: &RecordSources) -> String {
         match self {
-            Self::JsonLines => format!("{}\n", json!({ "head": head })),
+            Self::JsonLines => format!("{{\"head\":{}}}\n", to_json(head)),
             Self::Csv => csv::head_row(head),
             Self::CloudEvents => {
-                let id = format!("head/{}", head["records"]);
+                let id = format!("head/{}", head.records);
                 let event =
-                    events::envelope(tenant, sources.current, "usage.head", &id, head.clone());
-                format!("{event}\n]\n")
+                    events::envelope(tenant, sources.current, "usage.head", &id, to_json(head));
+                format!("{}\n]\n", to_json(&event))
             }
         }
     }
@@ -146,7 +150,7 @@ impl Signer {
         tenant: &str,
         head: &LedgerHead,
         ended: &LedgerHead,
-    ) -> Value {
+    ) -> ExportHead {
         let hash = hex::encode(head.hash);
         let before = hex::encode(ended.hash);
         let first = ended.records.saturating_add(1);
@@ -159,7 +163,7 @@ impl Signer {
         };
         let signature = self.0.sign(statement.text().as_bytes());
         let public_key = hex::encode(self.0.public_key().as_ref());
-        statement.head(&public_key, &hex::encode(signature.as_ref()))
+        statement.head(public_key, hex::encode(signature.as_ref()))
     }
 }
 
@@ -181,10 +185,8 @@ async fn rows(
         ExportedLog::Audit => {
             let (page, head) = store.audit_records(tenant.id, after, PAGE).await?;
             let row = |record: &AuditRecord| {
-                (
-                    record.number,
-                    format!("{}\n", api::export::audit_record_json(record)),
-                )
+                let line = to_json(&records::AuditRecord::from(record));
+                (record.number, format!("{line}\n"))
             };
             Ok((page.iter().map(row).collect(), head))
         }

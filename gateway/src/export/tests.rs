@@ -9,6 +9,7 @@ use model::shard::{LedgerHead, RecordSources};
 use model::time::UnixMillis;
 use proptest::prelude::*;
 use secrecy::SecretBox;
+use serde_json::Value;
 
 fn export(count: u64) -> String {
     let mut head = LedgerHead::default();
@@ -74,7 +75,8 @@ fn audit_from(first: u64, count: u64) -> String {
         if number < first {
             ended = head;
         } else {
-            text.push_str(&format!("{}\n", api::export::audit_record_json(&record)));
+            let line = to_json(&records::AuditRecord::from(&record));
+            text.push_str(&format!("{line}\n"));
         }
     }
     let signer = Signer::new(&SecretBox::new(Box::new([9; 32])));

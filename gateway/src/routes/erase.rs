@@ -12,10 +12,10 @@ use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
 use crate::respond::Answer;
-use crate::tenancy::receipt_json;
+use crate::tenancy;
 
 async fn answer(call: &Call, receipt_of: &Receipt) -> Result<Response, ApiError> {
-    let mut shape = receipt_json(&*call.app.sessions, receipt_of);
+    let mut shape = api::to_json(&tenancy::receipt(&*call.app.sessions, receipt_of));
     shape["id"] = call.session()?.to_string().into();
     let body = Bytes::from(shape.to_string());
     Answer::json(StatusCode::OK, vec![body]).send(call).await

@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use api::keys::{KeyInput, RotateInput, SessionKeyInput};
+use api::tenants::MemberInput;
 use axum::body::Body;
 use axum::response::Response;
 use futures::stream;
@@ -12,7 +14,7 @@ use model::calendar::{Day, Month};
 use model::meta::TenantChange;
 use model::tenant::Tenant;
 use model::tenant::service::KeyLookup;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::check_exists;
 use crate::address::{Address, name_part};
@@ -21,12 +23,14 @@ use crate::error::{ApiError, Code};
 use crate::export::{Export, ExportFormat, ExportedLog};
 use crate::media::{self, Accepts};
 use crate::respond::Answer;
-use crate::tenancy::{
-    self, KeyRequest, MemberRequest, OwnerUpdate, RegionNames, RotateRequest, SessionKeyRequest,
-};
+use crate::tenancy::{self, RegionNames};
 
-async fn send_json(call: &Call, status: StatusCode, body: &Value) -> Result<Response, ApiError> {
-    let text = body.to_string();
+async fn send_json(
+    call: &Call,
+    status: StatusCode,
+    body: &impl Serialize,
+) -> Result<Response, ApiError> {
+    let text = api::to_json(body).to_string();
     Answer::json(status, vec![text.into()]).send(call).await
 }
 
@@ -48,7 +52,7 @@ fn days(call: &Call) -> Result<(Day, Day), ApiError> {
 }
 
 async fn tenant_response(call: &Call, tenant: &Tenant) -> Result<Response, ApiError> {
-    let body = tenancy::tenant_json(
+    let body = tenancy::shown(
         tenant,
         &call.app.tenancy.plans()?,
         &RegionNames::known(&*call.app.sessions),
@@ -69,19 +73,18 @@ pub(super) async fn show(call: Call) -> Result<Response, ApiError> {
 
 pub(super) async fn change(mut call: Call) -> Result<Response, ApiError> {
     let received = json_body(&mut call).await?;
-    let request: OwnerUpdate = tenancy::parse_json(&received.bytes)?;
-    apply_changes(&call, request.changes()).await
+    let request = tenancy::parse_json(&received.bytes)?;
+    apply_changes(&call, tenancy::owner_changes(request)).await
 }
 
 pub(super) async fn keys(call: Call) -> Result<Response, ApiError> {
-    let keys = call.app.tenancy.keys(call.caller.tenant).await?;
-    let keys: Vec<Value> = keys.iter().map(tenancy::key_json).collect();
-    send_json(&call, StatusCode::OK, &json!({ "keys": keys })).await
+    let keys = tenancy::keys_of(&*call.app.tenancy, call.caller.tenant).await?;
+    send_json(&call, StatusCode::OK, &keys).await
 }
 
 pub(super) async fn make_key(mut call: Call) -> Result<Response, ApiError> {
     let received = json_body(&mut call).await?;
-    let mut request: KeyRequest = tenancy::parse_json(&received.bytes)?;
+    let mut request: KeyInput = tenancy::parse_json(&received.bytes)?;
     if let Some(session) = request
         .session
         .as_mut()
@@ -105,7 +108,7 @@ pub(super) async fn make_session_key(mut call: Call) -> Result<Response, ApiErro
     let session = call.session()?;
     check_exists(&call.app, &call.caller, session).await?;
     let received = json_body(&mut call).await?;
-    let request: SessionKeyRequest = tenancy::parse_json(&received.bytes)?;
+    let request: SessionKeyInput = tenancy::parse_json(&received.bytes)?;
     let (creator, now) = (&*call.caller.access, call.app.clock.now());
     let created =
         tenancy::make_session_key(&call.audited_admin()?, creator, now, session, request).await?;
@@ -115,7 +118,7 @@ pub(super) async fn make_session_key(mut call: Call) -> Result<Response, ApiErro
 pub(super) async fn rotate_key(mut call: Call) -> Result<Response, ApiError> {
     let key = tenancy::key_id(call.item())?;
     let received = json_body(&mut call).await?;
-    let request: RotateRequest = tenancy::parse_json(&received.bytes)?;
+    let request: RotateInput = tenancy::parse_json(&received.bytes)?;
     let tenant = own_tenant(&call).await?;
     let created = tenancy::rotate_key(&call.audited_admin()?, &tenant, key, &request).await?;
     send_json(&call, StatusCode::CREATED, &created).await
@@ -139,7 +142,7 @@ pub(super) async fn revoke_key(call: Call) -> Result<Response, ApiError> {
 
 pub(super) async fn put_member(mut call: Call) -> Result<Response, ApiError> {
     let received = json_body(&mut call).await?;
-    let MemberRequest { name, role } = tenancy::parse_json(&received.bytes)?;
+    let MemberInput { name, role } = tenancy::parse_json(&received.bytes)?;
     apply_changes(&call, vec![TenantChange::SetMember(name, role)]).await
 }
 

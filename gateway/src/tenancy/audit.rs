@@ -1,12 +1,10 @@
-//! Audit logs as JSON, for the operator.
+//! Audit logs, for the operator.
 
+use api::records::{AuditLog, AuditRecord};
 use futures::future::try_join;
 use interface::Failure;
 use model::id::TenantId;
 use model::tenant::service::Tenancy;
-use serde_json::{Value, json};
-
-use api::export::audit_record_json;
 
 /// Most records in one answer.
 const MAX_PAGE_RECORDS: usize = 1000;
@@ -14,10 +12,16 @@ const MAX_PAGE_RECORDS: usize = 1000;
 const OWN_BITS: u32 = 32;
 
 /// The records of a log after a number.
-pub(crate) async fn log(tenancy: &dyn Tenancy, of: TenantId, after: u64) -> Result<Value, Failure> {
+pub(crate) async fn log(
+    tenancy: &dyn Tenancy,
+    of: TenantId,
+    after: u64,
+) -> Result<AuditLog, Failure> {
     let (records, head) = tenancy.audit_records(of, after, MAX_PAGE_RECORDS).await?;
-    let records: Vec<Value> = records.iter().map(audit_record_json).collect();
-    Ok(json!({"records": records, "of": head.records}))
+    Ok(AuditLog {
+        records: records.iter().map(AuditRecord::from).collect(),
+        of: head.records,
+    })
 }
 
 /// The audit log of the tenant `default`, merged with the operator's by time. Versions 0.1.0 and 0.2.0 wrote the
@@ -26,7 +30,7 @@ pub(crate) async fn log(tenancy: &dyn Tenancy, of: TenantId, after: u64) -> Resu
 /// Each record's number contains a position in both logs, so that a reader can continue after it: `records of the
 /// operator * 2^32 + records of the tenant`. Numbers from version 0.1.0 stay valid. A record's hash is that of its own
 /// log.
-pub(crate) async fn log_of_default(tenancy: &dyn Tenancy, after: u64) -> Result<Value, Failure> {
+pub(crate) async fn log_of_default(tenancy: &dyn Tenancy, after: u64) -> Result<AuditLog, Failure> {
     let position = |own: u64, operators: u64| (operators << OWN_BITS) | own;
     let mut operators = after >> OWN_BITS;
     let mut own = after - (operators << OWN_BITS);
@@ -47,11 +51,13 @@ pub(crate) async fn log_of_default(tenancy: &dyn Tenancy, after: u64) -> Result<
         } else {
             own = record.number;
         }
-        let mut shown = audit_record_json(record);
-        shown["number"] = position(own, operators).into();
-        shown
+        AuditRecord {
+            number: position(own, operators),
+            ..record.into()
+        }
     });
-    let records: Vec<Value> = records.collect();
-    let of = position(head.records, operators_head.records);
-    Ok(json!({"records": records, "of": of}))
+    Ok(AuditLog {
+        records: records.collect(),
+        of: position(head.records, operators_head.records),
+    })
 }

@@ -1,13 +1,55 @@
 //! Checks and makes changes of a tenant, each with its record in the audit log.
 
+use api::tenants::{OperatorTenantInput, TenantInput};
+use api::to_json;
 use model::format::Format;
 use model::id::TenantId;
 use model::meta::{TenantChange, TenantCommand};
 use model::tenant::Tenant;
-use serde_json::json;
 
+use super::RegionNames;
 use super::audited_admin::AuditedAdmin;
 use crate::error::ApiError;
+
+/// The changes that a tenant asks for.
+pub(crate) fn owner_changes(input: TenantInput) -> Vec<TenantChange> {
+    let changes = [
+        input.title.map(TenantChange::Title),
+        input
+            .spending_cap_micro_dollars
+            .map(TenantChange::SpendingCap),
+        input
+            .spending_cap_refuses_use
+            .map(TenantChange::CapRefusesUse),
+        input.alerts_micro_dollars.map(TenantChange::Alerts),
+    ];
+    changes.into_iter().flatten().collect()
+}
+
+/// The changes that the operator asks for.
+pub(crate) fn operator_changes(
+    input: OperatorTenantInput,
+    names: &RegionNames,
+) -> Result<Vec<TenantChange>, ApiError> {
+    let mut changes = owner_changes(TenantInput {
+        title: input.title,
+        spending_cap_micro_dollars: input.spending_cap_micro_dollars,
+        spending_cap_refuses_use: input.spending_cap_refuses_use,
+        alerts_micro_dollars: input.alerts_micro_dollars,
+    });
+    changes.extend(input.plan.map(TenantChange::Plan));
+    changes.extend(input.teams.map(TenantChange::Teams));
+    changes.extend(input.limits.map(TenantChange::Limits));
+    changes.extend(input.retention.map(TenantChange::Retention));
+    changes.extend(input.suspended.map(TenantChange::Suspended));
+    let copies = input.copies.map(Option::unwrap_or_default);
+    changes.extend(copies.map(TenantChange::Replication));
+    if let Some(regions) = input.regions {
+        let regions = names.ids(&regions.unwrap_or_default())?;
+        changes.push(TenantChange::Regions(regions));
+    }
+    Ok(changes)
+}
 
 /// Describes a change for the audit log.
 fn text_of(change: &TenantChange) -> String {
@@ -15,19 +57,19 @@ fn text_of(change: &TenantChange) -> String {
         TenantChange::Title(title) => format!("title {title}"),
         TenantChange::Plan(plan) => format!("plan {plan}"),
         TenantChange::Teams(teams) => format!("teams {teams}"),
-        TenantChange::Limits(limits) => format!("limits {}", json!(limits)),
-        TenantChange::Retention(retention) => format!("retention {}", json!(retention)),
+        TenantChange::Limits(limits) => format!("limits {}", to_json(limits)),
+        TenantChange::Retention(retention) => format!("retention {}", to_json(retention)),
         TenantChange::Suspended(suspended) => format!("suspended {suspended}"),
-        TenantChange::SetMember(name, role) => format!("member {name}, {}", json!(role)),
+        TenantChange::SetMember(name, role) => format!("member {name}, {}", to_json(role)),
         TenantChange::RemoveMember(name) => format!("no member {name}"),
-        TenantChange::SpendingCap(cap) => format!("spending cap {}", json!(cap)),
+        TenantChange::SpendingCap(cap) => format!("spending cap {}", to_json(cap)),
         TenantChange::CapRefusesUse(refuses) => format!("spending cap refuses use {refuses}"),
-        TenantChange::Alerts(alerts) => format!("alerts {}", json!(alerts)),
-        TenantChange::Replication(copies) => format!("copies {}", json!(copies)),
+        TenantChange::Alerts(alerts) => format!("alerts {}", to_json(alerts)),
+        TenantChange::Replication(copies) => format!("copies {}", to_json(copies)),
         TenantChange::Erase => "erased".to_owned(),
         TenantChange::Regions(regions) => {
             let regions: Vec<u16> = regions.iter().map(|region| region.get()).collect();
-            format!("regions {}", json!(regions))
+            format!("regions {}", to_json(&regions))
         }
     }
 }

@@ -1,5 +1,9 @@
-//! Invoices as JSON.
+//! Invoices as the API shows them.
 
+use api::invoices::{
+    self, Charges, Currency, Estimate, InvoiceItem, InvoiceLine, InvoiceStatus, KeysWithoutMember,
+    LineDetails,
+};
 use futures::future::try_join_all;
 use model::calendar::Month;
 use model::date::format_date;
@@ -8,7 +12,6 @@ use model::tenant::invoice::{Correction, FORECAST_MONTHS, Forecast, Invoice, Ite
 use model::tenant::service::Tenancy;
 use model::tenant::{PlanPeriod, Tenant};
 use model::time::UnixMillis;
-use serde_json::{Value, json};
 
 use crate::error::{ApiError, Code};
 
@@ -18,22 +21,25 @@ pub(crate) async fn invoice_of(
     tenant: TenantId,
     month: Month,
     now: UnixMillis,
-) -> Result<Value, ApiError> {
+) -> Result<invoices::Invoice, ApiError> {
     if month > Month::of(now) {
         return Err(Code::InvoiceNotFound.into());
     }
     let record = tenancy.stored_tenant(tenant)?.ok_or(Code::TenantNotFound)?;
     let made = tenancy.invoice(tenant, month).await?;
     let made = made.ok_or(Code::InvoiceNotFound)?;
-    let mut shape = invoice_json(&made);
-    shape["tenant"] = record.name.as_str().into();
-    shape["spendingCapMicroDollars"] = record.spending_cap.into();
     let reached = record.alerts.iter().filter(|at| **at <= made.total);
-    shape["alertsReachedMicroDollars"] = reached.copied().collect::<Vec<i64>>().into();
+    let mut invoice = invoices::Invoice {
+        charges: charges(&made),
+        tenant: record.name.clone(),
+        spending_cap_micro_dollars: record.spending_cap,
+        alerts_reached_micro_dollars: reached.copied().collect(),
+        forecast: None,
+    };
     if month == Month::of(now) {
-        shape["forecast"] = forecast(tenancy, &record, &made, now).await?;
+        invoice.forecast = Some(forecast(tenancy, &record, &made, now).await?);
     }
-    Ok(shape)
+    Ok(invoice)
 }
 
 /// The total of a tenant's invoice for a month, in micro-dollars.
@@ -52,94 +58,114 @@ async fn forecast(
     tenant: &Tenant,
     invoice: &Invoice,
     now: UnixMillis,
-) -> Result<Value, ApiError> {
+) -> Result<invoices::Forecast, ApiError> {
     let earlier = (Month::of(tenant.created).0..invoice.month.0)
         .rev()
         .take(FORECAST_MONTHS);
     let earlier = try_join_all(earlier.map(|month| tenancy.month(tenant.id, Month(month)))).await?;
     let earlier: Vec<u64> = earlier.iter().map(|total| total.sessions).collect();
     let forecast = Forecast::new(invoice.sessions, &earlier, now);
-    let at = |sessions| json!({"activeSessions": sessions, "totalMicroDollars": invoice.total_at(sessions)});
-    let mut shape = at(forecast.expected);
-    shape["low"] = at(forecast.low);
-    shape["high"] = at(forecast.high);
-    Ok(shape)
-}
-
-/// An invoice without what depends on the tenant's present settings.
-pub(crate) fn invoice_json(made: &Invoice) -> Value {
-    let period = |period: &PlanPeriod| {
-        json!({
-            "plan": period.plan,
-            "at": period.from.0,
-            "time": format_date(period.from),
-            "developers": period.developers,
-            "teams": period.teams,
-        })
+    let at = |active_sessions| Estimate {
+        active_sessions,
+        total_micro_dollars: invoice.total_at(active_sessions),
     };
-    json!({
-        "month": made.month.to_string(),
-        "status": if made.closed { "closed" } else { "open" },
-        "currency": "USD",
-        "plan": made.term.plan,
-        "developers": made.term.developers,
-        "teams": made.term.teams,
-        "pricing": made.price,
-        "periods": made.periods.iter().map(period).collect::<Vec<_>>(),
-        "activeSessions": made.sessions,
-        "lines": made.lines.iter().map(|line| line_json(made, line)).collect::<Vec<_>>(),
-        "totalMicroDollars": made.total,
+    Ok(invoices::Forecast {
+        active_sessions: forecast.expected,
+        total_micro_dollars: Some(invoice.total_at(forecast.expected)),
+        low: Some(at(forecast.low)),
+        high: Some(at(forecast.high)),
     })
 }
 
-fn line_json(invoice: &Invoice, line: &Line) -> Value {
-    let correction = |it: &Correction| json!({"id": hex::encode(it.id), "microDollars": it.micro_dollars, "text": it.text});
-    let mut shape = match &line.item {
+/// An invoice without what depends on the tenant's present settings.
+pub(crate) fn charges(made: &Invoice) -> Charges {
+    let period = |period: &PlanPeriod| invoices::PlanPeriod {
+        plan: period.plan.clone(),
+        at: period.from.0,
+        time: format_date(period.from),
+        developers: period.developers,
+        teams: period.teams,
+    };
+    let status = if made.closed {
+        InvoiceStatus::Closed
+    } else {
+        InvoiceStatus::Open
+    };
+    Charges {
+        month: made.month.to_string(),
+        status: status.into(),
+        currency: Currency::Usd.into(),
+        plan: made.term.plan.clone(),
+        developers: made.term.developers,
+        teams: made.term.teams,
+        pricing: made.price.clone().into(),
+        periods: made.periods.iter().map(period).collect(),
+        active_sessions: made.sessions,
+        lines: made.lines.iter().map(|it| line(made, it)).collect(),
+        total_micro_dollars: made.total,
+    }
+}
+
+fn line(invoice: &Invoice, line: &Line) -> InvoiceLine {
+    let mut details = LineDetails::default();
+    let item = match &line.item {
         Item::Fee { per, days } => {
-            let has_key_fee =
+            let is_key_fee =
                 |other: &Line| other.plan == line.plan && matches!(other.item, Item::KeyFee { .. });
-            json!({
-                "item": "fee",
-                "per": per,
-                "keysWithoutMember": if invoice.lines.iter().any(has_key_fee) { "keyFee" } else { "free" },
-                "days": days,
-                "daysOfMonth": invoice.month.days(),
-            })
+            let keys = if invoice.lines.iter().any(is_key_fee) {
+                KeysWithoutMember::KeyFee
+            } else {
+                KeysWithoutMember::Free
+            };
+            details.per = Some((*per).into());
+            details.keys_without_member = Some(keys.into());
+            details.days = Some(*days);
+            InvoiceItem::Fee
         }
         Item::KeyFee {
             keys,
             keys_per_seat,
             days,
-        } => json!({
-            "item": "keyFee",
-            "keys": keys.ids.len(),
-            "keysAt": keys.at.0,
-            "keyIds": keys.ids.iter().map(ToString::to_string).collect::<Vec<_>>(),
-            "keysPerSeat": keys_per_seat,
-            "days": days,
-            "daysOfMonth": invoice.month.days(),
-        }),
-        Item::Sessions { from, to } => json!({"item": "sessions", "from": from, "to": to}),
-        Item::Included => json!({"item": "includedSessions"}),
-        Item::Corrections(listed) => {
-            json!({"item": "corrections", "corrections": listed.iter().map(correction).collect::<Vec<_>>()})
+        } => {
+            details.keys = Some(keys.ids.len());
+            details.keys_at = Some(keys.at.0);
+            details.key_ids = Some(keys.ids.iter().map(ToString::to_string).collect());
+            details.keys_per_seat = Some(*keys_per_seat);
+            details.days = Some(*days);
+            InvoiceItem::KeyFee
         }
-        Item::SlaCredit { percent } => json!({
-            "item": "slaCredit",
-            "percent": percent,
-            "ofMicroDollars": invoice.credit_base,
-            "promisedPpm": invoice.promised_ppm,
-            "goodCalls": invoice.calls.map(|calls| calls.good),
-            "totalCalls": invoice.calls.map(|calls| calls.total),
-        }),
-        Item::CarriedOver => json!({"item": "carriedOver"}),
-        Item::CarriedForward => json!({"item": "carriedForward"}),
+        Item::Sessions { from, to } => {
+            (details.from, details.to) = (Some(*from), Some(*to));
+            InvoiceItem::Sessions
+        }
+        Item::Included => InvoiceItem::IncludedSessions,
+        Item::Corrections(listed) => {
+            let correction = |it: &Correction| invoices::Correction {
+                id: hex::encode(it.id),
+                micro_dollars: it.micro_dollars,
+                text: it.text.clone(),
+            };
+            details.corrections = Some(listed.iter().map(correction).collect());
+            InvoiceItem::Corrections
+        }
+        Item::SlaCredit { percent } => {
+            details.percent = Some(*percent);
+            details.of_micro_dollars = Some(invoice.credit_base);
+            details.promised_ppm = invoice.promised_ppm;
+            details.good_calls = invoice.calls.map(|calls| calls.good);
+            details.total_calls = invoice.calls.map(|calls| calls.total);
+            InvoiceItem::SlaCredit
+        }
+        Item::CarriedOver => InvoiceItem::CarriedOver,
+        Item::CarriedForward => InvoiceItem::CarriedForward,
     };
-    if let Some(plan) = &line.plan {
-        shape["plan"] = plan.as_str().into();
+    details.days_of_month = details.days.map(|_| invoice.month.days());
+    InvoiceLine {
+        item: item.into(),
+        plan: line.plan.clone(),
+        quantity: line.quantity,
+        unit_micro_dollars: line.unit,
+        micro_dollars: line.amount,
+        details,
     }
-    shape["quantity"] = line.quantity.into();
-    shape["unitMicroDollars"] = line.unit.into();
-    shape["microDollars"] = line.amount.into();
-    shape
 }

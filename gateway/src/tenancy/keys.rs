@@ -1,17 +1,19 @@
-//! Creates, replaces and revokes API keys, and shows them as JSON.
+//! Creates, replaces and revokes API keys, and lists them.
 
 use std::time::Duration;
 
+use api::keys::{
+    AddedKey, Key, KeyInput, Keys, MadeKey, RevokedKey, RevokedStatus, RotateInput, SessionKeyInput,
+};
+use api::to_json;
 use model::date::format_date;
 use model::format::Format;
-use model::id::{SessionId, TenantId};
+use model::id::{NodeId, SessionId, TenantId};
 use model::tenant::key::MAX_SESSION_KEYS;
-use model::tenant::service::{Access, NewKey, Propagation};
-use model::tenant::{ApiKey, KeyHash, KeyId, Role, Tenant, is_sealed};
+use model::tenant::service::{Access, NewKey, Propagation, Tenancy};
+use model::tenant::{ApiKey, KeyHash, KeyId, Tenant, is_sealed};
 use model::time::UnixMillis;
 use secrecy::{ExposeSecret, SecretString};
-use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::AuditedAdmin;
 use crate::auth::CONFIGURED_KEY;
@@ -24,51 +26,6 @@ const GRACE: Duration = Duration::from_hours(1);
 const MAX_LIFETIME: u64 = 10 * 366 * 86_400;
 /// Longest lifetime of a key for a single session, in seconds: a day.
 const MAX_SESSION_KEY_LIFETIME: u64 = 86_400;
-
-/// The body of a request for a new key.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct KeyRequest {
-    name: String,
-    #[serde(default = "member")]
-    role: Role,
-    member: Option<String>,
-    tag: Option<String>,
-    pub(crate) session: Option<String>,
-    calls_per_second: Option<u32>,
-    expires_in_seconds: Option<u64>,
-    /// The hash of an existing text that the key is to have. Only the operator can give one.
-    hash: Option<String>,
-}
-
-/// The body of a request for a key for a single session.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct SessionKeyRequest {
-    #[serde(default = "reader")]
-    role: Role,
-    #[serde(default = "fifteen_minutes")]
-    expires_in_seconds: u64,
-}
-
-/// The body of a request to replace a key.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "camelCase")]
-pub(crate) struct RotateRequest {
-    grace_seconds: Option<u64>,
-}
-
-const fn member() -> Role {
-    Role::Member
-}
-
-const fn reader() -> Role {
-    Role::Reader
-}
-
-const fn fifteen_minutes() -> u64 {
-    900
-}
 
 fn hash_of(text: &SecretString) -> KeyHash {
     KeyHash::of(text.expose_secret().as_bytes())
@@ -86,9 +43,9 @@ fn span(seconds: u64, most: u64, name: &str) -> Result<Duration, ApiError> {
 pub(crate) async fn make_key(
     admin: &AuditedAdmin<'_>,
     of: &Tenant,
-    request: KeyRequest,
+    request: KeyInput,
     may_bring: bool,
-) -> Result<Value, ApiError> {
+) -> Result<AddedKey, ApiError> {
     let tenant = of.id;
     let bad = |text: &'static str| ApiError::new(Code::InvalidRequest, text);
     let brought = match request.hash {
@@ -137,11 +94,15 @@ pub(crate) async fn make_key(
         lifetime: lifetime.transpose()?,
     };
     let (made, spread) = make(admin, new).await?;
-    Ok(made_key(&made, text.as_ref(), &spread))
+    Ok(AddedKey {
+        details: shown(&made),
+        key: text.map(|text| text.expose_secret().to_owned()),
+        propagation: propagation(&spread),
+    })
 }
 
 async fn make(admin: &AuditedAdmin<'_>, new: NewKey) -> Result<(ApiKey, Propagation), ApiError> {
-    let (tenant, role) = (new.tenant, json!(new.role));
+    let (tenant, role) = (new.tenant, to_json(&new.role));
     let on = format!("{}, {role}, {}", new.id, new.name);
     // The check does not use the time.
     let checked = new.clone().record(UnixMillis(0)).check(Format::OLDEST);
@@ -157,8 +118,8 @@ pub(crate) async fn make_session_key(
     maker: &Access,
     now: UnixMillis,
     session: SessionId,
-    request: SessionKeyRequest,
-) -> Result<Value, ApiError> {
+    request: SessionKeyInput,
+) -> Result<MadeKey, ApiError> {
     let seconds = request.expires_in_seconds;
     let lifetime = span(seconds, MAX_SESSION_KEY_LIFETIME, "expiresInSeconds")?;
     let checked = admin.tenancy.check_session_key(maker.tenant).await;
@@ -180,7 +141,7 @@ pub(crate) async fn make_session_key(
         lifetime: Some(lifetime.min(left)),
     };
     let (made, spread) = make(admin, new).await.map_err(of_a_session_key)?;
-    Ok(made_key(&made, Some(&text), &spread))
+    Ok(made_key(&made, &text, &spread))
 }
 
 /// Explains the error of a tenant that has too many keys for single sessions.
@@ -199,8 +160,8 @@ pub(crate) async fn rotate_key(
     admin: &AuditedAdmin<'_>,
     of: &Tenant,
     old: KeyId,
-    request: &RotateRequest,
-) -> Result<Value, ApiError> {
+    request: &RotateInput,
+) -> Result<MadeKey, ApiError> {
     let grace = match request.grace_seconds {
         None => GRACE,
         Some(0) => Duration::ZERO,
@@ -223,7 +184,7 @@ pub(crate) async fn rotate_key(
     let made = admin.tenancy.replace_key(of.id, old, new.0, new.1, grace);
     let made = admin.grant(of.id, "key.rotate", &on, made).await;
     let (made, spread) = made.map_err(of_a_key)?;
-    Ok(made_key(&made, Some(&text), &spread))
+    Ok(made_key(&made, &text, &spread))
 }
 
 /// Revokes a key.
@@ -231,14 +192,16 @@ pub(crate) async fn revoke_key(
     admin: &AuditedAdmin<'_>,
     tenant: TenantId,
     key: KeyId,
-) -> Result<Value, ApiError> {
+) -> Result<RevokedKey, ApiError> {
     let id = key.to_string();
     let revoked = admin.tenancy.revoke_key(tenant, key);
     let revoked = admin.revoke(tenant, "key.revoke", &id, revoked).await;
     let spread = revoked.map_err(of_a_key)?;
-    let mut shape = json!({"id": id, "status": "revoked"});
-    add_spread(&mut shape, &spread);
-    Ok(shape)
+    Ok(RevokedKey {
+        id,
+        status: RevokedStatus::Revoked,
+        propagation: propagation(&spread),
+    })
 }
 
 /// In requests about a key, "not found" means the key.
@@ -249,45 +212,47 @@ fn of_a_key(error: ApiError) -> ApiError {
     }
 }
 
-fn add_spread(shape: &mut Value, spread: &Propagation) {
-    let nodes = |nodes: &[model::id::NodeId]| {
+fn propagation(spread: &Propagation) -> api::keys::Propagation {
+    let nodes = |nodes: &[NodeId]| {
         let mut ids: Vec<u64> = nodes.iter().map(|node| node.0).collect();
         ids.sort_unstable();
         ids
     };
-    shape["committed"] = spread.committed.into();
-    shape["confirmed"] = nodes(&spread.confirmed).into();
-    shape["missing"] = nodes(&spread.missing).into();
-}
-
-fn made_key(made: &ApiKey, text: Option<&SecretString>, spread: &Propagation) -> Value {
-    let mut shape = key_json(made);
-    if let Some(text) = text {
-        shape["key"] = text.expose_secret().into();
+    api::keys::Propagation {
+        committed: spread.committed,
+        confirmed: nodes(&spread.confirmed),
+        missing: nodes(&spread.missing),
     }
-    add_spread(&mut shape, spread);
-    shape
 }
 
-fn date(at: Option<UnixMillis>) -> Value {
-    at.map_or(Value::Null, |at| format_date(at).into())
+fn made_key(made: &ApiKey, text: &SecretString, spread: &Propagation) -> MadeKey {
+    MadeKey {
+        details: shown(made),
+        key: text.expose_secret().to_owned(),
+        propagation: propagation(spread),
+    }
 }
 
-/// A key, without its text.
-pub(crate) fn key_json(key: &ApiKey) -> Value {
-    json!({
-        "id": key.id.to_string(),
-        "name": key.name,
-        "role": key.role,
-        "member": key.member,
-        "tag": key.tag,
-        "session": key.session.map(|session| session.to_string()),
-        "callsPerSecond": key.calls_per_second,
-        "created": format_date(key.created),
-        "expires": date(key.expires),
-        "revoked": date(key.revoked),
-        "replacedBy": key.replaced_by.map(|key| key.to_string()),
-    })
+/// The keys of a tenant.
+pub(crate) async fn keys_of(tenancy: &dyn Tenancy, tenant: TenantId) -> Result<Keys, ApiError> {
+    let keys = tenancy.keys(tenant).await?.iter().map(shown).collect();
+    Ok(Keys { keys })
+}
+
+fn shown(key: &ApiKey) -> Key {
+    Key {
+        id: key.id.to_string(),
+        name: key.name.clone(),
+        role: key.role.into(),
+        member: key.member.clone(),
+        tag: key.tag.clone(),
+        session: key.session.map(|session| session.to_string()),
+        calls_per_second: key.calls_per_second,
+        created: format_date(key.created),
+        expires: key.expires.map(format_date),
+        revoked: key.revoked.map(format_date),
+        replaced_by: key.replaced_by.map(|key| key.to_string()),
+    }
 }
 
 /// Parses the key's id in a path.

@@ -23,6 +23,14 @@ impl RegionNames {
         name.map_or_else(|| region.get().to_string(), Clone::clone)
     }
 
+    /// The names of these regions, in the same order.
+    pub(crate) fn names_of<'a>(
+        &self,
+        regions: impl IntoIterator<Item = &'a RegionId>,
+    ) -> Vec<String> {
+        regions.into_iter().map(|id| self.name_of(*id)).collect()
+    }
+
     /// The region with a name.
     pub(crate) fn id(&self, name: &str) -> Result<RegionId, ApiError> {
         let found = self.0.iter().find(|(_, known)| *known == name);

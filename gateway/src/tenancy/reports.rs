@@ -1,16 +1,20 @@
-//! The SLA report and the analytics of a tenant, as JSON.
+//! The SLA report and the analytics of a tenant.
 
+use api::invoices::{self, BadMinute, ErrorBudget, RegionEffects, Sla, SlaCredit};
+use api::usage::{
+    self, Analytics, DayCalls, DaysBucket, RegionCalls, RegionStatistics, SessionStatistics,
+    SizeBucket,
+};
 use model::calendar::{Day, Month};
 use model::date::format_date;
 use model::id::{RegionId, TenantId};
-use model::shard::{CallCounts, MissedMinute, OTHER_KEYS, Outage};
+use model::shard::{CallCounts, KeyCalls, MissedMinute, OTHER_KEYS, Outage};
 use model::tenant::analytics::{DAYS, SIZES, SessionAnalytics};
 use model::tenant::invoice::Calls;
 use model::tenant::service::Tenancy;
 use model::tenant::sla;
 use model::tenant::{DayUsage, KeyId};
 use model::time::UnixMillis;
-use serde_json::{Map, Value, json};
 
 use super::RegionNames;
 use super::regional_calls::RegionalCalls;
@@ -27,7 +31,7 @@ pub(crate) async fn sla_of(
     names: &RegionNames,
     month: Month,
     now: UnixMillis,
-) -> Result<Value, ApiError> {
+) -> Result<Sla, ApiError> {
     if month > Month::of(now) {
         return Err(Code::InvoiceNotFound.into());
     }
@@ -50,68 +54,53 @@ pub(crate) async fn sla_of(
         bad.entry(minute).or_default().counted = Calls { good, total };
     }
     let regions = tenancy.daily_figures(tenant, first, last).await?;
-    let regions = DayUsage::sum(regions.values(), first)
-        .into_iter()
-        .map(|usage| usage.figures);
-    let regions = regions.fold((0_u64, 0_u64, 0_u64), |sum, day| {
-        let (moved, conflicts) = (sum.0 + day.moved, sum.1 + day.conflicts);
-        (moved, conflicts, sum.2 + day.degraded)
-    });
-    let minute = |(minute, calls): (&u32, &MissedMinute)| {
-        json!({
-            "minute": format_date(UnixMillis(u64::from(*minute) * 60_000)),
-            "good": calls.counted.good,
-            "total": calls.counted.total + calls.missed,
-            "missed": calls.missed,
-        })
+    let mut effects = RegionEffects::default();
+    for day in DayUsage::sum(regions.values(), first) {
+        effects.sessions_moved += day.figures.moved;
+        effects.conflicts += day.figures.conflicts;
+        effects.degraded_minutes += day.figures.degraded;
+    }
+    let minute = |(minute, calls): (&u32, &MissedMinute)| BadMinute {
+        minute: format_date(UnixMillis(u64::from(*minute) * 60_000)),
+        good: calls.counted.good,
+        total: calls.counted.total + calls.missed,
+        missed: calls.missed,
     };
-    let outage = |outage: &Outage| {
-        json!({
-            "region": names.name_of(outage.region),
-            "from": format_date(outage.from),
-            "to": format_date(outage.to),
-        })
+    let outage = |outage: &Outage| invoices::Outage {
+        region: names.name_of(outage.region),
+        from: format_date(outage.from),
+        to: format_date(outage.to),
     };
-    Ok(json!({
-        "month": month.to_string(),
-        "plan": term.plan,
-        "promisedPpm": invoice.promised_ppm,
-        "goodCalls": good,
-        "totalCalls": total,
-        "missedCalls": missed.total,
-        "goodPpm": kept.good_ppm,
-        "errorBudget": {
-            "calls": kept.budget,
-            "used": kept.failed,
-            "left": kept.budget.saturating_sub(kept.failed),
+    Ok(Sla {
+        month: month.to_string(),
+        plan: term.plan.clone(),
+        promised_ppm: invoice.promised_ppm,
+        good_calls: good,
+        total_calls: total,
+        missed_calls: missed.total,
+        good_ppm: kept.good_ppm,
+        error_budget: ErrorBudget {
+            calls: kept.budget,
+            used: kept.failed,
+            left: kept.budget.saturating_sub(kept.failed),
         },
-        "badMinutes": bad.iter().take(MAX_MINUTES).map(minute).collect::<Vec<_>>(),
-        "outages": missed.outages.iter().map(outage).collect::<Vec<_>>(),
-        "regions": {
-            "sessionsMoved": regions.0,
-            "conflicts": regions.1,
-            "degradedMinutes": regions.2,
+        bad_minutes: bad.iter().take(MAX_MINUTES).map(minute).collect(),
+        outages: missed.outages.iter().map(outage).collect(),
+        regions: effects,
+        credit: SlaCredit {
+            percent_of_fee: kept.credit_percent,
+            micro_dollars: invoice.credit(kept.credit_percent),
         },
-        "credit": {
-            "percentOfFee": kept.credit_percent,
-            "microDollars": invoice.credit(kept.credit_percent),
-        },
-    }))
+    })
 }
 
-fn key_name(key: &KeyId) -> String {
-    match *key {
+fn key_calls((key, calls): (&KeyId, &KeyCalls)) -> (String, usage::KeyCalls) {
+    let name = match *key {
         OTHER_KEYS => "others".to_owned(),
         key => key.to_string(),
-    }
-}
-
-fn calls_of(counted: &CallCounts) -> Map<String, Value> {
-    let of_key = |(key, calls): (&KeyId, &model::shard::KeyCalls)| {
-        let shape = json!({"reads": calls.reads, "writes": calls.writes});
-        (key_name(key), shape)
     };
-    counted.keys.iter().map(of_key).collect()
+    let (reads, writes) = (calls.reads, calls.writes);
+    (name, usage::KeyCalls { reads, writes })
 }
 
 /// Statistics of a tenant's sessions, and the calls of each key.
@@ -121,60 +110,61 @@ pub(crate) async fn analytics(
     names: &RegionNames,
     from: Day,
     to: Day,
-) -> Result<Value, ApiError> {
+) -> Result<Analytics, ApiError> {
     let regions = tenancy.analytics(tenant).await?;
     let calls =
         RegionalCalls::load(tenancy, tenant, regions.keys().copied().collect(), from, to).await?;
-    let named = |region: RegionId, mut shape: Value| {
-        shape["region"] = region.get().into();
-        shape["name"] = names.name_of(region).into();
-        shape
-    };
     let day = |(day, counted): (&Day, &CallCounts)| {
         let by_region = calls.by_region(*day);
-        let of_regions = by_region
-            .iter()
-            .map(|(region, calls)| named(*region, json!({"calls": calls})));
-        json!({
-            "day": day.to_string(),
-            "region": first_region(&by_region),
-            "calls": counted.total,
-            "keys": calls_of(counted),
-            "regions": of_regions.collect::<Vec<_>>(),
-        })
+        let of_regions = by_region.iter().map(|(region, calls)| RegionCalls {
+            region: region.get(),
+            name: names.name_of(*region),
+            calls: *calls,
+        });
+        DayCalls {
+            day: day.to_string(),
+            region: first_region(&by_region),
+            calls: counted.total,
+            keys: counted.keys.iter().map(key_calls).collect(),
+            regions: of_regions.collect(),
+        }
+    };
+    let of_region = |(region, own): (&RegionId, _)| RegionStatistics {
+        region: region.get(),
+        name: names.name_of(*region),
+        statistics: statistics(own),
     };
     let total = regions
         .values()
         .fold(SessionAnalytics::default(), SessionAnalytics::merge);
-    let mut shape = statistics_json(&total);
-    shape["regions"] = regions
-        .iter()
-        .map(|(region, own)| named(*region, statistics_json(own)))
-        .collect();
-    shape["from"] = from.to_string().into();
-    shape["to"] = to.to_string().into();
-    shape["days"] = calls.days.iter().map(day).collect();
-    Ok(shape)
+    Ok(Analytics {
+        from: from.to_string(),
+        to: to.to_string(),
+        total: statistics(&total),
+        regions: regions.iter().map(of_region).collect(),
+        days: calls.days.iter().map(day).collect(),
+    })
 }
 
-fn statistics_json(statistics: &SessionAnalytics) -> Value {
-    let steps = |names: &[u64; 4], counts: &[u64], name: &str| -> Vec<Value> {
-        let row = |(at, count): (usize, &u64)| {
-            let mut row = json!({ "sessions": count });
-            row[name] = names.get(at).copied().into();
-            row
-        };
-        counts.iter().enumerate().map(row).collect()
+fn statistics(counted: &SessionAnalytics) -> SessionStatistics {
+    let by_days = |(at, &sessions): (usize, &u64)| DaysBucket {
+        within_days: DAYS.get(at).copied(),
+        sessions,
     };
-    json!({
-        "sessions": statistics.sessions,
-        "storedBytes": statistics.bytes,
-        "expired": statistics.expired,
-        "domains": statistics.domains,
-        "tags": statistics.tags,
-        "ages": steps(&DAYS, &statistics.ages, "withinDays"),
-        "sizes": steps(&SIZES, &statistics.sizes, "upToBytes"),
-        "loginsEnd": steps(&DAYS, &statistics.login_expiries, "withinDays"),
-        "truncated": statistics.truncated,
-    })
+    let by_size = |(at, &sessions): (usize, &u64)| SizeBucket {
+        up_to_bytes: SIZES.get(at).copied(),
+        sessions,
+    };
+    let logins_end = counted.login_expiries.iter().enumerate().map(by_days);
+    SessionStatistics {
+        sessions: counted.sessions,
+        stored_bytes: counted.bytes,
+        expired: counted.expired,
+        domains: counted.domains.clone(),
+        tags: counted.tags.clone(),
+        ages: counted.ages.iter().enumerate().map(by_days).collect(),
+        sizes: counted.sizes.iter().enumerate().map(by_size).collect(),
+        logins_end: logins_end.collect(),
+        truncated: counted.truncated,
+    }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::usage::{Meters, RegionMeters, RegionUsage, SessionMeters, Usage, UsageDay, UsageMonth};
 use model::calendar::{Day, Month};
 use model::id::{RegionId, TenantId};
 use model::shard::DailyFigures;
 use model::tenant::DayUsage;
 use model::tenant::service::Tenancy;
 use model::time::UnixMillis;
-use serde_json::{Value, json};
 
 use super::RegionNames;
 use super::regional_calls::RegionalCalls;
@@ -48,16 +48,16 @@ pub(crate) async fn usage(
     names: &RegionNames,
     from: Day,
     to: Day,
-) -> Result<Value, ApiError> {
+) -> Result<Usage, ApiError> {
     let mut months = Vec::new();
     let mut month = from.month();
     while month <= to.month() {
         let total = tenancy.month(tenant, month).await?;
-        months.push(json!({
-            "month": month.to_string(),
-            "activeSessions": total.sessions,
-            "closed": total.closed,
-        }));
+        months.push(UsageMonth {
+            month: month.to_string(),
+            active_sessions: total.sessions,
+            closed: total.closed,
+        });
         month = month.next();
     }
     let regions = tenancy.daily_figures(tenant, from, to).await?;
@@ -70,22 +70,31 @@ pub(crate) async fn usage(
         let by_region = calls.by_region(day);
         let of_region = |(region, calls): (&RegionId, &Option<u64>)| {
             let figures = DayUsage::on(regions.get(region).map_or(&[], Vec::as_slice), day);
-            json!({"region": region.get(), "name": names.name_of(*region), "meters": meters(figures, *calls)})
+            RegionUsage {
+                region: region.get(),
+                name: names.name_of(*region),
+                meters: RegionMeters {
+                    sessions: meters(figures),
+                    calls: *calls,
+                },
+            }
         };
-        let total = calls.days.get(&day).map_or(0, |counted| counted.total);
-        json!({
-            "day": day.to_string(),
-            "region": first_region(&by_region),
-            "meters": meters(DayUsage::on(&totals, day), Some(total)),
-            "regions": by_region.iter().map(of_region).collect::<Vec<_>>(),
-        })
+        UsageDay {
+            day: day.to_string(),
+            region: first_region(&by_region),
+            meters: Meters {
+                sessions: meters(DayUsage::on(&totals, day)),
+                calls: calls.days.get(&day).map_or(0, |counted| counted.total),
+            },
+            regions: by_region.iter().map(of_region).collect(),
+        }
     };
-    Ok(json!({
-        "from": from.to_string(),
-        "to": to.to_string(),
-        "months": months,
-        "days": days.into_iter().map(day).collect::<Vec<_>>(),
-    }))
+    Ok(Usage {
+        from: from.to_string(),
+        to: to.to_string(),
+        months,
+        days: days.into_iter().map(day).collect(),
+    })
 }
 
 /// The number of the first region. Programs from before `regions` existed expect a number in a day's `region`.
@@ -93,15 +102,14 @@ pub(super) fn first_region(by_region: &BTreeMap<RegionId, Option<u64>>) -> u16 {
     by_region.keys().next().map_or(0, |region| region.get())
 }
 
-fn meters(figures: DailyFigures, calls: Option<u64>) -> Value {
-    json!({
-        "sessionsCreated": figures.created,
-        "sessionsDeleted": figures.deleted,
-        "writes": figures.writes,
-        "liveSessions": figures.live,
-        "storedBytes": figures.bytes,
-        "calls": calls,
-    })
+const fn meters(figures: DailyFigures) -> SessionMeters {
+    SessionMeters {
+        sessions_created: figures.created,
+        sessions_deleted: figures.deleted,
+        writes: figures.writes,
+        live_sessions: figures.live,
+        stored_bytes: figures.bytes,
+    }
 }
 
 /// Parses the month in a path or query.

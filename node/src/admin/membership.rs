@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
+use api::admin::{JoinToken, JoinTokenInput};
 use gateway::AdminReply;
 use http::Method;
 use model::id::{NodeId, RegionId};
 use raft::host::TokenScope;
-use serde::Deserialize;
-use serde_json::json;
 
-use super::{AdminApi, AdminError, json_reply};
-use environment::config::Role;
+use super::{AdminApi, AdminError, json_reply, node_reply};
 
 /// Longest validity of a join token for one node, in minutes: a day.
 const MAX_MINUTES: u64 = 24 * 60;
@@ -27,16 +25,6 @@ pub(crate) struct TokenTerms {
     pub(crate) lets_in: TokenScope,
     /// How many nodes it admits.
     pub(crate) uses: u32,
-}
-
-/// The body of `POST join-tokens`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct JoinTokenRequest {
-    minutes: u64,
-    role: Option<Role>,
-    region: Option<u16>,
-    uses: Option<u32>,
 }
 
 /// Answers `nodes/ID/CHANGE`.
@@ -56,7 +44,7 @@ pub(super) async fn change_phase(
         ("drain" | "undrain" | "keep", _) => return Ok(AdminReply::MethodNotAllowed("POST")),
         _ => return Ok(AdminReply::NotFound),
     };
-    json_reply(200, &json!({ "id": node.0, "status": status }))
+    node_reply(node, status)
 }
 
 /// Answers `POST join-tokens`.
@@ -64,13 +52,14 @@ pub(super) async fn join_token(
     store: &dyn AdminApi,
     body: &[u8],
 ) -> Result<AdminReply, AdminError> {
-    let token = store.join_token(terms(body).map_err(AdminError::Refused)?);
-    json_reply(201, &json!({ "token": token.await? }))
+    let terms = terms(body).map_err(AdminError::Refused)?;
+    let token = store.join_token(terms).await?;
+    json_reply(201, &JoinToken { token })
 }
 
 /// Reads and checks a request for a token. The error is the reason of the refusal.
 fn terms(body: &[u8]) -> Result<TokenTerms, String> {
-    let wanted: JoinTokenRequest = serde_json::from_slice(body).map_err(
+    let wanted: JoinTokenInput = serde_json::from_slice(body).map_err(
         |_json| "the body must be {\"minutes\": N}, with an optional role, region and uses",
     )?;
     let uses = wanted.uses.unwrap_or(1);
@@ -93,7 +82,7 @@ fn terms(body: &[u8]) -> Result<TokenTerms, String> {
     Ok(TokenTerms {
         validity: Duration::from_mins(wanted.minutes),
         lets_in: TokenScope {
-            role: wanted.role.map(Into::into),
+            role: wanted.role,
             region: region.transpose()?,
         },
         uses,

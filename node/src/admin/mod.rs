@@ -1,33 +1,7 @@
 //! The administration of a node: health, metrics and `/admin/v1/*`, behind the gateway's admin listener.
 //!
-//! Requests below `/admin/v1`, and their answers:
-//!
-//! - `GET cluster`: [`ClusterStatus`], this node's view of the cluster.
-//! - `GET regions`: [`RegionsReport`], the state of the regions and where sessions live. Reads the record of every
-//!   session.
-//! - `POST regions` with `{"region": "eu", "act": "failover"}`, `"evacuate"`, `"return"` or `"serve"`: 200 with the
-//!   same, after the change is decided.
-//! - `GET master-key`: [`MasterKeyStatus`], the master keys that the node has and what each encrypts. Reads the key of
-//!   every session.
-//! - `POST master-key` with `{"key": n}`: 200 with the same. From now on, this master key encrypts the tenants' keys.
-//!   Every node that stores sessions must have it.
-//! - `GET scale`: [`ScaleStatus`], the autoscaler's present decision for this node's region. 503 while there is none.
-//! - `GET hashes`: [`StateHashes`], a hash of each replica's state at its applied index. 503 while another request
-//!   reads the state.
-//! - `GET scrub`: `{"running", "passes", "bytes", "damage", "lastPassEnded", "repairs"}`, what scrubs have found.
-//! - `POST scrub`: 202 with the same. A scrub of all data begins now.
-//! - `GET compact`: `{"running", "passes", "before", "after", "skipped", "lastPassEnded"}`, with sizes in bytes.
-//! - `POST compact`: 202 with the same. All state is rewritten now, so that only current data takes space.
-//! - `POST upgrade`: 200 `{"format": n}`. From now on, the cluster writes the newest format that all its nodes read.
-//!   Older programs cannot be used any more.
-//! - `POST join-tokens` with `{"minutes": n}`: 201 `{"token"}`. `role` and `region` (a number) restrict it to such
-//!   nodes. With `uses`, it admits so many nodes instead of one.
-//! - `DELETE nodes/ID`: 200 `{"id", "status": "leaving"}`. The node is gone once its replicas are elsewhere. 400 while
-//!   the remaining nodes have no majority, unless `?force=true`.
-//! - `POST nodes/ID/drain`: 200 `{"id", "status": "draining"}`. The node gives away its leaderships, and its replicas
-//!   where other nodes can take them. `POST nodes/ID/undrain`: 200 `{"id", "status": "active"}`.
-//! - `POST nodes/ID/keep`: 200 `{"id", "status": "active"}`, the removal is canceled. 503 `upgrading` while the
-//!   cluster writes an older format.
+//! The OpenAPI document describes the requests below `/admin/v1`. Their bodies are in [`api::admin`] and
+//! [`model::status`].
 //!
 //! An edge answers 400 to requests that need the master key or that change the cluster: join tokens, regions, nodes and
 //! the format.
@@ -39,6 +13,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use api::admin::{CompactStatus, MasterKeyInput, NodeChanged, ScrubStatus, Upgraded};
 use async_trait::async_trait;
 use bytes::Bytes;
 use gateway::{AdminHooks, AdminReply, AdminRequest, ByteStream};
@@ -48,8 +23,7 @@ use model::backup::ExportRequest;
 use model::id::NodeId;
 use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
 use raft::host::{CompactReport, ScrubReport};
-use serde::Deserialize;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::metrics::Registry;
 use crate::scale::ScaleStatus;
@@ -186,36 +160,32 @@ impl Hooks {
         }
         let node = node.map(str::parse::<u64>);
         match (request.path.as_str(), &request.method, node) {
-            ("cluster", &(Method::GET | Method::HEAD), _) => {
-                json_reply(200, &json!(store.status()))
-            }
-            ("scale", &(Method::GET | Method::HEAD), _) => {
-                json_reply(200, &json!(store.scale().await?))
-            }
+            ("cluster", &(Method::GET | Method::HEAD), _) => json_reply(200, &store.status()),
+            ("scale", &(Method::GET | Method::HEAD), _) => json_reply(200, &store.scale().await?),
             ("cluster" | "scale", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD")),
             ("regions", &(Method::GET | Method::HEAD), _) => {
-                json_reply(200, &json!(store.region_status().await?))
+                json_reply(200, &store.region_status().await?)
             }
             ("regions", &Method::POST, _) => {
                 let request: RegionRequest = serde_json::from_slice(&request.body).map_err(|_json| {
                     AdminError::Refused("the body must be {\"region\": NAME, \"act\": ACT}; acts are failover, evacuate, return and serve".into())
                 })?;
                 store.change_region(request).await?;
-                json_reply(200, &json!(store.region_status().await?))
+                json_reply(200, &store.region_status().await?)
             }
             ("regions", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD, POST")),
             ("master-key", &Method::POST, _) => {
-                let wanted: MasterKeyRequest =
+                let wanted: MasterKeyInput =
                     serde_json::from_slice(&request.body).map_err(|_json| {
                         AdminError::Refused(
                             "the body must be {\"key\": N}, the number of a master key".into(),
                         )
                     })?;
                 store.use_master_key(wanted.key).await?;
-                json_reply(200, &json!(store.master_key().await?))
+                json_reply(200, &store.master_key().await?)
             }
             ("master-key", &(Method::GET | Method::HEAD), _) => {
-                json_reply(200, &json!(store.master_key().await?))
+                json_reply(200, &store.master_key().await?)
             }
             ("master-key", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD, POST")),
             ("hashes", &(Method::GET | Method::HEAD), _) => {
@@ -224,26 +194,29 @@ impl Hooks {
                         "another request reads the state: try again later".into(),
                     )
                 };
-                json_reply(200, &json!(store.hashes().await.ok_or_else(busy)?))
+                json_reply(200, &store.hashes().await.ok_or_else(busy)?)
             }
             ("hashes", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD")),
             ("scrub", &Method::POST, _) => {
                 store.scrub();
-                json_reply(202, &scrub_json(&**store))
+                json_reply(202, &scrub_status(&**store))
             }
-            ("scrub", &(Method::GET | Method::HEAD), _) => json_reply(200, &scrub_json(&**store)),
+            ("scrub", &(Method::GET | Method::HEAD), _) => json_reply(200, &scrub_status(&**store)),
             ("scrub", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD, POST")),
             ("compact", &Method::POST, _) => {
                 store.compact();
-                json_reply(202, &compact_json(&store.compact_report()))
+                json_reply(202, &compact_status(&**store))
             }
             ("compact", &(Method::GET | Method::HEAD), _) => {
-                json_reply(200, &compact_json(&store.compact_report()))
+                json_reply(200, &compact_status(&**store))
             }
             ("compact", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD, POST")),
-            ("upgrade", &Method::POST, _) => {
-                json_reply(200, &json!({ "format": store.upgrade().await? }))
-            }
+            ("upgrade", &Method::POST, _) => json_reply(
+                200,
+                &Upgraded {
+                    format: store.upgrade().await?,
+                },
+            ),
             ("upgrade", _, _) => Ok(AdminReply::MethodNotAllowed("POST")),
             ("join-tokens", &Method::POST, _) => {
                 membership::join_token(&**store, &request.body).await
@@ -252,7 +225,7 @@ impl Hooks {
             (_, &Method::DELETE, Some(Ok(node))) => {
                 let force = request.query.split('&').any(|it| it == "force=true");
                 store.remove(NodeId(node), force).await?;
-                json_reply(200, &json!({ "id": node, "status": "leaving" }))
+                node_reply(NodeId(node), "leaving")
             }
             (_, _, Some(Ok(_))) => Ok(AdminReply::MethodNotAllowed("DELETE")),
             (_, _, _) => Ok(AdminReply::NotFound),
@@ -267,44 +240,28 @@ fn starting() -> Failure {
     }
 }
 
-fn scrub_json(store: &dyn AdminApi) -> serde_json::Value {
+fn scrub_status(store: &dyn AdminApi) -> ScrubStatus {
     let report = store.scrub_report();
-    let repairs: serde_json::Map<_, _> = store
-        .repairs()
-        .into_iter()
-        .map(|(group, what)| (group, what.into()))
-        .collect();
-    json!({
-        "running": report.running,
-        "passes": report.passes,
-        "bytes": report.bytes,
-        "damage": report.damage,
-        "lastPassEnded": report.last.map(|at| at.0),
-        "repairs": repairs,
-    })
+    ScrubStatus {
+        running: report.running,
+        passes: report.passes,
+        bytes: report.bytes,
+        damage: report.damage,
+        last_pass_ended: report.last.map(|at| at.0),
+        repairs: store.repairs().into_iter().collect(),
+    }
 }
 
-fn compact_json(report: &CompactReport) -> serde_json::Value {
-    let skipped: serde_json::Map<_, _> = report
-        .skipped
-        .iter()
-        .map(|(group, why)| (group.clone(), why.as_str().into()))
-        .collect();
-    json!({
-        "running": report.running,
-        "passes": report.passes,
-        "before": report.bytes_before,
-        "after": report.bytes_after,
-        "skipped": skipped,
-        "lastPassEnded": report.last.map(|at| at.0),
-    })
-}
-
-/// The body of `POST master-key`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct MasterKeyRequest {
-    key: u32,
+fn compact_status(store: &dyn AdminApi) -> CompactStatus {
+    let report = store.compact_report();
+    CompactStatus {
+        running: report.running,
+        passes: report.passes,
+        before: report.bytes_before,
+        after: report.bytes_after,
+        skipped: report.skipped.into_iter().collect(),
+        last_pass_ended: report.last.map(|at| at.0),
+    }
 }
 
 #[async_trait]
@@ -384,7 +341,8 @@ impl AdminHooks for Hooks {
                 AdminError::Unavailable(_) => (503, "unavailable"),
                 AdminError::Upgrading(_) => (503, "upgrading"),
             };
-            let text = json!({ "error": error.to_string(), "code": code }).to_string();
+            let (error, code) = (error.to_string(), code.to_owned());
+            let text = api::to_json(&api::admin::AdminError { error, code }).to_string();
             AdminReply::Json { status, text }
         })
     }
@@ -395,11 +353,17 @@ impl AdminHooks for Hooks {
     clippy::unnecessary_wraps,
     reason = "every arm that answers reads the same"
 )]
-fn json_reply(status: u16, value: &serde_json::Value) -> Result<AdminReply, AdminError> {
+fn json_reply(status: u16, body: &impl Serialize) -> Result<AdminReply, AdminError> {
     Ok(AdminReply::Json {
         status,
-        text: value.to_string(),
+        text: api::to_json(body).to_string(),
     })
+}
+
+/// The reply to a change of a node's phase.
+fn node_reply(node: NodeId, phase: &str) -> Result<AdminReply, AdminError> {
+    let status = phase.to_owned();
+    json_reply(200, &NodeChanged { id: node.0, status })
 }
 
 #[cfg(test)]

@@ -214,7 +214,7 @@ async fn a_node_is_drained_and_undrained_and_a_token_is_shared() {
     let hooks = Hooks::new(Registry::install(&SystemClock).unwrap());
     hooks.attach(Box::new(Fake::default()));
     for (path, phase) in [("nodes/9/drain", "draining"), ("nodes/9/undrain", "active")] {
-        let expected = json!({"id": 9, "status": phase}).to_string();
+        let expected = serde_json::json!({"id": 9, "status": phase}).to_string();
         assert_eq!(ask(&hooks, Method::POST, path, "").await, (200, expected));
         assert_eq!(ask(&hooks, Method::GET, path, "").await.0, 405);
     }

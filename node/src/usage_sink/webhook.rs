@@ -8,7 +8,6 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use model::time::Clock as _;
 use reqwest::{Client, Response, redirect};
 use secrecy::{ExposeSecret as _, SecretString};
-use serde_json::Value;
 
 use environment::clock::SystemClock;
 use environment::config::Config;
@@ -78,8 +77,12 @@ impl Webhook {
     }
 
     /// Sends events of a tenant.
-    pub(super) async fn send(&self, tenant: &str, events: Vec<Value>) -> Result<(), SendError> {
-        let batch = Value::Array(events).to_string();
+    pub(super) async fn send(
+        &self,
+        tenant: &str,
+        events: Vec<api::records::Event>,
+    ) -> Result<(), SendError> {
+        let batch = api::to_json(&events).to_string();
         let mut request = self
             .client
             .post(&self.url)

@@ -1,57 +1,10 @@
-//! The lines of an exported ledger or audit log: its records, and the signed head that ends it.
+//! The signed head that ends an exported ledger or audit log, and the verifier of such exports.
 
 mod verify;
 
 pub use verify::{Verified, VerifyError, verify};
 
-use model::date::format_date;
-use model::shard::{AuditRecord, Charge, LedgerRecord};
-use serde_json::{Value, json};
-
-/// A record of a ledger as JSON.
-#[must_use]
-pub fn ledger_record_json(record: &LedgerRecord) -> Value {
-    let mut shape = json!({
-        "number": record.number,
-        "invoice": record.invoice.to_string(),
-        "at": record.at.0,
-        "time": format_date(record.at),
-    });
-    match &record.charge {
-        Charge::Session { session, month } => {
-            shape["kind"] = "session".into();
-            shape["session"] = session.to_string().into();
-            shape["month"] = month.to_string().into();
-        }
-        Charge::Correction {
-            id,
-            micro_dollars,
-            text,
-        } => {
-            shape["kind"] = "correction".into();
-            shape["id"] = hex::encode(id).into();
-            shape["microDollars"] = (*micro_dollars).into();
-            shape["text"] = text.as_str().into();
-        }
-    }
-    shape["hash"] = hex::encode(record.hash).into();
-    shape
-}
-
-/// A record of an audit log as JSON.
-#[must_use]
-pub fn audit_record_json(record: &AuditRecord) -> Value {
-    json!({
-        "number": record.number,
-        "at": record.at.0,
-        "time": format_date(record.at),
-        "id": hex::encode(record.act.id),
-        "by": record.act.actor,
-        "what": record.act.action,
-        "on": record.act.target,
-        "hash": hex::encode(record.hash),
-    })
-}
+use crate::records::ExportHead;
 
 /// The content of a head, which its signature covers.
 pub struct SignedHead<'a> {
@@ -86,20 +39,17 @@ impl SignedHead<'_> {
         }
     }
 
-    /// The head as JSON, with public key and signature in hex.
+    /// The head, with public key and signature in hex.
     #[must_use]
-    pub fn head(&self, public_key: &str, signature: &str) -> Value {
-        let mut head = json!({
-            "tenant": self.tenant,
-            "records": self.records,
-            "hash": self.hash,
-            "publicKey": public_key,
-            "signature": signature,
-        });
-        if let Some((first, before)) = self.first_remaining {
-            head["first"] = first.into();
-            head["before"] = before.into();
+    pub fn head(&self, public_key: String, signature: String) -> ExportHead {
+        ExportHead {
+            tenant: self.tenant.to_owned(),
+            records: self.records,
+            hash: self.hash.to_owned(),
+            first: self.first_remaining.map(|(first, _)| first),
+            before: self.first_remaining.map(|(_, before)| before.to_owned()),
+            public_key,
+            signature,
         }
-        head
     }
 }

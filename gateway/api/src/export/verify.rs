@@ -10,7 +10,8 @@ use model::shard::{AuditEvent, AuditRecord, Charge, LedgerRecord};
 use model::time::UnixMillis;
 use serde_json::Value;
 
-use super::{SignedHead, audit_record_json, ledger_record_json};
+use super::SignedHead;
+use crate::{records, to_json};
 
 /// A verified export.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,12 +96,13 @@ fn link(value: &Value, of: &str, before: &[u8; 32]) -> Option<(u64, [u8; 32], bo
     // and compared as a whole.
     if of == "audit" {
         let record = act(value)?;
-        let whole =
-            record.hash == record.hash_after(before) && audit_record_json(&record) == *value;
+        let written = to_json(&records::AuditRecord::from(&record));
+        let whole = record.hash == record.hash_after(before) && written == *value;
         return Some((record.number, record.hash, whole));
     }
     let record = record(value)?;
-    let whole = record.hash == record.hash_after(before) && ledger_record_json(&record) == *value;
+    let written = to_json(&records::LedgerRecord::from(&record));
+    let whole = record.hash == record.hash_after(before) && written == *value;
     Some((record.number, record.hash, whole))
 }
 
@@ -193,8 +195,8 @@ fn is_signed(head: &Value, of: &str, verified: &Verified, trusted: Option<&str>)
     let public = UnparsedPublicKey::new(&ED25519, key);
     public.verify(said.text().as_bytes(), &signature).ok()?;
     // The signed text does not cover added members. So the head is written again and compared as a whole.
-    let written = said.head(&verified.public_key, &field(head, "signature")?);
-    (written == *head).then_some(())
+    let written = said.head(verified.public_key.clone(), field(head, "signature")?);
+    (to_json(&written) == *head).then_some(())
 }
 
 /// Parses a record of an audit log.
