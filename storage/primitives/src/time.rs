@@ -34,7 +34,7 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Wall time. The only implementation that reads a machine's clock is `node::clock`.
+/// Wall time. The only implementation that reads a machine's clock is `environment::clock`.
 pub trait Clock: Send + Sync + 'static {
     /// The wall clock's time now. May jump in either direction.
     fn now(&self) -> UnixMillis;
