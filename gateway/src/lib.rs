@@ -24,7 +24,7 @@ pub mod address;
 mod admin;
 mod admin_route;
 mod admit;
-mod api;
+mod answers;
 mod app;
 pub mod auth;
 pub mod body;

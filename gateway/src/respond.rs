@@ -16,6 +16,7 @@ use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use model::id::Version;
 use model::name::SessionName;
+use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::body::AnswerBody;
@@ -46,6 +47,11 @@ impl Answer {
             parts,
             tag: None,
         }
+    }
+
+    /// 200 with a body of the API.
+    pub(crate) fn ok(body: &impl Serialize) -> Self {
+        Self::json(StatusCode::OK, vec![api::to_text(body).into()])
     }
 
     /// Adds the entity tag of this content.

@@ -3,10 +3,9 @@
 //! Messages from clients are limited in size. A message to a client contains the document as the model serialized it,
 //! on one line.
 
+use api::watch::{Change, WatchMessage, WatchRequest};
 use bytes::Bytes;
 use model::id::{SessionId, Version};
-use serde::Deserialize;
-use serde_json::{Value, json};
 
 use crate::address::{Address, BadAddress};
 
@@ -50,24 +49,6 @@ pub enum BadMessage {
     Version,
 }
 
-#[derive(Deserialize)]
-#[serde(tag = "type", rename_all = "camelCase")]
-enum Shape {
-    #[serde(rename_all = "camelCase")]
-    Subscribe {
-        session_id: String,
-        #[serde(alias = "version", alias = "fromVersion")]
-        from: Option<String>,
-    },
-    #[serde(rename_all = "camelCase")]
-    Unsubscribe {
-        session_id: String,
-    },
-    Ping {
-        id: Option<String>,
-    },
-}
-
 /// Parses a client's message.
 ///
 /// # Errors
@@ -77,14 +58,14 @@ pub fn parse(text: &str) -> Result<ClientMessage, BadMessage> {
         return Err(BadMessage::Shape);
     }
     match serde_json::from_str(text).map_err(|_shape| BadMessage::Shape)? {
-        Shape::Subscribe { session_id, from } => Ok(ClientMessage::Subscribe {
+        WatchRequest::Subscribe { session_id, from } => Ok(ClientMessage::Subscribe {
             session: Address::parse(&session_id)?,
             from: from.as_deref().map(version).transpose()?,
         }),
-        Shape::Unsubscribe { session_id } => Ok(ClientMessage::Unsubscribe {
+        WatchRequest::Unsubscribe { session_id } => Ok(ClientMessage::Unsubscribe {
             session: Address::parse(&session_id)?,
         }),
-        Shape::Ping { id } => Ok(ClientMessage::Ping(id.filter(|id| id.len() <= MAX_ECHO))),
+        WatchRequest::Ping { id } => Ok(ClientMessage::Ping(id.filter(|id| id.len() <= MAX_ECHO))),
     }
 }
 
@@ -142,21 +123,23 @@ impl ChangeMessage {
     /// The message.
     #[must_use]
     pub fn message(&self, session: SessionId) -> Vec<u8> {
-        let mut head = json!({
-            "type": self.kind(),
-            "sessionId": session.to_string(),
-            "version": self.version().to_string(),
-        });
-        let Self::Updated {
-            document, resync, ..
-        } = self
-        else {
-            return head.to_string().into();
+        let change = Change {
+            session_id: session.to_string(),
+            version: self.version().to_string(),
         };
-        if *resync {
-            head["resync"] = Value::Bool(true);
-        }
-        let mut out = head.to_string().into_bytes();
+        let (document, resync) = match self {
+            Self::Updated {
+                document, resync, ..
+            } => (document, *resync),
+            Self::Deleted(_) => return api::to_text(&WatchMessage::Deleted(change)).into(),
+            Self::Expired(_) => return api::to_text(&WatchMessage::Expired(change)).into(),
+        };
+        let head = WatchMessage::Updated {
+            change,
+            resync,
+            session: None,
+        };
+        let mut out = api::to_text(&head).into_bytes();
         out.pop();
         out.extend_from_slice(b",\"session\":");
         // JSON allows line breaks only between tokens, so replacing them by spaces is safe.
@@ -176,6 +159,7 @@ impl ChangeMessage {
 mod tests {
     use super::*;
     use model::id::{RegionId, Slot};
+    use serde_json::Value;
 
     fn session() -> SessionId {
         SessionId::new(

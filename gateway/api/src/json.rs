@@ -11,6 +11,11 @@ pub fn to_json(value: &impl Serialize) -> Value {
     serde_json::to_value(value).expect("the keys of maps are texts or numbers")
 }
 
+/// The text of [`to_json`].
+pub fn to_text(value: &impl Serialize) -> String {
+    to_json(value).to_string()
+}
+
 /// An enum, or a struct that refuses unknown members, as a part of an answer. With it, a client still reads the rest of
 /// an answer in which a later server has sent another value or member. Both variants are written as they were read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

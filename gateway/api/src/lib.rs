@@ -1,14 +1,23 @@
-//! The requests and answers of the HTTP API, as types.
+//! The requests and answers of the HTTP API, as types. The gateway and the command line share them.
+//!
+//! The OpenAPI document is generated from these types: their doc comments are its descriptions, and their names are the
+//! names of its schemas, which must not change.
 
 pub mod admin;
+pub mod document;
+pub mod error;
 pub mod export;
 pub mod invoices;
 mod json;
 pub mod keys;
 pub mod limits;
+mod members;
 pub mod records;
 pub mod scale;
+pub mod server;
+pub mod sessions;
 pub mod tenants;
 pub mod usage;
+pub mod watch;
 
-pub use json::{Open, to_json};
+pub use json::{Open, to_json, to_text};

@@ -48,7 +48,7 @@ impl ApiError {
         );
         Self::new(Code::DailyLimit, text)
             .with_tenant_limit("callsPerDay", limit.into())
-            .field("resetsAt", midnight)
+            .with(|details| details.resets_at = Some(midnight))
     }
 
     /// The tenant calls this node faster than its limits permit.
@@ -60,7 +60,7 @@ impl ApiError {
         );
         Self::new(Code::BurstLimit, text)
             .with_tenant_limit("burst", burst.into())
-            .field("callsPerSecond", rate)
+            .with(|details| details.calls_per_second = Some(rate))
     }
 
     /// The tenant makes audited changes faster than the fixed limit permits: `burst` at once, then `rate` a second.
@@ -71,7 +71,7 @@ impl ApiError {
         );
         Self::new(Code::BurstLimit, text)
             .with_limit("auditedChanges", burst.into())
-            .field("callsPerSecond", rate)
+            .with(|details| details.calls_per_second = Some(rate))
     }
 
     /// The API key calls this node more than `limit` times a second.
@@ -110,22 +110,24 @@ impl ApiError {
             dollars(spent),
         );
         Self::new(Code::SpendingCap, text)
-            .field("limitName", "spendingCapMicroDollars")
-            .field("capMicroDollars", cap)
-            .field("spentMicroDollars", spent)
+            .with(|details| {
+                details.limit_name = Some("spendingCapMicroDollars".into());
+                details.cap_micro_dollars = Some(cap);
+                details.spent_micro_dollars = Some(spent);
+            })
             .changed_by_owner(CHANGE_TENANT)
     }
 
     /// Adds the end of the running month as the time at which the refusal ends.
     pub(crate) fn until_end_of_month(self, now: UnixMillis) -> Self {
-        self.field("resetsAt", format_date(Month::of(now).end()))
+        self.with(|details| details.resets_at = Some(format_date(Month::of(now).end())))
     }
 
     /// The API key exists, but is refused. Only a caller that presented the key's full text may get this error.
     pub(crate) fn key_ended(end: KeyEnd) -> Self {
         let ended = |reason: &str, text: String| {
             let error = Self::new(Code::Unauthorized, text);
-            error.field("reason", reason)
+            error.with(|details| details.reason = Some(reason.into()))
         };
         let needs_new_key = |reason: &str, cause: &str| {
             let text = format!("{cause}. An owner creates a new key with {CREATE_KEY}");
@@ -136,14 +138,14 @@ impl ApiError {
             KeyEnd::Expired { at } => {
                 let at = format_date(at);
                 let cause = format!("The API key expired at {at}");
-                needs_new_key("key_expired", &cause).field("expired", at)
+                needs_new_key("key_expired", &cause).with(|details| details.expired = Some(at))
             }
             KeyEnd::Rotated { at } => {
                 let at = format_date(at);
                 let text = format!(
                     "The API key was rotated, and expired at {at}. Use the key that replaced it"
                 );
-                ended("key_rotated", text).field("expired", at)
+                ended("key_rotated", text).with(|details| details.expired = Some(at))
             }
             KeyEnd::MemberRemoved => needs_new_key(
                 "member_removed",
@@ -164,7 +166,8 @@ impl ApiError {
     pub(crate) fn creator_ended() -> Self {
         let text = "The API key that created this key is no longer valid. Create a new key with a valid one: \
                     POST /api/v2/sessions/{id}/keys";
-        Self::new(Code::Unauthorized, text).field("reason", "creator_ended")
+        Self::new(Code::Unauthorized, text)
+            .with(|details| details.reason = Some("creator_ended".into()))
     }
 
     /// The API key has a lower role than the request needs.
@@ -175,8 +178,10 @@ impl ApiError {
              with that role with {CREATE_KEY}"
         );
         let error = Self::new(Code::Forbidden, text)
-            .field("role", role)
-            .field("requiredRole", required)
+            .with(|details| {
+                details.role = Some(role.into());
+                details.required_role = Some(required.into());
+            })
             .changed_by_owner(CREATE_KEY);
         if access.member.is_none() {
             return error;
@@ -209,7 +214,7 @@ impl ApiError {
             "The key is limited to the tag `{tag}`; an owner creates a key without `tag` with {CREATE_KEY}"
         );
         self.with_sentence(&sentence)
-            .field("tag", tag)
+            .with(|details| details.tag = Some(tag.into()))
             .changed_by_owner(CREATE_KEY)
     }
 
@@ -227,9 +232,10 @@ impl ApiError {
         }
         let advice = "Requests that need such a region fail until it is back or another region has taken over: wait \
                       for Retry-After, try another node, or tell the operator";
-        self.with_sentence(advice)
-            .field("lostRegions", lost)
-            .field("unreachableRegions", unreachable)
+        self.with_sentence(advice).with(|details| {
+            details.lost_regions = Some(lost);
+            details.unreachable_regions = Some(unreachable);
+        })
     }
 
     /// Appends a sentence to the text. Texts have no final period.
@@ -239,7 +245,10 @@ impl ApiError {
     }
 
     fn with_limit(self, name: &str, limit: u64) -> Self {
-        self.field("limitName", name).field("limit", limit)
+        self.with(|details| {
+            details.limit_name = Some(name.into());
+            details.limit = Some(limit);
+        })
     }
 
     /// Adds a limit that comes from the tenant's plan or from its own limits, and how the operator changes it.
@@ -253,13 +262,17 @@ impl ApiError {
     }
 
     fn changed_by_owner(self, request: &str) -> Self {
-        self.field("changedBy", "owner")
-            .field("changeWith", request)
+        self.with(|details| {
+            details.changed_by = Some("owner".into());
+            details.change_with = Some(request.into());
+        })
     }
 
     fn changed_by_operator(self, setting: &str) -> Self {
-        self.field("changedBy", "operator")
-            .field("changeWith", setting)
+        self.with(|details| {
+            details.changed_by = Some("operator".into());
+            details.change_with = Some(setting.into());
+        })
     }
 }
 
@@ -304,15 +317,16 @@ mod tests {
         let error = ApiError::change_limit(10, 2000);
         assert_eq!(error.code(), Code::BurstLimit);
         assert!(error.text().contains("2000 at once, then 10 a second"));
-        let members = error.members();
-        assert_eq!(members["limitName"], "auditedChanges");
-        assert!(!members.contains_key("changedBy"));
+        let details = error.0.details;
+        assert_eq!(details.limit_name.as_deref(), Some("auditedChanges"));
+        assert_eq!(details.changed_by, None);
     }
 
     #[test]
     fn the_limit_of_an_address_names_its_setting() {
-        let members = ApiError::address_limit(50).members();
-        assert_eq!(members["limit"], 50);
-        assert_eq!(members["changeWith"], "gateway.requests_per_address");
+        let details = ApiError::address_limit(50).0.details;
+        assert_eq!(details.limit, Some(50));
+        let setting = details.change_with.as_deref();
+        assert_eq!(setting, Some("gateway.requests_per_address"));
     }
 }

@@ -1,9 +1,7 @@
 //! The routes for browsers. This server has no browser pool, and answers like the lite server of the reference
 //! implementation.
 
-use bytes::Bytes;
-use http::StatusCode;
-
+use api::server::Browsers;
 use axum::response::Response;
 
 use crate::call::Call;
@@ -11,8 +9,7 @@ use crate::error::{ApiError, Code};
 use crate::respond::Answer;
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
-    let none = Bytes::from_static(br#"{"count":0,"browsers":[]}"#);
-    Answer::json(StatusCode::OK, vec![none]).send(&call).await
+    Answer::ok(&Browsers::default()).send(&call).await
 }
 
 pub(super) async fn close(_call: Call) -> Result<Response, ApiError> {
@@ -21,5 +18,6 @@ pub(super) async fn close(_call: Call) -> Result<Response, ApiError> {
 
 pub(super) async fn connect(_call: Call) -> Result<Response, ApiError> {
     let text = "This server has no browser pool; restore the session in a browser of your own";
-    Err(ApiError::from(Code::BrowserUnavailable).field("message", text))
+    Err(ApiError::from(Code::BrowserUnavailable)
+        .with(|details| details.message = Some(text.into())))
 }

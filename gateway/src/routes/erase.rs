@@ -1,12 +1,11 @@
 //! Erases sessions, shows the receipts, and restores deleted sessions.
 
+use api::sessions::{SessionReceipt, Status};
 use axum::response::Response;
-use bytes::Bytes;
-use http::StatusCode;
 use interface::Receipt;
-use serde_json::json;
 
 use super::{check_exists, sessions};
+use crate::answers::outcome;
 use crate::auth::Permission;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
@@ -14,11 +13,12 @@ use crate::etag::Format;
 use crate::respond::Answer;
 use crate::tenancy;
 
-async fn answer(call: &Call, receipt_of: &Receipt) -> Result<Response, ApiError> {
-    let mut shape = api::to_json(&tenancy::receipt(&*call.app.sessions, receipt_of));
-    shape["id"] = call.session()?.to_string().into();
-    let body = Bytes::from(shape.to_string());
-    Answer::json(StatusCode::OK, vec![body]).send(call).await
+async fn answer(call: &Call, receipt: &Receipt) -> Result<Response, ApiError> {
+    let id = call.session()?.to_string();
+    let progress = tenancy::receipt(&*call.app.sessions, receipt);
+    Answer::ok(&SessionReceipt { id, progress })
+        .send(call)
+        .await
 }
 
 /// A key for a tag may only erase sessions that it sees, so no deleted ones.
@@ -70,7 +70,6 @@ pub(super) async fn undelete(call: Call) -> Result<Response, ApiError> {
     let policy = call.caller.access.policy();
     let back = call.app.sessions.undelete(tenant, session, policy, timeout);
     let version = back.await?;
-    let body = json!({"id": session.to_string(), "status": "undeleted"}).to_string();
-    let answer = Answer::json(StatusCode::OK, vec![Bytes::from(body)]);
+    let answer = Answer::ok(&outcome(session, Status::Undeleted));
     answer.tagged(version, Format::Psp).send(&call).await
 }

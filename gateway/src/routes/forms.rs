@@ -9,7 +9,7 @@ use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use interface::StoredSession;
 
-use crate::api;
+use crate::answers;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
@@ -116,10 +116,10 @@ impl View {
 /// The document of a session.
 pub(super) async fn render(stored: StoredSession, format: Format) -> Result<Bytes, ApiError> {
     if format == Format::Psp {
-        return api::document(&stored, format);
+        return answers::document(&stored, format);
     }
     sized(stored.sections.len(), move || {
-        api::document(&stored, format)
+        answers::document(&stored, format)
     })
     .await?
 }

@@ -3,40 +3,36 @@
 //! `/health` only says that this process answers. `/readyz` on the admin listener says whether another node would serve
 //! better.
 
+use api::server::{Endpoints, Health, Root};
 use axum::response::{IntoResponse, Response};
 use http::header::{self, HeaderValue};
-use serde_json::{Value, json};
 
 use crate::app::App;
 use crate::openapi;
 
 pub(super) fn root(_app: &App) -> Response {
-    answer(&json!({
-        "name": "PSP Edge",
-        "version": env!("CARGO_PKG_VERSION"),
-        "protocol": "2.0.0",
-        "endpoints": {
-            "sessions": "/api/v2/sessions",
-            "browsers": "/api/v2/browsers",
-            "health": "/health",
+    json_text(api::to_text(&Root {
+        name: "PSP Edge".into(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        protocol: "2.0.0".into(),
+        endpoints: Endpoints {
+            sessions: "/api/v2/sessions".into(),
+            browsers: "/api/v2/browsers".into(),
+            health: "/health".into(),
         },
     }))
 }
 
 pub(super) fn health(app: &App) -> Response {
-    answer(&json!({
-        "status": "healthy",
-        "uptime": app.started.elapsed().as_secs_f64(),
-        "activeBrowsers": 0,
+    json_text(api::to_text(&Health {
+        status: "healthy".into(),
+        uptime: app.started.elapsed().as_secs_f64(),
+        active_browsers: 0,
     }))
 }
 
 pub(super) fn openapi(_app: &App) -> Response {
     json_text(openapi::DOCUMENT)
-}
-
-fn answer(value: &Value) -> Response {
-    json_text(value.to_string())
 }
 
 fn json_text(text: impl IntoResponse) -> Response {

@@ -7,7 +7,7 @@ use model::limits::MAX_LIST;
 use tokio::time::timeout_at;
 
 use super::reads::timeout_error;
-use crate::api::{self, Page};
+use crate::answers::{self, Page};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::respond::Answer;
@@ -62,6 +62,6 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let next = reply
         .next
         .map(|after| call.app.tokens.seal_cursor(call.caller.tenant, after));
-    let body = api::list_reply(&reply, Page { limit, offset }, next.as_deref());
+    let body = answers::list_reply(&reply, Page { limit, offset }, next);
     Answer::json(StatusCode::OK, vec![body]).send(&call).await
 }

@@ -1,32 +1,24 @@
 //! Gives a name to a session that has none.
 
+use api::sessions::{NameInput, Named, Status};
 use axum::response::Response;
-use bytes::Bytes;
-use http::StatusCode;
 use model::id::SessionKey;
 use model::name::SessionName;
-use serde::Deserialize;
-use serde_json::json;
 
 use super::check_exists;
 use crate::address::by_name;
+use crate::answers::outcome;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::media::{self, Accepts};
 use crate::respond::{Answer, insert_name};
 use crate::tenancy;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NameRequest {
-    name: String,
-}
-
 pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
     media::check(&call.parts, Accepts::Json)?;
     let body = call.body().await?;
-    let request: NameRequest = tenancy::parse_json(&body.bytes)?;
+    let request: NameInput = tenancy::parse_json(&body.bytes)?;
     let text = request.name.strip_prefix('@').unwrap_or(&request.name);
     let name: SessionName = text.parse().map_err(|_invalid| Code::InvalidName)?;
     if call.caller.access.tag.is_some() {
@@ -36,8 +28,10 @@ pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     let (policy, timeout) = (call.caller.access.policy(), call.deadline(0).time);
     let given = by_name(&*call.app.sessions)?.give_name(key, &name, policy, timeout);
     given.await?;
-    let body = json!({"id": session.to_string(), "status": "named", "pspName": name.as_str()});
-    let mut answer = Answer::json(StatusCode::OK, vec![Bytes::from(body.to_string())]);
+    let mut answer = Answer::ok(&Named {
+        outcome: outcome(session, Status::Named),
+        psp_name: name.as_str().into(),
+    });
     insert_name(&mut answer.headers, &name);
     answer.send(&call).await
 }

@@ -9,7 +9,7 @@ use tokio::time::timeout_at;
 
 use super::forms::View;
 use crate::address::{Address, by_name};
-use crate::api;
+use crate::answers;
 use crate::call::{CONSISTENCY, Call};
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Tag};
@@ -78,7 +78,7 @@ pub(super) async fn stats(call: Call) -> Result<Response, ApiError> {
     };
     let now = call.app.clock.now();
     let large = stored.sections.len() > INLINE_BYTES;
-    let compute = move || document::stats(&api::served(&stored), now);
+    let compute = move || document::stats(&answers::served(&stored), now);
     let text = if large {
         run_blocking(compute).await??
     } else {
@@ -181,7 +181,7 @@ pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Resul
 fn older_than_seen(seen: &SeenVersions, session: SessionId) -> ApiError {
     let error = ApiError::from(Code::BranchLost);
     match seen.version(session) {
-        Some(version) => error.field("version", version.to_string()),
+        Some(version) => error.with_version(version),
         None => error,
     }
 }

@@ -1,13 +1,10 @@
 //! Older versions of a session, if its tenant's retention keeps them: lists them, and reads one.
 
+use api::sessions::{Revision, Revisions};
 use axum::response::Response;
-use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
+use http::HeaderMap;
 use interface::{Consistency, ReadReply, ReadRequest};
 use model::date::format_date;
-use model::id::Version;
-use model::shard::Revision;
-use serde_json::{Value, json};
 use tokio::time::timeout_at;
 
 use super::check_exists;
@@ -17,16 +14,6 @@ use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::respond::Answer;
 
-fn row((version, revision): &(Version, Revision)) -> Value {
-    json!({
-        "version": version.to_string(),
-        "written": format_date(revision.written),
-        "replaced": format_date(revision.replaced),
-        "keptUntil": revision.until.map(format_date),
-        "bytes": revision.plain_bytes,
-    })
-}
-
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
     check_exists(&call.app, &call.caller, session).await?;
@@ -35,10 +22,18 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
         .app
         .sessions
         .revisions(call.caller.tenant, session, timeout);
-    let rows: Vec<Value> = revisions.await?.iter().rev().map(row).collect();
-    let answer = json!({"count": rows.len(), "revisions": rows}).to_string();
-    let answer = Answer::json(StatusCode::OK, vec![Bytes::from(answer)]);
-    answer.send(&call).await
+    let newest_first = revisions.await?.into_iter().rev();
+    let rows = newest_first.map(|(version, revision)| Revision {
+        version: version.to_string(),
+        written: format_date(revision.written),
+        replaced: format_date(revision.replaced),
+        kept_until: revision.until.map(format_date),
+        bytes: revision.plain_bytes,
+    });
+    let (count, revisions) = (rows.len(), rows.collect());
+    Answer::ok(&Revisions { count, revisions })
+        .send(&call)
+        .await
 }
 
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {

@@ -5,6 +5,7 @@
 
 use std::pin::pin;
 
+use api::sessions::{Cleaned, Status};
 use axum::response::Response;
 use document::forms::{Form, Imported};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -21,7 +22,7 @@ use super::forms::{self, render};
 use super::reads::fetch;
 use super::replaced::{self, Lookup};
 use crate::address::{Address, by_name};
-use crate::api;
+use crate::answers::{self, outcome};
 use crate::body::ReceivedBody;
 use crate::call::{CONSISTENCY, Call, new_request_id};
 use crate::error::{ApiError, Code};
@@ -136,7 +137,7 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
     if has_created {
         return done.created(&call, Format::Psp).await;
     }
-    done.answer(StatusCode::OK, "updated", Format::Psp)
+    done.answer(StatusCode::OK, Status::Updated, Format::Psp)
         .await?
         .send(&call)
         .await
@@ -154,7 +155,7 @@ pub(super) async fn patch(mut call: Call) -> Result<Response, ApiError> {
     let body = call.body().await?;
     let op = WriteOp::Patch(Blob(body.bytes.clone()));
     let done = write(&call, Write { session, op, body }).await?;
-    done.answer(StatusCode::OK, "updated", Format::Psp)
+    done.answer(StatusCode::OK, Status::Updated, Format::Psp)
         .await?
         .send(&call)
         .await
@@ -173,7 +174,9 @@ pub(super) async fn remove(call: &Call) -> Result<AppliedWrite, ApiError> {
 pub(super) async fn delete(call: Call) -> Result<Response, ApiError> {
     let done = remove(&call).await?;
     let minimal = done.minimal;
-    let answer = done.answer(StatusCode::OK, "deleted", Format::Psp).await?;
+    let answer = done
+        .answer(StatusCode::OK, Status::Deleted, Format::Psp)
+        .await?;
     if minimal {
         let mut response = empty(StatusCode::NO_CONTENT);
         *response.headers_mut() = answer.headers;
@@ -196,10 +199,14 @@ pub(super) async fn clean(call: Call) -> Result<Response, ApiError> {
     .await?;
     // There is no report for a repeated request whose versions are not kept any more.
     let report = done.reply.clean.unwrap_or_default();
-    let parts = vec![api::clean_reply(done.reply.session, report)];
+    let cleaned = Cleaned {
+        outcome: outcome(done.reply.session, Status::Cleaned),
+        removed_cookies: report.removed,
+        remaining_cookies: report.remaining,
+    };
     let answer = Answer {
         headers: done.headers,
-        ..Answer::json(StatusCode::OK, parts)
+        ..Answer::ok(&cleaned)
     };
     answer
         .tagged(done.reply.version, Format::Psp)
@@ -229,14 +236,16 @@ impl AppliedWrite {
     async fn created(self, call: &Call, form: Format) -> Result<Response, ApiError> {
         let location = HeaderValue::from_str(&format!("/api/v2/sessions/{}", self.reply.session));
         let location = location.expect("an id is a header value");
-        let answer = self.answer(StatusCode::CREATED, "created", form).await?;
+        let answer = self
+            .answer(StatusCode::CREATED, Status::Created, form)
+            .await?;
         answer.header(header::LOCATION, location).send(call).await
     }
 
     async fn answer(
         self,
         status: StatusCode,
-        word: &str,
+        word: Status,
         form: Format,
     ) -> Result<Answer, ApiError> {
         let WriteReply {
@@ -245,7 +254,7 @@ impl AppliedWrite {
             stored,
             ..
         } = self.reply;
-        let deleted = word == "deleted";
+        let deleted = word == Status::Deleted;
         let mut warnings = self.warnings;
         let (document, shown) = match stored.filter(|_| !self.minimal && !deleted) {
             Some(stored) => {
@@ -255,7 +264,7 @@ impl AppliedWrite {
             }
             None => (None, version),
         };
-        let parts = api::write_reply(session, word, document, &warnings);
+        let parts = answers::write_reply(outcome(session, word), document, warnings);
         let answer = Answer {
             headers: self.headers,
             ..Answer::json(status, parts)
@@ -430,7 +439,7 @@ async fn write_named(
         }
         // The error has no `ETag`: one without the session's id could match a later session of this name.
         Err(Failure::Refused(Refused::VersionMismatch { current })) => {
-            Err(ApiError::from(Code::VersionMismatch).field("version", current.to_string()))
+            Err(ApiError::from(Code::VersionMismatch).with_version(current))
         }
         Err(failure) => Err(failure.into()),
     }

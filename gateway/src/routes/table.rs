@@ -80,9 +80,10 @@ impl RequiredPermissions {
             Scope::Session | Scope::Sessions => "a key without `session`",
         };
         let error = ApiError::missing_scope(&caller.access, needed, role.err());
-        Err(error
-            .field("scope", reaches.name())
-            .field("requiredScope", reach.name()))
+        Err(error.with(|details| {
+            details.scope = Some(reaches.name().into());
+            details.required_scope = Some(reach.name().into());
+        }))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::future;
 use std::sync::Arc;
 
+use api::watch::WatchMessage;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
@@ -10,7 +11,6 @@ use futures::stream::{self, StreamExt};
 use http::header::{self, HeaderName, HeaderValue};
 use interface::{WatchEvent, WatchStream};
 use model::id::{SessionId, Version};
-use serde_json::Value;
 use tokio::time::Interval;
 
 use super::{WatchPermit, change_message, changes, heartbeat};
@@ -88,7 +88,7 @@ impl Feed {
             () = self.app.draining.cancelled() => return None,
             code = self.key_end.wait() => {
                 let why = self.caller.stream_error(&*self.app.tenancy, code);
-                return Some(self.final_event(&why));
+                return Some(self.final_event(why));
             }
             change = changes.next() => change?,
             _ = self.heartbeat.tick() => return Some((Ok(Bytes::from_static(HEARTBEAT)), self)),
@@ -106,17 +106,16 @@ impl Feed {
                 self._hold = hold;
                 Some((Ok(event.into()), self))
             }
-            Err(error) if error.code() == Code::DailyLimit => Some(self.final_event(&error)),
+            Err(error) if error.code() == Code::DailyLimit => Some(self.final_event(error)),
             Err(error) => Some((Err(ApiErrorText(error.code())), self)),
         }
     }
 
     /// The last event, with the reason why the stream ends.
-    fn final_event(mut self, why: &ApiError) -> (Result<Bytes, ApiErrorText>, Self) {
+    fn final_event(mut self, why: ApiError) -> (Result<Bytes, ApiErrorText>, Self) {
         self.changes = None;
-        let mut members = why.members();
-        members.insert("type".to_owned(), "ended".into());
-        let event = format!("event: ended\ndata: {}\n\n", Value::Object(members));
+        let message = api::to_text(&WatchMessage::Ended(why.into_refusal()));
+        let event = format!("event: ended\ndata: {message}\n\n");
         (Ok(event.into()), self)
     }
 }

@@ -27,7 +27,7 @@ use model::id::{SessionId, Version};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
 
 use super::{check_exists, read_latest};
-use crate::api;
+use crate::answers;
 use crate::app::App;
 use crate::auth::Identity;
 use crate::error::{ApiError, Code};
@@ -98,7 +98,7 @@ async fn change_message(
             let length = stored.sections.len().saturating_mul(3);
             let share = app.admission.for_tenant(caller.tenant);
             share.grow_when_available(&mut hold, length).await;
-            let document = api::document(&stored, Format::Psp)?;
+            let document = answers::document(&stored, Format::Psp)?;
             ChangeMessage::Updated {
                 version: stored.version,
                 document,

@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::watch::{Subscription, WatchMessage};
 use axum::extract::FromRequestParts;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
 use axum::response::Response;
@@ -13,7 +14,6 @@ use http::header::{self, HeaderValue};
 use interface::WatchEvent;
 use model::id::{SessionId, Version};
 use model::name::SessionName;
-use serde_json::json;
 use tokio::time::{Instant, Interval, timeout};
 use tokio_stream::StreamMap;
 
@@ -197,9 +197,11 @@ impl Watcher {
     /// Tells the client that a subscription has ended.
     async fn subscription_ended(&mut self, session: SessionId) -> Result<(), Closed> {
         self.unsubscribe(session);
-        let text =
-            json!({"type": "unsubscribed", "sessionId": session.to_string(), "reason": "ended"});
-        self.send(Message::text(text.to_string())).await
+        self.reply(WatchMessage::Unsubscribed(Subscription {
+            reason: Some("ended".into()),
+            ..subscription(session)
+        }))
+        .await
     }
 
     fn unsubscribe(&mut self, session: SessionId) {
@@ -216,16 +218,10 @@ impl Watcher {
                     return self.refuse(&Code::SessionNotFound.into(), None).await;
                 };
                 self.unsubscribe(session);
-                let text = json!({"type": "unsubscribed", "sessionId": session.to_string()});
-                self.send(Message::text(text.to_string())).await
+                let ended = WatchMessage::Unsubscribed(subscription(session));
+                self.reply(ended).await
             }
-            Ok(ClientMessage::Ping(id)) => {
-                let mut text = json!({"type": "pong"});
-                if let Some(id) = id {
-                    text["id"] = id.into();
-                }
-                self.send(Message::text(text.to_string())).await
-            }
+            Ok(ClientMessage::Ping(id)) => self.reply(WatchMessage::Pong { id }).await,
             Err(BadMessage::Session(bad)) => self.refuse(&bad.into(), None).await,
             Err(error) => {
                 let error = ApiError::new(Code::InvalidRequest, error.to_string());
@@ -270,16 +266,13 @@ impl Watcher {
                     .boxed();
                 self.subscriptions.insert(session, changes);
                 self.sessions.insert(session);
-                let mut text = json!({
-                    "type": "subscribed",
-                    "sessionId": session.to_string(),
-                    "version": watch.after.to_string(),
-                });
+                let mut begun = subscription(session);
+                begun.version = Some(watch.after.to_string());
                 if let Address::Name(name) = address {
-                    text["pspName"] = name.as_str().into();
+                    begun.psp_name = Some(name.as_str().into());
                     self.names.insert(session, name);
                 }
-                self.send(Message::text(text.to_string())).await
+                self.reply(WatchMessage::Subscribed(begun)).await
             }
             Err(error) => self.refuse_subscription(error, &address).await,
         }
@@ -294,22 +287,20 @@ impl Watcher {
         match address {
             Address::Id(session) => self.refuse(&error, Some(*session)).await,
             Address::Name(name) => {
-                self.refuse(&error.field("pspName", name.as_str()), None)
-                    .await
+                let error = error.with(|details| details.psp_name = Some(name.as_str().into()));
+                self.refuse(&error, None).await
             }
         }
     }
 
     async fn refuse(&mut self, error: &ApiError, session: Option<SessionId>) -> Result<(), Closed> {
-        let mut members = self.app.explain(&self.caller, error.clone()).members();
-        members.insert("type".to_owned(), "error".into());
-        if let Some(session) = session {
-            members.insert("sessionId".to_owned(), session.to_string().into());
-        }
-        self.send(Message::text(
-            serde_json::Value::Object(members).to_string(),
-        ))
-        .await
+        let mut refusal = self.app.explain(&self.caller, error.clone()).into_refusal();
+        refusal.details.session_id = session.map(|session| session.to_string());
+        self.reply(WatchMessage::Error(refusal)).await
+    }
+
+    async fn reply(&mut self, message: WatchMessage) -> Result<(), Closed> {
+        self.send(Message::text(api::to_text(&message))).await
     }
 
     async fn send(&mut self, message: Message) -> Result<(), Closed> {
@@ -317,5 +308,12 @@ impl Watcher {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Closed(None)),
         }
+    }
+}
+
+fn subscription(session: SessionId) -> Subscription {
+    Subscription {
+        session_id: session.to_string(),
+        ..Subscription::default()
     }
 }

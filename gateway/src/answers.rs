@@ -1,12 +1,12 @@
-//! The JSON shapes of answers, as docs/api.md describes them.
+//! Writes the JSON of answers that contain documents.
 //!
 //! Documents are inserted as the model serialized them, without parsing or copying them.
 
+use api::sessions::{List, Outcome, Status, Written};
 use bytes::Bytes;
-use document::{CleanReport, ListEntry, Served, forms};
+use document::{ListEntry, Served, forms};
 use interface::{ListReply, ListedSession, StoredSession};
 use model::id::SessionId;
-use serde_json::json;
 
 use crate::error::ApiError;
 use crate::etag::Format;
@@ -34,35 +34,30 @@ pub(crate) const fn served(stored: &StoredSession) -> Served<'_> {
     }
 }
 
-/// `{id, status, session}`, or `{id, status}` without a document. `warnings` is left out if there are none.
-pub(crate) fn write_reply(
-    id: SessionId,
-    status: &str,
-    document: Option<Bytes>,
-    warnings: &[String],
-) -> Vec<Bytes> {
-    let mut head = json!({"id": id.to_string(), "status": status});
-    if !warnings.is_empty() {
-        head["warnings"] = json!(warnings);
-    }
-    let Some(document) = document else {
-        return vec![head.to_string().into()];
-    };
-    let head = head.to_string();
-    let head = head.strip_suffix('}').expect("an object ends with a brace");
-    let head = format!("{head},\"session\":");
-    vec![head.into(), document, Bytes::from_static(b"}")]
+/// The result of a change of this session.
+pub(crate) fn outcome(session: SessionId, status: Status) -> Outcome {
+    let id = session.to_string();
+    Outcome { id, status }
 }
 
-/// `{id, status, removedCookies, remainingCookies}`.
-pub(crate) fn clean_reply(id: SessionId, report: CleanReport) -> Bytes {
-    let shape = json!({
-        "id": id.to_string(),
-        "status": "cleaned",
-        "removedCookies": report.removed,
-        "remainingCookies": report.remaining,
-    });
-    shape.to_string().into()
+/// The parts of a [`Written`], with the document as its `session`.
+pub(crate) fn write_reply(
+    outcome: Outcome,
+    document: Option<Bytes>,
+    warnings: Vec<String>,
+) -> Vec<Bytes> {
+    let written = Written {
+        outcome,
+        warnings,
+        session: None,
+    };
+    let mut head = serde_json::to_string(&written).expect("it has only strings");
+    let Some(document) = document else {
+        return vec![head.into()];
+    };
+    head.pop();
+    head.push_str(",\"session\":");
+    vec![head.into(), document, Bytes::from_static(b"}")]
 }
 
 /// The requested page of a list. The answer repeats it.
@@ -72,20 +67,20 @@ pub(crate) struct Page {
     pub(crate) offset: usize,
 }
 
-/// `{count, total, limit, offset, nextCursor, sessions}`.
-pub(crate) fn list_reply(reply: &ListReply, page: Page, next: Option<&str>) -> Bytes {
-    let head = json!({
-        "count": reply.sessions.len(),
-        "total": reply.total,
-        "limit": page.limit,
-        "offset": page.offset,
-        "nextCursor": next,
-    })
-    .to_string();
-    let head = head.strip_suffix('}').expect("an object ends with a brace");
+/// The JSON of a [`List`].
+pub(crate) fn list_reply(reply: &ListReply, page: Page, next_cursor: Option<String>) -> Bytes {
+    let head = List {
+        count: reply.sessions.len(),
+        limit: page.limit,
+        next_cursor,
+        offset: page.offset,
+        total: reply.total,
+        sessions: Vec::new(),
+    };
+    let head = serde_json::to_string(&head).expect("it has only strings and numbers");
+    let head = head.strip_suffix("]}").expect("`sessions` is last");
     let mut out = Vec::with_capacity(512_usize.saturating_mul(reply.sessions.len().max(1)));
     out.extend_from_slice(head.as_bytes());
-    out.extend_from_slice(b",\"sessions\":[");
     for (place, listed) in reply.sessions.iter().enumerate() {
         if place > 0 {
             out.push(b',');
