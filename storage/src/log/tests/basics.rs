@@ -84,13 +84,7 @@ fn callbacks_of_all_groups_come_in_order() {
 #[test]
 fn one_sync_serves_many_groups() {
     let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(
-        &disk,
-        LogConfig {
-            watermark_every: Duration::from_secs(60),
-            ..small()
-        },
-    );
+    let (engine, mut writer, _) = open(&disk, with_late_watermark());
     let calls = Calls::default();
     engine.group(0).save_vote(vote(1), ignore());
     writer.run_until_idle();

@@ -143,13 +143,7 @@ fn votes_and_appends_survive_only_with_the_operations_before_them() {
     for seed in 0..100 {
         for vote_first in [true, false] {
             let disk = SimDisk::new(seed);
-            let (engine, mut writer, _) = open(
-                &disk,
-                LogConfig {
-                    batch_bytes: 1,
-                    ..small()
-                },
-            );
+            let (engine, mut writer, _) = open(&disk, with_batches_of(1));
             let log = engine.group(1);
             log.save_vote(vote(1), ignore());
             writer.run_until_idle();
@@ -183,13 +177,7 @@ fn votes_and_appends_survive_only_with_the_operations_before_them() {
 fn a_truncation_with_an_append_after_it_never_leaves_a_mix() {
     for seed in 0..100 {
         let disk = SimDisk::new(seed);
-        let (engine, mut writer, _) = open(
-            &disk,
-            LogConfig {
-                batch_bytes: 1,
-                ..small()
-            },
-        );
+        let (engine, mut writer, _) = open(&disk, with_batches_of(1));
         let log = engine.group(1);
         log.append(entries(1, 1..6, 700), ignore());
         writer.run_until_idle();
@@ -215,13 +203,7 @@ fn a_truncation_with_an_append_after_it_never_leaves_a_mix() {
 fn a_disk_error_fails_all_waiting_and_all_later_operations() {
     for write in [true, false] {
         let disk = SimDisk::new(1);
-        let (engine, mut writer, _) = open(
-            &disk,
-            LogConfig {
-                batch_bytes: 3000,
-                ..small()
-            },
-        );
+        let (engine, mut writer, _) = open(&disk, with_batches_of(3000));
         let (one, two, calls) = (engine.group(1), engine.group(2), Calls::default());
         one.append(entries(1, 1..3, 10), calls.note(1));
         writer.run_until_idle();
@@ -276,13 +258,7 @@ fn a_dropped_writer_fails_waiting_operations() {
 fn the_committed_log_id_always_names_an_entry_of_the_log() {
     for seed in 0..60 {
         let disk = SimDisk::new(seed);
-        let (engine, mut writer, _) = open(
-            &disk,
-            LogConfig {
-                batch_bytes: 1,
-                ..small()
-            },
-        );
+        let (engine, mut writer, _) = open(&disk, with_batches_of(1));
         let log = engine.group(1);
         log.append(entries(1, 1..6, 100), ignore());
         writer.run_until_idle();

@@ -67,13 +67,7 @@ fn a_flipped_byte_in_the_last_batch_is_damage_if_the_watermark_covers_it() {
 #[test]
 fn a_log_with_an_invalid_last_batch_beyond_the_watermark_opens() {
     let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(
-        &disk,
-        LogConfig {
-            watermark_every: Duration::from_secs(60),
-            ..small()
-        },
-    );
+    let (engine, mut writer, _) = open(&disk, with_late_watermark());
     let log = engine.group(1);
     for number in 0..4 {
         log.append(entries(1, number..number + 1, 3000), ignore());
@@ -167,13 +161,7 @@ fn a_lost_or_damaged_watermark_is_damage() {
 fn a_lost_first_batch_of_the_newest_segment_is_detected() {
     // The watermark does not cover the segment, but the batches after its first one reveal the loss.
     let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(
-        &disk,
-        LogConfig {
-            watermark_every: Duration::from_secs(60),
-            ..small()
-        },
-    );
+    let (engine, mut writer, _) = open(&disk, with_late_watermark());
     let log = engine.group(1);
     for number in 0..20 {
         log.append(entries(1, 2 * number..2 * number + 2, 3000), ignore());

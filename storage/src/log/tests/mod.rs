@@ -27,6 +27,20 @@ fn small() -> LogConfig {
     }
 }
 
+fn with_batches_of(batch_bytes: u32) -> LogConfig {
+    LogConfig {
+        batch_bytes,
+        ..small()
+    }
+}
+
+fn with_late_watermark() -> LogConfig {
+    LogConfig {
+        watermark_every: Duration::from_secs(60),
+        ..small()
+    }
+}
+
 fn id(term: u64, index: u64) -> LogId {
     LogId {
         term,

@@ -36,7 +36,7 @@ fn an_intact_log_is_read_up_to_its_newest_segment_without_findings() {
     let disk = SimDisk::new(1);
     let (engine, _writer) = filled(&disk);
     let (bytes, damaged) = scrub(&engine);
-    assert_eq!(damaged, []);
+    assert!(damaged.is_empty(), "{damaged:?}");
     let cold = (engine.stats().segments - 1) as u64;
     assert!(bytes > cold * 40_000, "{bytes} bytes of {cold} segments");
 }
