@@ -77,7 +77,7 @@ soak: ## Draw faults for HOURS (default 1), as root; stops at the first violatio
 	@.ci/build program --bin soak
 	target/debug/soak --hours $(HOURS) $(if $(SEED),--seed $(SEED)) $(if $(FROM),--from $(FROM))
 
-upgrade: ## Replace the released program under load, in a region and then in three: both versions serve together for HOURS (default 1) or MINUTES each
+upgrade: ## Replace the oldest and the newest release under load, in a region and then in three: both versions serve together for HOURS (default 1) or MINUTES each
 	@.ci/setup build
 	@.ci/build tests --test chaos
 	released=$$(chaos-tests/released) && \

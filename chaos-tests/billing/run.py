@@ -18,18 +18,18 @@ def main() -> int:
     """Runs the parts, and returns 1 after any difference. The folder of a part that fails is kept."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--pspd", type=Path, required=True, help="the program to test")
-    parser.add_argument("--released", type=Path, help="the released program, for the part `upgrade`")
+    parser.add_argument("--released", default="", help="released programs for the part `upgrade`, separated by colons")
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000), help="repeats a run's choices")
     parser.add_argument("parts", nargs="*", help="year, caps or upgrade; all unless named")
     options = parser.parse_args()
     parts = {"year": year, "caps": caps}
-    if options.released:
-        parts["upgrade"] = partial(upgrade, options.released.resolve())
-    if unknown := set(options.parts) - parts.keys():
+    for number, released in enumerate(filter(None, options.released.split(":")), 1):
+        parts[f"upgrade-{number}"] = partial(upgrade, Path(released).resolve())
+    if unknown := set(options.parts) - {name.split("-")[0] for name in parts}:
         parser.error(f"cannot run {', '.join(unknown)}: name year, caps, or upgrade with --released")
     print(f"seed {options.seed}", flush=True)
     failed = False
-    for name in options.parts or parts:
+    for name in [name for name in parts if not options.parts or name.split("-")[0] in options.parts]:
         began, folder = time.monotonic(), Path(tempfile.mkdtemp(prefix=f"billing-{name}-"))
         figures, found = parts[name](options.pspd.resolve(), folder, options.seed)
         shown = " ".join(f"{figure}={value}" for figure, value in sorted(figures.items()))

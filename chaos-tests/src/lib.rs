@@ -6,8 +6,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`cluster`] | a cluster of real processes on loopback |
-//! | [`upgrade`] | the same with two programs: nodes change theirs one after the other |
+//! | [`upgrade`] | a cluster of the [`kit`] whose nodes change their program one after the other |
 //! | [`rig`] | real nodes on real disks and a real network that faults can break |
 //! | [`faults`] | faults for a rig, which can be combined |
 //! | [`target`] | what the checks need to know of any cluster |
@@ -18,17 +17,14 @@
 //! | [`checker`] | what a history must satisfy |
 //! | [`soak`] | random faults for hours: the plan, and what may not grow |
 //! | [`report`] | the report of a run as a page, and its result as a line of a table |
-//! | [`resources`] | memory and processor time of processes |
 //! | [`sim`] | the simulation: a whole cluster in one thread, on virtual time, driven by a seed |
 //! | [`invariants`] | what must hold for the simulated replicas at every moment |
 
 pub mod checker;
-pub mod cluster;
 pub mod faults;
 pub mod history;
 pub mod invariants;
 pub mod report;
-pub mod resources;
 pub mod rig;
 pub mod run;
 pub mod scenario;

@@ -5,22 +5,32 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kit::{Cluster, LIMIT, until_within};
+use model::limits::DEFAULT_SHARDS;
+use model::placement::birth_group;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::checker::{self, OutcomeCounts};
-use crate::cluster::Cluster;
 use crate::history::History;
+use crate::target::Target;
 use crate::workload::{self, Document, Writer};
 
-/// The number in an environment variable that lengthens a run, or `default` if there is none.
-#[must_use]
-pub fn env_number(name: &str, default: usize) -> usize {
-    std::env::vars()
-        .find(|(key, _)| key == name)
-        .and_then(|(_, value)| value.parse().ok())
-        .unwrap_or(default)
+/// Starts a cluster whose HTTP client has the time limits of the load.
+///
+/// # Panics
+/// The cluster is not ready in time.
+pub async fn start(mut cluster: Cluster) -> Cluster {
+    cluster.http = workload::client::http().build().expect("an HTTP client");
+    cluster.start().await
+}
+
+/// Waits at most 30 seconds until all nodes lead equally many shards.
+pub async fn until_balanced(cluster: &Cluster) {
+    let (target, limit) = (Target::of(cluster), Duration::from_secs(30));
+    let all: Vec<usize> = (0..target.nodes.len()).collect();
+    target.until_balanced(&all, limit).await;
 }
 
 /// Creates `count` sessions whose shards are led by the node at `position`, or by any node if it is `None`. Returns
@@ -34,15 +44,16 @@ pub async fn create_sessions(
     position: Option<usize>,
 ) -> Vec<String> {
     let node = &cluster.nodes()[position.unwrap_or(0)];
-    let leaders = cluster.leaders().await;
+    let leaders = Target::of(cluster).leaders().await;
     let mut found = Vec::new();
     for attempt in 0..count * 40 {
         if found.len() == count {
             break;
         }
         let name = format!("chaos {attempt}");
-        let id = workload::create(cluster.http(), &node.http, &cluster.api_key(), &name).await;
-        if position.is_none() || leaders.get(&cluster.shard_of(&id)) == position.as_ref() {
+        let id = workload::create(&cluster.http, &node.http, &cluster.api_key(), &name).await;
+        let shard = birth_group(id.parse().expect("a session's id"), DEFAULT_SHARDS);
+        if position.is_none() || leaders.get(&shard.to_string()) == position.as_ref() {
             found.push(id);
         }
     }
@@ -60,7 +71,7 @@ pub async fn fill_sessions(cluster: &Cluster, count: usize, bytes: usize) {
     let gateways: Vec<Arc<str>> = cluster.nodes().into_iter().map(|n| n.http.into()).collect();
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
-        let (http, api_key) = (cluster.http().clone(), Arc::clone(&api_key));
+        let (http, api_key) = (cluster.http.clone(), Arc::clone(&api_key));
         let gateway = Arc::clone(&gateways[client % gateways.len()]);
         clients.spawn(async move {
             let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(client as u64);
@@ -123,7 +134,7 @@ impl Load {
                 bytes: 512,
                 document: Arc::clone(&document),
             };
-            writers.spawn(writer.run(cluster.http().clone(), Arc::clone(&history), stop.clone()));
+            writers.spawn(writer.run(cluster.http.clone(), Arc::clone(&history), stop.clone()));
         }
         Self {
             history,
@@ -143,15 +154,10 @@ impl Load {
     ///
     /// # Panics
     /// It takes more than a minute.
-    pub async fn until_progress(&self, cluster: &Cluster, count: usize) {
-        let before = self.history.operations().len();
-        cluster
-            .until(
-                "the load makes progress",
-                Duration::from_secs(60),
-                || async { self.history.operations().len() >= before + count },
-            )
-            .await;
+    pub async fn until_progress(&self, count: usize) {
+        let goal = self.history.len() + count;
+        let is_done = || async { self.history.len() >= goal };
+        until_within("the load makes progress", LIMIT, is_done).await;
     }
 
     /// Stops the writers, and waits for their writes in progress.
@@ -166,7 +172,7 @@ impl Load {
     /// A checker found a violation. The message names the session.
     pub async fn check(&self, cluster: &Cluster) -> OutcomeCounts {
         let operations = self.history.operations();
-        let path = cluster.dir().join("history.jsonl");
+        let path = cluster.folder().join("history.jsonl");
         self.history
             .save(&path)
             .expect("the history can be written");
@@ -190,7 +196,7 @@ impl Load {
 pub async fn revision_now(cluster: &Cluster, session: &str) -> u64 {
     for node in cluster.nodes() {
         let request = cluster
-            .http()
+            .http
             .get(format!("{}/api/v2/sessions/{session}", node.http))
             .bearer_auth(cluster.api_key());
         if let Ok(response) = request.send().await {

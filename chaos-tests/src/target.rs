@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::join_all;
+use kit::{Cluster, Node, until_within};
 use model::status::ClusterStatus;
-
-use crate::cluster::Node;
 
 /// Time limit for a request to an admin listener.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,6 +25,17 @@ pub struct Target {
 }
 
 impl Target {
+    /// A running `pspd dev`, used by its own tenant.
+    #[must_use]
+    pub fn of(cluster: &Cluster) -> Self {
+        Self {
+            api_key: cluster.api_key(),
+            nodes: cluster.nodes(),
+            http: cluster.http.clone(),
+            folders: vec![cluster.folder().to_owned()],
+        }
+    }
+
     /// URLs of the client listeners.
     #[must_use]
     pub fn gateways(&self) -> Vec<String> {
@@ -91,6 +101,23 @@ impl Target {
         }
         let position = |(group, (_, position))| (group, position);
         leaders.into_iter().map(position).collect()
+    }
+
+    /// Waits until every shard has a leader and each of these nodes leads its share, rounded down. Returns how long it
+    /// took, and fails after `limit`.
+    pub async fn until_balanced(&self, nodes: &[usize], limit: Duration) -> Duration {
+        let spread = || async {
+            let leaders = self.leaders().await;
+            let led = |node| leaders.values().filter(|leader| *leader == node).count();
+            let shards = self.shards().await.unwrap_or(0);
+            shards > 0
+                && leaders.len() == usize::from(shards)
+                && nodes
+                    .iter()
+                    .all(|node| led(node) >= leaders.len() / nodes.len())
+        };
+        let what = format!("the leaders are spread; logs in {:?}", self.folders);
+        until_within(&what, limit, spread).await
     }
 
     /// The region's number of shards, from the first node that answers.

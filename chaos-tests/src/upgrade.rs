@@ -6,19 +6,18 @@
 
 use std::fmt;
 use std::fs::File;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use kit::{Cluster, Node, Signal, variable};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, interval, timeout};
 
-use crate::cluster::{Cluster, Node};
-use crate::scenario::setting;
+use crate::run::start;
 
-/// The variable with the path of the released program.
+/// The variable with the paths of released programs, separated by colons.
 const RELEASED_VARIABLE: &str = "PSPD_BEFORE";
 /// Time limit for the end of a node: more than all limits in `[stop]` together.
 const END_TIMEOUT: Duration = Duration::from_secs(25);
@@ -32,7 +31,7 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The program that a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// The last released program.
+    /// A released program.
     Released,
     /// The program that is built from this source.
     Current,
@@ -55,32 +54,39 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// The released program is in the variable `PSPD_BEFORE`. The current one is in `PSPD`, else it is `built`.
+    /// A pair for each released program in the variable `PSPD_BEFORE`. The current one is in `PSPD`, else it is `built`.
     ///
     /// # Errors
     /// `PSPD_BEFORE` is not set or names no file. The text says what to do.
-    pub fn find(built: &str) -> Result<Self, String> {
-        let released = setting(RELEASED_VARIABLE).ok_or_else(|| {
-            format!(
-                "{RELEASED_VARIABLE} is not set: it is the absolute path of the released program, which chaos-tests/released prints"
-            )
+    pub fn find(built: &str) -> Result<Vec<Self>, String> {
+        let paths: String = variable(RELEASED_VARIABLE).ok_or_else(|| {
+            format!("{RELEASED_VARIABLE} is not set: chaos-tests/released prints its value")
         })?;
-        let path = Path::new(&released);
-        if !path.is_absolute() || !path.is_file() {
-            return Err(format!(
-                "{RELEASED_VARIABLE} is {released}, which is not the absolute path of a file"
-            ));
-        }
-        Ok(Self {
-            released,
-            today: setting("PSPD").unwrap_or_else(|| built.to_owned()),
-        })
+        let pair = |released: &str| {
+            let path = Path::new(released);
+            if !path.is_absolute() || !path.is_file() {
+                return Err(format!(
+                    "{RELEASED_VARIABLE} has {released}, which is not the absolute path of a file"
+                ));
+            }
+            Ok(Self {
+                released: released.to_owned(),
+                ..Self::only_current(built)
+            })
+        };
+        paths.split(':').map(pair).collect()
+    }
+
+    /// The file name of the released program.
+    #[must_use]
+    pub fn released_name(&self) -> &str {
+        self.released.rsplit('/').next().unwrap_or_default()
     }
 
     /// The current program in both places, for a cluster that is not upgraded.
     #[must_use]
     pub fn only_current(built: &str) -> Self {
-        let today = setting("PSPD").unwrap_or_else(|| built.to_owned());
+        let today = variable("PSPD").unwrap_or_else(|| built.to_owned());
         Self {
             released: today.clone(),
             today,
@@ -108,10 +114,11 @@ struct Running {
 /// A running cluster whose nodes may run different programs. Nodes are named by their position, from 0.
 #[derive(Debug)]
 pub struct MixedCluster {
+    /// First, so that it is dropped while the cluster's folder exists.
+    logs: Logs,
+    nodes: Vec<Running>,
     cluster: Cluster,
     programs: Programs,
-    nodes: Vec<Running>,
-    logs: Logs,
 }
 
 /// The logs of the nodes. If the test fails, they are copied to a folder.
@@ -137,12 +144,13 @@ impl Drop for Logs {
 }
 
 impl MixedCluster {
-    /// Starts a cluster in which every node runs the released program. `args` are for `pspd dev`.
+    /// Starts a cluster in which every node runs the released program. `shape` sets its nodes and regions.
     ///
     /// # Panics
     /// The cluster is not ready within 60 seconds.
-    pub async fn start(programs: Programs, nodes: usize, dir: &Path, args: &[&str]) -> Self {
-        let cluster = Cluster::start_with_args(&programs.released, nodes, dir, args).await;
+    pub async fn start(programs: Programs, shape: impl FnOnce(Cluster) -> Cluster) -> Self {
+        let cluster = start(shape(Cluster::new(&programs.released))).await;
+        let dir = cluster.folder();
         let running = |_| Running {
             release: Release::Released,
             child: None,
@@ -192,8 +200,9 @@ impl MixedCluster {
     /// The node does not end cleanly, or is not ready in time.
     pub async fn restart_at_new_address(&mut self, position: usize) {
         self.end(position, Signal::TERM).await;
-        let free = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|socket| socket.local_addr());
-        self.nodes[position].peer = Some(free.expect("there is a free port"));
+        // In the cluster's own range of ports, after those of all positions.
+        let offset = u16::try_from(210 + position).expect("few nodes");
+        self.nodes[position].peer = Some((Ipv4Addr::LOCALHOST, self.cluster.port + offset).into());
         self.start_node(position, self.nodes[position].release);
         self.until_ready(position).await;
     }
@@ -233,7 +242,9 @@ impl MixedCluster {
     /// The command fails.
     pub async fn run_pspd(&self, arguments: &[&str]) {
         let mut command = Command::new(self.programs.of(Release::Current));
-        command.args(arguments).env("PSP_DATA", self.cluster.dir());
+        command
+            .args(arguments)
+            .env("PSP_DATA", self.cluster.folder());
         let done = command.output().await.expect("pspd runs");
         assert!(done.status.success(), "pspd {arguments:?}: {done:?}");
     }
@@ -245,7 +256,7 @@ impl MixedCluster {
             } else {
                 "stop"
             };
-            return self.cluster.node_command(verb, position);
+            return self.cluster.dev_node(verb, position);
         };
         send(&child, signal);
         let status = wait_for_end(child, position).await;
@@ -255,7 +266,7 @@ impl MixedCluster {
 
     /// Starts a node in the same way as `pspd dev` does.
     fn start_node(&mut self, position: usize, release: Release) {
-        let folder = self.cluster.dir().join(format!("node-{position}"));
+        let folder = self.cluster.folder().join(format!("node-{position}"));
         let log = File::options()
             .create(true)
             .append(true)
@@ -296,7 +307,7 @@ impl MixedCluster {
         let mut period = interval(Duration::from_millis(20));
         loop {
             period.tick().await;
-            let request = self.cluster.http().get(&url).timeout(ADMIN_TIMEOUT);
+            let request = self.cluster.http.get(&url).timeout(ADMIN_TIMEOUT);
             if matches!(request.send().await, Ok(answer) if answer.status() == 200) {
                 return;
             }
@@ -304,7 +315,7 @@ impl MixedCluster {
             let child = node.child.as_mut().expect("this test has started the node");
             let ended = child.try_wait().expect("the node is our child");
             let waits = ended.is_none() && begun.elapsed() < READY_TIMEOUT;
-            let (release, log) = (node.release, self.cluster.dir().display());
+            let (release, log) = (node.release, self.cluster.folder().display());
             assert!(
                 waits,
                 "node {position} with {release} is not ready ({ended:?}); its log is in {log}"
@@ -353,10 +364,9 @@ impl MixedCluster {
 }
 
 fn send(child: &Child, signal: Signal) {
-    let pid = child.id().and_then(|id| i32::try_from(id).ok());
     // A child without a process id has already ended.
-    if let Some(pid) = pid.and_then(Pid::from_raw) {
-        kill_process(pid, signal).expect("the process id is still valid");
+    if let Some(pid) = child.id() {
+        kit::signal(pid, signal);
     }
 }
 

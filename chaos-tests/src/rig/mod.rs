@@ -22,11 +22,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use kit::Node;
 use parking_lot::Mutex;
 use rustix::process::Signal;
-use tokio::time::Instant;
 
-use crate::cluster::Node;
 use crate::target::Target;
 use cluster_files::ClusterFiles;
 use image::Image;
@@ -134,7 +133,7 @@ impl Rig {
             let clock = files.node(node).join("clock");
             let variables = if config.clocks {
                 std::fs::write(&clock, "+0").map_err(|error| format!("no clock: {error}"))?;
-                let library = process::faketime_library().ok_or("libfaketime is not installed")?;
+                let library = kit::faketime_library().ok_or("libfaketime is not installed")?;
                 process::faketime(&library, &clock)
             } else {
                 Vec::new()
@@ -427,19 +426,7 @@ impl Rig {
     /// # Panics
     /// It takes longer than `limit`.
     pub async fn until_balanced(&self, limit: Duration) -> Duration {
-        let target = &self.target();
-        let nodes = self.started();
-        let spread = || async {
-            let leaders = target.leaders().await;
-            let led = |node| leaders.values().filter(|leader| **leader == node).count();
-            let shards = target.shards().await.unwrap_or(0);
-            shards > 0
-                && leaders.len() == usize::from(shards)
-                && nodes
-                    .iter()
-                    .all(|node| led(*node) + 1 > leaders.len() / nodes.len())
-        };
-        self.until("the leaders are spread", limit, spread).await
+        self.target().until_balanced(&self.started(), limit).await
     }
 
     /// Waits for a condition. Returns how long it took.
@@ -452,17 +439,8 @@ impl Rig {
         limit: Duration,
         condition: impl Fn() -> F,
     ) -> Duration {
-        let start = Instant::now();
-        let mut period = tokio::time::interval(Duration::from_millis(10));
-        while !condition().await {
-            assert!(
-                start.elapsed() < limit,
-                "not within {limit:?}: {what}; logs in {}",
-                self.folder().display()
-            );
-            period.tick().await;
-        }
-        start.elapsed()
+        let what = format!("{what}; logs in {}", self.folder().display());
+        kit::until_within(&what, limit, condition).await
     }
 }
 

@@ -127,14 +127,6 @@ impl Drop for Process {
     }
 }
 
-/// The library that replaces the wall clock, if it is installed.
-pub(super) fn faketime_library() -> Option<PathBuf> {
-    let folders = std::fs::read_dir("/usr/lib").ok()?.flatten();
-    folders
-        .map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"))
-        .find(|library| library.exists())
-}
-
 /// Variables for a process whose wall clock follows `file`. Its timers are not affected.
 pub(super) fn faketime(library: &Path, file: &Path) -> Vec<(String, OsString)> {
     vec![

@@ -4,8 +4,6 @@ use std::path::Path;
 
 use rustix::time::{ClockId, clock_gettime};
 
-use super::process::faketime_library;
-
 /// The required tools and the Debian packages that contain them.
 const TOOLS: [(&str, &str); 8] = [
     ("ip", "iproute2"),
@@ -38,7 +36,7 @@ pub(super) fn check(clocks: bool) -> Result<(), String> {
             missing.push(format!("{tool} (package {package})"));
         }
     }
-    if clocks && faketime_library().is_none() {
+    if clocks && kit::faketime_library().is_none() {
         missing.push("libfaketimeMT.so.1 (package faketime)".to_owned());
     }
     if missing.is_empty() {

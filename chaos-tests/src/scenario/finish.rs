@@ -1,4 +1,4 @@
-//! The end of a run: heals the faults, writes to every shard, runs all checkers and writes the report.
+//! The end of a run: writes to every shard, runs all checkers and writes the report.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use model::placement;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use super::{Scenario, TimelineEntry, Verdicts, setting};
+use super::{Scenario, TimelineEntry, Verdicts};
 use crate::checker::coverage::count_writes_during;
 use crate::checker::secrets::{Scan, Secrets};
 use crate::checker::{self, Finding, OutcomeCounts, ledger, moves, replicas};
@@ -60,15 +60,12 @@ impl Audit {
 }
 
 impl Scenario {
-    /// Heals all faults, runs the checks and writes the report.
+    /// Runs the checks and writes the report.
     ///
     /// # Panics
     /// The folder of the run cannot be written.
     pub async fn finish(mut self) -> Verdicts {
         let mut audit = Audit::default();
-        for heal in std::mem::take(&mut self.heals) {
-            heal.await;
-        }
         self.end_faults(self.history.now());
         let client = Client {
             budget: self.rules.recovery,
@@ -349,7 +346,7 @@ impl Scenario {
             property: audit.findings.is_empty(),
             coverage: coverage.missing().is_empty(),
             seconds: self.begun.elapsed().as_secs_f64(),
-            commit: setting("CHAOS_COMMIT"),
+            commit: kit::variable("CHAOS_COMMIT"),
         };
         let report = self.write(&line, &audit, &coverage, &load, &marks, &gaps);
         Verdicts {
@@ -417,7 +414,7 @@ impl Scenario {
         };
         let path = self.folder.join("report.html");
         std::fs::write(&path, report::page(&page)).expect("the report can be written");
-        if let Some(results) = setting("CHAOS_RESULTS") {
+        if let Some(results) = kit::variable::<String>("CHAOS_RESULTS") {
             line.append(results.as_ref())
                 .expect("the results can be written");
         }

@@ -2,8 +2,8 @@
 //!
 //! [`Scenario::begin`] starts the sampler, [`Scenario::load`] the clients. The test injects faults, records them with
 //! [`Scenario::fault`] and [`Scenario::healed`], and claims with [`Scenario::record_coverage`] what the run must have
-//! shown. [`Scenario::finish`] heals the remaining faults, writes to every shard, runs all checkers, and leaves a
-//! folder with the history and a report.
+//! shown. [`Scenario::finish`] writes to every shard, runs all checkers, and leaves a folder with
+//! the history and a report.
 //!
 //! The verdict on properties and the verdict on coverage are separate; a run passes only with both. A run that ends
 //! with a panic leaves the same folder with what is known so far, and does not pass.
@@ -16,7 +16,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -103,7 +102,6 @@ pub struct Scenario {
     coverage: Mutex<Coverage>,
     sampler: Sampler,
     loads: Vec<RunningLoad>,
-    heals: Vec<BoxFuture<'static, ()>>,
     /// Whether the report is being written. If a panic comes before, dropping the scenario writes it.
     concluded: bool,
 }
@@ -151,7 +149,6 @@ impl Scenario {
             sampler: Sampler::start(target.clone(), Arc::clone(&history)),
             history,
             loads: Vec::new(),
-            heals: Vec::new(),
             concluded: false,
         }
     }
@@ -225,18 +222,8 @@ impl Scenario {
         limit: Duration,
         condition: impl Fn() -> F,
     ) -> Duration {
-        let start = Instant::now();
-        let mut period = tokio::time::interval(Duration::from_millis(20));
-        while !condition().await {
-            let passed = start.elapsed();
-            assert!(
-                passed < limit,
-                "not within {limit:?}: {what} (SEED={})",
-                self.seed
-            );
-            period.tick().await;
-        }
-        start.elapsed()
+        let what = format!("{what} (SEED={})", self.seed);
+        kit::until_within(&what, limit, condition).await
     }
 
     /// Waits while the faults are present and the load continues.
@@ -290,11 +277,6 @@ impl Scenario {
     pub fn record_coverage(&self, what: impl Into<String>, held: bool) {
         self.coverage.lock().claim(what, held);
     }
-
-    /// Adds an action that removes a fault. All such actions run at the end, before the checks.
-    pub fn heal_with(&mut self, heal: impl Future<Output = ()> + Send + 'static) {
-        self.heals.push(Box::pin(heal));
-    }
 }
 
 /// The command that repeats the test of this thread.
@@ -310,17 +292,10 @@ fn repeat_command(seed: u64) -> String {
     )
 }
 
-/// The value of an environment variable that is set and not empty.
-pub(crate) fn setting(name: &str) -> Option<String> {
-    std::env::vars()
-        .find(|(key, value)| key == name && !value.is_empty())
-        .map(|(_, value)| value)
-}
-
 /// The folder of a run, below `CHAOS_RUNS` or the system's folder for temporary files.
 fn folder(name: &str, seed: u64) -> PathBuf {
-    let runs = setting("CHAOS_RUNS")
-        .map_or_else(|| std::env::temp_dir().join("chaos-runs"), PathBuf::from);
+    let runs =
+        kit::variable("CHAOS_RUNS").unwrap_or_else(|| std::env::temp_dir().join("chaos-runs"));
     let name: String = name
         .chars()
         .map(|c| if c.is_ascii_alphanumeric() { c } else { '-' })

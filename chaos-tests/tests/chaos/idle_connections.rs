@@ -3,15 +3,13 @@
 
 use std::time::Duration;
 
-use chaos_tests::cluster::Cluster;
-use chaos_tests::resources::{MIB, memory, raise_open_files};
-use chaos_tests::run::{create_sessions, revision_now};
+use chaos_tests::run::{create_sessions, revision_now, start};
+use kit::resources::{MIB, memory, raise_open_files};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// The program of the nodes, as this package builds it.
-const PSPD: &str = env!("CARGO_BIN_EXE_victim");
+use crate::dev;
 
 const COUNT: usize = 10_000;
 
@@ -22,8 +20,7 @@ async fn ten_thousand_idle_connections_do_not_block_new_ones() {
         may > COUNT as u64 + 1000,
         "this machine allows {may} open files: `ulimit -n` must be above"
     );
-    let dir = tempfile::tempdir().expect("a folder");
-    let cluster = Cluster::start(PSPD, 3, dir.path()).await;
+    let mut cluster = start(dev()).await;
     let sessions = create_sessions(&cluster, 1, None).await;
     let node = cluster.nodes().remove(0);
     let address = node.http.trim_start_matches("http://").to_owned();

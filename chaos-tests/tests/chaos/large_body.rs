@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use chaos_tests::cluster::Cluster;
 use chaos_tests::history::{Operation, OperationOutcome};
 use chaos_tests::run::{Load, create_sessions};
+use chaos_tests::target::Target;
+use kit::Cluster;
 use rand::{Rng, SeedableRng};
 
-/// The program of the nodes, as this package builds it.
-pub(super) const PSPD: &str = env!("CARGO_BIN_EXE_victim");
+use crate::{dev, start_balanced};
 
 /// The largest document has 50 MiB. This leaves space for its other fields.
 pub(super) const VALUE_BYTES: usize = 52_000_000;
@@ -60,22 +60,16 @@ async fn a_large_session_does_not_delay_small_writes() {
 /// The 99th percentile of small writes, first without and then with a large body. Also checks that the body is returned
 /// unchanged, that no small write fails, and that no election happens.
 async fn with_a_large_body() -> (Duration, Duration) {
-    let dir = tempfile::tempdir().expect("a folder");
-    let cluster = Cluster::start(PSPD, 3, dir.path()).await;
-    cluster.until_balanced().await;
+    let mut cluster = start_balanced(dev()).await;
     let sessions = create_sessions(&cluster, 8, None).await;
-    let gateways: Vec<String> = cluster
-        .nodes()
-        .iter()
-        .map(|node| node.http.clone())
-        .collect();
+    let gateways = Target::of(&cluster).gateways();
     let period = Duration::from_millis(20);
 
     let mut quiet = Load::start(&cluster, &sessions, &gateways, period).await;
     // The first writes open the connections.
-    quiet.until_progress(&cluster, 200).await;
+    quiet.until_progress(200).await;
     let begun = quiet.history().now();
-    quiet.until_progress(&cluster, 2000).await;
+    quiet.until_progress(2000).await;
     let done = quiet.history().now();
     quiet.finish().await;
     let without = p99(&quiet.history().operations(), begun..done);
@@ -83,11 +77,11 @@ async fn with_a_large_body() -> (Duration, Duration) {
     let (value, document) = large_document(VALUE_BYTES);
     let terms = terms(&cluster).await;
     let mut busy = Load::start(&cluster, &sessions, &gateways, period).await;
-    busy.until_progress(&cluster, 200).await;
+    busy.until_progress(200).await;
     let begun = busy.history().now();
     let bytes = there_and_back(&cluster, document).await;
     let done = busy.history().now();
-    busy.until_progress(&cluster, 200).await;
+    busy.until_progress(200).await;
     busy.finish().await;
     // Parsed only now, because it would delay the writers in this process.
     let stored: serde_json::Value = serde_json::from_slice(&bytes).expect("JSON");
@@ -105,7 +99,8 @@ async fn with_a_large_body() -> (Duration, Duration) {
 
 /// The term of every group, as node 0 knows it.
 async fn terms(cluster: &Cluster) -> Vec<(String, u64)> {
-    let status = cluster.status(0).await.expect("node 0 answers");
+    let status = Target::of(cluster).status(0).await;
+    let status = status.expect("node 0 answers");
     status
         .groups
         .into_iter()
@@ -129,7 +124,7 @@ pub(super) fn large_document(bytes: usize) -> (String, String) {
 /// Stores a document through one node, and reads it through another. This runs on a thread of its own, because handling
 /// 50 MiB would delay the writers in this process, which are measured.
 async fn there_and_back(cluster: &Cluster, document: String) -> bytes::Bytes {
-    let gateways: Vec<String> = cluster.nodes().into_iter().map(|node| node.http).collect();
+    let gateways = Target::of(cluster).gateways();
     let api_key = cluster.api_key();
     let (sender, bytes) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || {

@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use chaos_tests::checker::{OutcomeCounts, by_session, longest_gap};
-use chaos_tests::cluster::Cluster;
-use chaos_tests::run::{Load, create_sessions, env_number};
+use chaos_tests::run::{Load, create_sessions, start, until_balanced};
+use chaos_tests::target::Target;
+use kit::{Cluster, variable};
 use rustix::process::Signal;
 
-/// The program of the nodes, as this package builds it.
-const PSPD: &str = env!("CARGO_BIN_EXE_victim");
+use crate::dev;
 
 const CLIENTS: usize = 8;
 const PERIOD: Duration = Duration::from_millis(20);
@@ -18,17 +18,13 @@ const PERIOD: Duration = Duration::from_millis(20);
 /// Ends the node at `victim` with `signal` under load. Returns the outcomes of the writes, and the longest time without
 /// a successful one.
 async fn round(cluster: &Cluster, victim: usize, signal: Signal) -> (OutcomeCounts, Duration) {
-    cluster.until_balanced().await;
+    until_balanced(cluster).await;
     let sessions = create_sessions(cluster, CLIENTS, Some(victim)).await;
-    let survivors: Vec<String> = cluster
-        .nodes()
-        .iter()
-        .filter(|node| node.id != victim)
-        .map(|node| node.http.clone())
-        .collect();
+    let mut survivors = Target::of(cluster).gateways();
+    survivors.remove(victim);
     let mut load = Load::start(cluster, &sessions, &survivors, PERIOD).await;
-    load.until_progress(cluster, 400).await;
-    let led = cluster
+    load.until_progress(400).await;
+    let led = Target::of(cluster)
         .leaders()
         .await
         .values()
@@ -40,11 +36,11 @@ async fn round(cluster: &Cluster, victim: usize, signal: Signal) -> (OutcomeCoun
     );
     let from = load.history().now();
     if signal == Signal::TERM {
-        cluster.node_command("stop", victim);
+        cluster.dev_node("stop", victim);
     } else {
         cluster.signal(victim, signal);
     }
-    load.until_progress(cluster, 1200).await;
+    load.until_progress(1200).await;
     let to = load.history().now();
     load.finish().await;
     // The gap of each session counts, because all of them are in shards that the victim led.
@@ -54,16 +50,14 @@ async fn round(cluster: &Cluster, victim: usize, signal: Signal) -> (OutcomeCoun
         .map(|own| longest_gap(own, from, to))
         .max();
     let gap = gap.expect("there are sessions");
-    cluster.node_command("start", victim);
+    cluster.dev_node("start", victim);
     let counts = load.check(cluster).await;
     (counts, gap)
 }
 
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 async fn rounds(signal: Signal, limit: Duration) {
-    let count = env_number("KILLS", 3);
-    let dir = tempfile::tempdir().expect("a folder");
-    let cluster = Cluster::start(PSPD, 3, dir.path()).await;
+    let count = variable::<usize>("KILLS").unwrap_or(3);
+    let mut cluster = start(dev()).await;
     let mut gaps = Vec::new();
     for kill in 0..count {
         let victim = kill % 3;

@@ -1,7 +1,9 @@
 //! Tests that inject faults into clusters, and the simulation.
 //!
 //! They are one program, because each program would have to be linked with the whole server. `scenarios` need root and
-//! run with `make chaos`. `.config/nextest.toml` runs the other tests one at a time.
+//! run with `make chaos`. `.config/nextest.toml` says which of the others run beside each other.
+
+#![cfg(test)]
 
 mod all_killed;
 mod backups;
@@ -15,3 +17,26 @@ mod scenarios;
 mod scenarios_local;
 mod simulation;
 mod wiped_disk;
+
+use chaos_tests::run::{start, until_balanced};
+use kit::Cluster;
+
+/// The program of the nodes: `pspd`, as this package builds it.
+const PSPD: &str = env!("CARGO_BIN_EXE_victim");
+
+/// A region of three nodes that does not run yet.
+fn dev() -> Cluster {
+    Cluster::new(PSPD)
+}
+
+/// Three regions of three nodes each, on three continents.
+fn far_apart(cluster: Cluster) -> Cluster {
+    cluster.with_regions("eu-us=80,us-ap=150,eu-ap=220")
+}
+
+/// Starts a cluster, and waits until its leaders are spread evenly.
+async fn start_balanced(cluster: Cluster) -> Cluster {
+    let cluster = start(cluster).await;
+    until_balanced(&cluster).await;
+    cluster
+}

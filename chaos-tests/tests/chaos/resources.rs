@@ -3,21 +3,18 @@
 
 use std::time::Duration;
 
-use chaos_tests::cluster::Cluster;
-use chaos_tests::resources::{MIB, memory, processor_time};
-use chaos_tests::run::{env_number, fill_sessions};
+use chaos_tests::run::fill_sessions;
+use kit::resources::{MIB, memory, processor_time};
+use kit::variable;
 use tokio::time::{Instant, sleep_until};
 
-/// The program of the nodes, as this package builds it.
-const PSPD: &str = env!("CARGO_BIN_EXE_victim");
+use crate::{dev, start_balanced};
 
 #[tokio::test]
 #[ignore = "measures the machine: `make figures` runs it alone"]
 async fn an_idle_cluster_costs_little() {
     const FOR: Duration = Duration::from_secs(60);
-    let dir = tempfile::tempdir().expect("a folder");
-    let cluster = Cluster::start(PSPD, 3, dir.path()).await;
-    cluster.until_balanced().await;
+    let mut cluster = start_balanced(dev()).await;
     let pids: Vec<i32> = cluster.nodes().iter().map(|node| node.pid).collect();
     let used = || -> Duration { pids.iter().map(|pid| processor_time(*pid)).sum() };
     let (from, before) = (Instant::now(), used());
@@ -37,12 +34,9 @@ async fn an_idle_cluster_costs_little() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs 30 GB of disk and a quarter of an hour: `make million` runs it"]
 async fn a_million_sessions_need_less_than_a_gibibyte() {
-    let count = env_number("SESSIONS", 1_000_000);
-    let dir = tempfile::tempdir().expect("a folder");
+    let count = variable("SESSIONS").unwrap_or(1_000_000);
     // The three nodes share one disk, so short logs leave space for the sessions.
-    let cluster =
-        Cluster::start_with_settings(PSPD, 3, dir.path(), &["storage.shard_log=32MiB"]).await;
-    cluster.until_balanced().await;
+    let mut cluster = start_balanced(dev().with_setting("storage.shard_log=32MiB")).await;
     let pids: Vec<i32> = cluster.nodes().iter().map(|node| node.pid).collect();
     let from = Instant::now();
     let steps = 10;

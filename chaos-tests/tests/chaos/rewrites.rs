@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use chaos_tests::cluster::Cluster;
-use chaos_tests::run::{Load, create_sessions, env_number};
+use chaos_tests::run::{Load, create_sessions, start};
+use chaos_tests::target::Target;
+use kit::{Cluster, variable};
 use reqwest::{Client, Method, Response, StatusCode};
 use serde_json::{Value, json};
 
-use super::large_body::{PSPD, VALUE_BYTES, large_document, p99};
+use super::large_body::{VALUE_BYTES, large_document, p99};
+use crate::{dev, start_balanced};
 
 /// Longer than the time limit of any request.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -55,8 +57,7 @@ impl User {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_large_session_is_renamed_through_every_node_while_small_ones_are_created() {
-    let dir = tempfile::tempdir().expect("a folder");
-    let cluster = Cluster::start(PSPD, 3, dir.path()).await;
+    let mut cluster = start(dev()).await;
     let user = User::of(&cluster);
     let nodes = cluster.nodes();
     // For a node that does not lead the shard, the answer is larger than the limit for small ones.
@@ -76,19 +77,17 @@ async fn a_large_session_is_renamed_through_every_node_while_small_ones_are_crea
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "takes minutes: `make figures` runs it"]
 async fn the_largest_session_is_rewritten_while_others_write() {
-    let rewrites = env_number("REWRITES", 200);
-    let dir = tempfile::tempdir().expect("a folder");
-    let cluster = Cluster::start(PSPD, 3, dir.path()).await;
-    cluster.until_balanced().await;
+    let rewrites = variable("REWRITES").unwrap_or(200);
+    let mut cluster = start_balanced(dev()).await;
     let small = create_sessions(&cluster, 8, None).await;
-    let nodes: Vec<String> = cluster.nodes().iter().map(|it| it.http.clone()).collect();
+    let nodes = Target::of(&cluster).gateways();
     let period = Duration::from_millis(20);
     let user = User::of(&cluster);
 
     let mut load = Load::start(&cluster, &small, &nodes, period).await;
-    load.until_progress(&cluster, 200).await;
+    load.until_progress(200).await;
     let begun = load.history().now();
-    load.until_progress(&cluster, 2000).await;
+    load.until_progress(2000).await;
     let quiet = load.history().now();
     let session = user.create(&nodes[0], large_document(VALUE_BYTES).1).await;
     for number in 0..rewrites {
@@ -101,7 +100,7 @@ async fn the_largest_session_is_rewritten_while_others_write() {
         assert_eq!(changed.status(), StatusCode::OK, "rewrite {number}");
     }
     let done = load.history().now();
-    load.until_progress(&cluster, 200).await;
+    load.until_progress(200).await;
     load.finish().await;
     let operations = load.history().operations();
     let (without, with) = (

@@ -12,6 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use chaos_tests::sim::{self, Credentials, Outcome, Plan, Style};
+use kit::variable;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -27,14 +28,6 @@ const REGION_SEEDS: RangeInclusive<u64> = 1..=24;
 const MOVE_SEEDS: RangeInclusive<u64> = 1..=16;
 /// Events that only one seed in ten or fewer has. Campaigns check them.
 const RARE: [&str; 2] = ["fault LateMasterKey", "lost branch stayed as a conflict"];
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the caller chooses the length of a test"
-)]
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
 
 /// Runs a seed that must pass. `what` names the bug that it once found.
 fn holds(seed: u64, credentials: &Arc<Credentials>, what: &str) -> Outcome {
@@ -150,8 +143,8 @@ fn style_holds(style: Style, name: &str, seeds: RangeInclusive<u64>) {
 
 #[test]
 fn seeds_hold() {
-    let span = Duration::from_secs(number("SECONDS").unwrap_or(SECONDS));
-    let first = number("SEED").unwrap_or(1);
+    let span = Duration::from_secs(variable("SECONDS").unwrap_or(SECONDS));
+    let first = variable("SEED").unwrap_or(1);
     let credentials = Credentials::make();
     let (next, done) = (AtomicU64::new(first), AtomicU64::new(0));
     let operations = AtomicU64::new(0);

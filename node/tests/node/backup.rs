@@ -3,22 +3,18 @@
 
 use std::path::Path;
 
-use crate::support::Cluster;
-use crate::support::clients::Clients;
+use kit::Cluster;
+use reqwest::header::HeaderValue;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::task::{JoinSet, block_in_place};
 use tokio_util::sync::CancellationToken;
 
-/// Runs `pspd` as an operator. Returns the JSON that it prints.
-fn operator(cluster: &Cluster, line: &[&str]) -> Value {
-    let done = cluster.pspd(line);
-    assert!(done.status.success(), "{line:?}: {done:?}");
-    serde_json::from_slice(&done.stdout).expect("it prints JSON")
-}
+use crate::support::clients::Clients;
+use crate::support::{start, start_beside, start_regions};
 
 fn create(cluster: &Cluster, to: &str) -> Value {
-    operator(cluster, &["backup", "create", "--to", to, "-o", "json"])
+    cluster.json(&format!("backup create --to {to} -o json"))
 }
 
 /// A document that does not compress, and is stored in chunks.
@@ -46,10 +42,23 @@ fn damage_is_named(cluster: &Cluster, backup: &Path) {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(path, bytes).expect("written");
-    let from = backup.to_str().expect("a path");
-    let found = cluster.pspd(&["backup", "verify", "--from", from]);
-    let said = String::from_utf8_lossy(&found.stderr).into_owned();
-    assert!(!found.status.success() && said.contains("data/"), "{said}");
+    let said = cluster.fails(&format!("backup verify --from {}", backup.display()));
+    assert!(said.contains("data/"), "{said}");
+}
+
+async fn etag(clients: &Clients, key: &str, id: &str) -> HeaderValue {
+    let request = clients.request(0, key, Method::GET, &format!("sessions/{id}"));
+    request.send().await.expect("answers").headers()["etag"].clone()
+}
+
+/// A write on the condition of this `ETag` must be refused.
+async fn is_no_match(clients: &Clients, key: &str, id: &str, tag: &HeaderValue) {
+    let request = clients.request(0, key, Method::PUT, &format!("sessions/{id}"));
+    let request = request
+        .header("if-match", tag)
+        .json(&json!({"name": "blind"}));
+    let status = request.send().await.expect("answers").status();
+    assert_eq!(status, StatusCode::PRECONDITION_FAILED);
 }
 
 /// After the backup, the first cluster gets more writes, and the restored one as many others. No `ETag` of the first
@@ -61,33 +70,22 @@ async fn no_tag_of_a_lost_version_matches(lost: &Clients, restored: &Clients, ke
         let (status, said) = lost.ask(0, key, method, path, Value::Null).await;
         assert!(status.is_success(), "{said}");
     }
-    let url = |clients: &Clients| format!("{}/api/v2/{path}", clients.address(0, "http"));
-    let shown = lost.http.get(url(lost)).bearer_auth(key).send().await;
-    let tag = shown.expect("answers").headers()["etag"].clone();
+    let tag = etag(lost, key, id).await;
     for number in 0..4 {
         put(restored, key, id, json!({"name": number.to_string()})).await;
-        let blind = restored.http.put(url(restored)).bearer_auth(key);
-        let blind = blind
-            .header("if-match", &tag)
-            .json(&json!({"name": "blind"}));
-        let refused = blind.send().await.expect("answers").status();
-        assert_eq!(refused, StatusCode::PRECONDITION_FAILED, "{number}");
+        is_no_match(restored, key, id, &tag).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_restored_whole_except_for_what_was_erased_since() {
-    let old = Cluster::start().await;
+    let old = start().await;
     let clients = Clients::of(&old);
-    let made = operator(&old, &["tenant", "make", "acme", "--plan", "payg"]);
+    let made = old.json("tenant make acme --plan payg");
     assert_eq!(made["name"], "acme");
-    let line = ["key", "make", "acme", "--name", "own", "--role", "owner"];
-    let made = operator(&old, &line);
+    let made = old.json("key make acme --name own --role owner");
     let key = made["key"].as_str().expect("a key");
-    let mut ids = Vec::new();
-    for number in 0..50 {
-        ids.push(clients.create(number, key).await);
-    }
+    let mut ids = clients.create_many(key, 50).await;
     put(&clients, key, &ids[0], large()).await;
     let folder = tempfile::tempdir().expect("a folder");
     let to = folder.path().to_str().expect("a path");
@@ -100,48 +98,37 @@ async fn a_backup_is_restored_whole_except_for_what_was_erased_since() {
     assert_eq!(second["sessions"], 51, "{second}");
     let grown = second["bytes"].as_u64().expect("bytes") - first["bytes"].as_u64().expect("bytes");
     assert!((1..100_000).contains(&grown), "{grown}");
-    let verified = operator(&old, &["backup", "verify", "--from", to, "-o", "json"]);
+    let verified = old.json(&format!("backup verify --from {to} -o json"));
     assert_eq!(verified["content"], second["content"]);
     // What is erased now is in both backups, and opens from neither.
     let path = format!("sessions/{}/erase", ids[2]);
-    let (status, _) = clients.ask(1, key, Method::POST, &path, Value::Null).await;
+    let (status, _) = clients.post(1, key, &path, Value::Null).await;
     assert_eq!(status, StatusCode::OK);
-    let forgotten = operator(&old, &["backup", "forget", "--to", to]);
+    let forgotten = old.json(&format!("backup forget --to {to}"));
     assert_eq!(forgotten["keysDestroyed"], 1);
-    let url = |clients: &Clients, id: &str| {
-        format!("{}/api/v2/sessions/{id}", clients.address(0, "http"))
-    };
-    let before = clients.http.get(url(&clients, &ids[1])).bearer_auth(key);
-    let before = before.send().await.expect("answers").headers()["etag"].clone();
+    let before = etag(&clients, key, &ids[1]).await;
 
-    let new = Cluster::start_beside(&old, "1").await;
+    let new = start_beside(&old).await;
     let there = Clients::of(&new);
-    let restored = operator(&new, &["backup", "restore", "--from", to]);
+    let restored = new.json(&format!("backup restore --from {to}"));
     assert_eq!(
         (&restored["restored"], &restored["erased"]),
         (&json!(50), &json!(1))
     );
     for id in &ids {
-        let (status, said) = there.get(0, key, &format!("sessions/{id}")).await;
+        let (status, said) = there.read(0, key, id).await;
         let expected = match *id == ids[2] {
             true => StatusCode::NOT_FOUND,
             false => StatusCode::OK,
         };
         assert_eq!(status, expected, "{said}");
     }
-    let (_, changed) = there.get(0, key, &format!("sessions/{}", ids[1])).await;
+    let (_, changed) = there.read(0, key, &ids[1]).await;
     assert_eq!(changed["name"], "changed");
     // An `ETag` from before the backup must not match the restored session.
-    let blind = there
-        .http
-        .put(url(&there, &ids[1]))
-        .bearer_auth(key)
-        .header("if-match", before)
-        .json(&json!({"name": "blind"}));
-    let refused = blind.send().await.expect("answers").status();
-    assert_eq!(refused, StatusCode::PRECONDITION_FAILED);
+    is_no_match(&there, key, &ids[1], &before).await;
     // A second restore changes nothing, and both clusters have the same content.
-    let again = operator(&new, &["backup", "restore", "--from", to]);
+    let again = new.json(&format!("backup restore --from {to}"));
     assert_eq!(again["restored"], 0);
     let other = tempfile::tempdir().expect("a folder");
     let theirs = create(&new, other.path().to_str().expect("a path"));
@@ -165,44 +152,31 @@ async fn events(clients: &Clients, key: &str) -> Vec<(String, String)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_tenant_keeps_its_invoices_and_new_events_get_another_source() {
-    let mut old = Cluster::start().await;
+    let mut old = start().await;
     let clients = Clients::of(&old);
-    operator(&old, &["tenant", "make", "acme", "--plan", "payg"]);
-    let made = operator(&old, &["key", "make", "acme", "--name", "own"]);
+    old.json("tenant make acme --plan payg");
+    let made = old.json("key make acme --name own");
     let key = made["key"].as_str().expect("a key");
     let folder = tempfile::tempdir().expect("a folder");
     let to = folder.path().to_str().expect("a path");
     let first = clients.create(0, key).await;
     create(&old, to);
     clients.create(1, key).await;
-    operator(
-        &old,
-        &[
-            "usage",
-            "correct",
-            "acme",
-            "--micro-dollars",
-            "7",
-            "--text",
-            "a charge",
-        ],
-    );
+    old.run("usage correct acme --micro-dollars 7 --text charge");
     // This session is cheaper than the others, and not booked yet when the backup begins.
-    operator(&old, &["tenant", "set", "acme", "--plan", "professional"]);
+    old.json("tenant set acme --plan professional");
     clients.create(2, key).await;
     create(&old, to);
-    operator(&old, &["backup", "verify", "--from", to, "-o", "json"]);
-    let invoice = |cluster: &Cluster| {
-        operator(cluster, &["usage", "invoice", "acme", "-o", "json"])["lines"].clone()
-    };
+    old.json(&format!("backup verify --from {to} -o json"));
+    let invoice = |cluster: &Cluster| cluster.json("usage invoice acme -o json")["lines"].clone();
     let (lines, before) = (invoice(&old), events(&clients, key).await);
     assert_eq!(before.len(), 4);
 
-    let new = Cluster::start_beside(&old, "1").await;
+    let new = start_beside(&old).await;
     old.stop().await;
     let there = Clients::of(&new);
     for _ in 0..2 {
-        operator(&new, &["backup", "restore", "--from", to]);
+        new.json(&format!("backup restore --from {to}"));
         put(&there, key, &first, json!({"name": "billed already"})).await;
         assert_eq!(invoice(&new), lines);
         assert_eq!(events(&there, key).await, before);
@@ -218,21 +192,20 @@ async fn a_restored_tenant_keeps_its_invoices_and_new_events_get_another_source(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_tenant_is_restored_with_its_names_unless_it_was_erased_since() {
-    let old = Cluster::start().await;
-    let line = "tenant make bank --plan payg --regions local --title Numbered-Bank";
-    operator(&old, &line.split(' ').collect::<Vec<_>>());
+    let old = start().await;
+    old.run("tenant make bank --plan payg --regions local --title Numbered-Bank");
     let folder = tempfile::tempdir().expect("a folder");
     let to = folder.path().to_str().expect("a path");
     create(&old, to);
     let restored = async || {
-        let new = Cluster::start_beside(&old, "1").await;
-        operator(&new, &["backup", "restore", "--from", to]);
-        let shown = operator(&new, &["tenant", "show", "bank"]);
+        let new = start_beside(&old).await;
+        new.json(&format!("backup restore --from {to}"));
+        let shown = new.json("tenant show bank");
         shown["title"].as_str().expect("a title").to_owned()
     };
     assert_eq!(restored().await, "Numbered-Bank");
-    operator(&old, &["tenant", "erase", "bank"]);
-    let forgotten = operator(&old, &["backup", "forget", "--to", to]);
+    old.json("tenant erase bank");
+    let forgotten = old.json(&format!("backup forget --to {to}"));
     assert_eq!(forgotten["keysDestroyed"], 1);
     let title = restored().await;
     assert!(title.starts_with("sealed:"), "{title}");
@@ -241,12 +214,11 @@ async fn a_pinned_tenant_is_restored_with_its_names_unless_it_was_erased_since()
 /// Each cluster numbers its tenants from the start, so the same number means different tenants in two clusters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_gives_no_tenant_the_sessions_or_keys_of_another_one() {
-    let old = Cluster::start().await;
+    let old = start().await;
     let clients = Clients::of(&old);
     let owner = |cluster: &Cluster, name: &str| {
-        operator(cluster, &["tenant", "make", name, "--plan", "payg"]);
-        let line = ["key", "make", name, "--name", "own", "--role", "owner"];
-        let made = operator(cluster, &line);
+        cluster.json(&format!("tenant make {name} --plan payg"));
+        let made = cluster.json(&format!("key make {name} --name own --role owner"));
         made["key"].as_str().expect("a key").to_owned()
     };
     let (acme, kept) = (owner(&old, "acme"), owner(&old, "kept"));
@@ -257,22 +229,22 @@ async fn a_backup_gives_no_tenant_the_sessions_or_keys_of_another_one() {
     let to = folder.path().to_str().expect("a path");
     create(&old, to);
 
-    let new = Cluster::start_beside(&old, "1").await;
+    let new = start_beside(&old).await;
     let there = Clients::of(&new);
     let zeta = owner(&new, "zeta");
     new.create(0, r#"{"name":"another cluster's own"}"#).await;
-    let restore = |more: &[&str]| {
-        let done = new.pspd(&[&["backup", "restore", "--from", to], more].concat());
+    let restore = |more: &str| {
+        let done = new.pspd(&format!("backup restore --from {to} {more}"));
         let said: Value = serde_json::from_slice(&done.stdout).expect("it prints JSON");
         (done.status.code(), said)
     };
-    let (code, said) = restore(&[]);
+    let (code, said) = restore("");
     assert_eq!(code, Some(7), "{said}");
     assert_eq!(said["leftOut"], json!(["default", "acme"]));
     assert_eq!(said["restored"], 1, "those of `kept`: {said}");
     let (status, said) = there.get(0, &zeta, "sessions").await;
     assert_eq!((status, &said["total"]), (StatusCode::OK, &json!(0)));
-    let foreign = there.get(0, &zeta, &format!("sessions/{id}")).await;
+    let foreign = there.read(0, &zeta, &id).await;
     assert_eq!(foreign.0, StatusCode::NOT_FOUND);
     assert_eq!(
         there.get(0, &acme, "sessions").await.0,
@@ -286,8 +258,8 @@ async fn a_backup_gives_no_tenant_the_sessions_or_keys_of_another_one() {
     // A key that has been revoked since does not come back by itself.
     let keys = there.get(0, &kept, "keys").await.1;
     let key = keys["keys"][0]["id"].as_str().expect("an id").to_owned();
-    operator(&new, &["key", "revoke", "kept", &key]);
-    let (code, said) = restore(&["--default"]);
+    new.json(&format!("key revoke kept {key}"));
+    let (code, said) = restore("--default");
     assert_eq!((code, &said["restored"]), (Some(7), &json!(1)), "{said}");
     assert_eq!(said["leftOut"], json!(["acme"]));
     assert_eq!(
@@ -314,9 +286,7 @@ fn a_changed_list_of_tenants_is_refused(cluster: &Cluster, backup: &Path) {
     std::fs::write(&tenants, changed).expect("written");
     let text = std::fs::read_to_string(&set).expect("read");
     std::fs::write(&set, text.replace(&before, &after)).expect("written");
-    let from = backup.to_str().expect("a path");
-    let refused = cluster.pspd(&["backup", "restore", "--from", from]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let said = cluster.fails(&format!("backup restore --from {}", backup.display()));
     assert!(said.contains("is not what was backed up"), "{said}");
 }
 
@@ -329,9 +299,8 @@ async fn keep_moving(clients: Clients, ids: Vec<String>, stop: CancellationToken
                 return moved;
             }
             let path = format!("sessions/{id}/move");
-            let by = (moved % 3, clients.key("payg"));
             let body = json!({"region": region});
-            let (status, _) = clients.ask(by.0, by.1, Method::POST, &path, body).await;
+            let (status, _) = clients.post(moved, clients.key("payg"), &path, body).await;
             moved += usize::from(status == StatusCode::OK);
         }
     }
@@ -344,7 +313,7 @@ async fn keep_moving(clients: Clients, ids: Vec<String>, stop: CancellationToken
     reason = "the other worker goes on moving sessions while a command runs"
 )]
 async fn sessions_that_move_while_a_backup_is_made_are_all_in_it_once() {
-    let cluster = Cluster::start_regions("eu-us=5,us-ap=5,eu-ap=5").await;
+    let cluster = start_regions("eu-us=5,us-ap=5,eu-ap=5").await;
     let clients = Clients::of(&cluster);
     let (mut movers, stop) = (JoinSet::new(), CancellationToken::new());
     for node in 0..4 {
@@ -360,7 +329,7 @@ async fn sessions_that_move_while_a_backup_is_made_are_all_in_it_once() {
         let set = block_in_place(|| create(&cluster, to));
         let seen = (&set["sessions"], &set["missing"]);
         assert_eq!(seen, (&json!(20), &json!(0)), "backup {number}");
-        block_in_place(|| operator(&cluster, &["backup", "verify", "--from", to, "-o", "json"]));
+        block_in_place(|| cluster.json(&format!("backup verify --from {to} -o json")));
     }
     stop.cancel();
     let moved: usize = movers.join_all().await.into_iter().sum();

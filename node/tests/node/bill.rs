@@ -7,8 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, LIMIT, until};
+use kit::{Cluster, LIMIT, seed, until};
 use model::calendar::Month;
 use model::time::UnixMillis;
 use rand::rngs::StdRng;
@@ -17,6 +16,9 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+
+use crate::support::clients::Clients;
+use crate::support::dev;
 
 /// Micro-dollars of a session in the first tier.
 const PRICE: usize = 10_000;
@@ -65,7 +67,7 @@ fn month_now(ahead: Duration) -> Option<String> {
 
 impl Clients {
     /// Repeats a request at one node after another, until one of them knows its outcome. This does not use
-    /// [`support::until`]: a spawned task must be `Send`, and the compiler cannot prove that for an async closure that
+    /// [`until`]: a spawned task must be `Send`, and the compiler cannot prove that for an async closure that
     /// borrows.
     async fn until_known(
         &self,
@@ -77,12 +79,8 @@ impl Clients {
         let first: usize = dice.random_range(0..3);
         let began = Instant::now();
         for node in first.. {
-            let url = format!("{}/api/v2/{path}", self.address(node, "http"));
-            let mut request = self
-                .http
-                .request(method.clone(), url)
-                .timeout(Duration::from_secs(5))
-                .bearer_auth(self.key("payg"));
+            let request = self.request(node, self.key("payg"), method.clone(), path);
+            let mut request = request.timeout(Duration::from_secs(5));
             if method != Method::GET {
                 request = request.header("idempotency-key", &idempotency);
             }
@@ -106,7 +104,7 @@ impl Clients {
     }
 
     /// Reads a session until a read surely falls into one month. Returns that month.
-    async fn read(&self, dice: &mut StdRng, path: &str, ahead: Duration) -> String {
+    async fn read_in_a_month(&self, dice: &mut StdRng, path: &str, ahead: Duration) -> String {
         loop {
             let before = month_now(ahead);
             let (status, answer) = self.until_known(dice, Method::GET, path).await;
@@ -140,7 +138,7 @@ impl Clients {
                 _ => Method::DELETE,
             };
             if method == Method::GET {
-                let month = self.read(&mut dice, &path, ahead).await;
+                let month = self.read_in_a_month(&mut dice, &path, ahead).await;
                 active.push((live[at].clone(), month));
                 continue;
             }
@@ -156,16 +154,9 @@ impl Clients {
     }
 
     async fn export(&self, node: usize) -> Option<String> {
-        let url = format!("{}/api/v2/usage/export", self.address(node, "http"));
-        let request = self.http.get(url).bearer_auth(self.key("payg"));
-        let answer = request.send().await.ok()?;
-        answer
-            .status()
-            .is_success()
-            .then_some(answer)?
-            .text()
-            .await
-            .ok()
+        let request = self.request(node, self.key("payg"), Method::GET, "usage/export");
+        let answer = request.send().await.ok()?.error_for_status().ok()?;
+        answer.text().await.ok()
     }
 }
 
@@ -180,12 +171,7 @@ fn fault(cluster: &Cluster, dice: &mut StdRng) {
     for node in nodes.clone() {
         cluster.dev_node("kill", node);
     }
-    // A start returns when the node serves, and one node alone never does. So all start at the same time.
-    std::thread::scope(|threads| {
-        for node in nodes {
-            threads.spawn(move || cluster.dev_node("start", node));
-        }
-    });
+    cluster.dev_nodes("start", nodes);
 }
 
 /// Compares the ledger with the expected set of active sessions, and the invoice of each month with its price, through
@@ -223,7 +209,8 @@ async fn compare(client: &Clients, active: &BTreeSet<Active>, seed: u64) {
 /// Runs schedules one after another, on a cluster whose clocks are ahead. Returns the number of months that they
 /// touched.
 async fn schedules(first: u64, count: u64, ahead: Duration) -> usize {
-    let cluster = Cluster::start_ahead(ahead).await;
+    let cluster = dev().with_clock_ahead(ahead.as_secs().cast_signed());
+    let cluster = cluster.start().await;
     let client = Clients::of(&cluster);
     let mut active = BTreeSet::new();
     for seed in first..first + count {
@@ -254,35 +241,15 @@ fn ahead_of_the_end(of: Duration) -> Duration {
         .saturating_sub(now + of)
 }
 
-/// The first seed: the variable `SEED`, or a random number.
-fn seed() -> u64 {
-    let given = std::env::vars().find(|(name, _)| name == "SEED");
-    let given = given.and_then(|(_, value)| value.parse().ok());
-    given.unwrap_or_else(|| u64::from(rand::random::<u32>()))
-}
-
-/// The command that runs a test again with the same seeds.
-fn again(first: u64, test: &str) -> String {
-    format!(
-        "SEED={first} cargo test -p node --test node -- --nocapture --include-ignored --exact bill::{test}"
-    )
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bill_is_exact_while_nodes_are_killed() {
-    let first = seed();
-    println!("{}", again(first, "a_bill_is_exact_while_nodes_are_killed"));
-    schedules(first, 3, Duration::ZERO).await;
+    schedules(seed(), 3, Duration::ZERO).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes a minute: make figures runs it"]
 async fn fifty_bills_are_exact_while_nodes_are_killed() {
     let first = seed();
-    println!(
-        "{}",
-        again(first, "fifty_bills_are_exact_while_nodes_are_killed")
-    );
     let mut ends = 0;
     for cluster in 0..5 {
         let first = first + cluster * 10;

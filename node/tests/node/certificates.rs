@@ -5,14 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, until};
 use environment::clock::SystemClock;
+use kit::{Cluster, until};
 use model::time::Clock as _;
 use reqwest::{Method, StatusCode};
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+
+use crate::support::clients::Clients;
+use crate::support::start;
 
 /// Reads and writes through all nodes until it is stopped. Every request must succeed.
 async fn use_sessions(
@@ -40,24 +42,10 @@ async fn use_sessions(
 /// Issues a new certificate for a node, and replaces the present one.
 fn replace(cluster: &Cluster, node: usize, authority: &Path, days: &str) {
     let out = tempfile::tempdir().expect("a folder");
-    let (id, ca) = ((node + 1).to_string(), authority.to_str().expect("a path"));
-    let new = out.path().to_str().expect("a path");
-    let line = [
-        "node",
-        "issue",
-        "--cluster",
-        "dev",
-        "--ca",
-        ca,
-        "--id",
-        &id,
-        "--days",
-        days,
-        "--out",
-        new,
-    ];
-    let made = cluster.pspd(&line);
-    assert!(made.status.success(), "{made:?}");
+    let (id, ca, new) = (node + 1, authority.display(), out.path().display());
+    cluster.run(&format!(
+        "node issue --cluster dev --ca {ca} --id {id} --days {days} --out {new}"
+    ));
     for name in ["node.key", "node.crt"] {
         let to = cluster
             .folder()
@@ -67,13 +55,9 @@ fn replace(cluster: &Cluster, node: usize, authority: &Path, days: &str) {
 }
 
 /// Days until the certificate of a node expires.
-async fn days_left(clients: &Clients, node: usize) -> Option<u64> {
-    let url = format!("{}/metrics", clients.address(node, "admin"));
-    let text = clients.http.get(url).send().await.ok()?.text().await.ok()?;
-    let line = text
-        .lines()
-        .find(|line| line.starts_with("psp_certificate_expires_seconds{for=\"nodes\"}"))?;
-    let end: f64 = line.split(' ').next_back()?.parse().ok()?;
+async fn days_left(cluster: &Cluster, node: usize) -> Option<u64> {
+    let series = r#"psp_certificate_expires_seconds{for="nodes"}"#;
+    let end = cluster.metric(node, series).await?;
     let now = std::time::Duration::from_millis(SystemClock.now().0);
     let left = std::time::Duration::try_from_secs_f64(end).ok()? - now;
     Some(left.as_secs() / 86_400)
@@ -81,12 +65,9 @@ async fn days_left(clients: &Clients, node: usize) -> Option<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_replaced_while_requests_run_and_a_foreign_one_is_refused() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let clients = Clients::of(&cluster);
-    let mut ids = Vec::new();
-    for number in 0..41 {
-        ids.push(clients.create(number, clients.key("payg")).await);
-    }
+    let ids = clients.create_many(clients.key("payg"), 41).await;
     let id = ids[0].clone();
     let (stop, used) = (CancellationToken::new(), Arc::new(AtomicU64::new(0)));
     let mut load = JoinSet::new();
@@ -98,22 +79,22 @@ async fn certificates_are_replaced_while_requests_run_and_a_foreign_one_is_refus
     ));
     let authority = cluster.folder().join("secrets");
     for node in 0..3 {
-        assert!(days_left(&clients, node).await > Some(31));
+        assert!(days_left(&cluster, node).await > Some(31));
         replace(&cluster, node, &authority, "30");
         until("the node uses the new one", async || {
-            (days_left(&clients, node).await? < 31).then_some(())
+            (days_left(&cluster, node).await? < 31).then_some(())
         })
         .await;
     }
     let foreign = tempfile::tempdir().expect("a folder");
     let folder = foreign.path().join("ca");
-    let line = ["node", "init-ca", "--cluster", "dev", "--out"];
-    let made = cluster.pspd(&[&line[..], &[folder.to_str().expect("a path")]].concat());
-    assert!(made.status.success(), "{made:?}");
+    cluster.run(&format!(
+        "node init-ca --cluster dev --out {}",
+        folder.display()
+    ));
     replace(&cluster, 0, &folder, "90");
-    let log = cluster.folder().join("node-0/pspd.log");
     until("the foreign one is refused", async || {
-        let text = std::fs::read_to_string(&log).ok()?;
+        let text = cluster.log(0)?;
         text.contains("new certificate is refused").then_some(())
     })
     .await;
@@ -126,9 +107,7 @@ async fn certificates_are_replaced_while_requests_run_and_a_foreign_one_is_refus
         cluster.dev_node("kill", node);
         cluster.dev_node("start", node);
         until("the node is back", async || {
-            let (status, _) = clients
-                .get(node, clients.key("payg"), &format!("sessions/{id}"))
-                .await;
+            let (status, _) = clients.read(node, clients.key("payg"), &id).await;
             (status == StatusCode::OK).then_some(())
         })
         .await;

@@ -3,21 +3,16 @@
 
 use std::time::Duration;
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, until};
 use futures::future::join_all;
+use kit::{Cluster, seed, until};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// Positions of the regions' nodes.
-const EU: usize = 0;
-const US: usize = 1;
-const AP: usize = 2;
-
-const ROUND_TRIPS: &str = "eu-us=80,us-ap=150,eu-ap=220";
+use crate::support::clients::Clients;
+use crate::support::{AP, EU, FAR, US, region_status, start_regions};
 
 /// The answer to a read.
 #[derive(Debug)]
@@ -31,12 +26,9 @@ struct Shown {
 
 /// Reads a session locally through a node, with this consistency token.
 async fn read_local(clients: &Clients, node: usize, id: &str, token: Option<&str>) -> Shown {
-    let url = format!(
-        "{}/api/v2/sessions/{id}?consistency=local",
-        clients.address(node, "http")
-    );
+    let path = format!("sessions/{id}?consistency=local");
     let began = Instant::now();
-    let mut request = clients.http.get(url).bearer_auth(clients.key("payg"));
+    let mut request = clients.request(node, clients.key("payg"), Method::GET, &path);
     if let Some(token) = token {
         request = request.header("psp-consistency", token);
     }
@@ -57,18 +49,6 @@ async fn read_local(clients: &Clients, node: usize, id: &str, token: Option<&str
     }
 }
 
-async fn write(clients: &Clients, node: usize, id: &str, number: u64) -> StatusCode {
-    let (key, path) = (clients.key("payg"), format!("sessions/{id}"));
-    let body = json!({"name": number.to_string()});
-    let written = clients.ask(node, key, Method::PATCH, &path, body).await;
-    written.0
-}
-
-fn set_copies(cluster: &Cluster, args: &[&str]) {
-    let set = cluster.pspd(&[&["tenant", "set", "payg", "--copies"], args].concat());
-    assert!(set.status.success(), "{set:?}");
-}
-
 /// Waits until a region has a copy that is at least this new, and knows its age.
 async fn until_near(clients: &Clients, node: usize, id: &str, number: u64) {
     until("a copy is there", async || {
@@ -81,21 +61,20 @@ async fn until_near(clients: &Clients, node: usize, id: &str, number: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_is_read_at_once_and_is_no_older_than_it_says() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let clients = Clients::of(&cluster);
     let key = clients.key("payg");
     // This session exists before its tenant wants copies.
     let old = clients.create(EU, key).await;
-    assert_eq!(write(&clients, EU, &old, 7).await, StatusCode::OK);
-    set_copies(&cluster, &["geo"]);
+    assert_eq!(clients.write(EU, &old, 7).await.0, StatusCode::OK);
+    cluster.run("tenant set payg --copies geo");
     let id = clients.create(EU, key).await;
-    assert_eq!(write(&clients, EU, &id, 1).await, StatusCode::OK);
+    assert_eq!(clients.write(EU, &id, 1).await.0, StatusCode::OK);
     for node in [US, AP] {
         until_near(&clients, node, &old, 7).await;
         until_near(&clients, node, &id, 1).await;
     }
-    let seed: u64 = rand::random();
-    println!("seed {seed}");
+    let seed = seed();
     let end = Instant::now() + Duration::from_secs(12);
     let writer = async {
         // When each number was acknowledged.
@@ -105,7 +84,7 @@ async fn a_copy_is_read_at_once_and_is_no_older_than_it_says() {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while Instant::now() < end {
             let number = acknowledged.len() as u64;
-            assert_eq!(write(&clients, EU, &id, number).await, StatusCode::OK);
+            assert_eq!(clients.write(EU, &id, number).await.0, StatusCode::OK);
             acknowledged.push(Instant::now());
             ticks.tick().await;
         }
@@ -165,7 +144,7 @@ async fn region_is_gone(cluster: &Cluster, clients: &Clients, id: &str) {
     let path = format!("sessions/{id}");
     until("it is deleted", async || {
         let key = clients.key("payg");
-        let gone = clients.ask(EU, key, Method::DELETE, &path, Value::Null);
+        let gone = clients.delete(EU, key, &path);
         (gone.await.0 == StatusCode::OK).then_some(())
     })
     .await;
@@ -180,14 +159,14 @@ async fn region_is_gone(cluster: &Cluster, clients: &Clients, id: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_waits_for_the_successor_or_goes_on_without_it_as_its_tenant_wants() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let clients = Clients::of(&cluster);
-    set_copies(&cluster, &["geo-sync"]);
+    cluster.run("tenant set payg --copies geo-sync");
     let id = clients.create(EU, clients.key("payg")).await;
     let mut took = Vec::new();
     for number in 1..=30 {
         let began = Instant::now();
-        assert_eq!(write(&clients, EU, &id, number).await, StatusCode::OK);
+        assert_eq!(clients.write(EU, &id, number).await.0, StatusCode::OK);
         took.push(began.elapsed());
     }
     took.sort_unstable();
@@ -197,7 +176,7 @@ async fn a_write_waits_for_the_successor_or_goes_on_without_it_as_its_tenant_wan
     // Without the successor, the first write is not acknowledged, and the next ones are refused.
     cluster.dev_node("kill", US);
     let began = Instant::now();
-    let first = write(&clients, EU, &id, 31).await;
+    let first = clients.write(EU, &id, 31).await.0;
     println!("without it: {first} after {:?}", began.elapsed());
     assert_eq!(
         first,
@@ -205,21 +184,21 @@ async fn a_write_waits_for_the_successor_or_goes_on_without_it_as_its_tenant_wan
         "it is applied, and may be lost"
     );
     until("writes are refused", async || {
-        let refused = write(&clients, EU, &id, 32).await;
+        let refused = clients.write(EU, &id, 32).await.0;
         (refused == StatusCode::SERVICE_UNAVAILABLE).then_some(())
     })
     .await;
-    set_copies(&cluster, &["geo-sync", "--when-silent", "degrade"]);
+    cluster.run("tenant set payg --copies geo-sync --when-silent degrade");
     until("writes go on", async || {
         let began = Instant::now();
-        let written = write(&clients, EU, &id, 33).await;
+        let written = clients.write(EU, &id, 33).await.0;
         (written == StatusCode::OK && began.elapsed() < Duration::from_millis(60)).then_some(())
     })
     .await;
     cluster.dev_node("start", US);
     until("the successor has all again", async || {
         let began = Instant::now();
-        let written = write(&clients, EU, &id, 34).await;
+        let written = clients.write(EU, &id, 34).await.0;
         (written == StatusCode::OK && began.elapsed() >= Duration::from_millis(80)).then_some(())
     })
     .await;
@@ -241,7 +220,7 @@ async fn fill(clients: &Clients, key: &str, seed: u64) {
             let stored = json!([{"name": "k", "value": text}]);
             let origins = json!([{"origin": "https://a.example", "localStorage": stored}]);
             let body = json!({"origins": origins});
-            let made = clients.ask(EU, key, Method::POST, "sessions", body).await;
+            let made = clients.post(EU, key, "sessions", body).await;
             assert_eq!(made.0, StatusCode::CREATED, "{}", made.1);
         }
     });
@@ -250,27 +229,23 @@ async fn fill(clients: &Clients, key: &str, seed: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_that_waits_for_its_copy_does_not_wait_for_all_that_another_tenant_has() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let clients = Clients::of(&cluster);
-    set_copies(&cluster, &["geo-sync"]);
+    cluster.run("tenant set payg --copies geo-sync");
     let made = (0..24).map(|_| clients.create(EU, clients.key("payg")));
     let ids = join_all(made).await;
-    let seed: u64 = rand::random();
-    println!("seed {seed}");
+    let seed = seed();
     fill(&clients, clients.key("enterprise"), seed).await;
-    let set = cluster.pspd(&["tenant", "set", "enterprise", "--copies", "geo"]);
-    assert!(set.status.success(), "{set:?}");
+    cluster.run("tenant set enterprise --copies geo");
     let lacks = || {
-        let said = cluster.pspd(&["region", "status", "-o", "json"]);
-        let said: Value = serde_json::from_slice(&said.stdout).expect("is JSON");
-        let backlog = &said["regions"][EU]["following"]["us"]["backlog"];
+        let backlog = &region_status(&cluster, EU)["following"]["us"]["backlog"];
         backlog.as_u64().expect("a number")
     };
     let (mut rounds, mut most) = (Vec::new(), 0);
     for number in 1..=ROUNDS as u64 {
         let writes = ids.iter().map(async |id| {
             let began = Instant::now();
-            assert_eq!(write(&clients, EU, id, number).await, StatusCode::OK);
+            assert_eq!(clients.write(EU, id, number).await.0, StatusCode::OK);
             began.elapsed()
         });
         let took = join_all(writes).await;

@@ -3,22 +3,15 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::support::{Cluster, until};
-use serde_json::Value;
+use kit::until;
+
+use crate::support::{read_numbered, start, start_with};
 
 /// Flips a bit in a file, as a failing disk does.
 fn flip(path: &Path, at: usize) {
     let mut bytes = fs::read(path).expect("the file is read");
     bytes[at] ^= 0x40;
     fs::write(path, bytes).expect("the file is written");
-}
-
-/// What a node's admin listener answers, as JSON.
-async fn admin(cluster: &Cluster, node: usize, path: &str) -> Option<Value> {
-    let record = cluster.record();
-    let base = record["nodes"][node]["admin"].as_str()?.to_owned();
-    let answer = cluster.http.get(format!("{base}/admin/v1/{path}")).send();
-    serde_json::from_slice(&answer.await.ok()?.bytes().await.ok()?).ok()
 }
 
 fn files(folder: &Path, name: &str) -> Vec<PathBuf> {
@@ -59,12 +52,12 @@ fn document(number: usize, length: usize) -> String {
 
 #[tokio::test]
 async fn a_node_whose_log_is_damaged_comes_back_under_a_new_id_with_everything() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let mut ids = Vec::new();
     for number in 0..12 {
         ids.push(cluster.create(number % 3, &document(number, 2000)).await);
     }
-    let old = cluster.pid(2);
+    let old = cluster.node(2).pid;
     cluster.dev_node("kill", 2);
     let data = cluster.folder().join("node-2/data");
     flip(&files(&data.join("log"), "segment-")[0], 100);
@@ -72,9 +65,9 @@ async fn a_node_whose_log_is_damaged_comes_back_under_a_new_id_with_everything()
         ids.push(cluster.create(number % 2, &document(number, 2000)).await);
     }
     cluster.dev_node("start", 2);
-    assert_ne!(cluster.pid(2), old);
+    assert_ne!(cluster.node(2).pid, old);
     until("only its new id is in the cluster", async || {
-        let status = admin(&cluster, 0, "cluster").await?;
+        let status = cluster.admin(0, "cluster").await?;
         let nodes = status["nodes"].as_array()?;
         let mut known: Vec<u64> = nodes
             .iter()
@@ -84,12 +77,7 @@ async fn a_node_whose_log_is_damaged_comes_back_under_a_new_id_with_everything()
         (known == [1, 2, 4]).then_some(())
     })
     .await;
-    for (number, id) in ids.iter().enumerate() {
-        assert_eq!(
-            cluster.read(2, id).await["name"],
-            format!("session {number}")
-        );
-    }
+    read_numbered(&cluster, 2, &ids).await;
     assert!(!data.join("rebuild").exists(), "it is done");
     until("the old replicas and the old log are deleted", async || {
         let old = ["damaged/groups", "damaged/log"].map(|folder| data.join(folder));
@@ -100,18 +88,18 @@ async fn a_node_whose_log_is_damaged_comes_back_under_a_new_id_with_everything()
     // It keeps this id.
     cluster.dev_node("stop", 2);
     cluster.dev_node("start", 2);
-    assert_eq!(admin(&cluster, 2, "cluster").await.unwrap()["node"], 4);
-    assert!(cluster.stop().await.success());
+    assert_eq!(cluster.admin(2, "cluster").await.unwrap()["node"], 4);
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn nodes_that_all_find_their_map_damaged_start_again_as_they_were() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let mut ids = Vec::new();
     for number in 0..3 {
         ids.push(cluster.create(number, &document(number, 2000)).await);
     }
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
     for node in 0..3 {
         let own = cluster.folder().join(format!("node-{node}/data/node"));
         let maps = files(&own, "map");
@@ -120,19 +108,19 @@ async fn nodes_that_all_find_their_map_damaged_start_again_as_they_were() {
             flip(&map, 40);
         }
     }
-    cluster.boot().await;
+    cluster.start_again().await;
     for (number, id) in ids.iter().enumerate() {
         let name = format!("session {number}");
         assert_eq!(cluster.read(number, id).await["name"], name);
-        let status = admin(&cluster, number, "cluster").await.unwrap();
+        let status = cluster.admin(number, "cluster").await.unwrap();
         assert_eq!(status["node"], number + 1, "it has its old id");
     }
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn damage_in_unread_data_is_found_by_a_scrub_and_repaired_from_another_node() {
-    let mut cluster = Cluster::start_with(&["storage.shard_log=1MiB"]).await;
+    let mut cluster = start_with(&["storage.shard_log=1MiB"]).await;
     let mut ids = Vec::new();
     for number in 0..30 {
         ids.push(cluster.create(number % 3, &document(number, 500_000)).await);
@@ -161,34 +149,25 @@ async fn damage_in_unread_data_is_found_by_a_scrub_and_repaired_from_another_nod
         file.read_exact_at(&mut byte, at).unwrap();
         file.write_all_at(&[byte[0] ^ 0x40], at).unwrap();
     }
-    let begun = cluster.pspd(&["node", "scrub"]);
-    assert!(begun.status.success(), "{begun:?}");
+    cluster.run("node scrub");
     until("the damage is found and repaired", async || {
-        let report = admin(&cluster, 1, "scrub").await?;
+        let report = cluster.admin(1, "scrub").await?;
         let repaired = report["repairs"].as_object()?.is_empty();
         (report["damage"].as_u64()? > 0 && repaired).then_some(())
     })
     .await;
     until("the node counts the repair", async || {
-        let record = cluster.record();
-        let base = record["nodes"][1]["admin"].as_str()?.to_owned();
-        let answer = cluster.http.get(format!("{base}/metrics")).send().await;
-        let text = answer.ok()?.text().await.ok()?;
-        text.contains("psp_replica_repairs_total 1").then_some(())
+        let repairs = cluster.metric(1, "psp_replica_repairs_total").await?;
+        (repairs == 1.0).then_some(())
     })
     .await;
-    for (number, id) in ids.iter().enumerate() {
-        assert_eq!(
-            cluster.read(1, id).await["name"],
-            format!("session {number}")
-        );
-    }
-    assert!(cluster.stop().await.success());
+    read_numbered(&cluster, 1, &ids).await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_compaction_gives_back_what_was_overwritten_and_changes_nothing_else() {
-    let mut cluster = Cluster::start_with(&["storage.shard_log=1MiB"]).await;
+    let mut cluster = start_with(&["storage.shard_log=1MiB"]).await;
     let mut ids = Vec::new();
     for number in 0..12 {
         ids.push(cluster.create(number % 3, &document(number, 300_000)).await);
@@ -206,13 +185,11 @@ async fn a_compaction_gives_back_what_was_overwritten_and_changes_nothing_else()
             assert!(answer.status().is_success(), "{answer:?}");
         }
     }
-    let begun = cluster.pspd(&["node", "compact"]);
-    assert!(begun.status.success(), "{begun:?}");
-    let lines = String::from_utf8(begun.stdout).unwrap();
+    let lines = cluster.run("node compact");
     assert_eq!(lines.lines().count(), 3, "{lines}");
     // Each session is one value of about 240 KB when compressed. Replaced values are garbage at once.
     for node in 0..3 {
-        let report = admin(&cluster, node, "compact").await.unwrap();
+        let report = cluster.admin(node, "compact").await.unwrap();
         assert_eq!(report["passes"], 1, "{report}");
         assert_eq!(report["running"], false, "{report}");
         assert_eq!(report["skipped"], serde_json::json!({}), "{report}");
@@ -223,5 +200,5 @@ async fn a_compaction_gives_back_what_was_overwritten_and_changes_nothing_else()
         let name = format!("session {}", number + 300);
         assert_eq!(cluster.read(2, id).await["name"], name);
     }
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }

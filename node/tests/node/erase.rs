@@ -1,12 +1,14 @@
 //! What was erased cannot be opened any more with any key that is left: not on the disk of a node that was away, and
 //! not in a log.
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, disks, until};
+use kit::{Cluster, until};
 use model::id::SessionId;
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 use service::testing::KeyScanner;
+
+use crate::support::clients::Clients;
+use crate::support::{disks, start};
 
 /// An attacker with the cluster's master keys, and with all tenants' keys on the disks of these nodes.
 fn burglar(cluster: &Cluster, nodes: &[usize]) -> KeyScanner {
@@ -44,20 +46,15 @@ async fn receipt(clients: &Clients, key: &str, session: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_erased_session_opens_nowhere_once_its_receipt_is_complete() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let clients = Clients::of(&cluster);
     let key = clients.key("payg").to_owned();
-    let mut ids = Vec::new();
-    for number in 0..40 {
-        ids.push(clients.create(number, &key).await);
-    }
+    let ids = clients.create_many(&key, 40).await;
     let [erased, deleted, kept, ..] = &ids[..] else {
         panic!("forty")
     };
     let path = format!("sessions/{deleted}");
-    let (status, _) = clients
-        .ask(0, &key, Method::DELETE, &path, Value::Null)
-        .await;
+    let (status, _) = clients.delete(0, &key, &path).await;
     assert_eq!(status, StatusCode::OK);
     cluster.dev_node("stop", 2);
     // Before the erasure, all three can be opened. Otherwise the test would show nothing.
@@ -66,12 +63,12 @@ async fn an_erased_session_opens_nowhere_once_its_receipt_is_complete() {
     }
     for id in [erased, deleted] {
         let path = format!("sessions/{id}/erase");
-        let (status, said) = clients.ask(1, &key, Method::POST, &path, Value::Null).await;
+        let (status, said) = clients.post(1, &key, &path, Value::Null).await;
         assert_eq!(
             (status, &said["status"]),
             (StatusCode::OK, &json!("pending"))
         );
-        let (status, _) = clients.get(0, &key, &format!("sessions/{id}")).await;
+        let (status, _) = clients.read(0, &key, id).await;
         assert_eq!(status, StatusCode::NOT_FOUND);
     }
     until(
@@ -91,10 +88,10 @@ async fn an_erased_session_opens_nowhere_once_its_receipt_is_complete() {
         .await;
     }
     for id in &ids[2..] {
-        let (status, said) = clients.get(2, &key, &format!("sessions/{id}")).await;
+        let (status, said) = clients.read(2, &key, id).await;
         assert_eq!(status, StatusCode::OK, "{said}");
     }
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
     let all = [0, 1, 2];
     assert_eq!(opened(&cluster, &all, erased), [""; 0]);
     assert_eq!(opened(&cluster, &all, deleted), [""; 0]);
@@ -103,19 +100,13 @@ async fn an_erased_session_opens_nowhere_once_its_receipt_is_complete() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_erased_tenant_opens_nowhere_once_its_receipt_is_complete() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let clients = Clients::of(&cluster);
     let (own, other) = (clients.key("payg"), clients.key("enterprise"));
-    let mut ids = Vec::new();
-    for number in 0..20 {
-        ids.push(clients.create(number, own).await);
-    }
+    let ids = clients.create_many(own, 20).await;
     let kept = clients.create(0, other).await;
     cluster.dev_node("kill", 1);
-    let tenant = "payg";
-    let done = cluster.pspd(&["tenant", "erase", tenant]);
-    assert!(done.status.success(), "{done:?}");
-    let said: Value = serde_json::from_slice(&done.stdout).expect("it prints JSON");
+    let said = cluster.json("tenant erase payg");
     assert_eq!(said["status"], "pending", "{said}");
     until("its keys are refused", async || {
         let (status, _) = clients.get(0, own, "sessions").await;
@@ -123,11 +114,10 @@ async fn an_erased_tenant_opens_nowhere_once_its_receipt_is_complete() {
     })
     .await;
     cluster.dev_node("start", 1);
-    let done = cluster.pspd(&["tenant", "erase", tenant, "--wait"]);
-    assert!(done.status.success(), "{done:?}");
-    let (status, said) = clients.get(1, other, &format!("sessions/{kept}")).await;
+    cluster.run("tenant erase payg --wait");
+    let (status, said) = clients.read(1, other, &kept).await;
     assert_eq!(status, StatusCode::OK, "{said}");
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
     let all = [0, 1, 2];
     for id in ids.iter().take(3) {
         assert_eq!(opened(&cluster, &all, id), [""; 0]);

@@ -5,46 +5,37 @@
 
 use std::time::Duration;
 
-use crate::failover_operator::{
-    AP, EU, US, back_up_a_part, elections, link, logs, meta_leader, operate, status,
-    until_conflict_is_shown, until_standing,
-};
-use crate::support::clients::Clients;
-use crate::support::{Cluster, until};
+use kit::{Cluster, until};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-const ROUND_TRIPS: &str = "eu-us=80,us-ap=150,eu-ap=220";
+use crate::failover_operator::{
+    back_up_a_part, elections, meta_leader, until_conflict_is_shown, until_standing,
+};
+use crate::support::clients::Clients;
+use crate::support::{AP, EU, FAR, US, dev, region_status, start_regions};
 
 /// Sessions that are written while a region is lost.
 const SESSIONS: usize = 20;
 
-async fn write(clients: &Clients, node: usize, id: &str, number: u64) -> (StatusCode, Value) {
-    let (key, path) = (clients.key("payg"), format!("sessions/{id}"));
-    let body = json!({"name": number.to_string()});
-    clients.ask(node, key, Method::PATCH, &path, body).await
-}
-
 async fn name(clients: &Clients, node: usize, id: &str) -> Option<String> {
-    let (key, path) = (clients.key("payg"), format!("sessions/{id}"));
-    let (status, body) = clients.get(node, key, &path).await;
+    let (status, body) = clients.read(node, clients.key("payg"), id).await;
     (status == StatusCode::OK).then(|| body["name"].as_str().unwrap_or_default().to_owned())
 }
 
 /// Creates sessions whose tenant has copies: `mode` is `geo` or `geo-sync`, `failover` is `automatic` or `manual`.
 async fn prepare(cluster: &Cluster, mode: &str, failover: &str) -> (Clients, Vec<String>) {
-    let set =
-        format!("tenant set payg --copies {mode} --when-silent degrade --failover {failover}");
-    let set = cluster.pspd(&set.split(' ').collect::<Vec<_>>());
-    assert!(set.status.success(), "{set:?}");
+    cluster.run(&format!(
+        "tenant set payg --copies {mode} --when-silent degrade --failover {failover}"
+    ));
     let clients = Clients::of(cluster);
     let mut ids = Vec::new();
     for _ in 0..SESSIONS {
         ids.push(clients.create(EU, clients.key("payg")).await);
     }
     for id in &ids {
-        assert_eq!(write(&clients, EU, id, 1).await.0, StatusCode::OK);
+        assert_eq!(clients.write(EU, id, 1).await.0, StatusCode::OK);
     }
     (clients, ids)
 }
@@ -53,8 +44,7 @@ async fn prepare(cluster: &Cluster, mode: &str, failover: &str) -> (Clients, Vec
 async fn keyed(clients: &Clients, node: usize, word: &str) -> Vec<Value> {
     let mut made = Vec::new();
     for number in 0..12 {
-        let url = format!("{}/api/v2/sessions", clients.address(node, "http"));
-        let request = clients.http.post(url).bearer_auth(clients.key("payg"));
+        let request = clients.request(node, clients.key("payg"), Method::POST, "sessions");
         let request = request.header("idempotency-key", format!("{word}-{number}"));
         let answer = request.json(&json!({"name": word})).send().await;
         let answer = answer.expect("an answer");
@@ -70,7 +60,7 @@ async fn keyed(clients: &Clients, node: usize, word: &str) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes on real processes: make chaos"]
 async fn a_region_that_is_gone_loses_nothing_that_its_successor_had() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let (clients, ids) = prepare(&cluster, "geo-sync", "automatic").await;
     let before = keyed(&clients, EU, "before").await;
     let mut last = vec![1; ids.len()];
@@ -79,7 +69,7 @@ async fn a_region_that_is_gone_loses_nothing_that_its_successor_had() {
         if Instant::now() >= end {
             break;
         }
-        let (status, said) = write(&clients, EU, &ids[place], number).await;
+        let (status, said) = clients.write(EU, &ids[place], number).await;
         assert_eq!(status, StatusCode::OK, "{said}");
         last[place] = number;
     }
@@ -92,7 +82,7 @@ async fn a_region_that_is_gone_loses_nothing_that_its_successor_had() {
     }
     let written = ids.iter().map(async |id| {
         until("it is written elsewhere", async || {
-            let (status, _) = write(&clients, US, id, 1_000_000).await;
+            let (status, _) = clients.write(US, id, 1_000_000).await;
             (status == StatusCode::OK).then_some(())
         })
         .await;
@@ -119,10 +109,7 @@ async fn a_region_that_is_gone_loses_nothing_that_its_successor_had() {
         let (_, conflicts) = clients.get(EU, clients.key("payg"), &path).await;
         assert_eq!(conflicts["count"], 0, "{conflicts}");
     }
-    let (_, usage) = clients.get(AP, clients.key("payg"), "usage").await;
-    let month = usage["months"][0]["month"].as_str().expect("a month");
-    let path = format!("invoices/{month}");
-    let (_, invoice) = clients.get(AP, clients.key("payg"), &path).await;
+    let invoice = clients.invoice(AP, clients.key("payg")).await;
     let billed = ids.len() + 24;
     assert_eq!(invoice["activeSessions"], billed, "each once: {invoice}");
 }
@@ -130,7 +117,8 @@ async fn a_region_that_is_gone_loses_nothing_that_its_successor_had() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_off_region_stops_before_its_successor_starts_and_its_last_writes_are_conflicts() {
     // The region's clock is slow, so its lease ends late. The successor's clock is fast, so it takes over early.
-    let cluster = Cluster::start_regions_with_clocks(ROUND_TRIPS, "eu=0.9,us=1.1,ap=1.1").await;
+    let cluster = dev().with_variable("PSP_TEST_CLOCKS", "eu=0.9,us=1.1,ap=1.1");
+    let cluster = cluster.with_nodes(1).with_regions(FAR).start().await;
     let (clients, ids) = prepare(&cluster, "geo", "automatic").await;
     until("the successor has them", async || {
         for id in &ids {
@@ -141,8 +129,8 @@ async fn a_cut_off_region_stops_before_its_successor_starts_and_its_last_writes_
         Some(())
     })
     .await;
-    link(&cluster, "cut", "eu-us");
-    link(&cluster, "cut", "eu-ap");
+    cluster.run("dev link cut eu-us");
+    cluster.run("dev link cut eu-ap");
     let cut = Instant::now();
     // Both regions are written to. The last write in the old home must come before the first one in the successor.
     let old_home = async {
@@ -150,7 +138,7 @@ async fn a_cut_off_region_stops_before_its_successor_starts_and_its_last_writes_
         let mut ticks = interval(Duration::from_millis(20));
         for number in 2.. {
             let began = Instant::now();
-            let (status, said) = write(&clients, EU, &ids[0], number).await;
+            let (status, said) = clients.write(EU, &ids[0], number).await;
             match status {
                 StatusCode::OK => last = Instant::now(),
                 _ if said["code"] == "region_lease" => refused = said,
@@ -166,7 +154,7 @@ async fn a_cut_off_region_stops_before_its_successor_starts_and_its_last_writes_
     };
     let successor = async {
         loop {
-            if write(&clients, US, &ids[0], 1_000_000).await.0 == StatusCode::OK {
+            if clients.write(US, &ids[0], 1_000_000).await.0 == StatusCode::OK {
                 return Instant::now();
             }
             assert!(cut.elapsed() < Duration::from_secs(30));
@@ -180,8 +168,8 @@ async fn a_cut_off_region_stops_before_its_successor_starts_and_its_last_writes_
     let near = format!("sessions/{}?consistency=local", ids[0]);
     let (status, _) = clients.get(EU, clients.key("payg"), &near).await;
     assert_eq!(status, StatusCode::OK, "local reads go on");
-    link(&cluster, "heal", "eu-us");
-    link(&cluster, "heal", "eu-ap");
+    cluster.run("dev link heal eu-us");
+    cluster.run("dev link heal eu-ap");
     until_standing(&cluster, "well").await;
     until_conflict_is_shown(&cluster).await;
     choose(&clients, &ids).await;
@@ -191,13 +179,12 @@ async fn a_cut_off_region_stops_before_its_successor_starts_and_its_last_writes_
 /// Evacuates a region, brings it back, and lets another one fail over, as an operator does.
 async fn command(cluster: &Cluster) {
     for (act, wanted) in [("evacuate", "evacuated"), ("return", "well")] {
-        operate(cluster, act);
+        cluster.run(&format!("region {act} eu"));
         until_standing(cluster, wanted).await;
     }
-    let log = cluster.pspd(&["audit", "ls"]);
-    let acts = String::from_utf8_lossy(&log.stdout);
-    assert!(acts.contains("region.change"), "{log:?}");
-    let fails_over = || cluster.pspd(&["region", "failover", "us"]).status.success();
+    let acts = cluster.run("audit ls");
+    assert!(acts.contains("region.change"), "{acts}");
+    let fails_over = || cluster.pspd("region failover us").status.success();
     assert!(!fails_over(), "its node answers");
     // Without `eu`, a backup would wait for the operator's audit log.
     cluster.dev_node("kill", US);
@@ -232,12 +219,10 @@ async fn choose(clients: &Clients, ids: &[String]) {
     assert!(number > 1 && number < 1_000_000, "{theirs}");
     let keep = json!({"keep": "conflict"});
     let conflict = format!("{path}/{version}");
-    let chosen = clients.ask(EU, key, Method::POST, &conflict, keep).await;
+    let chosen = clients.post(EU, key, &conflict, keep).await;
     assert_eq!(chosen.0, StatusCode::OK, "{}", chosen.1);
     for node in [EU, US, AP] {
-        let (_, now) = clients
-            .get(node, key, &format!("sessions/{}", ids[0]))
-            .await;
+        let (_, now) = clients.read(node, key, &ids[0]).await;
         assert_eq!(now["name"], theirs, "{now}");
         let (_, conflicts) = clients.get(node, key, &path).await;
         assert_eq!(conflicts["count"], 0, "{conflicts}");
@@ -247,23 +232,19 @@ async fn choose(clients: &Clients, ids: &[String]) {
     }
 }
 
-async fn create_in(clients: &Clients, node: usize, plan: &str) -> String {
-    clients.create(node, clients.key(plan)).await
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes on real processes: make chaos"]
 async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let (clients, _) = prepare(&cluster, "geo", "automatic").await;
     let mut pairs = Vec::new();
     for node in [EU, US, AP] {
-        let plain = create_in(&clients, node, "enterprise").await;
-        pairs.push((node, plain, create_in(&clients, node, "payg").await));
+        let plain = clients.create(node, clients.key("enterprise")).await;
+        pairs.push((node, plain, clients.create(node, clients.key("payg")).await));
     }
     let cut = Instant::now();
     for pair in ["eu-us", "eu-ap", "us-ap"] {
-        link(&cluster, "cut", pair);
+        cluster.run(&format!("dev link cut {pair}"));
     }
     let key = clients.key("enterprise");
     let mut refused = [false; 3];
@@ -273,14 +254,14 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
         assert!(cut.elapsed() < Duration::from_secs(60), "{refused:?}");
         for (node, plain, leased) in &pairs {
             let path = format!("sessions/{plain}");
-            let written = clients.ask(*node, key, Method::PATCH, &path, json!({"name": "x"}));
+            let written = clients.patch(*node, key, &path, json!({"name": "x"}));
             assert_eq!(
                 written.await.0,
                 StatusCode::OK,
                 "no other region may write it"
             );
             let began = cut.elapsed();
-            let (status, said) = write(&clients, *node, leased, 1).await;
+            let (status, said) = clients.write(*node, leased, 1).await;
             if status != StatusCode::OK {
                 refused[*node] |= said["code"] == "region_lease";
                 // A write in progress when the lease ended may be applied. Its answer comes only at its deadline.
@@ -296,17 +277,14 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
             ticks.tick().await;
         }
     }
-    let waits = cluster.pspd(&["region", "evacuate", "ap"]);
-    assert!(
-        !waits.status.success(),
-        "no majority can decide it: {waits:?}"
-    );
+    // No majority can decide it.
+    cluster.fails("region evacuate ap");
     for pair in ["eu-us", "eu-ap", "us-ap"] {
-        link(&cluster, "heal", pair);
+        cluster.run(&format!("dev link heal {pair}"));
     }
     for (node, _, leased) in &pairs {
         until("it is written again", async || {
-            (write(&clients, *node, leased, 2).await.0 == StatusCode::OK).then_some(())
+            (clients.write(*node, leased, 2).await.0 == StatusCode::OK).then_some(())
         })
         .await;
     }
@@ -315,25 +293,24 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes on real processes: make chaos"]
 async fn a_region_waits_for_the_one_that_took_over_from_it() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     // No third region may have copies.
-    let pinned = cluster.pspd(&["tenant", "set", "payg", "--regions", "eu,us"]);
-    assert!(pinned.status.success(), "{pinned:?}");
+    cluster.run("tenant set payg --regions eu,us");
     let (clients, ids) = prepare(&cluster, "geo-sync", "automatic").await;
     cluster.dev_node("kill", EU);
     until("the successor has taken over", async || {
-        (write(&clients, US, &ids[0], 2).await.0 == StatusCode::OK).then_some(())
+        (clients.write(US, &ids[0], 2).await.0 == StatusCode::OK).then_some(())
     })
     .await;
     cluster.dev_node("kill", US);
     cluster.dev_node("start", EU);
     until("the successor is lost, too", async || {
-        (status(&cluster, US)["standing"] == "lost").then_some(())
+        (region_status(&cluster, US)["standing"] == "lost").then_some(())
     })
     .await;
     let lost = Instant::now();
     while lost.elapsed() < Duration::from_secs(8) {
-        let (status, said) = write(&clients, EU, &ids[0], 3).await;
+        let (status, said) = clients.write(EU, &ids[0], 3).await;
         assert!(status.is_server_error(), "it lacks the last write: {said}");
     }
     cluster.dev_node("start", US);
@@ -346,27 +323,30 @@ async fn a_region_waits_for_the_one_that_took_over_from_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes on real processes: make chaos"]
 async fn an_operator_has_a_region_emptied_and_filled_and_says_when_it_is_lost() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let (clients, ids) = prepare(&cluster, "geo", "manual").await;
-    assert_eq!(status(&cluster, EU)["sessions"], json!({"eu": SESSIONS}));
-    operate(&cluster, "evacuate");
+    assert_eq!(
+        region_status(&cluster, EU)["sessions"],
+        json!({"eu": SESSIONS})
+    );
+    cluster.run("region evacuate eu");
     until("no session lives there", async || {
-        (status(&cluster, EU)["sessions"] == json!({})).then_some(())
+        (region_status(&cluster, EU)["sessions"] == json!({})).then_some(())
     })
     .await;
     let mut all = ids.clone();
-    all.push(create_in(&clients, EU, "payg").await);
-    let living = &status(&cluster, EU)["sessions"];
+    all.push(clients.create(EU, clients.key("payg")).await);
+    let living = &region_status(&cluster, EU)["sessions"];
     assert_eq!(living, &json!({}), "born elsewhere");
     until_standing(&cluster, "evacuated").await;
-    operate(&cluster, "return");
+    cluster.run("region return eu");
     until("sessions are born there again", async || {
-        all.push(create_in(&clients, EU, "payg").await);
-        (status(&cluster, EU)["sessions"] != json!({})).then_some(())
+        all.push(clients.create(EU, clients.key("payg")).await);
+        (region_status(&cluster, EU)["sessions"] != json!({})).then_some(())
     })
     .await;
     for id in &all {
-        assert_eq!(write(&clients, EU, id, 2).await.0, StatusCode::OK);
+        assert_eq!(clients.write(EU, id, 2).await.0, StatusCode::OK);
     }
     let last = all.last().expect("one lives there");
     until("the successor has it", async || {
@@ -375,18 +355,18 @@ async fn an_operator_has_a_region_emptied_and_filled_and_says_when_it_is_lost() 
         (near["name"] == "2").then_some(())
     })
     .await;
-    let early = cluster.pspd(&["region", "failover", "eu"]);
-    assert!(!early.status.success(), "it answers: {early:?}");
+    // The region still answers.
+    cluster.fails("region failover eu");
     cluster.dev_node("kill", EU);
     back_up_a_part(&cluster, "eu");
     let cut = Instant::now();
     while cut.elapsed() < Duration::from_secs(14) {
-        let (status, said) = write(&clients, US, last, 3).await;
+        let (status, said) = clients.write(US, last, 3).await;
         assert!(status.is_server_error(), "no region takes over: {said}");
     }
-    operate(&cluster, "failover");
+    cluster.run("region failover eu");
     until("the successor has taken over", async || {
-        (write(&clients, US, last, 4).await.0 == StatusCode::OK).then_some(())
+        (clients.write(US, last, 4).await.0 == StatusCode::OK).then_some(())
     })
     .await;
     cluster.dev_node("start", EU);
@@ -399,14 +379,14 @@ async fn an_operator_has_a_region_emptied_and_filled_and_says_when_it_is_lost() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_regions_that_do_not_reach_each_other_continue_through_the_third() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let (clients, _) = prepare(&cluster, "geo", "automatic").await;
     let key = clients.key("payg");
     let sides = [
         (EU, US, clients.create(EU, key).await),
         (US, EU, clients.create(US, key).await),
     ];
-    link(&cluster, "cut", "eu-us");
+    cluster.run("dev link cut eu-us");
     let (cut, mut before, mut number) = (Instant::now(), 0, 0);
     let mut settled = None;
     let mut ticks = interval(Duration::from_millis(200));
@@ -424,7 +404,7 @@ async fn two_regions_that_do_not_reach_each_other_continue_through_the_third() {
         }
         number += 1;
         for (node, other, id) in &sides {
-            let (status, said) = write(&clients, *node, id, number).await;
+            let (status, said) = clients.write(*node, id, number).await;
             assert_eq!(status, StatusCode::OK, "{said}");
             if !settles {
                 let asked = Instant::now();
@@ -438,5 +418,5 @@ async fn two_regions_that_do_not_reach_each_other_continue_through_the_third() {
     }
     assert!(before > 0, "the logs name the leader");
     assert_eq!(elections(&cluster), before, "all reach the third region");
-    assert!(!logs(&cluster).contains("a region is lost"));
+    assert!(!cluster.logs().contains("a region is lost"));
 }

@@ -1,41 +1,32 @@
 //! Figures from three regions of three nodes each, alone on the machine (`make figures`): reads with a token while
 //! links are cut and a region is lost and returns, a region that is killed under load, and the cost of copies.
 
-#![expect(clippy::print_stdout, reason = "the figures of a run are its result")]
-
 use std::collections::HashMap;
-use std::fs;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, until};
 use futures::future::join_all;
+use kit::resources::{MIB, memory, processor_time};
+use kit::{Cluster, seed, until, variable};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
-use reqwest::StatusCode;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{Instant, interval, sleep, sleep_until};
+
+use crate::support::clients::Clients;
+use crate::support::{FAR, dev, region_status};
 
 /// Positions of the regions' nodes.
 const EU: Range<usize> = 0..3;
 const US: usize = 3;
 const AP: usize = 6;
 
-const ROUND_TRIPS: &str = "eu-us=80,us-ap=150,eu-ap=220";
-
 fn set_copies(cluster: &Cluster, tenant: &str, mode: &str) {
     let options = "--when-silent degrade --failover automatic";
-    let set = format!("tenant set {tenant} --copies {mode} {options}");
-    let set = cluster.pspd(&set.split(' ').collect::<Vec<_>>());
-    assert!(set.status.success(), "{set:?}");
-}
-
-fn link(cluster: &Cluster, verb: &str, pair: &str) {
-    let done = cluster.pspd(&["dev", "link", verb, pair]);
-    assert!(done.status.success(), "{done:?}");
+    cluster.run(&format!("tenant set {tenant} --copies {mode} {options}"));
 }
 
 /// Waits for eu to serve again.
@@ -43,9 +34,8 @@ async fn until_well(cluster: &Cluster, limit: Duration) {
     let (began, mut ticks) = (Instant::now(), interval(Duration::from_millis(500)));
     loop {
         ticks.tick().await;
-        let said = cluster.pspd(&["region", "status", "-o", "json"]);
-        let said: Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
-        if said["regions"][0]["standing"] == "well" {
+        let said = region_status(cluster, 0);
+        if said["standing"] == "well" {
             return;
         }
         assert!(began.elapsed() < limit, "{said}");
@@ -66,11 +56,8 @@ struct Session {
 
 /// A killed node does not answer, which counts as unavailable.
 async fn write(clients: &Clients, node: usize, session: &Session, number: u64) -> StatusCode {
-    let base = clients.address(node, "http");
-    let request = clients
-        .http
-        .patch(format!("{base}/api/v2/sessions/{}", session.id));
-    let request = request.bearer_auth(clients.key(session.plan));
+    let path = format!("sessions/{}", session.id);
+    let request = clients.request(node, clients.key(session.plan), Method::PATCH, &path);
     let sent = request.json(&json!({"name": number.to_string()})).send();
     match sent.await {
         Ok(answer) => answer.status(),
@@ -117,9 +104,8 @@ async fn read_with_token(
     seen: &mut Seen,
     counters: &Counters,
 ) {
-    let base = clients.address(node, "http");
-    let url = format!("{base}/api/v2/sessions/{}?consistency=local", session.id);
-    let mut request = clients.http.get(url).bearer_auth(clients.key(session.plan));
+    let path = format!("sessions/{}?consistency=local", session.id);
+    let mut request = clients.request(node, clients.key(session.plan), Method::GET, &path);
     if !seen.token.is_empty() {
         request = request.header("psp-consistency", &seen.token);
     }
@@ -158,15 +144,14 @@ async fn read_with_token(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a figure: some minutes, alone on the machine"]
 async fn a_hundred_thousand_reads_with_a_token_and_none_is_stale() {
-    let cluster = Cluster::start_large_regions(ROUND_TRIPS).await;
+    let cluster = dev().with_regions(FAR).start().await;
     let clients = Clients::of(&cluster);
     set_copies(&cluster, "payg", "geo");
     set_copies(&cluster, "enterprise", "geo-sync");
     let mut sessions = make(&clients, 0, "payg", 12).await;
     sessions.extend(make(&clients, 1, "enterprise", 12).await);
     let (counters, done) = (Arc::new(Counters::default()), AtomicBool::new(false));
-    let seed: u64 = rand::random();
-    println!("seed {seed}");
+    let seed = seed();
     let writers = sessions.iter().map(async |session| {
         let mut chance = StdRng::seed_from_u64(seed);
         let mut ticks = interval(Duration::from_millis(30));
@@ -191,9 +176,9 @@ async fn a_hundred_thousand_reads_with_a_token_and_none_is_stale() {
     });
     let faults = async {
         until_count(&counters.reads, 5_000).await;
-        link(&cluster, "cut", "eu-us");
+        cluster.run("dev link cut eu-us");
         until_count(&counters.reads, 10_000).await;
-        link(&cluster, "heal", "eu-us");
+        cluster.run("dev link heal eu-us");
         until_count(&counters.reads, 13_000).await;
         EU.for_each(|node| cluster.dev_node("kill", node));
         until("the successor serves", async || {
@@ -207,9 +192,9 @@ async fn a_hundred_thousand_reads_with_a_token_and_none_is_stale() {
         until_well(&cluster, Duration::from_mins(1)).await;
         let back = counters.reads.load(Ordering::Relaxed);
         println!("eu is back after {back} reads");
-        link(&cluster, "cut", "us-ap");
+        cluster.run("dev link cut us-ap");
         until_count(&counters.reads, back + 5_000).await;
-        link(&cluster, "heal", "us-ap");
+        cluster.run("dev link heal us-ap");
         until_count(&counters.reads, 100_000).await;
         done.store(true, Ordering::Relaxed);
     };
@@ -249,7 +234,7 @@ async fn write_until(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a figure: some minutes, alone on the machine"]
 async fn a_region_is_killed_under_load_and_returns_after_many_writes() {
-    let cluster = Cluster::start_large_regions(ROUND_TRIPS).await;
+    let cluster = dev().with_regions(FAR).start().await;
     let clients = Clients::of(&cluster);
     set_copies(&cluster, "payg", "geo");
     set_copies(&cluster, "enterprise", "geo-sync");
@@ -299,7 +284,8 @@ async fn a_region_is_killed_under_load_and_returns_after_many_writes() {
     let back = Instant::now();
     EU.for_each(|node| cluster.dev_node("start", node));
     until_well(&cluster, minutes() + Duration::from_mins(1)).await;
-    let most = EU.map(|node| memory(cluster.pid(node))).max().unwrap_or(0);
+    let most = EU.map(|node| memory(cluster.node(node).pid, "VmHWM") / MIB);
+    let most = most.max().unwrap_or(0);
     println!(
         "eu follows {more} new sessions and serves after {:?}, with at most {most} MiB",
         back.elapsed()
@@ -308,10 +294,8 @@ async fn a_region_is_killed_under_load_and_returns_after_many_writes() {
 }
 
 /// How long the successor gets writes while the region is lost: `MINUTES`, or one minute.
-#[expect(clippy::disallowed_methods, reason = "a test has no configuration")]
 fn minutes() -> Duration {
-    let minutes = std::env::var("MINUTES").ok().and_then(|it| it.parse().ok());
-    Duration::from_mins(minutes.unwrap_or(1))
+    Duration::from_mins(variable("MINUTES").unwrap_or(1))
 }
 
 /// Creates sessions in the successor: at most 384,000, so that hours of them fit on a disk.
@@ -332,9 +316,7 @@ async fn returned(clients: &Clients, sessions: &[Session], last: &[u64], base: &
     let mut conflicts = 0;
     for ((session, last), base) in sessions.iter().zip(last).zip(base) {
         let key = clients.key(session.plan);
-        let (status, now) = clients
-            .get(0, key, &format!("sessions/{}", session.id))
-            .await;
+        let (status, now) = clients.read(0, key, &session.id).await;
         assert_eq!((status, number(&now)), (StatusCode::OK, 9_999_999), "{now}");
         if base >= last {
             continue;
@@ -368,24 +350,10 @@ async fn returned(clients: &Clients, sessions: &[Session], last: &[u64], base: &
     }
 }
 
-/// Highest resident memory of a process, in MiB.
-fn memory(pid: u32) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kibibytes = line.and_then(|it| it.trim().trim_end_matches(" kB").parse::<u64>().ok());
-    kibibytes.unwrap_or(0) / 1024
-}
-
 /// Processor time of a region's nodes, in hundredths of a second.
-fn ticks(cluster: &Cluster) -> u64 {
-    let of = |node| {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", cluster.pid(node)));
-        let stat = stat.unwrap_or_default();
-        let fields: Vec<&str> = stat.rsplit(") ").next().unwrap_or("").split(' ').collect();
-        let field = |at: usize| fields.get(at).and_then(|it| it.parse::<u64>().ok());
-        field(11).unwrap_or(0) + field(12).unwrap_or(0)
-    };
-    EU.map(of).sum()
+fn ticks(cluster: &Cluster) -> u128 {
+    let time: Duration = EU.map(|node| processor_time(cluster.node(node).pid)).sum();
+    time.as_millis() / 10
 }
 
 /// The cost of writes in the home region.
@@ -456,7 +424,7 @@ async fn load(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a figure: some minutes, alone on the machine"]
 async fn what_copies_cost_at_home() {
-    let cluster = Cluster::start_large_regions(ROUND_TRIPS).await;
+    let cluster = dev().with_regions(FAR).start().await;
     let clients = Clients::of(&cluster);
     set_copies(&cluster, "payg", "geo");
     // This plan does not limit the calls of a day.

@@ -1,8 +1,10 @@
 //! `PSP-Leader` names the node at which a write needs no second hop, and only where going there helps.
 
-use crate::support::{Cluster, until};
+use kit::{Cluster, until};
 use reqwest::Method;
 use serde_json::json;
+
+use crate::support::{start, start_regions};
 
 /// The header in the answer to a write through a node. The outer `None` is a failed write.
 async fn leader_named(cluster: &Cluster, node: usize, session: &str) -> Option<Option<String>> {
@@ -24,7 +26,7 @@ async fn agreed_leader(cluster: &Cluster, nodes: &[usize], session: &str) -> usi
         let own = cluster.node(*leader);
         let mut others = named.iter().filter(|(node, _)| node != leader);
         others
-            .all(|(_, url)| url.as_deref() == own["http"].as_str())
+            .all(|(_, url)| url.as_deref() == Some(&own.http))
             .then_some(*leader)
     })
     .await
@@ -32,7 +34,7 @@ async fn agreed_leader(cluster: &Cluster, nodes: &[usize], session: &str) -> usi
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_nodes_name_the_leader_and_then_its_successor() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let id = cluster.create(0, "{}").await;
     let first = agreed_leader(&cluster, &[0, 1, 2], &id).await;
     agreed_leader(&cluster, &[0, 1, 2], "@named").await;
@@ -42,7 +44,7 @@ async fn other_nodes_name_the_leader_and_then_its_successor() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_in_another_region_is_not_named() {
-    let cluster = Cluster::start_regions("eu-us=10,us-ap=10,eu-ap=10").await;
+    let cluster = start_regions("eu-us=10,us-ap=10,eu-ap=10").await;
     let id = cluster.create(0, "{}").await;
     for _ in 0..2 {
         assert_eq!(leader_named(&cluster, 1, &id).await, Some(None));

@@ -1,8 +1,10 @@
 //! Tests of the server as its users run it, with `pspd` processes, and of the rules of this repository (`tidy`,
 //! `wording`, `cycles`).
 //!
-//! They are one program, because each would be linked with the whole server. All but the rules start clusters, which
-//! `.config/nextest.toml` runs one at a time.
+//! They are one program, because each would be linked with the whole server. `.config/nextest.toml` says which of them
+//! run beside each other.
+
+#![cfg(test)]
 
 mod admission;
 mod api_of_releases;
@@ -32,14 +34,11 @@ mod recovery;
 mod regions;
 mod removal;
 mod residency;
-#[cfg(test)]
 mod scaling;
 mod shutdown;
+mod support;
 mod tenants;
 mod three_nodes;
 mod tidy;
 mod usage_sink;
 mod wording;
-
-#[cfg(test)]
-mod support;

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, disks, until};
+use kit::{Cluster, until};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use service::testing::KeyScanner;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+
+use crate::support::clients::Clients;
+use crate::support::{disks, start};
 
 const SESSIONS: usize = 200;
 
@@ -33,11 +35,7 @@ async fn use_sessions(
             0 => (Method::PATCH, json!({"tags": [number.to_string()]})),
             _ => (Method::GET, Value::Null),
         };
-        let url = format!("{}/api/v2/{path}", clients.address(number / 7, "http"));
-        let request = clients
-            .http
-            .request(method, url)
-            .bearer_auth(clients.key("payg"));
+        let request = clients.request(number / 7, clients.key("payg"), method, &path);
         let request = match body.is_null() {
             true => request,
             false => request.json(&body),
@@ -56,30 +54,15 @@ async fn use_sessions(
     }
 }
 
-async fn known_keys(clients: &Clients, node: usize) -> Option<Vec<u64>> {
-    let url = format!("{}/admin/v1/master-key", clients.address(node, "admin"));
-    let answer = clients.http.get(url).send().await.ok()?;
-    let status: Value = answer.json().await.ok()?;
-    status["known"]
-        .as_array()?
-        .iter()
-        .map(Value::as_u64)
-        .collect()
-}
-
 /// Adds a master key to the file of all nodes. Returns the path of the file.
-pub(crate) async fn add_master_key(cluster: &Cluster, clients: &Clients) -> std::path::PathBuf {
-    let unchanged = cluster.pspd(&["key", "rotate-master", "-o", "json"]);
-    assert!(
-        unchanged.status.success(),
-        "there is no other key yet: {unchanged:?}"
-    );
+pub(crate) async fn add_master_key(cluster: &Cluster) -> std::path::PathBuf {
+    // There is no other key yet.
+    cluster.run("key rotate-master -o json");
     let file = cluster.folder().join("secrets/master-key");
-    let added = cluster.pspd(&["key", "new-master", file.to_str().expect("a path")]);
-    assert!(added.status.success(), "{added:?}");
+    cluster.run(&format!("key new-master {}", file.display()));
     for node in 0..3 {
         until("the node has read its file", async || {
-            (known_keys(clients, node).await? == [1, 2]).then_some(())
+            (cluster.admin(node, "master-key").await?["known"] == json!([1, 2])).then_some(())
         })
         .await;
     }
@@ -88,7 +71,7 @@ pub(crate) async fn add_master_key(cluster: &Cluster, clients: &Clients) -> std:
 
 /// The old master key must open nothing on any disk.
 async fn the_old_key_opens_nothing(cluster: &mut Cluster, keys: &str) {
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
     for (line, opens) in keys.lines().zip([false, true]) {
         let (number, digits) = line.split_once(' ').expect("a number and a key");
         let mut key = [0; 32];
@@ -106,13 +89,10 @@ async fn the_old_key_opens_nothing(cluster: &mut Cluster, keys: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_keys_are_rotated_under_load_while_nodes_are_killed() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let clients = Clients::of(&cluster);
-    let mut ids = Vec::new();
-    for number in 0..SESSIONS {
-        ids.push(clients.create(number, clients.key("payg")).await);
-    }
-    let file = add_master_key(&cluster, &clients).await;
+    let ids = clients.create_many(clients.key("payg"), SESSIONS).await;
+    let file = add_master_key(&cluster).await;
     let stop = CancellationToken::new();
     let used = Arc::new(AtomicU64::new(0));
     let load = use_sessions(
@@ -123,21 +103,19 @@ async fn both_keys_are_rotated_under_load_while_nodes_are_killed() {
     );
     let mut loads = JoinSet::new();
     loads.spawn(load);
-    let killing = |line: &[&str]| -> Value {
-        let done = std::thread::scope(|scope| {
-            let done = scope.spawn(|| cluster.pspd(line));
+    let killing = |line: &str| {
+        std::thread::scope(|scope| {
+            let done = scope.spawn(|| cluster.json(line));
             for round in 0..4 {
                 cluster.dev_node("kill", round % 3);
                 cluster.dev_node("start", round % 3);
             }
             done.join().expect("it ends")
-        });
-        assert!(done.status.success(), "{done:?}");
-        serde_json::from_slice(&done.stdout).expect("it is JSON")
+        })
     };
-    let done = killing(&["key", "rotate-master", "-o", "json"]);
+    let done = killing("key rotate-master -o json");
     assert_eq!((&done["key"], &done["tenantKeys"]), (&json!(2), &json!(6)));
-    let done = killing(&["key", "rotate-sealing", "payg"]);
+    let done = killing("key rotate-sealing payg");
     assert_eq!(done, json!({"shards": 6, "pending": 0}));
     stop.cancel();
     // This panics if a session was ever unreadable.
@@ -153,7 +131,7 @@ async fn both_keys_are_rotated_under_load_while_nodes_are_killed() {
     cluster.dev_node("start", 1);
     for node in 0..3 {
         until("the node no longer has the old key", async || {
-            (known_keys(&clients, node).await? == [2]).then_some(())
+            (cluster.admin(node, "master-key").await?["known"] == json!([2])).then_some(())
         })
         .await;
     }

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, until};
+use kit::{seed, until, variable};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -18,17 +17,15 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::support::clients::Clients;
+use crate::support::start_regions;
+
 const REGIONS: [&str; 3] = ["eu", "us", "ap"];
 const SESSIONS: usize = 4;
 /// Moves of a normal run. A node is killed during each of them.
 const MOVES: u64 = 10;
 /// How long a client waits for an answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
-
-fn from_environment(name: &str) -> Option<u64> {
-    let mut all = std::env::vars();
-    all.find(|(key, _)| key == name)?.1.parse().ok()
-}
 
 /// Sends a request. There may be no answer, because the node may be dead.
 async fn ask(
@@ -38,11 +35,13 @@ async fn ask(
     path: &str,
     body: &Value,
 ) -> Option<StatusCode> {
-    let url = format!("{}/api/v2/sessions/{path}", clients.address(node, "http"));
-    let request = clients.http.request(method, url).json(body);
-    let request = request
-        .bearer_auth(clients.key("payg"))
-        .timeout(REQUEST_TIMEOUT);
+    let request = clients.request(
+        node,
+        clients.key("payg"),
+        method,
+        &format!("sessions/{path}"),
+    );
+    let request = request.json(body).timeout(REQUEST_TIMEOUT);
     Some(request.send().await.ok()?.status())
 }
 
@@ -77,15 +76,11 @@ async fn mark(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_write_is_lost_while_sessions_move_and_nodes_die() {
-    let seed = from_environment("SEED").unwrap_or_else(rand::random);
-    println!("SEED={seed}");
+    let seed = seed();
     let mut dice = StdRng::seed_from_u64(seed);
-    let cluster = Cluster::start_regions("eu-us=20,us-ap=30,eu-ap=40").await;
+    let cluster = start_regions("eu-us=20,us-ap=30,eu-ap=40").await;
     let clients = Clients::of(&cluster);
-    let mut ids = Vec::new();
-    for node in 0..SESSIONS {
-        ids.push(clients.create(node, clients.key("payg")).await);
-    }
+    let ids = clients.create_many(clients.key("payg"), SESSIONS).await;
     let (stop, mut writers) = (CancellationToken::new(), JoinSet::new());
     let written = Arc::new(AtomicU64::new(0));
     for id in &ids {
@@ -94,7 +89,7 @@ async fn no_acknowledged_write_is_lost_while_sessions_move_and_nodes_die() {
         writers.spawn(async move { (id.clone(), mark(clients, id, own, run.0, run.1).await) });
     }
     let mut moved = 0;
-    for _ in 0..from_environment("MOVES").unwrap_or(MOVES) {
+    for _ in 0..variable("MOVES").unwrap_or(MOVES) {
         let path = format!("{}/move", ids.choose(&mut dice).unwrap());
         let body = json!({"region": REGIONS.choose(&mut dice).unwrap()});
         let (through, victim) = (dice.random_range(0..3), dice.random_range(0..3));
@@ -119,9 +114,7 @@ async fn no_acknowledged_write_is_lost_while_sessions_move_and_nodes_die() {
         let mut seen = BTreeSet::new();
         for node in 0..3 {
             let read = until("the session is served", async || {
-                let (status, read) = clients
-                    .get(node, clients.key("payg"), &format!("sessions/{id}"))
-                    .await;
+                let (status, read) = clients.read(node, clients.key("payg"), &id).await;
                 (status == StatusCode::OK).then_some(read)
             });
             let marks = read.await["marks"].as_object().cloned().unwrap_or_default();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kit::{Cluster, until};
 use reqwest::header::HeaderMap;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -10,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::support::clients::Clients;
-use crate::support::{Cluster, disks, until};
+use crate::support::{FAR, dev, disks, start, start_beside};
 
 /// An answer of the API.
 #[derive(Debug)]
@@ -39,7 +40,7 @@ impl Answer {
 /// Sends a request such as `PUT /@github`, for a path under `/api/v2/sessions`, through any node.
 async fn send(cluster: &Cluster, line: &str, headers: &[(&str, &str)], body: Value) -> Answer {
     let (method, path) = line.split_once(' ').expect("a method and a path");
-    let nodes = cluster.record()["nodes"].as_array().expect("a list").len();
+    let nodes = cluster.nodes().len();
     let mut request = cluster.request(method.parse().expect("a method"), line.len() % nodes, path);
     for (name, value) in headers {
         request = request.header(*name, *value);
@@ -176,7 +177,7 @@ async fn keys_and_caps_hold_for_names(clients: &Clients) {
         (201, 201)
     );
     let request = json!({"name": "agent", "session": "%40own"});
-    let (_, made) = clients.ask(0, owner, Method::POST, "keys", request).await;
+    let (_, made) = clients.post(0, owner, "keys", request).await;
     let key = made["key"].as_str().expect("a key");
     assert_eq!(
         [
@@ -187,7 +188,7 @@ async fn keys_and_caps_hold_for_names(clients: &Clients) {
         [200, 404, 404]
     );
     let cap = json!({"spendingCapMicroDollars": 1});
-    let (status, said) = clients.ask(0, owner, Method::PATCH, "tenant", cap).await;
+    let (status, said) = clients.patch(0, owner, "tenant", cap).await;
     assert_eq!(status, StatusCode::OK, "{said}");
     let mut number = 0;
     until("the cap refuses new names", async || {
@@ -200,7 +201,7 @@ async fn keys_and_caps_hold_for_names(clients: &Clients) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_route_takes_a_name_and_a_restore_keeps_names() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     a_name_stands_wherever_an_id_may(&cluster).await;
     let deleted = conditions_hold_for_one_session_only(&cluster).await;
     a_session_without_a_name_can_be_given_one(&cluster, &deleted).await;
@@ -209,12 +210,10 @@ async fn every_route_takes_a_name_and_a_restore_keeps_names() {
 
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().to_str().unwrap();
-    let backup = cluster.pspd(&["backup", "create", "--to", path]);
-    assert!(backup.status.success(), "{backup:?}");
-    let other = Cluster::start_beside(&cluster, "1").await;
+    cluster.run(&format!("backup create --to {path}"));
+    let other = start_beside(&cluster).await;
     let first = save(&other, "b", &[]).await;
-    let restore = other.pspd(&["backup", "restore", "--from", path, "--default"]);
-    assert!(restore.status.success(), "{restore:?}");
+    other.run(&format!("backup restore --from {path} --default"));
     let kept = ask(&cluster, "GET /@GitHub").await;
     assert_eq!(save(&other, "GitHub", &[]).await.id(), kept.id());
     assert_eq!(ask(&other, "GET /@b").await.id(), first.id());
@@ -239,7 +238,7 @@ fn places_of(cluster: &Cluster, wanted: &[u8]) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_disk_has_a_name_and_no_table_or_log_has_its_token_after_an_erasure() {
     const NAME: &str = "a-name-that-tells-too-much";
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let id = save(&cluster, NAME, &[]).await.id().to_owned();
     cluster.stop().await;
     let mut tokens = BTreeSet::new();
@@ -252,7 +251,7 @@ async fn no_disk_has_a_name_and_no_table_or_log_has_its_token_after_an_erasure()
     }
     let token = tokens.pop_first().expect("the name is bound");
     assert_eq!(places_of(&cluster, NAME.as_bytes()), [""; 0]);
-    cluster.boot().await;
+    cluster.start_again().await;
     assert_eq!(
         ask(&cluster, &format!("POST /@{NAME}/erase")).await.id(),
         id
@@ -290,8 +289,8 @@ async fn try_save(
     client: usize,
     node: usize,
 ) -> Option<(StatusCode, String)> {
-    let url = format!("{}/api/v2/sessions/@{name}", clients.address(node, "http"));
-    let request = clients.http.put(url).bearer_auth(clients.key("payg"));
+    let path = format!("sessions/@{name}");
+    let request = clients.request(node, clients.key("payg"), Method::PUT, &path);
     let request = request.header("idempotency-key", format!("{name}-{client}"));
     let request = request.json(&json!({"tags": [], format!("client{client}"): 1}));
     let answer = request.timeout(Duration::from_secs(4)).send().await.ok()?;
@@ -304,7 +303,7 @@ async fn try_save(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_saves_of_a_new_name_in_three_regions_make_one_session_while_nodes_die() {
     const ROUNDS: usize = 3;
-    let cluster = Cluster::start_large_regions("eu-us=80,us-ap=150,eu-ap=220").await;
+    let cluster = dev().with_regions(FAR).start().await;
     let clients = Clients::of(&cluster);
     let key = clients.key("payg");
     for round in 0..ROUNDS {
@@ -332,9 +331,7 @@ async fn fifty_saves_of_a_new_name_in_three_regions_make_one_session_while_nodes
         let (_, session) = until("the session is served", read).await;
         assert!((0..50).all(|client| session[format!("client{client}")] == 1));
     }
-    let (_, list) = clients
-        .ask(4, key, Method::GET, "sessions", Value::Null)
-        .await;
+    let (_, list) = clients.get(4, key, "sessions").await;
     assert_eq!(list["total"], ROUNDS, "{list}");
     let versions = list["sessions"].as_array().unwrap().iter();
     for version in versions.map(|session| session["version"].as_str().unwrap()) {

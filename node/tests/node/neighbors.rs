@@ -6,15 +6,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, until};
 use futures::future::join_all;
+use kit::{seed, until};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::json;
 use tokio::runtime::Builder;
 use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::support::clients::Clients;
+use crate::support::start;
 
 /// Time between two requests of the quiet tenant: ten a second.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -34,11 +36,6 @@ const PROBES: usize = 10_000;
 /// 2017).
 const DIFFERS: f64 = 4.5;
 
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
-fn say(text: &str) {
-    println!("{text}");
-}
-
 /// Writes and reads a session in turn, through all nodes. Returns the 99th percentile of the times. Every request must
 /// succeed.
 async fn p99(clients: &Clients, key: &str, id: &str, requests: usize) -> Duration {
@@ -52,7 +49,7 @@ async fn p99(clients: &Clients, key: &str, id: &str, requests: usize) -> Duratio
         let (status, said) = match number % 2 {
             0 => {
                 let body = json!({"name": format!("quiet {number}")});
-                clients.ask(number, key, Method::PATCH, &path, body).await
+                clients.patch(number, key, &path, body).await
             }
             _ => clients.get(number, key, &path).await,
         };
@@ -62,9 +59,7 @@ async fn p99(clients: &Clients, key: &str, id: &str, requests: usize) -> Duratio
     times.sort_unstable();
     let at = |percent: usize| times[times.len() * percent / 100];
     let (half, most) = (at(50), at(90));
-    say(&format!(
-        "{requests} requests: 50 % in {half:?}, 90 % in {most:?}"
-    ));
+    println!("{requests} requests: 50 % in {half:?}, 90 % in {most:?}");
     at(99)
 }
 
@@ -74,7 +69,7 @@ async fn use_at_full_speed(clients: &Clients, stop: &AtomicBool) -> usize {
     let mut made = 0;
     while !stop.load(Ordering::Relaxed) {
         let id = clients.create(made, key).await;
-        clients.get(made, key, &format!("sessions/{id}")).await;
+        clients.read(made, key, &id).await;
         made += 1;
     }
     made
@@ -82,14 +77,13 @@ async fn use_at_full_speed(clients: &Clients, stop: &AtomicBool) -> usize {
 
 /// Runs the busy tenant on a thread of its own, so that its clients do not delay those of the quiet one.
 fn busy_neighbor(clients: &Clients, stop: &Arc<AtomicBool>) -> JoinHandle<usize> {
-    let (clients, stop) = (clients.clone(), Arc::clone(stop));
+    let (mut clients, stop) = (clients.clone(), Arc::clone(stop));
     std::thread::spawn(move || {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime can be made");
         runtime.block_on(async {
             let own = reqwest::Client::builder().no_proxy().build();
-            let own = own.expect("a client can be made");
-            let clients = clients.with(own);
+            clients.http = own.expect("a client can be made");
             let all = (0..CONNECTIONS).map(|_| use_at_full_speed(&clients, &stop));
             join_all(all).await.into_iter().sum()
         })
@@ -106,9 +100,7 @@ async fn is_undisturbed(clients: &Clients, key: &str, id: &str) -> bool {
     let made = busy_neighbor
         .join()
         .expect("the busy tenant was served, too");
-    say(&format!(
-        "99th percentile: {quiet:?} alone, {beside:?} while another made {made} sessions"
-    ));
+    println!("99th percentile: {quiet:?} alone, {beside:?} while another made {made} sessions");
     assert!(
         made > REQUESTS * 10,
         "the neighbor was not busy: {made} sessions"
@@ -119,7 +111,7 @@ async fn is_undisturbed(clients: &Clients, key: &str, id: &str) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "a figure: `make figures` measures it"]
 async fn a_tenant_at_full_speed_does_not_hold_up_another() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let clients = Clients::of(&cluster);
     let key = clients.key("enterprise").to_owned();
     let id = clients.create(0, &key).await;
@@ -157,21 +149,15 @@ fn absent(id: &str, dice: &mut StdRng) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "a figure: `make figures` measures it"]
 async fn the_time_of_an_answer_does_not_tell_a_foreign_session_from_none() {
-    let seed: u64 = rand::random();
-    println!("SEED={seed}");
+    let seed = seed();
     let mut dice = StdRng::seed_from_u64(seed);
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let clients = Clients::of(&cluster);
-    let mut foreign = Vec::new();
-    for number in 0..50 {
-        foreign.push(clients.create(number, clients.key("payg")).await);
-    }
+    let foreign = clients.create_many(clients.key("payg"), 50).await;
     let own = clients.key("enterprise");
     until("the node is warm", async || {
         let began = Instant::now();
-        clients
-            .get(0, own, &format!("sessions/{}", foreign[0]))
-            .await;
+        clients.read(0, own, &foreign[0]).await;
         (began.elapsed() < FAST).then_some(())
     })
     .await;

@@ -1,16 +1,17 @@
 //! During `stop.notice`, a node tells load balancers to leave it out, and refuses no request.
 
+use kit::{Signal, until};
 use model::status::ClusterStatus;
 use reqwest::{Method, StatusCode};
 
-use crate::support::{Cluster, signal, until};
+use crate::support::start_with;
 
 #[tokio::test]
 async fn a_node_serves_during_its_notice_until_a_second_signal() {
-    let mut cluster = Cluster::start_with(&["stop.notice=10m"]).await;
-    signal(cluster.pid(0), "TERM");
+    let mut cluster = start_with(&["stop.notice=10m"]).await;
+    cluster.signal(0, Signal::TERM);
     until("the node leads nothing and is not ready", async || {
-        let printed = cluster.pspd(&["cluster", "status", "-o", "json"]).stdout;
+        let printed = cluster.pspd("cluster status -o json").stdout;
         let status: ClusterStatus = serde_json::from_slice(&printed).ok()?;
         let (code, _) = cluster.readiness(0).await?;
         (status.nodes[0].leads == 0 && code == StatusCode::SERVICE_UNAVAILABLE).then_some(())
@@ -23,11 +24,11 @@ async fn a_node_serves_during_its_notice_until_a_second_signal() {
     let answer = cluster.request(Method::GET, 0, "").send().await.unwrap();
     assert_eq!(answer.status(), StatusCode::OK);
     assert_eq!(answer.headers()["connection"], "close");
-    signal(cluster.pid(0), "TERM");
+    cluster.signal(0, Signal::TERM);
     until("the node ends", async || {
         cluster.readiness(0).await.is_none().then_some(())
     })
     .await;
     // When all nodes stop, there is no notice.
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }

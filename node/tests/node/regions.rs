@@ -3,18 +3,13 @@
 
 use std::time::Duration;
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, until};
+use kit::{Cluster, until};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-/// Positions of the regions' nodes.
-const EU: usize = 0;
-const US: usize = 1;
-const AP: usize = 2;
-
-const ROUND_TRIPS: &str = "eu-us=80,us-ap=150,eu-ap=220";
+use crate::support::clients::Clients;
+use crate::support::{AP, EU, FAR, US, start_regions};
 
 /// The shortest time of a few reads. It shows the network delay, and not the load of the machine.
 async fn shortest(clients: &Clients, node: usize, id: &str) -> Duration {
@@ -32,7 +27,7 @@ async fn shortest(clients: &Clients, node: usize, id: &str) -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_is_born_near_and_found_from_far_for_one_round_trip() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let clients = Clients::of(&cluster);
     let key = clients.key("payg");
     let ids = [
@@ -62,8 +57,7 @@ async fn a_session_is_born_near_and_found_from_far_for_one_round_trip() {
         assert_eq!(names.collect::<Vec<_>>(), nearest[at], "{edges}");
     }
     one_over_all_regions(&clients).await;
-    let serves = cluster.pspd(&["region", "serve", "eu"]);
-    assert!(serves.status.success(), "{serves:?}");
+    cluster.run("region serve eu");
     without_the_first_region(&cluster, &clients, &ids).await;
 }
 
@@ -72,24 +66,22 @@ async fn one_over_all_regions(clients: &Clients) {
     let (free, payg) = (clients.key("free"), clients.key("payg"));
     let mut ends = Vec::new();
     for number in 0..12 {
-        let made = clients.ask(number, free, Method::POST, "sessions", json!({}));
+        let made = clients.post(number, free, "sessions", json!({}));
         ends.push(made.await.0.as_u16());
     }
     assert_eq!(ends, [[201; 10].as_slice(), &[402; 2]].concat());
     let mut made = Vec::new();
     for node in [EU, US, AP] {
-        let url = format!("{}/api/v2/sessions", clients.address(node, "http"));
-        let request = clients.http.post(url).bearer_auth(payg).json(&json!({}));
+        let request = clients.request(node, payg, Method::POST, "sessions");
+        let request = request.json(&json!({}));
         let answer = request.header("idempotency-key", "one").send().await;
         let answer = answer.expect("answers").json().await;
         let answer: Value = answer.expect("is JSON");
         made.push(answer["id"].clone());
     }
     assert!(made.iter().all(|id| *id == made[0]), "{made:?}");
-    let (_, usage) = clients.get(AP, payg, "usage").await;
-    let month = usage["months"][0]["month"].as_str().expect("a month");
     for node in [EU, US, AP] {
-        let (_, invoice) = clients.get(node, payg, &format!("invoices/{month}")).await;
+        let invoice = clients.invoice(node, payg).await;
         assert_eq!(invoice["activeSessions"], 4, "{invoice}");
     }
 }
@@ -105,14 +97,12 @@ async fn without_the_first_region(cluster: &Cluster, clients: &Clients, ids: &[S
         (US, &ids[AP]),
     ] {
         let path = format!("sessions/{id}");
-        let written = clients.ask(node, key, Method::PATCH, &path, json!({"name": "on"}));
+        let written = clients.patch(node, key, &path, json!({"name": "on"}));
         assert_eq!(written.await.0, StatusCode::OK);
     }
-    let created = clients
-        .ask(US, key, Method::POST, "sessions", json!({}))
-        .await;
+    let created = clients.post(US, key, "sessions", json!({})).await;
     assert_eq!(created.0, StatusCode::CREATED, "{}", created.1);
-    let lost = clients.get(US, key, &format!("sessions/{}", ids[EU])).await;
+    let lost = clients.read(US, key, &ids[EU]).await;
     assert_eq!(
         lost.0,
         StatusCode::SERVICE_UNAVAILABLE,
@@ -129,12 +119,10 @@ async fn without_the_first_region(cluster: &Cluster, clients: &Clients, ids: &[S
 
 /// Writes a session through a gateway, one request after another. Returns how long each took.
 async fn writes(clients: &Clients, node: usize, id: &str, count: u64) -> Vec<Duration> {
-    let (key, path) = (clients.key("payg"), format!("sessions/{id}"));
     let mut took = Vec::new();
     for number in 0..count {
         let began = Instant::now();
-        let body = json!({"name": format!("{number}")});
-        let (status, said) = clients.ask(node, key, Method::PATCH, &path, body).await;
+        let (status, said) = clients.write(node, id, number).await;
         assert_eq!(
             (status, said["session"]["name"].as_str()),
             (StatusCode::OK, Some(&*number.to_string()))
@@ -147,14 +135,14 @@ async fn writes(clients: &Clients, node: usize, id: &str, count: u64) -> Vec<Dur
 async fn relocate(clients: &Clients, node: usize, id: &str, region: &str) -> Value {
     let (key, path) = (clients.key("payg"), format!("sessions/{id}/move"));
     let body = json!({"region": region});
-    let (status, said) = clients.ask(node, key, Method::POST, &path, body).await;
+    let (status, said) = clients.post(node, key, &path, body).await;
     assert_eq!(status, StatusCode::OK, "{said}");
     said
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_moves_to_its_user_while_it_is_written_and_outlives_its_birth_region() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let clients = Clients::of(&cluster);
     let key = clients.key("payg");
     let moved = clients.create(EU, key).await;
@@ -186,7 +174,7 @@ async fn a_session_moves_to_its_user_while_it_is_written_and_outlives_its_birth_
     let after = after.into_iter().min();
     assert!(after <= Some(Duration::from_millis(10)), "{after:?}");
     for node in [EU, US, AP] {
-        let (_, read) = clients.get(node, key, &format!("sessions/{moved}")).await;
+        let (_, read) = clients.read(node, key, &moved).await;
         assert_eq!(read["name"], "20", "{read}");
         let (_, listed) = clients.get(node, key, "sessions").await;
         assert_eq!(
@@ -200,7 +188,7 @@ async fn a_session_moves_to_its_user_while_it_is_written_and_outlives_its_birth_
     cluster.dev_node("kill", EU);
     for node in [US, AP] {
         let began = Instant::now();
-        let (status, said) = clients.get(node, key, &format!("sessions/{unseen}")).await;
+        let (status, said) = clients.read(node, key, &unseen).await;
         let took = began.elapsed();
         assert_eq!(status, StatusCode::OK, "{said}");
         println!("its birth region is dead; found from {node} in {took:?}");
@@ -208,17 +196,13 @@ async fn a_session_moves_to_its_user_while_it_is_written_and_outlives_its_birth_
     }
     writes(&clients, US, &moved, 2).await;
     cluster.dev_node("start", EU);
-    let (_, usage) = clients.get(AP, key, "usage").await;
-    let month = usage["months"][0]["month"].as_str().expect("a month");
-    let (_, invoice) = clients.get(AP, key, &format!("invoices/{month}")).await;
+    let invoice = clients.invoice(AP, key).await;
     assert_eq!(
         invoice["activeSessions"], 2,
         "wherever they were: {invoice}"
     );
     let path = format!("sessions/{moved}");
-    let gone = clients
-        .ask(US, key, Method::DELETE, &path, Value::Null)
-        .await;
+    let gone = clients.delete(US, key, &path).await;
     assert_eq!(gone.0, StatusCode::OK);
     for node in [EU, US, AP] {
         assert_eq!(clients.get(node, key, &path).await.0, StatusCode::NOT_FOUND);
@@ -227,7 +211,7 @@ async fn a_session_moves_to_its_user_while_it_is_written_and_outlives_its_birth_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_follows_its_user_and_settles_between_two() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(FAR).await;
     let clients = Clients::of(&cluster);
     let id = clients.create(EU, clients.key("payg")).await;
     let took = writes(&clients, AP, &id, 40).await;
@@ -247,7 +231,7 @@ async fn a_session_follows_its_user_and_settles_between_two() {
     let path = format!("sessions/{id}/move");
     let body = json!({"region": "eu"});
     let (refused, took) = tokio::join!(
-        clients.ask(AP, clients.key("payg"), Method::POST, &path, body),
+        clients.post(AP, clients.key("payg"), &path, body),
         writes(&clients, AP, &id, 300)
     );
     assert_eq!(refused.0, StatusCode::SERVICE_UNAVAILABLE, "{}", refused.1);
@@ -257,7 +241,7 @@ async fn a_session_follows_its_user_and_settles_between_two() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn usage_and_analytics_show_each_region_and_the_total() {
-    let cluster = Cluster::start_regions("eu-us=5,us-ap=5,eu-ap=5").await;
+    let cluster = start_regions("eu-us=5,us-ap=5,eu-ap=5").await;
     let clients = Clients::of(&cluster);
     let key = clients.key("payg");
     for node in [EU, US, US] {
@@ -280,8 +264,7 @@ async fn usage_and_analytics_show_each_region_and_the_total() {
     );
     // The operator's requests are no calls of the tenant.
     let today = until("the calls are reported", async || {
-        let usage = cluster.pspd(&["usage", "show", "payg", "-o", "json"]);
-        let usage: Value = serde_json::from_slice(&usage.stdout).ok()?;
+        let usage = cluster.try_json("usage show payg -o json");
         let days = usage["days"].as_array()?;
         let calls = days
             .iter()

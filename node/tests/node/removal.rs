@@ -1,10 +1,11 @@
 //! A node is removed by mistake: the region stays available. The operator learns what would remain, and can keep the
 //! node.
 
+use kit::{Cluster, until};
 use model::format::Format;
 use serde_json::Value;
 
-use crate::support::{Cluster, until};
+use crate::support::{dev, start};
 
 /// Stores this many sessions through a node; each must succeed.
 async fn create_sessions(cluster: &Cluster, node: usize, count: usize) {
@@ -17,9 +18,7 @@ async fn create_sessions(cluster: &Cluster, node: usize, count: usize) {
 /// Waits until `pspd cluster status` shows this.
 async fn until_status(cluster: &Cluster, what: &str, is_so: impl Fn(&Value) -> bool) {
     until(what, async || {
-        let output = cluster.pspd(&["cluster", "status", "-o", "json"]);
-        let status: Value = serde_json::from_slice(&output.stdout).ok()?;
-        is_so(&status).then_some(())
+        is_so(&cluster.try_json("cluster status -o json")).then_some(())
     })
     .await;
 }
@@ -39,8 +38,7 @@ async fn until_gone(cluster: &Cluster, id: u64) {
 
 /// Removes a node by mistake, as an operator might, and creates sessions through the nodes that stay and run.
 async fn remove_by_mistake(cluster: &Cluster, id: u64, stay: &[usize]) {
-    let removed = cluster.pspd(&["node", "remove", &id.to_string()]);
-    assert!(removed.status.success(), "{removed:?}");
+    cluster.run(&format!("node remove {id}"));
     until_gone(cluster, id).await;
     for node in stay {
         create_sessions(cluster, *node, 12).await;
@@ -49,46 +47,43 @@ async fn remove_by_mistake(cluster: &Cluster, id: u64, stay: &[usize]) {
 
 #[tokio::test]
 async fn a_region_of_three_nodes_takes_writes_after_the_removal_of_one() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     remove_by_mistake(&cluster, 3, &[0, 1]).await;
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_region_of_five_nodes_takes_writes_after_a_removal_also_beside_a_dead_node() {
-    let mut cluster = Cluster::start_five().await;
+    let mut cluster = dev().with_nodes(5).start().await;
     remove_by_mistake(&cluster, 5, &[0, 1, 2, 3]).await;
     // Another node takes its place. Now each group has three voters among five nodes.
-    drop(cluster.pspd(&["dev", "node", "kill", "4"]));
+    drop(cluster.pspd("dev node kill 4"));
     cluster.dev_node("wipe", 4);
     cluster.dev_node("start", 4);
     cluster.dev_node("kill", 2);
     remove_by_mistake(&cluster, 2, &[0, 3, 4]).await;
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_region_with_a_dead_node_survives_the_mistaken_removal_of_another_one() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     // Only in this format can a removal be undone.
     let is_newest = |status: &Value| status["format"] == Format::NEWEST.0;
     until_status(&cluster, "the newest format is written", is_newest).await;
     cluster.dev_node("kill", 2);
     create_sessions(&cluster, 0, 12).await;
 
-    let refused = cluster.pspd(&["node", "remove", "2"]);
+    let refused = cluster.pspd("node remove 2");
     let said = String::from_utf8(refused.stderr).unwrap();
     assert_eq!(refused.status.code(), Some(7), "{said}");
     assert!(said.contains("node 3 does not answer"), "{said}");
 
-    let forced = cluster.pspd(&["node", "remove", "2", "--force"]);
-    assert!(forced.status.success(), "{forced:?}");
-    let kept = cluster.pspd(&["node", "keep", "2"]);
-    assert!(kept.status.success(), "{kept:?}");
+    cluster.run("node remove 2 --force");
+    cluster.run("node keep 2");
     let stays = |status: &Value| phase(status, 2) == Some("active");
     until_status(&cluster, "node 2 stays", stays).await;
-    let forced = cluster.pspd(&["node", "remove", "2", "--force"]);
-    assert!(forced.status.success(), "{forced:?}");
+    cluster.run("node remove 2 --force");
     // The leaders look for a next step twice a second, and find none.
     create_sessions(&cluster, 0, 200).await;
 
@@ -97,5 +92,5 @@ async fn a_region_with_a_dead_node_survives_the_mistaken_removal_of_another_one(
     until_gone(&cluster, 2).await;
     create_sessions(&cluster, 0, 12).await;
     create_sessions(&cluster, 2, 12).await;
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }

@@ -1,27 +1,18 @@
 //! Tenants that are pinned to regions: every gateway serves them, and no disk of another region has their data.
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, disks, until};
+use kit::{Cluster, until};
 use model::id::{GroupId, RegionId, SessionId};
 use model::placement;
 use model::tenant::KeyHash;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-const EU: usize = 0;
-const US: usize = 1;
-const AP: usize = 2;
+use crate::support::clients::Clients;
+use crate::support::{AP, EU, US, disks, start_regions};
+
 const ROUND_TRIPS: &str = "eu-us=20,us-ap=30,eu-ap=40";
 /// The names of a tenant: its title, a member, and a key.
 const NAMES: [&str; 3] = ["Numbered-Bank", "ada@bank.example", "vault-agent"];
-
-/// Runs `pspd` as an operator. Returns the JSON that it prints.
-fn operator(cluster: &Cluster, line: &str) -> Value {
-    let args: Vec<&str> = line.split(' ').collect();
-    let done = cluster.pspd(&args);
-    assert!(done.status.success(), "{line}: {done:?}");
-    serde_json::from_slice(&done.stdout).expect("it prints JSON")
-}
 
 fn key_of(made: &Value) -> String {
     made["key"].as_str().expect("a key's text").to_owned()
@@ -105,11 +96,11 @@ fn names_are_in_the_audit_log_only(at_home: &[String]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_pinned_tenant_is_served_everywhere_and_stored_in_its_region_only() {
-    let mut cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let mut cluster = start_regions(ROUND_TRIPS).await;
     let clients = Clients::of(&cluster);
     let make = "tenant make bank --plan payg --regions us --title Numbered-Bank";
-    operator(&cluster, make);
-    let owner = key_of(&operator(&cluster, "key make bank --name own --role owner"));
+    cluster.json(make);
+    let owner = key_of(&cluster.json("key make bank --name own --role owner"));
     assert!(owner.ends_with("_r1"), "{owner}");
     add_member(&clients, &owner).await;
     let mut ids = Vec::new();
@@ -117,9 +108,7 @@ async fn a_pinned_tenant_is_served_everywhere_and_stored_in_its_region_only() {
         ids.push(clients.create(node, &owner).await);
     }
     let keyed = clients
-        .http
-        .post(format!("{}/api/v2/sessions", clients.address(AP, "http")))
-        .bearer_auth(&owner)
+        .request(AP, &owner, Method::POST, "sessions")
         .header("idempotency-key", "once")
         .json(&json!({"name": "Numbered Account"}));
     let keyed: Value = keyed.send().await.unwrap().json().await.unwrap();
@@ -128,16 +117,16 @@ async fn a_pinned_tenant_is_served_everywhere_and_stored_in_its_region_only() {
     let path = format!("sessions/{}", ids[0]);
     for number in 0..30 {
         let body = json!({"name": "Numbered Account", "tags": [format!("ledger-{number}")]});
-        let (status, said) = clients.ask(AP, &owner, Method::PATCH, &path, body).await;
+        let (status, said) = clients.patch(AP, &owner, &path, body).await;
         assert_eq!(status, StatusCode::OK, "{said}");
     }
     let body = json!({"region": "eu"});
     let to = format!("{path}/move");
-    let (status, said) = clients.ask(AP, &owner, Method::POST, &to, body).await;
+    let (status, said) = clients.post(AP, &owner, &to, body).await;
     assert_eq!((status.as_u16(), &said["code"]), (451, &json!("residency")));
     // Gateways create, list and revoke keys even if their own region does not store them.
     let body = json!({"name": NAMES[2], "member": NAMES[1]});
-    let (status, made) = clients.ask(EU, &owner, Method::POST, "keys", body).await;
+    let (status, made) = clients.post(EU, &owner, "keys", body).await;
     assert_eq!(status, StatusCode::CREATED, "{made}");
     let agent = key_of(&made);
     for node in [EU, US, AP] {
@@ -147,23 +136,17 @@ async fn a_pinned_tenant_is_served_everywhere_and_stored_in_its_region_only() {
         assert_eq!(keys["keys"].as_array().map(Vec::len), Some(2), "{keys}");
     }
     let path = format!("keys/{}", made["id"].as_str().expect("an id"));
-    let (status, said) = clients
-        .ask(AP, &owner, Method::DELETE, &path, Value::Null)
-        .await;
+    let (status, said) = clients.delete(AP, &owner, &path).await;
     assert_eq!((status, &said["committed"]), (StatusCode::OK, &json!(true)));
     for node in [EU, US, AP] {
         let refused = clients.get(node, &agent, "sessions").await;
         assert_eq!(refused.0, StatusCode::UNAUTHORIZED, "{}", refused.1);
     }
-    let (_, usage) = clients.get(AP, &owner, "usage").await;
-    let month = usage["months"][0]["month"].as_str().expect("a month");
     for node in [EU, AP] {
-        let (_, invoice) = clients
-            .get(node, &owner, &format!("invoices/{month}"))
-            .await;
+        let invoice = clients.invoice(node, &owner).await;
         assert_eq!(invoice["activeSessions"], 4, "{invoice}");
     }
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
     let needles = needles(&ids, &[owner, agent], &["Numbered Account", "ledger-29"]);
     let at_home = found_on(&cluster, US, &needles);
     for what in ["a session's id", "a key's hash"] {
@@ -182,19 +165,16 @@ async fn a_pinned_tenant_is_served_everywhere_and_stored_in_its_region_only() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_that_is_pinned_later_is_moved_and_its_keys_are_removed_elsewhere() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(ROUND_TRIPS).await;
     let clients = Clients::of(&cluster);
-    operator(&cluster, "tenant make shop --plan payg");
-    let before = key_of(&operator(&cluster, "key make shop --name old --role owner"));
-    let mut ids = Vec::new();
-    for number in 0..40 {
-        ids.push(clients.create(number, &before).await);
-    }
-    let refused = cluster.pspd(&["tenant", "set", "shop", "--regions", "ap"]);
-    assert!(!refused.status.success(), "its ledger is in eu");
-    let pinned = operator(&cluster, "tenant set shop --regions eu");
+    cluster.json("tenant make shop --plan payg");
+    let before = key_of(&cluster.json("key make shop --name old --role owner"));
+    let ids = clients.create_many(&before, 40).await;
+    // Its ledger is in eu.
+    cluster.fails("tenant set shop --regions ap");
+    let pinned = cluster.json("tenant set shop --regions eu");
     assert_eq!(pinned["regions"], json!(["eu"]));
-    let after = key_of(&operator(&cluster, "key make shop --name new --role owner"));
+    let after = key_of(&cluster.json("key make shop --name new --role owner"));
     for node in [US, AP] {
         until("the older key is removed elsewhere", async || {
             let (status, _) = clients.get(node, &before, "sessions").await;
@@ -204,10 +184,10 @@ async fn a_tenant_that_is_pinned_later_is_moved_and_its_keys_are_removed_elsewhe
     }
     // All sessions must be in eu before the other regions are killed.
     for (number, id) in ids.iter().enumerate() {
-        let url = format!("{}/api/v2/sessions/{id}", clients.address(EU, "http"));
+        let path = format!("sessions/{id}");
         until("the session is in eu", async || {
-            let answer = clients.http.head(&url).bearer_auth(&after).send().await;
-            let answer = answer.ok()?;
+            let request = clients.request(EU, &after, Method::HEAD, &path);
+            let answer = request.send().await.ok()?;
             // A move gives the session a new epoch.
             let was_there = number % 3 == EU;
             let tag = answer.headers().get("etag")?.to_str().ok()?;
@@ -218,14 +198,9 @@ async fn a_tenant_that_is_pinned_later_is_moved_and_its_keys_are_removed_elsewhe
     cluster.dev_node("kill", US);
     cluster.dev_node("kill", AP);
     for id in &ids {
-        let (status, said) = clients.get(EU, &after, &format!("sessions/{id}")).await;
+        let (status, said) = clients.read(EU, &after, id).await;
         assert_eq!(status, StatusCode::OK, "{said}");
     }
-}
-
-fn link(cluster: &Cluster, verb: &str, between: &str) {
-    let done = cluster.pspd(&["dev", "link", verb, between]);
-    assert!(done.status.success(), "{verb} {between}: {done:?}");
 }
 
 /// The status that a gateway answers to a request with this key.
@@ -235,20 +210,20 @@ async fn status_at(clients: &Clients, node: usize, key: &str) -> StatusCode {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_that_was_cut_off_learns_of_a_revoked_key_when_it_is_back() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(ROUND_TRIPS).await;
     let clients = Clients::of(&cluster);
-    operator(&cluster, "tenant make shop --plan payg");
-    let owner = key_of(&operator(&cluster, "key make shop --name own --role owner"));
-    let made = operator(&cluster, "key make shop --name leaked --role member");
+    cluster.json("tenant make shop --plan payg");
+    let owner = key_of(&cluster.json("key make shop --name own --role owner"));
+    let made = cluster.json("key make shop --name leaked --role member");
     let leaked = key_of(&made);
     for node in [EU, US, AP] {
         assert_eq!(status_at(&clients, node, &leaked).await, StatusCode::OK);
     }
     for between in ["eu-us", "us-ap"] {
-        link(&cluster, "cut", between);
+        cluster.run(&format!("dev link cut {between}"));
     }
     let path = format!("keys/{}", made["id"].as_str().expect("an id"));
-    let revoked = clients.ask(EU, &owner, Method::DELETE, &path, Value::Null);
+    let revoked = clients.delete(EU, &owner, &path);
     let (status, said) = revoked.await;
     assert_eq!(
         (status, &said["committed"]),
@@ -262,7 +237,7 @@ async fn a_region_that_was_cut_off_learns_of_a_revoked_key_when_it_is_back() {
     // The region could not be told. This proves that it was cut off: otherwise the test would show nothing.
     assert_eq!(status_at(&clients, US, &leaked).await, StatusCode::OK);
     for between in ["eu-us", "us-ap"] {
-        link(&cluster, "heal", between);
+        cluster.run(&format!("dev link heal {between}"));
     }
     until("the region has learned of it", async || {
         let status = status_at(&clients, US, &leaked).await;
@@ -276,29 +251,27 @@ async fn a_region_that_was_cut_off_learns_of_a_revoked_key_when_it_is_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_that_is_allowed_later_lists_replaces_and_revokes_older_keys() {
-    let cluster = Cluster::start_regions(ROUND_TRIPS).await;
+    let cluster = start_regions(ROUND_TRIPS).await;
     let clients = Clients::of(&cluster);
-    operator(&cluster, "tenant make bank --plan payg --regions eu");
-    let owner = key_of(&operator(&cluster, "key make bank --name own --role owner"));
-    let old = operator(&cluster, "key make bank --name agent --role member");
+    cluster.json("tenant make bank --plan payg --regions eu");
+    let owner = key_of(&cluster.json("key make bank --name own --role owner"));
+    let old = cluster.json("key make bank --name agent --role member");
     for regions in ["eu,us", "all"] {
-        operator(&cluster, &format!("tenant set bank --regions {regions}"));
+        cluster.json(&format!("tenant set bank --regions {regions}"));
         let (status, keys) = clients.get(US, &owner, "keys").await;
         assert_eq!(status, StatusCode::OK, "{keys}");
         let names = keys["keys"].as_array().expect("keys").iter();
         assert!(names.clone().any(|key| key["id"] == old["id"]), "{keys}");
     }
     let path = format!("keys/{}/rotate", old["id"].as_str().expect("an id"));
-    let (status, new) = clients
-        .ask(US, &owner, Method::POST, &path, json!({}))
-        .await;
+    let (status, new) = clients.post(US, &owner, &path, json!({})).await;
     assert_eq!(status, StatusCode::CREATED, "{new}");
     for node in [EU, US, AP] {
         let status = status_at(&clients, node, &key_of(&new)).await;
         assert_eq!(status, StatusCode::OK, "at {node}");
     }
     let path = format!("keys/{}", old["id"].as_str().expect("an id"));
-    let revoked = clients.ask(AP, &owner, Method::DELETE, &path, Value::Null);
+    let revoked = clients.delete(AP, &owner, &path);
     let (status, said) = revoked.await;
     assert_eq!((status, &said["committed"]), (StatusCode::OK, &json!(true)));
     for node in [EU, US, AP] {

@@ -4,13 +4,13 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use environment::dev_file::DevFile;
 use futures::future::join_all;
+use kit::{Cluster, until};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::support::{Cluster, until};
+use crate::support::{PSPD, start_with};
 
 /// How long a request may take, with its attempts on other nodes.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
@@ -35,21 +35,13 @@ remove)
 esac
 "#;
 
-/// The answer of `GET /admin/v1/scale` on a node, if it has one.
-async fn decision(cluster: &Cluster, position: usize) -> Option<Value> {
-    let admin = cluster.node(position)["admin"].clone();
-    let url = format!("{}/admin/v1/scale", admin.as_str()?);
-    let answer = cluster.http.get(url).send().await.ok()?;
-    answer.error_for_status().ok()?.json().await.ok()
-}
-
 /// Waits until no step is under way, and the region has so many nodes.
 async fn until_nodes(cluster: &Cluster, count: u64) {
     let mut ticks = interval(Duration::from_millis(500));
     let (began, mut last) = (Instant::now(), Value::Null);
     until(&format!("the region has {count} nodes"), async || {
         ticks.tick().await;
-        let found = decision(cluster, 0).await?;
+        let found = cluster.admin(0, "scale").await?;
         if found["nodes"] != last {
             last = found["nodes"].clone();
             eprintln!("{:?}: {last}", began.elapsed());
@@ -62,7 +54,7 @@ async fn until_nodes(cluster: &Cluster, count: u64) {
 
 /// Creates a session as a client should: after a refused connection or a 503, it tries the next node.
 async fn create(cluster: &Cluster, name: &str, first: usize) -> String {
-    let dev = DevFile::read(cluster.folder()).expect("dev.json");
+    let dev = cluster.dev_file();
     let deadline = Instant::now() + REQUEST_LIMIT;
     for node in dev.nodes.iter().cycle().skip(first % dev.nodes.len()) {
         let left = deadline.saturating_duration_since(Instant::now());
@@ -114,14 +106,14 @@ async fn write(
 
 /// The processors that one of three nodes uses outside the peak, on this machine and now.
 async fn processors_outside_the_peak() -> f64 {
-    let mut cluster = Cluster::start_with(&["scale.cores=1", "scale.window=3s"]).await;
+    let mut cluster = start_with(&["scale.cores=1", "scale.window=3s"]).await;
     let is_over = Cell::new(false);
     let measured = async {
         // The window must not have the cluster's start.
         let settled = Instant::now() + Duration::from_secs(7);
         let thousandths = until("all nodes report their load", async || {
             (Instant::now() >= settled).then_some(())?;
-            let found = decision(&cluster, 0).await?;
+            let found = cluster.admin(0, "scale").await?;
             let nodes = ["1", "2", "3"].map(|node| found["load"][node]["cpu"].as_f64());
             nodes.into_iter().sum::<Option<f64>>()
         });
@@ -130,7 +122,7 @@ async fn processors_outside_the_peak() -> f64 {
         processors
     };
     let (_, processors) = tokio::join!(write(&cluster, 0, STEADY_PERIOD, &is_over), measured);
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
     processors
 }
 
@@ -142,17 +134,17 @@ async fn without_a_provider_every_node_explains_the_wish_and_nothing_changes() {
         "scale.window=1s",
         "scale.pause=1s",
     ];
-    let mut cluster = Cluster::start_with(&settings).await;
+    let mut cluster = start_with(&settings).await;
     let wish = json!({"present": 3, "wanted": 4, "reason": "4 is the least (scale.min_nodes)"});
     until("a request of a client is measured", async || {
         cluster.create(0, "{}").await;
-        let found = decision(&cluster, 0).await?;
+        let found = cluster.admin(0, "scale").await?;
         (found["load"]["1"]["requests"].as_u64()? > 0).then_some(())
     })
     .await;
     for position in 0..3 {
         let found = until("the wish is known", async || {
-            let found = decision(&cluster, position).await;
+            let found = cluster.admin(position, "scale").await;
             found.filter(|it| it["nodes"] == wish)
         })
         .await;
@@ -162,25 +154,19 @@ async fn without_a_provider_every_node_explains_the_wish_and_nothing_changes() {
     until("one node has the wish as a metric", async || {
         let mut values = Vec::new();
         for position in 0..3 {
-            let admin = cluster.node(position)["admin"].clone();
-            let request = cluster.http.get(format!("{}/metrics", admin.as_str()?));
-            let text = request.send().await.ok()?.text().await.ok()?;
-            let value = text
-                .lines()
-                .find_map(|it| it.strip_prefix("psp_scale_desired_nodes "));
-            values.push(value?.to_owned());
+            values.push(cluster.metric(position, "psp_scale_desired_nodes").await?);
         }
-        values.sort();
-        (values == ["0", "0", "4"]).then_some(())
+        values.sort_by(f64::total_cmp);
+        (values == [0.0, 0.0, 4.0]).then_some(())
     })
     .await;
     until("the command explains it", async || {
-        let printed = cluster.pspd(&["cluster", "scale"]).stdout;
+        let printed = cluster.pspd("cluster scale").stdout;
         let printed = String::from_utf8(printed).ok()?;
         (printed.contains("4 is the least") && printed.contains("CPU%")).then_some(())
     })
     .await;
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }
 
 #[tokio::test]
@@ -191,8 +177,8 @@ async fn three_nodes_become_five_under_load_and_three_after_it_and_no_request_fa
     std::fs::write(&program, PROGRAM).expect("the program is written");
     // Outside the peak, a node is at half of its target, however fast the machine is.
     let cores = processors_outside_the_peak().await / 0.3;
-    let command = json!(["sh", program, env!("CARGO_BIN_EXE_pspd")]);
-    let mut cluster = Cluster::start_with(&[
+    let command = json!(["sh", program, PSPD]);
+    let mut cluster = start_with(&[
         "scale.provider=exec",
         &format!("scale.command={command}"),
         "scale.max_nodes=5",
@@ -232,5 +218,5 @@ async fn three_nodes_become_five_under_load_and_three_after_it_and_no_request_fa
             session.name
         );
     }
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, signal, until};
+use kit::{Cluster, Signal, until};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+
+use crate::support::clients::Clients;
+use crate::support::{start, start_with};
 
 impl Clients {
     async fn status(&self, node: usize, key: &str) -> u16 {
@@ -19,7 +21,7 @@ impl Clients {
     /// Creates a key with the role `reader`. Returns its id and the key.
     async fn make_key(&self, owner: &str, name: &str) -> (String, String) {
         let body = json!({"name": name, "role": "reader"});
-        let made = self.ask(0, owner, Method::POST, "keys", body).await;
+        let made = self.post(0, owner, "keys", body).await;
         assert_eq!(made.0, StatusCode::CREATED, "{:?}", made.1);
         let text = |field: &str| made.1[field].as_str().expect("a text").to_owned();
         (text("id"), text("key"))
@@ -27,21 +29,13 @@ impl Clients {
 
     async fn revoke(&self, node: usize, owner: &str, id: &str) -> (StatusCode, Value) {
         let path = format!("keys/{id}");
-        self.ask(node, owner, Method::DELETE, &path, Value::Null)
-            .await
-    }
-
-    /// `/readyz` of a node.
-    async fn ready(&self, node: usize) -> Option<Value> {
-        let admin = self.address(node, "admin");
-        let answer = self.http.get(format!("{admin}/readyz")).send().await.ok()?;
-        answer.json().await.ok()
+        self.delete(node, owner, &path).await
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_hundred_creates_at_once_of_a_free_tenant_make_ten_sessions() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let clients = Clients::of(&cluster);
     let together = Arc::new(Barrier::new(200));
     let mut tasks = JoinSet::new();
@@ -51,9 +45,7 @@ async fn two_hundred_creates_at_once_of_a_free_tenant_make_ten_sessions() {
             together.wait().await;
             let body = json!({"name": format!("session {number}")});
             let free = clients.key("free").to_owned();
-            clients
-                .ask(number, &free, Method::POST, "sessions", body)
-                .await
+            clients.post(number, &free, "sessions", body).await
         });
     }
     let ends = tasks.join_all().await;
@@ -68,15 +60,11 @@ async fn two_hundred_creates_at_once_of_a_free_tenant_make_ten_sessions() {
         .find(|(status, _)| *status == StatusCode::CREATED);
     let path = format!("sessions/{}", made.unwrap().1["id"].as_str().unwrap());
     let free = clients.key("free");
-    let deleted = clients
-        .ask(1, free, Method::DELETE, &path, Value::Null)
-        .await;
+    let deleted = clients.delete(1, free, &path).await;
     assert_eq!(deleted.0, StatusCode::OK);
     let mut again = Vec::new();
     for node in 0..3 {
-        let made = clients
-            .ask(node, free, Method::POST, "sessions", json!({}))
-            .await;
+        let made = clients.post(node, free, "sessions", json!({})).await;
         again.push(made.0.as_u16());
     }
     assert_eq!(again, [201, 402, 402], "deleting one frees one");
@@ -86,7 +74,7 @@ async fn two_hundred_creates_at_once_of_a_free_tenant_make_ten_sessions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn twelve_thousand_calls_of_a_professional_tenant_are_ten_thousand() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let clients = Clients::of(&cluster);
     let mut tasks = JoinSet::new();
     for client in 0..8 {
@@ -118,7 +106,7 @@ async fn twelve_thousand_calls_of_a_professional_tenant_are_ten_thousand() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_invoice_is_what_was_used_through_kills_of_nodes_and_an_export_is_whole() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let clients = Clients::of(&cluster);
     let payg = clients.key("payg");
     let mut ids = Vec::new();
@@ -132,76 +120,51 @@ async fn an_invoice_is_what_was_used_through_kills_of_nodes_and_an_export_is_who
     for id in &ids[..10] {
         let path = format!("sessions/{id}");
         let body = json!({"name": "again"});
-        assert_eq!(
-            clients.ask(0, payg, Method::PATCH, &path, body).await.0,
-            StatusCode::OK
-        );
+        assert_eq!(clients.patch(0, payg, &path, body).await.0, StatusCode::OK);
         assert_eq!(clients.get(2, payg, &path).await.0, StatusCode::OK);
-        assert_eq!(
-            clients
-                .ask(2, payg, Method::DELETE, &path, Value::Null)
-                .await
-                .0,
-            StatusCode::OK
-        );
+        assert_eq!(clients.delete(2, payg, &path).await.0, StatusCode::OK);
     }
     cluster.dev_node("start", 1);
-    let (_, usage) = clients.get(0, payg, "usage").await;
-    let month = usage["months"][0]["month"].as_str().unwrap().to_owned();
     for node in 0..3 {
-        let (status, invoice) = clients.get(node, payg, &format!("invoices/{month}")).await;
-        assert_eq!(status, StatusCode::OK, "{invoice}");
+        let invoice = clients.invoice(node, payg).await;
         assert_eq!(invoice["activeSessions"], 40);
         assert_eq!(invoice["totalMicroDollars"], 40 * 10_000);
         assert_eq!(invoice["status"], "open");
     }
-    let http = clients.address(1, "http");
-    let export = clients
-        .http
-        .get(format!("{http}/api/v2/usage/export"))
-        .bearer_auth(payg);
+    let export = clients.request(1, payg, Method::GET, "usage/export");
     let export = export.send().await.unwrap().text().await.unwrap();
     let file = cluster.folder().join("export.jsonl");
     std::fs::write(&file, &export).unwrap();
-    let verify = || cluster.pspd(&["usage", "verify", &file.display().to_string()]);
-    let whole = verify();
-    let said = String::from_utf8_lossy(&whole.stdout).into_owned();
-    assert!(
-        whole.status.success() && said.contains("whole: 40 records of payg"),
-        "{whole:?}"
-    );
+    let verify = format!("usage verify {}", file.display());
+    let said = cluster.run(&verify);
+    assert!(said.contains("whole: 40 records of payg"), "{said}");
     let cut = export.lines().skip(1).collect::<Vec<_>>().join("\n");
     std::fs::write(&file, cut).unwrap();
-    let cut = verify();
-    let said = String::from_utf8_lossy(&cut.stderr).into_owned();
-    assert!(
-        !cut.status.success() && said.contains("line 1 has the record 2"),
-        "{said}"
-    );
+    let said = cluster.fails(&verify);
+    assert!(said.contains("line 1 has the record 2"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_says_ready_knows_the_keys() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let clients = Clients::of(&cluster);
     // The leader of the API keys is stopped. A node that starts cannot get them until another node leads.
     cluster.dev_node("kill", 0);
-    signal(cluster.pid(1), "STOP");
+    cluster.signal(1, Signal::STOP);
     cluster.dev_node("start", 0);
     let status = clients.status(0, clients.key("payg")).await;
-    signal(cluster.pid(1), "CONT");
+    cluster.signal(1, Signal::CONT);
     assert_eq!(status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn older_versions_are_kept_where_the_operator_says_so() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let clients = Clients::of(&cluster);
     let payg = clients.key("payg");
-    let record = cluster.record();
-    let tenant = format!("{}/admin/v1/tenants/payg", clients.address(0, "admin"));
+    let tenant = format!("{}/admin/v1/tenants/payg", cluster.node(0).admin);
     let change = clients.http.patch(tenant);
-    let change = change.bearer_auth(record["operator_key"].as_str().unwrap());
+    let change = change.bearer_auth(cluster.dev_file().operator_key);
     let change = change.json(&json!({"retention": {"revisions": 2}}));
     assert_eq!(change.send().await.unwrap().status(), StatusCode::OK);
     let id = clients.create(0, payg).await;
@@ -226,7 +189,7 @@ async fn older_versions_are_kept_where_the_operator_says_so() {
     assert_eq!(old("x").await.1["code"], "revision_not_found");
     // To a key for another tag, the session does not exist, whatever the version.
     let other = json!({"name": "k", "tag": "other"});
-    let (_, other) = clients.ask(0, payg, Method::POST, "keys", other).await;
+    let (_, other) = clients.post(0, payg, "keys", other).await;
     let hidden = format!("{path}/revisions/x");
     let hidden = clients
         .get(2, other["key"].as_str().unwrap(), &hidden)
@@ -236,7 +199,7 @@ async fn older_versions_are_kept_where_the_operator_says_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_key_is_refused_within_a_second_on_every_node_also_without_a_leader() {
-    let cluster = Cluster::start_with(&["keys.auth_max_age=30s"]).await;
+    let cluster = start_with(&["keys.auth_max_age=30s"]).await;
     let clients = Clients::of(&cluster);
     let owner = clients.key("payg");
     let (id, key) = clients.make_key(owner, "one").await;
@@ -266,7 +229,7 @@ async fn revoked_without_a_leader(cluster: &Cluster, clients: &Clients) {
     let owner = clients.key("payg");
     let (id, key) = clients.make_key(owner, "two").await;
     for node in [1, 2] {
-        signal(cluster.pid(node), "STOP");
+        cluster.signal(node, Signal::STOP);
     }
     let began = Instant::now();
     let (status, said) = clients.revoke(0, owner, &id).await;
@@ -287,12 +250,12 @@ async fn revoked_without_a_leader(cluster: &Cluster, clients: &Clients) {
         began.elapsed()
     );
     until("the node says that its copy is stale", async || {
-        let ready = clients.ready(0).await?;
+        let (_, ready) = cluster.readiness(0).await?;
         (ready["meta_stale"] == true).then_some(())
     })
     .await;
     for node in [1, 2] {
-        signal(cluster.pid(node), "CONT");
+        cluster.signal(node, Signal::CONT);
     }
     // The nodes run again, and the revocation reaches them through the log.
     until("the others refuse it too", async || {
@@ -301,7 +264,7 @@ async fn revoked_without_a_leader(cluster: &Cluster, clients: &Clients) {
     })
     .await;
     until("the copy is fresh again", async || {
-        (clients.ready(0).await?["meta_stale"] == false).then_some(())
+        (cluster.readiness(0).await?.1["meta_stale"] == false).then_some(())
     })
     .await;
     assert_eq!(

@@ -1,11 +1,12 @@
 //! A region of three nodes: what is written through one node can be read through the others, whichever one dies.
 
 use environment::clock::SystemClock;
+use kit::{Cluster, until};
 use model::date::parse_date;
 use model::time::Clock as _;
 use serde_json::Value;
 
-use crate::support::{Cluster, until};
+use crate::support::{create_numbered, read_numbered, start};
 
 /// The position of the node that leads the most shards. If no node has joined later, ids are positions plus one.
 fn busiest(status: &Value) -> Option<usize> {
@@ -16,8 +17,7 @@ fn busiest(status: &Value) -> Option<usize> {
 
 /// What `pspd cluster status -o json` prints.
 fn status(cluster: &Cluster) -> Value {
-    let output = cluster.pspd(&["cluster", "status", "-o", "json"]);
-    serde_json::from_slice(&output.stdout).unwrap_or(Value::Null)
+    cluster.try_json("cluster status -o json")
 }
 
 fn leaders_known(status: &Value) -> bool {
@@ -29,19 +29,10 @@ fn leaders_known(status: &Value) -> bool {
 
 #[tokio::test]
 async fn a_session_survives_the_death_of_its_leader() {
-    let mut cluster = Cluster::start().await;
-    let mut ids = Vec::new();
-    for number in 0..12 {
-        let body = format!(r#"{{"name":"session {number}"}}"#);
-        ids.push(cluster.create(number % 3, &body).await);
-    }
-    for (number, id) in ids.iter().enumerate() {
-        for node in 0..3 {
-            assert_eq!(
-                cluster.read(node, id).await["name"],
-                format!("session {number}")
-            );
-        }
+    let mut cluster = start().await;
+    let ids = create_numbered(&cluster, 12).await;
+    for node in 0..3 {
+        read_numbered(&cluster, node, &ids).await;
     }
 
     let status = until("every group has a leader", async || {
@@ -50,41 +41,35 @@ async fn a_session_survives_the_death_of_its_leader() {
     .await;
     let victim = busiest(&status).unwrap();
     cluster.dev_node("kill", victim);
-    for (number, id) in ids.iter().enumerate() {
-        for node in (0..3).filter(|node| *node != victim) {
-            assert_eq!(
-                cluster.read(node, id).await["name"],
-                format!("session {number}")
-            );
-        }
+    for node in (0..3).filter(|node| *node != victim) {
+        read_numbered(&cluster, node, &ids).await;
     }
 
-    let old = cluster.pid(victim);
+    let old = cluster.node(victim).pid;
     cluster.dev_node("start", victim);
-    assert_ne!(cluster.pid(victim), old, "dev.json names the new process");
-    for (number, id) in ids.iter().enumerate() {
-        assert_eq!(
-            cluster.read(victim, id).await["name"],
-            format!("session {number}")
-        );
-    }
-    assert!(cluster.stop().await.success());
+    assert_ne!(
+        cluster.node(victim).pid,
+        old,
+        "dev.json names the new process"
+    );
+    read_numbered(&cluster, victim, &ids).await;
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn the_whole_cluster_starts_again_with_what_it_had() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let id = cluster.create(0, r#"{"name":"kept","tags":["a"]}"#).await;
     let before = cluster.read(1, &id).await;
-    assert!(cluster.stop().await.success());
-    cluster.boot().await;
+    cluster.stop().await;
+    cluster.start_again().await;
     assert_eq!(cluster.read(2, &id).await, before);
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_node_whose_log_cannot_be_written_serves_on() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let id = cluster.create(0, r#"{"name":"kept"}"#).await;
     cluster.dev_node("kill", 1);
     // As on a full disk.
@@ -93,42 +78,39 @@ async fn a_node_whose_log_cannot_be_written_serves_on() {
     std::os::unix::fs::symlink("/dev/full", &log).unwrap();
     cluster.dev_node("start", 1);
     assert_eq!(cluster.read(1, &id).await["name"], "kept");
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn the_client_commands_do_what_they_say() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let file = cluster.folder().join("document.json");
     std::fs::write(&file, r#"{"name":"from a file","tags":["x"]}"#).unwrap();
-    let put = cluster.pspd(&["session", "put", file.to_str().unwrap()]);
-    assert!(put.status.success(), "{put:?}");
-    let id = String::from_utf8(put.stdout).unwrap().trim().to_owned();
-
-    let got = cluster.pspd(&["session", "get", &id]);
-    let document: Value = serde_json::from_slice(&got.stdout).unwrap();
+    let put = cluster.run(&format!("session put {}", file.display()));
+    let id = put.trim();
+    let document = cluster.json(&format!("session get {id}"));
     assert_eq!(document["name"], "from a file");
-    let listed = String::from_utf8(cluster.pspd(&["session", "ls", "--tag", "x"]).stdout).unwrap();
+    let listed = cluster.run("session ls --tag x");
     assert!(
-        listed.contains(&id) && listed.contains("from a file"),
+        listed.contains(id) && listed.contains("from a file"),
         "{listed}"
     );
 
-    assert!(cluster.pspd(&["session", "rm", &id]).status.success());
-    let gone = cluster.pspd(&["session", "get", &id]);
+    cluster.run(&format!("session rm {id}"));
+    let gone = cluster.pspd(&format!("session get {id}"));
     assert_eq!(gone.status.code(), Some(6), "{gone:?}");
 
-    let table = String::from_utf8(cluster.pspd(&["cluster", "status"]).stdout).unwrap();
+    let table = cluster.run("cluster status");
     assert!(
         table.contains("LEADER") && table.contains("r0-s5") && table.contains("meta"),
         "{table}"
     );
-    assert!(cluster.stop().await.success());
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_wiped_node_comes_back_under_a_new_id() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = start().await;
     let id = cluster.create(0, r#"{"name":"rebuilt"}"#).await;
     for verb in ["kill", "wipe", "start"] {
         cluster.dev_node(verb, 1);
@@ -154,13 +136,13 @@ async fn a_wiped_node_comes_back_under_a_new_id() {
         },
     )
     .await;
-    assert_eq!(cluster.record()["nodes"][1]["id"], 1, "its position stays");
-    assert!(cluster.stop().await.success());
+    assert_eq!(cluster.nodes()[1].id, 1, "its position stays");
+    cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_new_region_dates_no_session_in_the_future() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     // So many that each shard gets one.
     for _ in 0..60 {
         let id = cluster.create(0, r#"{"name": "dated"}"#).await;

@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::clients::Clients;
-use crate::support::{Cluster, until};
+use kit::until;
 use parking_lot::Mutex;
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use crate::support::clients::Clients;
+use crate::support::start_with;
 
 /// What a sink has received.
 #[derive(Default)]
@@ -36,8 +38,24 @@ struct Sink {
     released: CancellationToken,
 }
 
+/// Starts a server that passes each connection to `answer`. Returns the setting that makes it the sink, and its task.
+pub(crate) async fn listen<F: Future<Output = ()> + Send + 'static>(
+    answer: impl Fn(TcpStream) -> F + Send + 'static,
+) -> (String, JoinSet<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let setting = format!("usage.sink=http://{}/in", listener.local_addr().unwrap());
+    let mut server = JoinSet::new();
+    server.spawn(async move {
+        let mut connections = JoinSet::new();
+        while let Ok((stream, _)) = listener.accept().await {
+            connections.spawn(answer(stream));
+        }
+    });
+    (setting, server)
+}
+
 /// Reads the head and the body of a request.
-async fn request(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
+pub(crate) async fn request(stream: &mut TcpStream) -> Option<(String, Vec<u8>)> {
     let mut bytes = Vec::new();
     loop {
         if stream.read_buf(&mut bytes).await.ok()? == 0 {
@@ -102,18 +120,10 @@ impl Sink {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failing_sink_gets_every_record_in_order_and_delays_no_request() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let setting = format!("usage.sink=http://{}/in", listener.local_addr().unwrap());
     let sink = Sink::default();
-    let mut tasks = JoinSet::new();
     let serving = sink.clone();
-    tasks.spawn(async move {
-        let mut connections = JoinSet::new();
-        while let Ok((stream, _)) = listener.accept().await {
-            connections.spawn(serving.clone().answer(stream));
-        }
-    });
-    let cluster = Cluster::start_with(&[&setting]).await;
+    let (setting, _server) = listen(move |stream| serving.clone().answer(stream)).await;
+    let cluster = start_with(&[&setting]).await;
     let clients = Clients::of(&cluster);
     let payg = clients.key("payg");
     let mut sessions = Vec::new();
@@ -200,33 +210,18 @@ async fn answer_strictly(sink: Sink, is_mended: Arc<AtomicBool>, mut stream: Tcp
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_event_is_set_aside_and_holds_up_no_other() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, format!("{SECRET}\n")).unwrap();
-    let settings = [
-        format!("usage.sink=http://{}/in", listener.local_addr().unwrap()),
-        format!("secrets.usage_sink_secret={}", secret.path().display()),
-    ];
+    let signed = format!("secrets.usage_sink_secret={}", secret.path().display());
     let (sink, is_mended) = (Sink::default(), Arc::new(AtomicBool::new(false)));
-    let (mut tasks, serving, mended) = (JoinSet::new(), sink.clone(), Arc::clone(&is_mended));
-    tasks.spawn(async move {
-        let mut connections = JoinSet::new();
-        while let Ok((stream, _)) = listener.accept().await {
-            connections.spawn(answer_strictly(
-                serving.clone(),
-                Arc::clone(&mended),
-                stream,
-            ));
-        }
-    });
-    let cluster = Cluster::start_with(&[&settings[0], &settings[1]]).await;
+    let (serving, mended) = (sink.clone(), Arc::clone(&is_mended));
+    let answer = move |stream| answer_strictly(serving.clone(), Arc::clone(&mended), stream);
+    let (setting, _server) = listen(answer).await;
+    let cluster = start_with(&[&setting, &signed]).await;
     let clients = Clients::of(&cluster);
     let (payg, alerts) = (clients.key("payg"), json!({"alertsMicroDollars": [50_000]}));
     assert_eq!(
-        clients
-            .ask(0, payg, Method::PATCH, "tenant", alerts)
-            .await
-            .0,
+        clients.patch(0, payg, "tenant", alerts).await.0,
         StatusCode::OK
     );
     for node in 0..6 {
@@ -239,11 +234,8 @@ async fn a_refused_event_is_set_aside_and_holds_up_no_other() {
         .await;
     };
     has(6).await;
-    let refused = |more: &[&str]| {
-        let done = cluster.pspd(&[&["usage", "refused", "payg", "-o", "json"], more].concat());
-        serde_json::from_slice::<Value>(&done.stdout).expect("it prints JSON")
-    };
-    let list = refused(&[]);
+    let refused = |more: &str| cluster.json(&format!("usage refused payg -o json {more}"));
+    let list = refused("");
     let [only] = list["refused"].as_array().unwrap().as_slice() else {
         panic!("{list}");
     };
@@ -253,9 +245,9 @@ async fn a_refused_event_is_set_aside_and_holds_up_no_other() {
     );
     assert!(cluster.logs().contains("is set aside") && !cluster.logs().contains(&SECRET[6..]));
     is_mended.store(true, Ordering::Relaxed);
-    assert_eq!(refused(&["--resend"]), json!({"events": 1}));
+    assert_eq!(refused("--resend"), json!({"events": 1}));
     has(7).await;
-    assert_eq!(refused(&[]), json!({"refused": []}));
+    assert_eq!(refused(""), json!({"refused": []}));
     let taken = sink.taken.lock();
     assert_eq!(taken.events["payg/3"], only["event"]);
     let mark = taken

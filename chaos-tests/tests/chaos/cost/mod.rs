@@ -17,7 +17,7 @@ mod system_calls;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use chaos_tests::run::env_number;
+use kit::variable;
 use serde::{Deserialize, Serialize};
 
 use system_calls::Calls;
@@ -80,7 +80,7 @@ async fn a_request_costs_no_more_than_recorded() {
     let costs = Costs::measure().await;
     let text = serde_json::to_string_pretty(&costs).unwrap();
     println!("{text}");
-    if env_number("RECORD", 0) == 1 {
+    if variable("RECORD") == Some(1) {
         std::fs::write(&file, text + "\n").unwrap();
         return;
     }

@@ -11,15 +11,15 @@ use std::fmt;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use chaos_tests::cluster::Cluster;
 use chaos_tests::rig::command::run;
-use chaos_tests::run::create_sessions;
+use chaos_tests::run::{create_sessions, start};
 use chaos_tests::workload::Document;
+use kit::Cluster;
 use reqwest::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 
-/// The program of the node, as this package builds it.
-const PSPD: &str = env!("CARGO_BIN_EXE_victim");
+use crate::PSPD;
+
 /// Number of writes, and of the reads that follow.
 const REQUESTS: usize = 500;
 /// Number of requests that count.
@@ -81,7 +81,7 @@ pub(super) async fn measure() -> BTreeMap<String, Calls> {
     let folder = tempfile::tempdir().expect("a folder");
     let record = folder.path().join("calls");
     let traced = traced(folder.path(), &record);
-    let cluster = Cluster::start(&traced, 1, &folder.path().join("data")).await;
+    let mut cluster = start(Cluster::new(traced).with_nodes(1)).await;
     let sessions = create_sessions(&cluster, SESSIONS, None).await;
     let (gateway, key) = (cluster.nodes().remove(0).http, cluster.api_key());
     let document = Document::new(0);
@@ -90,10 +90,10 @@ pub(super) async fn measure() -> BTreeMap<String, Calls> {
         let url = format!("{gateway}/api/v2/sessions/{session}");
         let request = if number < REQUESTS {
             let body = document.body(&document.name(0, number as u64), DOCUMENT_BYTES);
-            let request = cluster.http().request(Method::PUT, url).json(&body);
+            let request = cluster.http.request(Method::PUT, url).json(&body);
             request.header("prefer", "return=minimal")
         } else {
-            cluster.http().request(Method::GET, url)
+            cluster.http.request(Method::GET, url)
         };
         let answer = request.bearer_auth(&key).send().await;
         let answer = answer.expect("the node answers");

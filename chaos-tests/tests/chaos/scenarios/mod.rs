@@ -3,8 +3,6 @@
 //! They need root and use both processors, so `make chaos` runs them one after another. `SEED=n` repeats a run. Each
 //! file is one scenario: the file name says what fails, and the test names say what must hold.
 
-#![expect(clippy::print_stdout, reason = "the figures of a run are its result")]
-
 mod move_steps;
 mod play;
 mod rig_itself;
@@ -26,17 +24,10 @@ mod s15_snapshot_interrupted;
 mod s20_three_nodes_become_five_and_three;
 mod scenario_client;
 
-/// The program of the nodes: the one at the absolute path in `PSPD`, or the one that this package builds.
-fn pspd() -> String {
-    let given = std::env::vars().find(|(name, _)| name == "PSPD");
-    given.map_or_else(|| env!("CARGO_BIN_EXE_victim").to_owned(), |(_, path)| path)
-}
+use chaos_tests::rig::RigConfig;
 
-/// The seed of a run: from `SEED`, or random. It is printed, so that the run can be repeated.
-fn seed(scenario: &str) -> u64 {
-    let given = std::env::vars().find(|(name, _)| name == "SEED");
-    let seed = given.and_then(|(_, value)| value.parse().ok());
-    let seed = seed.unwrap_or_else(|| u64::from(rand::random::<u32>()));
-    println!("SEED={seed} scenario {scenario}");
-    seed
+/// A rig with the program at the absolute path in `PSPD`, or the one that this package builds.
+fn rig_config(seed: u64) -> RigConfig {
+    let program = kit::variable("PSPD").unwrap_or_else(|| crate::PSPD.to_owned());
+    RigConfig::new(&program, seed)
 }

@@ -93,10 +93,10 @@ async fn check_fault(rig: &Rig, fault: &mut dyn Fault) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn every_fault_has_an_effect_under_load_and_can_be_healed() {
-    let seed = crate::scenarios::seed("rig");
+    let seed = kit::seed();
     let config = RigConfig {
         clocks: true,
-        ..RigConfig::new(&crate::scenarios::pspd(), seed)
+        ..super::rig_config(seed)
     };
     let mix = Mix {
         rate: 60,
@@ -143,11 +143,7 @@ async fn every_fault_has_an_effect_under_load_and_can_be_healed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_delay_is_as_long_as_requested() {
-    let rig = Rig::start(RigConfig::new(
-        &crate::scenarios::pspd(),
-        crate::scenarios::seed("delay"),
-    ))
-    .await;
+    let rig = Rig::start(super::rig_config(kit::seed())).await;
     let took = async || {
         let mut times = Vec::new();
         for _ in 0..5 {

@@ -6,10 +6,9 @@
 use std::time::Duration;
 
 use chaos_tests::faults::process::PowerCut;
-use chaos_tests::rig::RigConfig;
-use chaos_tests::run::env_number;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
+use kit::variable;
 use rand::Rng as _;
 use tokio::time::Instant;
 
@@ -18,15 +17,15 @@ use crate::scenarios::play::Play;
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn no_acknowledged_write_is_lost_when_all_nodes_lose_power() {
-    let seed = crate::scenarios::seed("1");
-    let config = RigConfig::new(&crate::scenarios::pspd(), seed);
+    let seed = kit::seed();
+    let config = super::rig_config(seed);
     let rules = Rules {
         // No node runs during the fault.
         min_writes_under_fault: 0,
         ..Rules::default()
     };
     let mut play = Play::begin("1", config, rules, Mix::new(seed)).await;
-    for _ in 0..env_number("CUTS", 4) {
+    for _ in 0..variable("CUTS").unwrap_or(4) {
         let load = Duration::from_millis(play.random.random_range(500..3500));
         play.scenario.until_passed(load).await;
         let mut cut = PowerCut((0..play.rig.count()).collect());

@@ -7,10 +7,9 @@
 use std::time::Duration;
 
 use chaos_tests::faults::process::Killed;
-use chaos_tests::rig::RigConfig;
-use chaos_tests::run::env_number;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
+use kit::variable;
 use tokio::time::Instant;
 
 use crate::scenarios::play::Play;
@@ -23,15 +22,15 @@ const RESTART_DELAY: Duration = Duration::from_millis(200);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn no_client_sees_a_failed_request_while_leaders_are_killed() {
-    let seed = crate::scenarios::seed("2");
+    let seed = kit::seed();
     let rules = Rules {
         longest_gap: Some(Duration::from_secs(1)),
         failures_allowed: false,
         ..Rules::default()
     };
-    let config = RigConfig::new(&crate::scenarios::pspd(), seed);
+    let config = super::rig_config(seed);
     let play = Play::begin("2", config, rules, Mix::new(seed)).await;
-    for _ in 0..env_number("KILLS", 10) {
+    for _ in 0..variable("KILLS").unwrap_or(10) {
         let from = Instant::now();
         let victim = play.leader().await;
         let led = play.leads(victim).await;

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use chaos_tests::faults::process::Paused;
 use chaos_tests::history::Action;
-use chaos_tests::rig::RigConfig;
-use chaos_tests::run::env_number;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::{Client, ClientRequest, Mix};
+use kit::variable;
 use rand::Rng as _;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -27,10 +26,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_leader_paused_beyond_its_lease_serves_no_stale_data() {
-    let seed = crate::scenarios::seed("3");
-    let config = RigConfig::new(&crate::scenarios::pspd(), seed);
+    let seed = kit::seed();
+    let config = super::rig_config(seed);
     let mut play = Play::begin("3", config, Rules::default(), Mix::new(seed)).await;
-    for round in 0..env_number("PAUSES", 3) {
+    for round in 0..variable("PAUSES").unwrap_or(3) {
         play.rig.until_balanced(Duration::from_secs(30)).await;
         let victim = play.leader().await;
         let before = play.rig.target().leaders().await;

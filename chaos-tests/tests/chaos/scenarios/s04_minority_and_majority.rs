@@ -28,10 +28,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_minority_serves_no_request_and_a_majority_serves_all() {
-    let seed = crate::scenarios::seed("4");
+    let seed = kit::seed();
     let config = RigConfig {
         nodes: NODES,
-        ..RigConfig::new(&crate::scenarios::pspd(), seed)
+        ..super::rig_config(seed)
     };
     let mix = Mix {
         rate: 100,

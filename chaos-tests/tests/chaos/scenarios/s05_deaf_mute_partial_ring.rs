@@ -49,8 +49,8 @@ fn rules() -> Rules {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn three_nodes_serve_when_a_leader_receives_or_sends_nothing_or_one_link_is_cut() {
-    let seed = crate::scenarios::seed("5");
-    let config = RigConfig::new(&crate::scenarios::pspd(), seed);
+    let seed = kit::seed();
+    let config = super::rig_config(seed);
     let play = Play::begin("5 links", config, rules(), Mix::new(seed)).await;
     let leader = play.leader().await;
     check_terms_during(&play, Links::deaf(leader, 3)).await;
@@ -64,10 +64,10 @@ async fn three_nodes_serve_when_a_leader_receives_or_sends_nothing_or_one_link_i
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn five_nodes_in_a_ring_serve() {
-    let seed = crate::scenarios::seed("5");
+    let seed = kit::seed();
     let config = RigConfig {
         nodes: 5,
-        ..RigConfig::new(&crate::scenarios::pspd(), seed)
+        ..super::rig_config(seed)
     };
     let mix = Mix {
         rate: 100,

@@ -34,10 +34,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_node_with_a_damaged_log_neither_votes_nor_acknowledges_until_it_is_rebuilt() {
-    let seed = crate::scenarios::seed("6");
+    let seed = kit::seed();
     let config = RigConfig {
         settings: vec!["cluster.rebuild=auto".to_owned()],
-        ..RigConfig::new(&crate::scenarios::pspd(), seed)
+        ..super::rig_config(seed)
     };
     // Without a quorum, the outcome of each write is unknown. Each session gets few of them, because the
     // linearizability check tries all their orders.
@@ -126,8 +126,8 @@ fn nothing_was_acknowledged(play: &Play, from: u64, until: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_node_with_a_torn_log_end_starts_votes_and_acknowledges() {
-    let seed = crate::scenarios::seed("6");
-    let config = RigConfig::new(&crate::scenarios::pspd(), seed);
+    let seed = kit::seed();
+    let config = super::rig_config(seed);
     let play = Play::begin("6 torn", config, Rules::default(), Mix::new(seed)).await;
     let client = ScenarioClient::new(&play);
     let sessions = client.create_in_each_shard(None).await;

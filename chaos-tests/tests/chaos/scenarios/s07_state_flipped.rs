@@ -43,10 +43,10 @@ const COLD_FLIP_INTERVAL: u64 = 512 << 10;
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn damaged_state_is_never_served_and_is_rebuilt_from_another_node() {
-    let seed = crate::scenarios::seed("7");
+    let seed = kit::seed();
     let config = RigConfig {
         settings: vec!["storage.shard_log=1MiB".to_owned()],
-        ..RigConfig::new(&crate::scenarios::pspd(), seed)
+        ..super::rig_config(seed)
     };
     let mut play = Play::begin("7", config, Rules::default(), Mix::new(seed)).await;
     let client = ScenarioClient::new(&play);

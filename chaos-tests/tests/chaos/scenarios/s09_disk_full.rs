@@ -58,11 +58,11 @@ impl Sessions {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_full_disk_refuses_writes_clearly_serves_the_rest_and_recovers_by_itself() {
-    let seed = crate::scenarios::seed("9");
+    let seed = kit::seed();
     // Small logs, so that states are flushed and snapshots are taken while the disk has no space for them.
     let config = RigConfig {
         settings: vec!["storage.shard_log=1MiB".to_owned()],
-        ..RigConfig::new(&crate::scenarios::pspd(), seed)
+        ..super::rig_config(seed)
     };
     let mix = Mix {
         large_percent: 10,

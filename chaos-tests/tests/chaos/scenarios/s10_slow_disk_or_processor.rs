@@ -9,7 +9,6 @@ use std::time::Duration;
 use chaos_tests::faults::Fault;
 use chaos_tests::faults::disk::{BadSync, SyncFault};
 use chaos_tests::faults::pressure::{SlowDisk, SlowProcessor};
-use chaos_tests::rig::RigConfig;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
 
@@ -42,8 +41,8 @@ fn slow_faults(node: usize) -> [Box<dyn Fault>; 3] {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn leadership_leaves_a_slow_node() {
-    let seed = crate::scenarios::seed("10");
-    let config = RigConfig::new(&crate::scenarios::pspd(), seed);
+    let seed = kit::seed();
+    let config = super::rig_config(seed);
     let mix = Mix {
         // Enough load that a tenth of a processor is too little for it.
         rate: 250,
@@ -75,9 +74,9 @@ async fn leadership_leaves_a_slow_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "a figure, needs root: make figures"]
 async fn a_sick_follower_costs_next_to_nothing() {
-    let seed = crate::scenarios::seed("10");
+    let seed = kit::seed();
     let begin = async |name: &str, seed: u64| {
-        let config = RigConfig::new(&crate::scenarios::pspd(), seed);
+        let config = super::rig_config(seed);
         let mix = Mix {
             rate: 270,
             large_percent: 0,

@@ -67,12 +67,12 @@ struct Kills<'a> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_move_ends_with_one_set_of_voters_whichever_node_dies_in_whichever_step() {
-    let seed = crate::scenarios::seed("11");
+    let seed = kit::seed();
     let settings = ["storage.shard_log=1MiB", "cluster.copy_rate=4MiB"];
     let config = RigConfig {
         joiners: 1,
         settings: settings.map(str::to_owned).to_vec(),
-        ..RigConfig::new(&crate::scenarios::pspd(), seed)
+        ..super::rig_config(seed)
     };
     let mix = Mix {
         rate: 60,

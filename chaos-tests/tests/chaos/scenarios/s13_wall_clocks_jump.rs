@@ -23,10 +23,10 @@ const JUMP_TIME: Duration = Duration::from_millis(700);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn no_session_expires_early_or_lives_forever() {
-    let seed = crate::scenarios::seed("13");
+    let seed = kit::seed();
     let config = RigConfig {
         clocks: true,
-        ..RigConfig::new(&crate::scenarios::pspd(), seed)
+        ..super::rig_config(seed)
     };
     let mix = Mix {
         ending_percent: 50,

@@ -5,12 +5,11 @@
 use std::time::Duration;
 
 use chaos_tests::faults::network::Links;
-use chaos_tests::resources::{MIB, memory};
-use chaos_tests::rig::RigConfig;
 use chaos_tests::rig::link::LinkSpec;
-use chaos_tests::run::env_number;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
+use kit::resources::{MIB, memory};
+use kit::variable;
 
 use crate::scenarios::play::Play;
 
@@ -20,8 +19,8 @@ const MAX_MEMORY: u64 = 700 * MIB;
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn lossy_links_only_slow_the_cluster_down() {
-    let seed = crate::scenarios::seed("14");
-    let config = RigConfig::new(&crate::scenarios::pspd(), seed);
+    let seed = kit::seed();
+    let config = super::rig_config(seed);
     // As much load as such links can carry.
     let mix = Mix {
         rate: 25,
@@ -47,7 +46,7 @@ async fn lossy_links_only_slow_the_cluster_down() {
     };
     let mut lossy = Links::everywhere("all links lossy, 1 Mbit/s", 3, spec);
     play.inject(&mut lossy);
-    let lasts = u64::try_from(env_number("SECONDS", 20)).expect("seconds");
+    let lasts = variable("SECONDS").unwrap_or(20);
     play.scenario.until_passed(Duration::from_secs(lasts)).await;
     let counts = lossy.counts(&play.rig);
     println!("{counts:?}");

@@ -71,10 +71,10 @@ struct Behind {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn an_interrupted_snapshot_changes_nothing_and_its_transfer_continues() {
-    let seed = crate::scenarios::seed("15");
+    let seed = kit::seed();
     let config = RigConfig {
         settings: vec!["storage.shard_log=1MiB".to_owned()],
-        ..RigConfig::new(&crate::scenarios::pspd(), seed)
+        ..super::rig_config(seed)
     };
     // Few writes, so that the snapshots that are sent stay the newest ones.
     let mix = Mix {

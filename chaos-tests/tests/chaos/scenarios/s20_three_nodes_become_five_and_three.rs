@@ -11,9 +11,9 @@ use chaos_tests::faults::Fault as _;
 use chaos_tests::faults::pressure::SlowProcessor;
 use chaos_tests::history::{Operation, OperationOutcome};
 use chaos_tests::rig::RigConfig;
-use chaos_tests::run::env_number;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
+use kit::variable;
 use reqwest::Method;
 use tokio::time::Instant;
 
@@ -43,8 +43,8 @@ struct Region {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "a figure, needs root: make figures"]
 async fn no_request_fails_and_replicas_and_leaders_become_even() {
-    let first = crate::scenarios::seed("20");
-    for seed in (first..).take(env_number("PAIRS", 1)) {
+    let first = kit::seed();
+    for seed in (first..).take(variable("PAIRS").unwrap_or(1)) {
         let carried = carried(seed).await;
         let rate = u32::try_from(carried * LOAD / 100).expect("a small number");
         println!("three nodes carry {carried} requests a second; the load is {rate}");
@@ -103,7 +103,7 @@ impl Region {
     async fn begin(name: &str, mix: Mix) -> Self {
         let config = RigConfig {
             joiners: 2,
-            ..RigConfig::new(&crate::scenarios::pspd(), mix.seed)
+            ..super::rig_config(mix.seed)
         };
         let rules = Rules {
             failures_allowed: false,

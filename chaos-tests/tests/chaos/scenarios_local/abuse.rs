@@ -19,12 +19,13 @@ use std::thread;
 use std::time::Duration;
 
 use chaos_tests::faults::Injected;
-use chaos_tests::resources::{MIB, memory};
 use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::target::Target;
 use chaos_tests::workload::{Mix, client};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use kit::resources::{MIB, memory};
+use kit::seed;
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -33,7 +34,7 @@ use tokio::task::JoinSet;
 use tokio::time::{interval, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{cluster, conclude, seed, signal_took_effect};
+use super::{cluster, conclude, signal_took_effect};
 
 /// Operations per second of the other clients.
 const RATE: u32 = 60;
@@ -97,11 +98,9 @@ async fn abuse_of_one_gateway_at_most_doubles_the_latency_of_other_clients() {
 
 /// Returns the other clients' 99th percentile without and with abuse. It also asserts that none of their requests
 /// fails, no process ends or uses too much memory, and no body above the limit is accepted.
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 async fn latency_under_abuse(phase: Duration) -> (Duration, Duration) {
     let seed = seed();
-    let dir = tempfile::tempdir().expect("a folder");
-    let (cluster, target) = cluster(dir.path()).await;
+    let (cluster, target) = cluster().await;
     let rules = Rules {
         failures_allowed: false,
         min_writes_under_fault: 100,
@@ -121,7 +120,7 @@ async fn latency_under_abuse(phase: Duration) -> (Duration, Duration) {
     let nodes_before = cluster.nodes();
     let counts = Arc::new(Counts::default());
     let neighbor = Target {
-        api_key: cluster.api_key_for_plan("payg"),
+        api_key: cluster.key("payg"),
         ..target.clone()
     };
     let abuse = Abuse::begin(neighbor, &counts);

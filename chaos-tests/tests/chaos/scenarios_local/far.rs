@@ -4,15 +4,15 @@
 //! All checks run one after another on one cluster, because starting nine processes takes longest. The measured times
 //! are printed. `pspd dev link cut` cuts links between regions.
 
-use std::process::Command;
 use std::time::Duration;
 
-use chaos_tests::cluster::Cluster;
+use chaos_tests::run::start;
+use kit::{Cluster, until_within};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{Instant, interval};
 
-use super::PSPD;
+use crate::{dev, far_apart};
 
 /// Nodes in each region.
 const NODES: usize = 3;
@@ -35,7 +35,7 @@ impl<'a> Users<'a> {
     fn new(cluster: &'a Cluster) -> Self {
         let nodes = cluster.nodes().into_iter();
         Self {
-            key: cluster.api_key_for_plan("payg"),
+            key: cluster.key("payg"),
             gateways: nodes.map(|node| node.http).collect(),
             cluster,
         }
@@ -43,7 +43,7 @@ impl<'a> Users<'a> {
 
     async fn ask(&self, node: usize, method: Method, path: &str, body: Value) -> (u16, Value) {
         let url = format!("{}/api/v2/{path}", self.gateways[node]);
-        let request = self.cluster.http().request(method, url);
+        let request = self.cluster.http.request(method, url);
         let request = request.bearer_auth(&self.key);
         let request = match body.is_null() {
             true => request,
@@ -99,21 +99,9 @@ fn median(took: &[Duration]) -> Duration {
     sorted[sorted.len() / 2]
 }
 
-/// Runs `pspd dev link` with a verb (`cut` or `heal`) and two regions.
-fn link(cluster: &Cluster, verb: &str, between: &str) {
-    let done = Command::new(PSPD)
-        .args(["dev", "link", verb, between, "--data"])
-        .arg(cluster.dir())
-        .output()
-        .expect("pspd starts");
-    assert!(done.status.success(), "{done:?}");
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn sessions_follow_their_users_and_outlive_links_regions_and_the_meta_group() {
-    let dir = tempfile::tempdir().expect("a folder");
-    let regions = ["--regions=eu,us,ap", "--rtt=eu-us=80,us-ap=150,eu-ap=220"];
-    let cluster = Cluster::start_with_args(PSPD, NODES, dir.path(), &regions).await;
+    let mut cluster = start(far_apart(dev().with_nodes(NODES))).await;
     let users = Users::new(&cluster);
     remote_reads_cost_one_round_trip(&users).await;
     sessions_follow_users(&users).await;
@@ -123,7 +111,6 @@ async fn sessions_follow_their_users_and_outlive_links_regions_and_the_meta_grou
     cluster.stop().await;
 }
 
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 async fn remote_reads_cost_one_round_trip(users: &Users<'_>) {
     let id = users.create(EU).await;
     for (region, trip) in [(EU, 0), (US, 80), (AP, 220)] {
@@ -137,7 +124,6 @@ async fn remote_reads_cost_one_round_trip(users: &Users<'_>) {
     }
 }
 
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 async fn sessions_follow_users(users: &Users<'_>) {
     let id = users.create(EU).await;
     users.write(EU, &id, 20).await;
@@ -161,7 +147,6 @@ async fn sessions_follow_users(users: &Users<'_>) {
 
 /// Cuts the link between the old home and the new one at different moments of a move. Writes through the old home
 /// continue.
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 async fn cut(users: &Users<'_>) {
     for late in [0_u64, 240, 480, 600, 720] {
         let id = users.create(EU).await;
@@ -171,7 +156,7 @@ async fn cut(users: &Users<'_>) {
             let mut once = interval(Duration::from_millis(late.max(1)));
             once.tick().await;
             once.tick().await;
-            link(users.cluster, "cut", "eu-ap");
+            users.cluster.run("dev link cut eu-ap");
         };
         let ((status, _), (), took) = tokio::join!(
             users.ask(EU, Method::POST, &path, json!({"region": "ap"})),
@@ -201,16 +186,15 @@ async fn cut(users: &Users<'_>) {
             .filter(|took| **took >= EU_AP_ROUND_TRIP)
             .count();
         assert!(far <= 20 && far < count, "{far} of {count} writes");
-        link(users.cluster, "heal", "eu-ap");
+        users.cluster.run("dev link heal eu-ap");
     }
 }
 
 /// Stops two of the meta group's three voters. Each region still has a majority of its nodes.
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 async fn without_a_majority_of_meta(users: &Users<'_>) {
     let voters = [EU, US];
     for node in voters {
-        users.cluster.node_command("kill", node);
+        users.cluster.dev_node("kill", node);
     }
     for region in [EU, US, AP] {
         let id = users.create(region + 1).await;
@@ -228,19 +212,15 @@ async fn without_a_majority_of_meta(users: &Users<'_>) {
     );
     // Not every plan lets this key change its tenant. What counts is that the cluster decided nothing.
     assert!([503, 504].contains(&status), "{status} {body}");
-    users.cluster.node_commands("start", &voters);
+    users.cluster.dev_nodes("start", voters);
     let again = || async {
         let changed = users.ask(AP + 1, Method::PATCH, "tenant", change.clone());
         changed.await.0 == StatusCode::OK.as_u16()
     };
     let limit = Duration::from_secs(30);
-    users
-        .cluster
-        .until("the meta group accepts changes again", limit, again)
-        .await;
+    until_within("the meta group accepts changes again", limit, again).await;
 }
 
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 /// Stops the region that created a session, after the session has moved away. All other nodes still find it.
 async fn without_the_birth_region(users: &Users<'_>) {
     let id = users.create(EU).await;
@@ -250,7 +230,7 @@ async fn without_the_birth_region(users: &Users<'_>) {
         .await;
     assert_eq!(status, 200, "{body}");
     for node in EU..EU + NODES {
-        users.cluster.node_command("kill", node);
+        users.cluster.dev_node("kill", node);
     }
     // The nodes in the region us have not used the session before.
     for node in [US, US + 1, US + 2, AP, AP + 1, AP + 2] {
@@ -261,5 +241,5 @@ async fn without_the_birth_region(users: &Users<'_>) {
         assert!(took[0] < Duration::from_secs(1), "{took:?}");
     }
     users.write(US, &id, 2).await;
-    users.cluster.node_commands("start", &[EU, EU + 1, EU + 2]);
+    users.cluster.dev_nodes("start", EU..EU + NODES);
 }

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use chaos_tests::run::env_number;
 use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::workload::Mix;
+use kit::{seed, variable};
 use rustix::process::Signal;
 use tokio::time::Instant;
 
-use super::{cluster, conclude, leaderships, seed, signal, until_caught_up};
+use super::{cluster, conclude, leaderships, signal, until_caught_up};
 
 /// Time between two kills.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -17,8 +17,7 @@ const PERIOD: Duration = Duration::from_secs(2);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn leaders_are_killed_every_two_seconds_and_clients_that_retry_see_no_failure() {
     let seed = seed();
-    let dir = tempfile::tempdir().expect("a folder");
-    let (cluster, target) = cluster(dir.path()).await;
+    let (cluster, target) = cluster().await;
     let rules = Rules {
         longest_gap: Some(Duration::from_secs(1)),
         failures_allowed: false,
@@ -28,7 +27,7 @@ async fn leaders_are_killed_every_two_seconds_and_clients_that_retry_see_no_fail
     let mut scenario = Scenario::begin_with("leaders killed", seed, &target, rules);
     scenario.load(Mix::new(seed)).await;
     scenario.until_progress(500).await;
-    for _ in 0..env_number("ROUNDS", 4) {
+    for _ in 0..variable("ROUNDS").unwrap_or(4) {
         let begun = Instant::now();
         let led = leaderships(&target).await;
         let (victim, count) = led
@@ -51,7 +50,7 @@ async fn leaders_are_killed_every_two_seconds_and_clients_that_retry_see_no_fail
             )
             .await;
         println!("{label}: other nodes lead all shards after {moved:?}");
-        cluster.node_command("start", victim);
+        cluster.dev_node("start", victim);
         scenario.healed(&label);
         // Another kill before this node has caught up would leave no quorum, which is another scenario.
         until_caught_up(&scenario, &target).await;

@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use chaos_tests::history::OperationOutcome;
-use chaos_tests::run::env_number;
 use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::workload::Mix;
+use kit::{seed, variable};
 use rustix::process::Signal;
 
-use super::{cluster, conclude, leaderships, seed, signal, until_caught_up};
+use super::{cluster, conclude, leaderships, signal, until_caught_up};
 
 /// Longer than the lease and any election.
 const PAUSE: Duration = Duration::from_millis(2500);
@@ -42,8 +42,7 @@ fn answers_quickly(scenario: &Scenario) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_leader_paused_beyond_its_lease_gives_no_stale_answer() {
     let seed = seed();
-    let dir = tempfile::tempdir().expect("a folder");
-    let (cluster, target) = cluster(dir.path()).await;
+    let (cluster, target) = cluster().await;
     let rules = Rules {
         budget: Duration::from_secs(12),
         attempt: Duration::from_secs(8),
@@ -53,7 +52,7 @@ async fn a_leader_paused_beyond_its_lease_gives_no_stale_answer() {
     let mut scenario = Scenario::begin_with("leader paused", seed, &target, rules);
     scenario.load(Mix::new(seed)).await;
     scenario.until_progress(500).await;
-    for _ in 0..env_number("ROUNDS", 2) {
+    for _ in 0..variable("ROUNDS").unwrap_or(2) {
         let led = leaderships(&target).await;
         let (victim, count) = led
             .into_iter()

@@ -1,21 +1,20 @@
 //! Scenario 19: one of four nodes is killed and stays down. Without an operator, every group has three copies on the
 //! others again, although one of them restarts meanwhile. Then the lost node returns, and deletes what was replaced.
 
-#![expect(clippy::print_stdout, reason = "the figures of a run are its result")]
-
-use std::process::Command;
 use std::time::Duration;
 
 use chaos_tests::checker::placement::{self, Demand};
-use chaos_tests::cluster::Cluster;
+use chaos_tests::run::start;
 use chaos_tests::scenario::Scenario;
 use chaos_tests::target::Target;
 use chaos_tests::workload::Mix;
+use kit::{Cluster, seed};
 use model::status::ClusterStatus;
 use reqwest::Method;
 use rustix::process::Signal;
 
-use super::{PSPD, conclude, seed, signal};
+use super::{conclude, signal};
+use crate::dev;
 
 /// Time limit for each stage.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -23,14 +22,9 @@ const STAGE_TIMEOUT: Duration = Duration::from_secs(40);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_lost_node_is_replaced_while_another_restarts_and_deletes_its_replicas_when_it_returns() {
     let seed = seed();
-    let dir = tempfile::tempdir().expect("a folder");
-    let settings = ["cluster.replace_after=5s"];
-    let cluster = Cluster::start_with_settings(PSPD, 3, dir.path(), &settings).await;
-    let add = ["dev", "node", "add", "--data"];
-    let added = Command::new(PSPD).args(add).arg(dir.path()).output();
-    let added = added.expect("pspd starts");
-    assert!(added.status.success(), "{added:?}");
-    let all = cluster.target();
+    let cluster = start(dev().with_setting("cluster.replace_after=5s")).await;
+    cluster.run("dev node add");
+    let all = Target::of(&cluster);
     let mut scenario = Scenario::begin("lost node", seed, &all);
     let mix = Mix {
         rate: 100,
@@ -65,11 +59,10 @@ async fn a_lost_node_is_replaced_while_another_restarts_and_deletes_its_replicas
         scenario.until(&path, STAGE_TIMEOUT, done).await;
     };
     operate("drain").await;
-    let start = ["dev", "node", "start", &lost.to_string(), "--data"];
-    let mut starting = tokio::process::Command::new(PSPD);
-    starting.args(start).arg(dir.path()).kill_on_drop(true);
+    let starting = cluster.command(&format!("dev node start {lost}"));
+    let mut starting = tokio::process::Command::from(starting);
     // The command waits until the node is ready, which it is not while it is drained.
-    let mut starting = starting.spawn().expect("pspd starts");
+    let mut starting = starting.kill_on_drop(true).spawn().expect("pspd starts");
     scenario.healed(&label);
     let shards = held.iter().filter(|group| group.contains("-s")).count();
     let shards = f64::from(u32::try_from(shards).expect("a small number"));
@@ -92,8 +85,9 @@ async fn restart_during_replacement(
     node: usize,
     lost: u64,
 ) {
+    let target = Target::of(cluster);
     let has_begun = || async {
-        let view = cluster.status(node).await;
+        let view = target.status(node).await;
         view.is_some_and(|view| view.placement.iter().any(|it| it.is_moving()))
     };
     let took = scenario
@@ -110,14 +104,14 @@ async fn restart_during_replacement(
         .filter(|it| *it != node);
     let mut left = 0;
     for witness in witness {
-        let view = cluster.status(witness).await;
+        let view = target.status(witness).await;
         left = left.max(view.map_or(0, |view| held_groups(&view, lost).len()));
     }
     scenario.record_coverage(
         format!("{label}: {left} replicas were not replaced yet"),
         left > 0,
     );
-    cluster.node_command("start", node);
+    cluster.dev_node("start", node);
     scenario.healed(&label);
 }
 

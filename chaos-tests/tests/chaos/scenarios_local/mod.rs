@@ -28,30 +28,18 @@ mod upgrade;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chaos_tests::cluster::Cluster;
 use chaos_tests::faults::Injected;
-use chaos_tests::run::env_number;
 use chaos_tests::scenario::{Scenario, Verdicts};
 use chaos_tests::target::Target;
+use kit::Cluster;
 use rustix::process::{Pid, Signal, test_kill_process};
 
-/// The nodes' binary: this package's own build of `pspd`, named `victim`.
-const PSPD: &str = env!("CARGO_BIN_EXE_victim");
-
-/// The seed of this run. It is printed, so that the run can be repeated.
-#[expect(clippy::print_stdout, reason = "a seed must be seen to be repeated")]
-fn seed() -> u64 {
-    let drawn = usize::try_from(rand::random::<u32>()).unwrap_or(1);
-    let seed = env_number("SEED", drawn) as u64;
-    println!("SEED={seed}");
-    seed
-}
+use crate::{dev, start_balanced};
 
 /// Starts three nodes and waits until their leaders are spread evenly.
-async fn cluster(dir: &std::path::Path) -> (Cluster, Target) {
-    let cluster = Cluster::start(PSPD, 3, dir).await;
-    cluster.until_balanced().await;
-    let target = cluster.target();
+async fn cluster() -> (Cluster, Target) {
+    let cluster = start_balanced(dev()).await;
+    let target = Target::of(&cluster);
     (cluster, target)
 }
 
@@ -125,8 +113,7 @@ async fn until_caught_up(scenario: &Scenario, target: &Target) {
 }
 
 /// Ends a run: prints its result and asserts both verdicts.
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
-async fn conclude(scenario: Scenario, cluster: Cluster) -> Verdicts {
+async fn conclude(scenario: Scenario, mut cluster: Cluster) -> Verdicts {
     let verdicts = scenario.finish().await;
     let (shard, gap) = &verdicts.longest_gap;
     println!(

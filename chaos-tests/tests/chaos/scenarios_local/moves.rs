@@ -8,19 +8,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chaos_tests::cluster::Cluster;
 use chaos_tests::history::{Action, History, Operation, OperationOutcome};
-use chaos_tests::run::env_number;
+use chaos_tests::run::start;
 use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::target::Target;
 use chaos_tests::workload::Mix;
 use futures::future::join_all;
+use kit::{seed, variable};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{PSPD, seed, signal};
+use super::signal;
+use crate::{dev, far_apart};
 
 const REGIONS: [&str; 3] = ["eu", "us", "ap"];
 /// Nodes in each region.
@@ -78,7 +79,6 @@ async fn until_ready(scenario: &Scenario, target: &Target) {
     scenario.until("all nodes are ready", limit, ready).await;
 }
 
-#[expect(clippy::print_stdout, reason = "the figures of a run are its result")]
 /// Asserts that the invoice counts each created session exactly once.
 async fn check_invoice(target: &Target, history: &History) {
     let operations = history.operations();
@@ -113,12 +113,10 @@ async fn check_invoice(target: &Target, history: &History) {
 async fn sessions_move_under_load_while_nodes_of_both_sides_are_killed() {
     let seed = seed();
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    let dir = tempfile::tempdir().expect("a folder");
-    let regions = ["--regions=eu,us,ap", "--rtt=eu-us=80,us-ap=150,eu-ap=220"];
-    let cluster = Cluster::start_with_args(PSPD, NODES, dir.path(), &regions).await;
+    let mut cluster = start(far_apart(dev().with_nodes(NODES))).await;
     let target = Target {
-        api_key: cluster.api_key_for_plan("payg"),
-        ..cluster.target()
+        api_key: cluster.key("payg"),
+        ..Target::of(&cluster)
     };
     let rules = Rules {
         moves: true,
@@ -134,7 +132,7 @@ async fn sessions_move_under_load_while_nodes_of_both_sides_are_killed() {
     scenario.load(mix).await;
     let history = Arc::clone(scenario.history());
     let mut statuses = Vec::new();
-    for _ in 0..env_number("MOVES", 5) {
+    for _ in 0..variable("MOVES").unwrap_or(5) {
         until_ready(&scenario, &target).await;
         let Some(id) = pick(&history, &mut random) else {
             continue;
@@ -155,7 +153,7 @@ async fn sessions_move_under_load_while_nodes_of_both_sides_are_killed() {
         };
         let (status, ()) = tokio::join!(request_move(&target, gateway, &id, REGIONS[to]), kill);
         statuses.push(status);
-        cluster.node_command("start", victim);
+        cluster.dev_node("start", victim);
         scenario.healed(&label);
     }
     let moved = statuses.iter().filter(|end| **end == Some(200)).count();

@@ -2,14 +2,14 @@
 
 use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::workload::Mix;
+use kit::seed;
 
-use super::{cluster, conclude, seed};
+use super::{cluster, conclude};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_quiet_cluster_passes_every_check() {
     let seed = seed();
-    let dir = tempfile::tempdir().expect("a folder");
-    let (cluster, target) = cluster(dir.path()).await;
+    let (cluster, target) = cluster().await;
     let rules = Rules {
         failures_allowed: false,
         ..Rules::default()

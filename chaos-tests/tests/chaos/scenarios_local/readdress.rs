@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use chaos_tests::faults::Injected;
 use chaos_tests::scenario::{Rules, Scenario};
+use chaos_tests::target::Target;
 use chaos_tests::upgrade::{MixedCluster, Programs};
 use chaos_tests::workload::Mix;
+use kit::seed;
 
-use super::{PSPD, seed, until_caught_up};
+use super::until_caught_up;
+use crate::PSPD;
 
 /// Operations per second. Half of them are writes.
 const RATE: u32 = 104;
@@ -27,10 +30,9 @@ async fn five_nodes_come_back_one_by_one_under_new_addresses() {
 
 async fn play(nodes: usize) {
     let seed = seed();
-    let dir = tempfile::tempdir().expect("a folder");
-    let mut cluster =
-        MixedCluster::start(Programs::only_current(PSPD), nodes, dir.path(), &[]).await;
-    let target = cluster.cluster().target();
+    let programs = Programs::only_current(PSPD);
+    let mut cluster = MixedCluster::start(programs, |dev| dev.with_nodes(nodes)).await;
+    let target = Target::of(cluster.cluster());
     let rules = Rules {
         failures_allowed: false,
         budget: Duration::from_secs(5),

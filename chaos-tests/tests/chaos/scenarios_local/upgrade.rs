@@ -7,10 +7,8 @@
 //! 503, and has its answer within 5 s. Nodes of both programs are killed in between. After each stage the load stops
 //! and everything is checked, also that all replicas have the same state at the same index, whichever program they run.
 //!
-//! `PSPD_BEFORE` is the path of the released program. `MINUTES` is how long nodes of both programs serve together; the
-//! default is a few seconds.
-
-#![expect(clippy::print_stdout, reason = "the figures of a run are its result")]
+//! `PSPD_BEFORE` has the paths of released programs, which are upgraded one after another. `MINUTES` is how long nodes
+//! of both programs serve together; the default is a few seconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,20 +16,20 @@ use std::time::Duration;
 
 use chaos_tests::faults::Injected;
 use chaos_tests::history::{Operation, OperationOutcome};
-use chaos_tests::run::env_number;
+use chaos_tests::run::until_balanced;
 use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::target::Target;
 use chaos_tests::upgrade::{MixedCluster, Programs, Release};
 use chaos_tests::workload::{Document, Mix};
+use kit::{seed, variable};
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tokio::time::Instant;
 
-use super::{PSPD, seed, until_caught_up};
+use super::until_caught_up;
+use crate::{PSPD, far_apart};
 
-/// Nodes in each region.
-const NODES: usize = 3;
 /// Time limit for the answer to a client that retries at other nodes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two kills while nodes of both programs serve for minutes.
@@ -58,46 +56,47 @@ enum Step {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs the released program: make chaos, make upgrade"]
 async fn a_region_is_upgraded_node_by_node_and_back_while_it_serves() {
-    let programs = Programs::find(PSPD).expect("scenario 16 was NOT RUN");
     let seed = seed();
-    let dir = tempfile::tempdir().expect("a folder");
-    let cluster = MixedCluster::start(programs, NODES, dir.path(), &[]).await;
-    cluster.cluster().until_balanced().await;
-    let target = cluster.cluster().target();
-    let mix = Mix {
-        rate: 104,
-        ..Mix::new(seed)
-    };
-    let upgrade = Upgrade::new("a region", cluster, target, rules(), mix);
-    upgrade.await.play().await;
+    for programs in Programs::find(PSPD).expect("scenario 16 was NOT RUN") {
+        let name = format!("a region of {}", programs.released_name());
+        let cluster = MixedCluster::start(programs, |dev| dev).await;
+        until_balanced(cluster.cluster()).await;
+        let target = Target::of(cluster.cluster());
+        let mix = Mix {
+            rate: 104,
+            ..Mix::new(seed)
+        };
+        let upgrade = Upgrade::new(name, cluster, target, rules(), mix);
+        upgrade.await.play().await;
+    }
 }
 
 /// At five writes a second. Clients use the nodes of all regions in turn, so sessions sometimes follow them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs the released program: make upgrade"]
 async fn three_regions_are_upgraded_node_by_node_and_back_while_they_serve() {
-    let programs = Programs::find(PSPD).expect("scenario 16 was NOT RUN");
     let seed = seed();
-    let dir = tempfile::tempdir().expect("a folder");
-    let regions = ["--regions=eu,us,ap", "--rtt=eu-us=80,us-ap=150,eu-ap=220"];
-    let cluster = MixedCluster::start(programs, NODES, dir.path(), &regions).await;
-    let target = Target {
-        api_key: cluster.cluster().api_key_for_plan("payg"),
-        ..cluster.cluster().target()
-    };
-    let rules = Rules {
-        moves: true,
-        recovery: Duration::from_secs(30),
-        // At five writes a second, only two or three happen during a restart of half a second.
-        min_writes_under_fault: 1,
-        ..rules()
-    };
-    let mix = Mix {
-        rate: 10,
-        ..Mix::new(seed)
-    };
-    let upgrade = Upgrade::new("three regions", cluster, target, rules, mix);
-    upgrade.await.play().await;
+    for programs in Programs::find(PSPD).expect("scenario 16 was NOT RUN") {
+        let name = format!("three regions of {}", programs.released_name());
+        let cluster = MixedCluster::start(programs, far_apart).await;
+        let target = Target {
+            api_key: cluster.cluster().key("payg"),
+            ..Target::of(cluster.cluster())
+        };
+        let rules = Rules {
+            moves: true,
+            recovery: Duration::from_secs(30),
+            // At five writes a second, only two or three happen during a restart of half a second.
+            min_writes_under_fault: 1,
+            ..rules()
+        };
+        let mix = Mix {
+            rate: 10,
+            ..Mix::new(seed)
+        };
+        let upgrade = Upgrade::new(name, cluster, target, rules, mix);
+        upgrade.await.play().await;
+    }
 }
 
 /// The rules of each stage. A restart may take less than a second, so few writes happen during it.
@@ -113,7 +112,7 @@ fn rules() -> Rules {
 
 /// A run of this scenario.
 struct Upgrade {
-    name: &'static str,
+    name: String,
     cluster: MixedCluster,
     target: Target,
     rules: Rules,
@@ -125,7 +124,7 @@ struct Upgrade {
 
 impl Upgrade {
     async fn new(
-        name: &'static str,
+        name: String,
         cluster: MixedCluster,
         target: Target,
         rules: Rules,
@@ -143,7 +142,7 @@ impl Upgrade {
     }
 
     async fn play(mut self) {
-        let mixed = Duration::from_secs(60) * u32::try_from(env_number("MINUTES", 0)).unwrap_or(0);
+        let mixed = Duration::from_mins(variable("MINUTES").unwrap_or(0));
         for release in [Release::Current, Release::Released] {
             // The first part is one node more than half, so the majority changes its program first.
             let (first, last) = self.restarts(release, self.target.nodes.len() / 2 + 1);
@@ -188,7 +187,7 @@ impl Upgrade {
         let seed = u64::from(self.random.random::<u32>());
         let name = format!("16 {}: {what}", self.name);
         let mut scenario = Scenario::begin_with(&name, seed, &self.target, self.rules);
-        let minutes = env_number("MINUTES", 0);
+        let minutes: u64 = variable("MINUTES").unwrap_or(0);
         scenario.set_repeat_command(format!(
             "make upgrade SEED={} MINUTES={minutes}",
             self.mix.seed

@@ -22,7 +22,7 @@
 //!
 //! From the start, `<api_key>`, `<operator_key>`, `<free>`, `<professional>`, `<enterprise>` and `<payg>` are the keys
 //! of `pspd dev`, `<http>` and `<admin>` its first node, `<http-1>` and `<admin-1>` its second one, `<folder>` its
-//! folder, and `<date>` and `<month>` those of now.
+//! folder, `<date>` and `<month>` those of now, and `<next-month>` the first day of the next month.
 //!
 //! Headers that begin with `@` are not sent:
 //!

@@ -1,7 +1,7 @@
 //! The promise to users: everything that a program can use of a release works in every later release. These tests
 //! compare today's program with what each release had.
 //!
-//! `node/tests/released/` has a folder for each release that added something, named by its commit:
+//! `node/tests/released/` has a folder for each release, named by its commit:
 //!
 //! | file | content | compared by |
 //! |---|---|---|
@@ -18,48 +18,27 @@
 //! Answers that need a lost region, a browser pool, a full disk or an overloaded node are not recorded. For these, only
 //! the OpenAPI document is compared.
 //!
-//! To add a release:
-//!
-//! 1. Make its folder, with the new keys in `configuration/` and the new requests in `requests/`, as [`exchange`]
-//!    describes them.
-//! 2. Record the rest with its program:
-//!    `RELEASE=COMMIT PSPD=/path/to/pspd cargo test -p node --test node -- --ignored a_release_is_recorded`.
+//! `node/tests/released/README.md` says how to add a release.
 
-#[cfg(test)]
 mod arguments;
-#[cfg(test)]
-mod cluster;
-#[cfg(test)]
 mod configuration;
-#[cfg(test)]
 mod exchange;
-#[cfg(test)]
 mod generalize;
-#[cfg(test)]
 mod metrics;
-#[cfg(test)]
 mod openapi;
-#[cfg(test)]
 mod print;
-#[cfg(test)]
 mod record;
-#[cfg(test)]
 mod replay;
-#[cfg(test)]
 mod report;
-#[cfg(test)]
 mod schema;
-#[cfg(test)]
 mod streams;
-#[cfg(test)]
 mod template;
 
 use std::path::Path;
 
-use report::{Report, files, name, read, releases};
-
-/// The program of this build.
-const TODAY: &str = env!("CARGO_BIN_EXE_pspd");
+use crate::support::PSPD;
+use crate::support::releases::{all as releases, for_each_release};
+use report::{Report, files, name, read};
 
 #[test]
 fn the_openapi_document_has_all_that_a_release_had() {
@@ -75,7 +54,7 @@ fn the_openapi_document_has_all_that_a_release_had() {
 
 #[test]
 fn pspd_takes_the_commands_and_options_of_a_release() {
-    let today = arguments::of_program(Path::new(TODAY));
+    let today = arguments::of_program(Path::new(PSPD));
     let mut report = Report::of("arguments");
     for release in releases() {
         let old = arguments::read(&read(&release.join("arguments.json")));
@@ -96,13 +75,11 @@ fn a_node_accepts_the_configuration_of_a_release_from_every_source() {
     report.finish();
 }
 
-#[tokio::test]
-async fn a_cluster_answers_the_requests_of_a_release_and_has_its_metrics() {
-    let mut report = Report::of("requests");
-    for release in releases() {
-        let differences = replay::differences(&release, Path::new(TODAY)).await;
-        report.add(&release, differences);
-    }
+for_each_release!(a_cluster_answers_the_requests_of_a_release_and_has_its_metrics);
+
+async fn a_cluster_answers_the_requests_of_a_release_and_has_its_metrics(release: &Path) {
+    let mut report = Report::of("requests").only_of(release);
+    report.add(release, replay::differences(release, Path::new(PSPD)).await);
     report.finish();
 }
 

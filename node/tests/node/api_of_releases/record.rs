@@ -1,4 +1,4 @@
-//! The recorder: writes what a released program does into the release's folder. See the text of the parent module.
+//! The recorder: writes what a released program does into the release's folder.
 //!
 //! Each request is sent to two new clusters, so that what differs between them becomes a placeholder. A third cluster
 //! then shows that the recording holds.
@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use kit::until;
 use serde_json::Value;
 
 use super::arguments;
@@ -16,9 +17,9 @@ use super::generalize::{
 };
 use super::metrics::{self, Metrics};
 use super::replay::{self, Replay};
-use super::report::{files, folder, read};
+use super::report::{files, read};
 use super::template::has_placeholder;
-use crate::support::until;
+use crate::support::releases;
 
 /// Members that are texts for people.
 const PROSE: [&str; 4] = ["error", "message", "details", "on"];
@@ -26,28 +27,27 @@ const PROSE: [&str; 4] = ["error", "message", "details", "on"];
 const INTERNAL: [&str; 4] = ["bytes", "size", "storedBytes", "version"];
 
 #[tokio::test]
-#[ignore = "writes the files of a release, see the text of the parent module"]
+#[ignore = "writes the files of a release, see node/tests/released/README.md"]
 async fn a_release_is_recorded() {
-    let variable = |name: &str| {
-        let found = std::env::vars().find(|(known, _)| known == name);
-        found
-            .unwrap_or_else(|| panic!("the variable {name} is not set"))
-            .1
-    };
-    let (release, program) = (folder().join(variable("RELEASE")), variable("PSPD"));
-    let program = Path::new(&program);
+    let (release, program) = &releases::to_record();
     for file in files(&release.join("configuration")) {
         let check = Command::new(program)
             .args(["serve", "--check", "--config"])
             .arg(&file)
             .output();
         let check = check.unwrap();
-        assert!(check.status.success(), "{}: {check:?}", file.display());
+        // The secrets that it names are read after all its keys are accepted.
+        let lacks_secrets = String::from_utf8_lossy(&check.stderr).contains("cannot read a secret");
+        assert!(
+            check.status.success() || lacks_secrets,
+            "{}: {check:?}",
+            file.display()
+        );
     }
     let arguments = arguments::write(&arguments::of_program(program));
     fs::write(release.join("arguments.json"), arguments).unwrap();
-    record_requests(&release, program).await;
-    let differences = replay::differences(&release, program).await;
+    record_requests(release, program).await;
+    let differences = replay::differences(release, program).await;
     assert_eq!(
         differences,
         [],

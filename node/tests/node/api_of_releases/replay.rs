@@ -8,11 +8,14 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use reqwest::{Client, Method, Response};
+use environment::clock::SystemClock;
+use kit::Cluster;
+use model::calendar::{Day, Month};
+use model::time::Clock as _;
+use reqwest::{Method, Response};
 use serde_json::{Map, Value};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::cluster::Cluster;
 use super::exchange::{self, Answer, Exchange, Request};
 use super::metrics::{self, Metrics};
 use super::report::{Difference, files, name, read};
@@ -77,7 +80,10 @@ pub(super) async fn differences(release: &Path, program: &Path) -> Vec<Differenc
     let mut replay = Replay::start(program).await;
     let mut all = Vec::new();
     for file in files(&release.join("requests")) {
-        for (index, exchange) in exchange::read(&read(&file)).iter().enumerate() {
+        // One recording has the end of the month in which it was made as a date.
+        let text =
+            read(&file).replace(r#""resetsAt": "2027-01-01"#, r#""resetsAt": "<next-month>"#);
+        for (index, exchange) in exchange::read(&text).iter().enumerate() {
             let place = format!("{} {}: {}", name(&file), index + 1, exchange.request.line);
             all.extend(replay.compare(&place, exchange).await);
         }
@@ -110,20 +116,22 @@ async fn until_done<T>(mut attempt: impl AsyncFnMut() -> (T, bool)) -> T {
 /// A cluster and what its answers had for the named placeholders.
 pub(super) struct Replay {
     cluster: Cluster,
-    http: Client,
     pub(super) captures: Captures,
 }
 
 impl Replay {
+    /// Starts two regions of one node each, so that sessions can move and have copies.
     pub(super) async fn start(program: &Path) -> Self {
-        drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
-        let http = Client::builder().timeout(REQUEST_TIMEOUT).no_proxy();
-        let cluster = Cluster::start(program).await;
-        Self {
-            http: http.build().unwrap(),
-            captures: cluster.captures(),
-            cluster,
-        }
+        let cluster = Cluster::new(program).with_nodes(1);
+        // Only a node with a sink has the metrics of one. Its own admin listener refuses every batch, which is enough
+        // for that.
+        let sink = format!("usage.sink=http://127.0.0.1:{}/livez", cluster.port + 100);
+        let mut cluster = cluster.with_argument("--regions=eu,us").with_setting(&sink);
+        let http = reqwest::Client::builder().timeout(REQUEST_TIMEOUT);
+        cluster.http = http.no_proxy().build().unwrap();
+        let cluster = cluster.start().await;
+        let captures = first_captures(&cluster);
+        Self { cluster, captures }
     }
 
     async fn compare(&mut self, place: &str, exchange: &Exchange) -> Vec<Difference> {
@@ -188,7 +196,7 @@ impl Replay {
             .option("messages")
             .map(|count| count.parse().expect("a number"));
         let is_websocket = messages.is_some() && path.ends_with("/ws");
-        let mut sent = self.http.request(
+        let mut sent = self.cluster.http.request(
             Method::from_bytes(method.as_bytes()).expect("a method"),
             self.url(path),
         );
@@ -262,8 +270,15 @@ impl Replay {
     }
 
     fn run(&self, arguments: &str, request: &Request) -> Answer {
-        let variables = request.sent_headers().cloned();
-        let output = self.cluster.command(arguments, variables, &request.body);
+        let (mut command, folder) = (self.cluster.command(arguments), self.cluster.folder());
+        let input = folder.join("standard-input");
+        fs::write(&input, &request.body).unwrap();
+        command.stdin(fs::File::open(input).unwrap());
+        command.env_clear().env("PSP_DATA", folder);
+        let output = command
+            .envs(request.sent_headers().cloned())
+            .output()
+            .unwrap();
         let text = String::from_utf8(output.stdout).expect("UTF-8");
         Answer {
             status: output
@@ -287,14 +302,30 @@ impl Replay {
     /// The text at a path that needs no key.
     pub(super) async fn get(&self, listener: &str, path: &str) -> String {
         let url = format!("{}{path}", self.captures[listener]);
-        let response = self
-            .http
-            .get(url)
-            .send()
-            .await
-            .expect("the cluster answers");
+        let response = self.cluster.http.get(url).send().await;
+        let response = response.expect("the cluster answers");
         response.text().await.expect("a text")
     }
+}
+
+/// What requests can use from the start: see [`exchange`].
+fn first_captures(cluster: &Cluster) -> Captures {
+    let (dev_file, now) = (cluster.dev_file(), SystemClock.now());
+    let (first, second) = (cluster.node(0), cluster.node(1));
+    let captures = [
+        ("folder", cluster.folder().display().to_string()),
+        ("date", Day::of(now).to_string()),
+        ("month", Month::of(now).to_string()),
+        ("next-month", Day::of(Month::of(now).end()).to_string()),
+        ("api_key", dev_file.api_key),
+        ("operator_key", dev_file.operator_key),
+        ("http", first.http),
+        ("admin", first.admin),
+        ("http-1", second.http),
+        ("admin-1", second.admin),
+    ];
+    let captures = captures.map(|(name, value)| (name.to_owned(), value));
+    captures.into_iter().chain(dev_file.keys).collect()
 }
 
 fn headers_of(response: &Response) -> Vec<(String, String)> {

@@ -1,10 +1,12 @@
-//! The list of all differences, without those that `corrections.toml` explains, and the folders of the releases.
+//! The list of all differences, without those that `corrections.toml` explains.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
+
+use crate::support::releases;
 
 /// Something that a release had and today's program has not, or has with another meaning.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +27,6 @@ impl Difference {
 }
 
 /// Differences as a test compares them.
-#[cfg(test)]
 pub(super) fn lines(differences: &[Difference]) -> Vec<String> {
     let line = |it: &Difference| format!("{}: {}", it.place, it.change);
     differences.iter().map(line).collect()
@@ -63,7 +64,7 @@ pub(super) struct Report {
 impl Report {
     /// An empty report of this kind.
     pub(super) fn of(kind: &'static str) -> Self {
-        Self::with_corrections(kind, &read(&folder().join("corrections.toml")))
+        Self::with_corrections(kind, &read(&releases::folder().join("corrections.toml")))
     }
 
     fn with_corrections(kind: &'static str, text: &str) -> Self {
@@ -119,6 +120,12 @@ impl Report {
         lines
     }
 
+    /// Leaves out the corrections of other releases, which are not compared.
+    pub(super) fn only_of(mut self, release: &Path) -> Self {
+        self.corrections.retain(|it| it.release == name(release));
+        self
+    }
+
     /// Fails with the whole list unless it is empty.
     pub(super) fn finish(self) {
         let kind = self.kind;
@@ -130,19 +137,6 @@ impl Report {
             lines.join("\n")
         );
     }
-}
-
-/// The folder of all releases.
-pub(super) fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
-}
-
-/// The folder of each release.
-pub(super) fn releases() -> Vec<PathBuf> {
-    let mut folders = files(&folder());
-    folders.retain(|path| path.is_dir());
-    assert!(!folders.is_empty(), "there is no release");
-    folders
 }
 
 /// What is in a folder, by name. Nothing if there is no such folder.

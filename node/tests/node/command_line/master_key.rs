@@ -1,7 +1,7 @@
 //! `pspd key new-master` and `rotate-master`, run as the manual's steps are, but without a pause.
 
 use super::user::User;
-use crate::support::Cluster;
+use crate::support::start;
 
 #[test]
 fn a_master_key_is_added_to_a_file_in_the_current_folder() {
@@ -18,7 +18,7 @@ fn a_master_key_is_added_to_a_file_in_the_current_folder() {
 
 #[tokio::test]
 async fn a_rotation_waits_for_the_new_key_and_never_offers_the_key_in_use_for_removal() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let user = User::of(&cluster);
     let unchanged = user.run("key rotate-master");
     let said = String::from_utf8(unchanged.stdout).unwrap();

@@ -4,11 +4,12 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 
+use kit::until;
 use model::id::SessionId;
 use serde_json::{Value, json};
 
 use super::user::User;
-use crate::support::{Cluster, until};
+use crate::support::{start, start_regions};
 
 const COOKIES_TXT: &str =
     "# Netscape HTTP Cookie File\r\nshop.example\tFALSE\t/\tTRUE\t4102444800\tsid\tsecret\r\n";
@@ -21,7 +22,7 @@ fn names(user: &User, options: &str) -> Vec<Value> {
 
 #[tokio::test]
 async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let user = User::of(&cluster);
     let utf16 = format!("\u{feff}{COOKIES_TXT}");
     user.write(
@@ -114,7 +115,7 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
 
 #[tokio::test]
 async fn a_list_has_the_newest_session_first_and_shows_names() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let user = User::of(&cluster);
     user.write("state.json", r#"{"cookies": []}"#);
     let id = user.text("session put state.json");
@@ -136,7 +137,7 @@ async fn a_list_has_the_newest_session_first_and_shows_names() {
 
 #[tokio::test]
 async fn a_watch_prints_each_change_and_outlives_its_node() {
-    let cluster = Cluster::start().await;
+    let cluster = start().await;
     let user = User::of(&cluster);
     user.write("state.json", r#"{"cookies": []}"#);
     user.text("session save shop state.json");
@@ -166,11 +167,8 @@ async fn a_watch_prints_each_change_and_outlives_its_node() {
 
 #[tokio::test]
 async fn sessions_are_born_in_the_region_of_the_node_that_is_asked() {
-    let cluster = Cluster::start_regions("eu-us=20,us-ap=20,eu-ap=20").await;
-    let endpoint = cluster.record()["nodes"][1]["http"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let cluster = start_regions("eu-us=20,us-ap=20,eu-ap=20").await;
+    let endpoint = cluster.node(1).http;
     let user = User::of(&cluster).with("PSP_ENDPOINT", endpoint);
     user.write("state.json", r#"{"cookies": []}"#);
     until("the node serves", async || {

@@ -3,16 +3,15 @@
 use serde_json::json;
 
 use super::user::User;
-use crate::support::Cluster;
+use crate::support::start;
 
 #[tokio::test]
 async fn a_tenant_manages_keys_members_and_bills_with_its_own_key() {
-    let cluster = Cluster::start().await;
-    let record = cluster.record();
+    let cluster = start().await;
     // An empty variable counts as not set.
     let user = User::new().with("PSP_OPERATOR_KEY", "");
-    user.write("key", record["keys"]["payg"].as_str().unwrap());
-    let endpoint = record["nodes"][0]["http"].as_str().unwrap();
+    user.write("key", cluster.key("payg"));
+    let endpoint = cluster.node(0).http;
     user.text(&format!(
         "profile set mine --endpoint {endpoint} --key-file key"
     ));
@@ -77,7 +76,7 @@ async fn a_tenant_manages_keys_members_and_bills_with_its_own_key() {
     }
 
     // The option `--profile` sets the variables aside, and the default profile does not.
-    let user = user.with("PSP_API_KEY", record["keys"]["free"].as_str().unwrap());
+    let user = user.with("PSP_API_KEY", cluster.key("free"));
     assert_eq!(user.json("tenant show")["name"], "free");
     assert_eq!(user.json("tenant show --profile mine")["name"], "payg");
 }

@@ -4,11 +4,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
+use kit::Cluster;
 use serde_json::Value;
 
-use crate::support::Cluster;
-
-const PSPD: &str = env!("CARGO_BIN_EXE_pspd");
+use crate::support::PSPD;
 
 pub(super) struct User {
     home: tempfile::TempDir,

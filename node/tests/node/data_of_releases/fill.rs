@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kit::until;
 use model::date::format_date;
 use model::time::UnixMillis;
 use reqwest::Method;
@@ -11,7 +12,6 @@ use serde_json::{Value, json};
 use super::contents::forms;
 use super::nodes::{Answer, Ask, Nodes, later};
 use super::record::{OPERATOR, OTHER_KEY};
-use crate::support::until;
 
 const SESSIONS: &str = "/api/v2/sessions";
 const NOTHING: Value = Value::Null;
@@ -32,7 +32,7 @@ pub(super) struct Filled<'a> {
 impl<'a> Filled<'a> {
     /// With the tenants that `pspd dev` has made.
     pub(super) fn new(nodes: &'a Nodes) -> Self {
-        let operator = (OPERATOR.to_owned(), nodes.operator().to_owned());
+        let operator = (OPERATOR.to_owned(), nodes.0.dev_file().operator_key);
         let known = Known {
             keys: nodes.keys().into_iter().chain([operator]).collect(),
             ..Known::default()
@@ -183,6 +183,40 @@ pub(super) async fn november(one: &mut Filled<'_>) {
     one.on("acme", "gone", Method::DELETE, "", NOTHING).await;
     one.store("acme", "back", json!({"name": "back"})).await;
     one.rename("acme", "version 1", "changed in November").await;
+    pay_for_keys(one).await;
+    limit_older_sessions(one).await;
+    until("the sink has refused an event for good", async || {
+        let path = "tenants/payg/refused-events";
+        let found = one.operate(Method::GET, path, NOTHING).await;
+        found["refused"].get(0).map(drop)
+    })
+    .await;
+}
+
+/// A tenant whose keys are seats. One of them ends, so that the directory keeps only its times by December.
+async fn pay_for_keys(one: &mut Filled<'_>) {
+    let mut plan = studio(10_000);
+    plan["fee"] = json!({"microDollars": 3_000_000, "per": "developer", "keysPerSeat": 2});
+    one.operate(Method::PUT, "plans/seats", plan).await;
+    one.make_tenant("seats", json!({"plan": "seats"})).await;
+    for key in [
+        json!({"name": "stays"}),
+        json!({"name": "ends", "expiresInSeconds": 86_400}),
+    ] {
+        one.act("seats", Method::POST, "/api/v2/keys", key).await;
+    }
+}
+
+/// A tenant that gets a limit of live sessions after it has some in several shards.
+async fn limit_older_sessions(one: &mut Filled<'_>) {
+    one.make_tenant("limited", json!({"plan": "payg"})).await;
+    for number in 0..4 {
+        one.store("limited", &format!("older {number}"), json!({}))
+            .await;
+    }
+    let limits = json!({"limits": {"callsPerSecond": 500, "burst": 2000, "liveSessions": 6}});
+    one.operate(Method::PATCH, "tenants/limited", limits).await;
+    one.store("limited", "within the limit", json!({})).await;
 }
 
 /// Everything but what is erased; `now` is about the time on the nodes' clocks.

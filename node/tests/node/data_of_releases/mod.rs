@@ -2,7 +2,7 @@
 //! release.
 //!
 //! `node/tests/released/` has the data of each release that stores something in another form. Its `README.md` says what
-//! that is, and how it is made. Every test here uses all of them.
+//! that is, and how it is made.
 //!
 //! | file | content |
 //! |---|---|
@@ -13,21 +13,13 @@
 //! | `writes_after_upgrade.rs` | writes to the release's folder |
 //! | `write.rs`, `fill.rs`, `contents.rs` | how a release's folders are written |
 
-#[cfg(test)]
 mod archive;
-#[cfg(test)]
 mod contents;
-#[cfg(test)]
 mod fill;
-#[cfg(test)]
 mod nodes;
-#[cfg(test)]
 mod record;
-#[cfg(test)]
 mod replay;
-#[cfg(test)]
 mod write;
-#[cfg(test)]
 mod writes_after_upgrade;
 
 use std::path::{Path, PathBuf};
@@ -35,10 +27,14 @@ use std::path::{Path, PathBuf};
 use model::format::Format;
 use serde_json::json;
 
+use crate::support::PSPD;
+use crate::support::releases::{self, for_each_release};
 use archive::unpack;
 use nodes::{Clock, DevFolder, Nodes};
 use record::{Asked, OTHER_KEY, Record, hashes};
 
+/// The folder with the data, in that of a release.
+const DATA: &str = "data";
 /// The folders of a release: see [`write`].
 const ONE: &str = "one";
 const WHOLE_LOG: &str = "whole-log";
@@ -47,25 +43,6 @@ const REGIONS: &str = "regions";
 const BACKUP: &str = "backup";
 /// The tenant whose sessions are written a moment before three nodes are killed.
 const LAST: &str = "enterprise";
-
-fn program() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_pspd"))
-}
-
-fn released() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
-}
-
-/// The data of all releases.
-fn releases() -> Vec<PathBuf> {
-    let folders = std::fs::read_dir(released()).expect("a folder");
-    let data = folders.map(|folder| folder.expect("an entry").path().join("data"));
-    let is_there = |data: &PathBuf| data.join(archive::NAME).exists();
-    let mut data: Vec<PathBuf> = data.filter(is_there).collect();
-    data.sort();
-    assert!(!data.is_empty(), "the first release has data");
-    data
-}
 
 /// The folder of a release's cluster, unpacked, and what that cluster answered.
 struct Unpacked {
@@ -78,7 +55,7 @@ impl Unpacked {
     fn new(release: &Path, cluster: &str) -> Self {
         let work = tempfile::tempdir().expect("a folder");
         let record = format!("{cluster}.json");
-        unpack(release, &[cluster, &record], work.path());
+        unpack(&release.join(DATA), &[cluster, &record], work.path());
         Self {
             name: format!("{cluster} in {}", release.display()),
             record: Record::read(&work.path().join(record)),
@@ -112,48 +89,49 @@ impl Unpacked {
     }
 }
 
-/// For each release, opens a cluster's folder, compares everything, writes to it, and opens it again. Then raises the
-/// cluster's format.
-async fn opens_and_goes_on(cluster: &str) {
-    for release in releases() {
-        let unpacked = Unpacked::new(&release, cluster);
-        let record = &unpacked.record;
-        let folder = DevFolder::found(unpacked.folder(cluster));
-        let nodes = folder.start(program(), unpacked.clock(), &[]).await;
-        unpacked.compare(&nodes, record.answers.iter()).await;
-        let written = writes_after_upgrade::write(&nodes, record).await;
-        unpacked.is_opened(&nodes).await;
-        nodes.stop().await;
+/// Opens a cluster's folder, compares everything, writes to it, and opens it again. Then raises the cluster's format.
+async fn opens_and_goes_on(release: &Path, cluster: &str) {
+    let unpacked = Unpacked::new(release, cluster);
+    let record = &unpacked.record;
+    let folder = DevFolder::found(unpacked.folder(cluster));
+    let nodes = folder.start(Path::new(PSPD), unpacked.clock()).await;
+    unpacked.compare(&nodes, record.answers.iter()).await;
+    let written = writes_after_upgrade::write(&nodes, record).await;
+    unpacked.is_opened(&nodes).await;
+    nodes.stop().await;
 
-        let nodes = folder.start(program(), unpacked.clock(), &[]).await;
-        unpacked.compare(&nodes, written.iter()).await;
-        let same = record
-            .answers
-            .iter()
-            .filter(|it| writes_after_upgrade::is_same(record, it));
-        unpacked.compare(&nodes, same.clone()).await;
-        unpacked.is_opened(&nodes).await;
+    let nodes = folder.start(Path::new(PSPD), unpacked.clock()).await;
+    unpacked.compare(&nodes, written.iter()).await;
+    let same = record
+        .answers
+        .iter()
+        .filter(|it| writes_after_upgrade::is_same(record, it));
+    unpacked.compare(&nodes, same.clone()).await;
+    unpacked.is_opened(&nodes).await;
 
-        let raised = nodes.operate(&["cluster", "upgrade"]);
-        assert!(raised.contains(&Format::NEWEST.to_string()), "{raised}");
-        unpacked.compare(&nodes, written.iter().chain(same)).await;
-        nodes.stop().await;
-    }
+    let raised = nodes.0.run("cluster upgrade");
+    assert!(raised.contains(&Format::NEWEST.to_string()), "{raised}");
+    unpacked.compare(&nodes, written.iter().chain(same)).await;
+    nodes.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_folder_of_a_stopped_node_of_each_release_opens_whole_and_takes_writes() {
-    opens_and_goes_on(ONE).await;
+for_each_release!(
+    the_folder_of_a_stopped_node_opens_whole_and_takes_writes,
+    the_folder_of_killed_nodes_opens_whole_and_takes_writes,
+    the_folder_of_three_regions_opens_whole_and_takes_writes,
+    a_backup_is_restored_whole,
+);
+
+async fn the_folder_of_a_stopped_node_opens_whole_and_takes_writes(release: &Path) {
+    opens_and_goes_on(release, ONE).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_folder_of_killed_nodes_of_each_release_opens_whole_and_takes_writes() {
-    opens_and_goes_on(THREE).await;
+async fn the_folder_of_killed_nodes_opens_whole_and_takes_writes(release: &Path) {
+    opens_and_goes_on(release, THREE).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_folder_of_three_regions_of_each_release_opens_whole_and_takes_writes() {
-    opens_and_goes_on(REGIONS).await;
+async fn the_folder_of_three_regions_opens_whole_and_takes_writes(release: &Path) {
+    opens_and_goes_on(release, REGIONS).await;
 }
 
 /// The answers that a restored backup must give, too: the content of sessions, and which keys are valid.
@@ -174,32 +152,28 @@ fn in_backup(answers: &[Asked]) -> Vec<Asked> {
     kept
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_of_each_release_is_restored_whole() {
-    for release in releases() {
-        let mut unpacked = Unpacked::new(&release, ONE);
-        unpack(&release, &[BACKUP], unpacked.work.path());
-        let folder = DevFolder::new(unpacked.folder("new"), 1, &[]);
-        let key = "secrets/master-key";
-        std::fs::create_dir(folder.path.join("secrets")).unwrap();
-        std::fs::copy(unpacked.folder(ONE).join(key), folder.path.join(key)).unwrap();
-        let nodes = folder.start(program(), unpacked.clock(), &[]).await;
+async fn a_backup_is_restored_whole(release: &Path) {
+    let mut unpacked = Unpacked::new(release, ONE);
+    unpack(&release.join(DATA), &[BACKUP], unpacked.work.path());
+    let cluster = unpacked.clock().cluster(Path::new(PSPD)).with_nodes(1);
+    let cluster = cluster.with_master_key_of(&unpacked.folder(ONE));
+    let cluster = cluster.start().await;
+    for verb in ["verify", "restore"] {
         let from = unpacked.folder(BACKUP);
-        let from = from.to_str().unwrap();
-        nodes.operate(&["backup", "verify", "--from", from]);
-        nodes.operate(&["backup", "restore", "--from", from]);
-        // The tenants of the new cluster keep their own keys.
-        unpacked.record.keys.extend(nodes.keys());
-        let answers = in_backup(&unpacked.record.answers);
-        assert!(answers.len() > 20, "{}", answers.len());
-        unpacked.compare(&nodes, answers.iter()).await;
-        nodes.stop().await;
+        cluster.run(&format!("backup {verb} --from {}", from.display()));
     }
+    let nodes = Nodes(cluster);
+    // The tenants of the new cluster keep their own keys.
+    unpacked.record.keys.extend(nodes.keys());
+    let answers = in_backup(&unpacked.record.answers);
+    assert!(answers.len() > 20, "{}", answers.len());
+    unpacked.compare(&nodes, answers.iter()).await;
+    nodes.stop().await;
 }
 
 #[test]
 fn the_log_of_each_release_gives_the_state_that_it_gave_then() {
-    for release in releases() {
+    for release in releases::all() {
         for cluster in [ONE, WHOLE_LOG, THREE, REGIONS] {
             let unpacked = Unpacked::new(&release, cluster);
             for (node, said) in unpacked.record.hashes.iter().enumerate() {
@@ -217,12 +191,6 @@ fn the_log_of_each_release_gives_the_state_that_it_gave_then() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "writes the data of a release"]
 async fn the_data_of_a_release_is_written() {
-    let given = |wanted: &str| {
-        let found = std::env::vars().find(|(name, _)| name == wanted);
-        found
-            .unwrap_or_else(|| panic!("the variable {wanted} is not set"))
-            .1
-    };
-    let (release, program) = (released().join(given("RELEASE")), given("PSPD"));
-    write::write(Path::new(&program), &release.join("data")).await;
+    let (release, program) = releases::to_record();
+    write::write(&program, &release.join(DATA)).await;
 }

@@ -36,11 +36,12 @@ const OF_TENANT: [&str; 15] = [
     "/api/v2/analytics?from=2026-11-01&to=2026-11-30",
 ];
 /// Requests to the admin listener.
-const OF_OPERATOR: [&str; 4] = [
+const OF_OPERATOR: [&str; 5] = [
     "/admin/v1/audit",
     "/admin/v1/plans",
     "/admin/v1/tenants",
     "/admin/v1/tenants/default/audit",
+    "/admin/v1/tenants/payg/refused-events",
 ];
 /// The name of the operator's key among the others.
 pub(super) const OPERATOR: &str = "operator";
@@ -229,7 +230,8 @@ async fn of_session(
 pub(super) async fn hashes(nodes: &Nodes) -> Vec<StateHashes> {
     let mut found = Vec::new();
     for node in 0..nodes.count() {
-        let ask = Ask::get(nodes.operator(), "/admin/v1/hashes").at(node);
+        let key = nodes.0.dev_file().operator_key;
+        let ask = Ask::get(&key, "/admin/v1/hashes").at(node);
         let body = nodes.ask(ask).await.success();
         found.push(serde_json::from_value(body).expect("hashes"));
     }

@@ -13,10 +13,15 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kit::until;
 use model::calendar::Day;
 use model::status::StateHashes;
 use reqwest::Method;
 use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use super::archive::{copy_sparse, pack};
 use super::contents::in_pieces;
@@ -24,15 +29,15 @@ use super::fill::{Filled, Known, december, erase, name_all_of_pinned, november, 
 use super::nodes::{Ask, Clock, DevFolder, Nodes, later};
 use super::record::{Asked, Record, ask_everything, hashes};
 use super::{BACKUP, LAST, ONE, REGIONS, THREE, WHOLE_LOG};
-use crate::support::until;
+use crate::support::{EU, US, region_status};
+use crate::usage_sink::{listen, request};
 
 /// Longer than the time between two reports of a gateway's counts.
 const QUIET: Duration = Duration::from_secs(7);
 /// How long all of it may take on the nodes' clocks.
 const TIME: Duration = Duration::from_mins(10);
-/// Positions of regions' nodes.
-const EU: usize = 0;
-const US: usize = 1;
+/// Longer than a region writes heartbeats after its last call.
+const HEARTBEATS: Duration = Duration::from_mins(11);
 
 /// Some hours into a day, in milliseconds since 1970.
 fn morning(day: &str) -> u64 {
@@ -80,52 +85,102 @@ impl Filled<'_> {
     }
 }
 
-/// A node, its log and its backups.
-async fn one(program: &Path, work: &Path) {
-    let folder = DevFolder::new(work.join(ONE), 1, &[]);
-    let backup = work.join(BACKUP);
-    let back_up = ["backup", "create", "--to", backup.to_str().expect("a path")];
-    let before = folder.start(program, Clock::showing(morning("2026-11-10")), &[]);
-    let before = before.await;
+/// A usage sink that refuses a record for good, and fails at an invoice, which so stays in its outbox.
+async fn answer_as_sink(has_invoice: CancellationToken, mut stream: TcpStream) {
+    while let Some((_, body)) = request(&mut stream).await {
+        let batch = String::from_utf8_lossy(&body);
+        let status = if batch.contains("\"acme/invoice/") {
+            has_invoice.cancel();
+            503
+        } else if batch.contains("\"payg/1\"") {
+            422
+        } else {
+            200
+        };
+        let answer = format!("HTTP/1.1 {status} Answer\r\ncontent-length: 0\r\n\r\n");
+        drop(stream.write_all(answer.as_bytes()).await);
+    }
+}
+
+/// Restores a tenant with its ledger from another cluster.
+async fn restore_a_tenant(one: &mut Filled<'_>, program: &Path, clock: Clock) {
+    let former = clock.cluster(program).with_nodes(1);
+    let former = former.with_master_key_of(one.nodes.0.folder());
+    let former = Nodes(former.start().await);
+    let mut there = Filled::new(&former);
+    there.make_tenant("restored", json!({"plan": "payg"})).await;
+    there.store("restored", "restored", json!({})).await;
+    let backup = former.0.folder().join(BACKUP).display().to_string();
+    former.0.run(&format!("backup create --to {backup}"));
+    one.nodes.0.run(&format!("backup restore --from {backup}"));
+    one.known
+        .keys
+        .extend(there.known.keys.remove_entry("restored"));
+    one.store("restored", "after its restore", json!({})).await;
+}
+
+/// Uses a node in November, and on the day `now` in December. A backup of November is restored in between.
+async fn two_months(program: &Path, folder: &DevFolder, backup: &Path, now: u64) -> Known {
+    let backup = backup.display();
+    let has_invoice = CancellationToken::new();
+    let of_sink = has_invoice.clone();
+    let (sink, _server) = listen(move |stream| answer_as_sink(of_sink.clone(), stream)).await;
+    let with_sink = |clock| folder.cluster(program, clock).with_setting(&sink).start();
+    let clock = Clock::showing(morning("2026-11-10"));
+    let before = Nodes(with_sink(clock).await);
     let mut filled = Filled::new(&before);
+    restore_a_tenant(&mut filled, program, clock).await;
     november(&mut filled).await;
     until_steady(&filled).await;
-    before.operate(&back_up);
+    before.0.run(&format!("backup create --to {backup}"));
     // Its tombstone is removed after a week, so that the restore in December brings the session back.
-    let delete = (Method::DELETE, "");
     filled
-        .on("acme", "back", delete.0, delete.1, Value::Null)
+        .on("acme", "back", Method::DELETE, "", Value::Null)
         .await;
 
-    let now = morning("2026-12-20");
-    let clock = Clock::showing(now);
     let known = filled.known;
     before.stop().await;
-    let nodes = folder.start(program, clock, &[]).await;
+    let nodes = Nodes(with_sink(Clock::showing(now)).await);
     let mut filled = Filled {
         nodes: &nodes,
         known,
     };
-    let restore = ["backup", "restore", "--from"];
-    nodes.operate(&[&restore[..], &back_up[3..]].concat());
+    nodes.0.run(&format!("backup restore --from {backup}"));
     december(&mut filled, now).await;
+    let offered = timeout(Duration::from_mins(3), has_invoice.cancelled()).await;
+    offered.expect("the sink is offered November's invoice");
     until_steady(&filled).await;
     let known = filled.known;
     nodes.stop().await;
+    known
+}
+
+/// A node, its log and its backups.
+async fn one(program: &Path, work: &Path) {
+    let folder = DevFolder::new(work.join(ONE), 1, &[]);
+    let (backup, now) = (work.join(BACKUP), morning("2026-12-20"));
+    let back_up = format!("backup create --to {}", backup.display());
+    let known = two_months(program, &folder, &backup, now).await;
+    // After all that was written in December.
+    let now = later(now, TIME);
+    let clock = Clock::showing(now);
     whole_log(program, work, clock, known.clone()).await;
 
-    let nodes = folder.start(program, clock, &[]).await;
+    let nodes = folder.start(program, clock).await;
     let mut filled = Filled {
         nodes: &nodes,
         known,
     };
     let keys = work.join(ONE).join("secrets/master-key");
-    nodes.operate(&["key", "new-master", keys.to_str().expect("a path")]);
-    nodes.operate(&["key", "rotate-master"]);
+    nodes.0.run(&format!("key new-master {}", keys.display()));
+    nodes.0.run("key rotate-master");
     erase(&mut filled).await;
-    nodes.operate(&back_up);
+    nodes.0.run(&back_up);
     let answers = until_steady(&filled).await;
-    let mut record = filled.record("acme", now, answers);
+    let idle = later(now, TIME + HEARTBEATS);
+    let mut record = filled.record("acme", idle, answers);
+    nodes.stop().await;
+    let nodes = folder.start(program, Clock::showing(idle)).await;
     record.hashes = until_quiet(&nodes).await;
     nodes.stop().await;
     record.write(&work.join(format!("{ONE}.json")));
@@ -136,7 +191,7 @@ async fn whole_log(program: &Path, work: &Path, clock: Clock, known: Known) {
     let copy = tempfile::tempdir().expect("a folder");
     copy_sparse(&work.join(ONE), copy.path());
     let folder = DevFolder::found(copy.path().join(ONE));
-    let nodes = folder.start(program, clock, &[]).await;
+    let nodes = folder.start(program, clock).await;
     let filled = Filled {
         nodes: &nodes,
         known,
@@ -157,7 +212,7 @@ async fn whole_log(program: &Path, work: &Path, clock: Clock, known: Known) {
 async fn three(program: &Path, work: &Path) {
     let folder = DevFolder::new(work.join(THREE), 3, &[]);
     let now = morning("2026-12-20");
-    let nodes = folder.start(program, Clock::showing(now), &[]).await;
+    let nodes = folder.start(program, Clock::showing(now)).await;
     let mut filled = Filled::new(&nodes);
     filled.store_forms("payg").await;
     filled.store("payg", "in pieces", in_pieces()).await;
@@ -177,9 +232,8 @@ async fn three(program: &Path, work: &Path) {
         answers.push(Asked::written(LAST, made.await));
     }
     // The nodes begin to purge their logs within a second after this.
-    let erase = (Method::POST, "/erase");
     filled
-        .on(LAST, "erased", erase.0, erase.1, Value::Null)
+        .on(LAST, "erased", Method::POST, "/erase", Value::Null)
         .await;
     let mut record = filled.record("payg", now, answers);
     record.hashes = hashes(&nodes).await;
@@ -187,16 +241,9 @@ async fn three(program: &Path, work: &Path) {
     record.write(&work.join(format!("{THREE}.json")));
 }
 
-/// The status of the first region, as an operator sees it.
-fn first_region(nodes: &Nodes) -> Value {
-    let status = nodes.operate(&["region", "status", "-o", "json"]);
-    let status: Value = serde_json::from_str(&status).expect("JSON");
-    status["regions"][EU].clone()
-}
-
 async fn until_copied(nodes: &Nodes) {
     until("the other regions have all copies", async || {
-        let following = &first_region(nodes)["following"];
+        let following = &region_status(&nodes.0, EU)["following"];
         let has_all = |region: &str| following[region]["backlog"] == 0;
         (has_all("us") && has_all("ap")).then_some(())
     })
@@ -208,7 +255,7 @@ async fn disagree(geo: &Filled<'_>) {
     let (key, nodes) = (&geo.known.keys["payg"], geo.nodes);
     let path = format!("/api/v2/sessions/{}", geo.known.sessions["contested"]);
     for link in ["eu-us", "eu-ap"] {
-        nodes.operate(&["dev", "link", "cut", link]);
+        nodes.0.run(&format!("dev link cut {link}"));
     }
     let name = "of the region that was cut off";
     geo.rename("payg", "contested", name).await;
@@ -219,12 +266,12 @@ async fn disagree(geo: &Filled<'_>) {
     })
     .await;
     for link in ["eu-us", "eu-ap"] {
-        nodes.operate(&["dev", "link", "heal", link]);
+        nodes.0.run(&format!("dev link heal {link}"));
     }
     until("the region serves again, and has a conflict", async || {
         let path = format!("{path}/conflicts");
         let found = nodes.ask(Ask::get(key, &path)).await;
-        let is_well = first_region(nodes)["standing"] == "well";
+        let is_well = region_status(&nodes.0, EU)["standing"] == "well";
         (is_well && found.body["count"] == 1).then_some(())
     })
     .await;
@@ -234,8 +281,9 @@ async fn disagree(geo: &Filled<'_>) {
 async fn regions(program: &Path, work: &Path) {
     let folder = DevFolder::new(work.join(REGIONS), 1, &["eu", "us", "ap"]);
     let now = morning("2026-12-20");
-    let far = ["--rtt", "eu-us=20,us-ap=20,eu-ap=20"];
-    let nodes = folder.start(program, Clock::showing(now), &far).await;
+    let cluster = folder.cluster(program, Clock::showing(now));
+    let cluster = cluster.with_argument("--rtt=eu-us=20,us-ap=20,eu-ap=20");
+    let nodes = Nodes(cluster.start().await);
     let mut geo = Filled::new(&nodes);
     let copies = json!({"mode": "geo", "whenSilent": "degrade", "failover": "automatic"});
     let copies = json!({"copies": copies});

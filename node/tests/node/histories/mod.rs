@@ -17,16 +17,11 @@ const HISTORIES: u64 = 8;
 /// Steps of each history.
 const STEPS: usize = 120;
 
-#[expect(clippy::disallowed_methods, reason = "a test has no configuration")]
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_key_sees_or_does_more_than_it_may_whatever_happened_before() {
-    let seeds = match number("SEED") {
+    let seeds = match kit::variable::<u64>("SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("HISTORIES").unwrap_or(HISTORIES),
+        None => 0..kit::variable("HISTORIES").unwrap_or(HISTORIES),
     };
     for seed in seeds {
         let mut player = Player::begin(seed).await;

@@ -135,7 +135,7 @@ impl Served {
     /// Runs `pspd` as the operator of this cluster. Returns what it prints.
     pub(super) async fn pspd(&self, line: &[&str]) -> String {
         let admin = format!("http://{}", self.gateway.addresses().admin);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_pspd"));
+        let mut command = Command::new(crate::support::PSPD);
         command.args(line).arg("--admin").arg(&admin);
         let done = command.env("PSP_OPERATOR_KEY", OPERATOR).output().await;
         let done = done.expect("`pspd` starts");

@@ -1,43 +1,46 @@
 //! Clients of a cluster. They send requests to its nodes with a tenant's key, and do not depend on its processes.
 
-use reqwest::{Method, StatusCode};
+use kit::{Cluster, DevFile};
+use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 
-use super::Cluster;
+/// The status and the body of an answer.
+pub(crate) type Reply = (StatusCode, Value);
 
 /// The addresses and keys that a client needs.
 #[derive(Clone)]
 pub(crate) struct Clients {
     pub(crate) http: reqwest::Client,
-    record: Value,
+    dev_file: DevFile,
 }
 
 impl Clients {
     pub(crate) fn of(cluster: &Cluster) -> Self {
         Self {
             http: cluster.http.clone(),
-            record: cluster.record(),
+            dev_file: cluster.dev_file(),
         }
-    }
-
-    /// Uses another HTTP client, with connections of its own.
-    pub(crate) fn with(self, http: reqwest::Client) -> Self {
-        Self { http, ..self }
     }
 
     /// The key of the tenant with this plan.
     pub(crate) fn key(&self, plan: &str) -> &str {
-        self.record["keys"][plan].as_str().expect("a key")
+        &self.dev_file.keys[plan]
     }
 
-    /// The address of a node's API (`http`) or admin listener (`admin`). After the last node, the first one follows.
-    pub(crate) fn address(&self, node: usize, which: &str) -> &str {
-        let nodes = self.record["nodes"].as_array().expect("a list");
-        nodes[node % nodes.len()][which]
-            .as_str()
-            .expect("an address")
+    /// A request for a path below `/api/v2/`. After the last node, the first one follows.
+    pub(crate) fn request(
+        &self,
+        node: usize,
+        key: &str,
+        method: Method,
+        path: &str,
+    ) -> RequestBuilder {
+        let nodes = &self.dev_file.nodes;
+        let url = format!("{}/api/v2/{path}", nodes[node % nodes.len()].http);
+        self.http.request(method, url).bearer_auth(key)
     }
 
+    /// Sends a request, without a body if it is `null`.
     pub(crate) async fn ask(
         &self,
         node: usize,
@@ -45,27 +48,67 @@ impl Clients {
         method: Method,
         path: &str,
         body: Value,
-    ) -> (StatusCode, Value) {
-        let url = format!("{}/api/v2/{path}", self.address(node, "http"));
-        let mut request = self.http.request(method, url).bearer_auth(key);
+    ) -> Reply {
+        let mut request = self.request(node, key, method, path);
         if !body.is_null() {
             request = request.json(&body);
         }
         let answer = request.send().await.expect("answers");
-        let status = answer.status();
-        (status, answer.json().await.expect("is JSON"))
+        (answer.status(), answer.json().await.expect("is JSON"))
     }
 
-    pub(crate) async fn get(&self, node: usize, key: &str, path: &str) -> (StatusCode, Value) {
+    pub(crate) async fn get(&self, node: usize, key: &str, path: &str) -> Reply {
         self.ask(node, key, Method::GET, path, Value::Null).await
+    }
+
+    pub(crate) async fn post(&self, node: usize, key: &str, path: &str, body: Value) -> Reply {
+        self.ask(node, key, Method::POST, path, body).await
+    }
+
+    pub(crate) async fn patch(&self, node: usize, key: &str, path: &str, body: Value) -> Reply {
+        self.ask(node, key, Method::PATCH, path, body).await
+    }
+
+    pub(crate) async fn delete(&self, node: usize, key: &str, path: &str) -> Reply {
+        self.ask(node, key, Method::DELETE, path, Value::Null).await
+    }
+
+    /// Reads a session.
+    pub(crate) async fn read(&self, node: usize, key: &str, id: &str) -> Reply {
+        self.get(node, key, &format!("sessions/{id}")).await
+    }
+
+    /// Gives a session of the tenant `payg` a number as its name.
+    pub(crate) async fn write(&self, node: usize, id: &str, number: u64) -> Reply {
+        let (path, body) = (
+            format!("sessions/{id}"),
+            json!({"name": number.to_string()}),
+        );
+        self.patch(node, self.key("payg"), &path, body).await
     }
 
     /// Creates an empty session. Returns its id.
     pub(crate) async fn create(&self, node: usize, key: &str) -> String {
-        let made = self
-            .ask(node, key, Method::POST, "sessions", json!({}))
-            .await;
-        assert_eq!(made.0, StatusCode::CREATED, "{:?}", made.1);
-        made.1["id"].as_str().expect("an id").to_owned()
+        let (status, made) = self.post(node, key, "sessions", json!({})).await;
+        assert_eq!(status, StatusCode::CREATED, "{made}");
+        made["id"].as_str().expect("an id").to_owned()
+    }
+
+    /// Creates empty sessions through one node after another. Returns their ids.
+    pub(crate) async fn create_many(&self, key: &str, count: usize) -> Vec<String> {
+        let mut ids = Vec::new();
+        for node in 0..count {
+            ids.push(self.create(node, key).await);
+        }
+        ids
+    }
+
+    /// The invoice of the first month in a tenant's usage.
+    pub(crate) async fn invoice(&self, node: usize, key: &str) -> Value {
+        let (_, usage) = self.get(node, key, "usage").await;
+        let month = usage["months"][0]["month"].as_str().expect("a month");
+        let (status, invoice) = self.get(node, key, &format!("invoices/{month}")).await;
+        assert_eq!(status, StatusCode::OK, "{invoice}");
+        invoice
     }
 }

@@ -5,12 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kit::Cluster;
 use storage::db::StateConfig;
 use storage::state::StateEngine;
 use storage::state::digest::for_each_value;
 use tokio::time::Instant;
-
-use super::Cluster;
 
 fn files(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder") {

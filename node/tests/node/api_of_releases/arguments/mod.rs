@@ -286,5 +286,4 @@ fn argument_differences(place: &str, old: &Argument, new: Option<&Argument>) -> 
         .collect()
 }
 
-#[cfg(test)]
 mod tests;

@@ -243,5 +243,4 @@ fn name_of(parameter: &Value) -> String {
     }
 }
 
-#[cfg(test)]
 mod tests;

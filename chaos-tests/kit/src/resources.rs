@@ -8,10 +8,6 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 pub const MIB: u64 = 1 << 20;
 
 /// The processor time that a process has used, user and system together.
-///
-/// # Panics
-/// The process does not run.
-#[must_use]
 pub fn processor_time(pid: i32) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process runs");
     let (_, fields) = stat.rsplit_once(')').expect("a command's name");
@@ -25,10 +21,6 @@ pub fn processor_time(pid: i32) -> Duration {
 }
 
 /// Resident memory of a process in bytes. `field` is `VmRSS` for the present value or `VmHWM` for the highest one.
-///
-/// # Panics
-/// The process does not run.
-#[must_use]
 pub fn memory(pid: i32, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the process runs");
     let line = status.lines().find_map(|line| line.strip_prefix(field));
@@ -40,7 +32,6 @@ pub fn memory(pid: i32, field: &str) -> u64 {
 }
 
 /// Raises this process's limit of open files to the hard limit, also for its children. Returns the limit.
-#[must_use]
 pub fn raise_open_files() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     let most = limit.maximum.unwrap_or(1 << 20);
