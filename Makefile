@@ -10,7 +10,7 @@ HOURS ?= 1
 
 # The program that tests run: PSPD, or else that of the build which all tests share.
 BUILD_TESTED = $(if $(PSPD),,@.ci/build program)
-TESTED = $(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)
+TESTED = "$(or $(PSPD),$(or $(CARGO_TARGET_DIR),target)/debug/pspd)"
 
 help: ## Show the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -49,16 +49,16 @@ release: ## Build what operators run, target/guided/pspd: laid out by a load tha
 
 dist: $(if $(PSPD),,release) ## Build a tarball with the program, in target/dist (PSPD=path skips the build of the program)
 	@.ci/setup dist
-	@deploy/tarball $(or $(PSPD),target/guided/pspd)
+	@deploy/tarball "$(or $(PSPD),target/guided/pspd)"
 
 deb: $(if $(PSPD),,release) ## Build the Debian package, in target/debian (PSPD=path skips the build of the program)
 	@.ci/setup deb
-	@deploy/debian/build $(or $(PSPD),target/guided/pspd)
+	@deploy/debian/build "$(or $(PSPD),target/guided/pspd)"
 
 deb-test: ## Install, run, upgrade and remove a package under systemd in a container, as root (PSPD=path skips the build; PSPD_BEFORE=path is the older program)
 	@.ci/setup $(if $(PSPD),,build) deb deb-test
 	$(BUILD_TESTED)
-	@deploy/debian/build $(TESTED) --fast --output .run/deb/test.deb
+	@WITH_TEST_HOOKS=1 deploy/debian/build $(TESTED) --fast --output .run/deb/test.deb
 	@deploy/debian/test .run/deb/test.deb
 
 fmt: ## Format the code

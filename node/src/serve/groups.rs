@@ -113,7 +113,7 @@ fn host_problem(error: StartError) -> Problem {
         }
         StartError::OtherDraft { .. } => {
             let text = "a format changes until it is released, and this program cannot read the node's folder";
-            let hint = "run the build that wrote the data, which is intact; or start with empty folders, as `pspd dev --data` does with a new name";
+            let hint = "run the build that wrote the data, which is intact; or found a new cluster, as `pspd dev --data` does with a new name";
             return Problem::new(Exit::Config, text).because(error).hint(hint);
         }
         StartError::NewerFormat { .. } => {

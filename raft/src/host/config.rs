@@ -108,7 +108,11 @@ impl Default for Tuning {
             replay_bytes: storage::state::flush::DEFAULT_REPLAY_BYTES,
             scrub: ScrubPace::default(),
             newest_format: Format::NEWEST,
-            upgrade_after: Duration::from_hours(24),
+            // No later program reads a draft, so only an operator raises a cluster with data to one.
+            upgrade_after: match Format::NEWEST.draft() {
+                Some(_) => Duration::MAX,
+                None => Duration::from_hours(24),
+            },
             replace_after: Duration::from_mins(10),
             remove_edges_after: None,
             copy_rate: 64 << 20,

@@ -61,13 +61,28 @@ impl Program {
 
 /// Encodes a message for `protocol`: alone, or together with the sender's program.
 pub(crate) fn with_program(protocol: Protocol, message: Bytes, program: &Program) -> Bytes {
-    match protocol {
-        Protocol::V1 => message,
-        Protocol::V2 => codec::encode(&vec![Blob(message), Blob(codec::encode(program))]),
-    }
+    with_address(protocol, message, program, "")
 }
 
-/// Reads what [`with_program`] made. Ignores parts that a newer program adds.
+/// The parts of [`Protocol::V2`] are the message, the program, the sender's address, and the draft of its newest format.
+fn with_address(protocol: Protocol, message: Bytes, program: &Program, address: &str) -> Bytes {
+    if protocol == Protocol::V1 {
+        return message;
+    }
+    let address = (!address.is_empty()).then(|| codec::encode(&address));
+    let draft = Format(program.newest_format).draft();
+    let draft = draft.map(|draft| codec::encode(&draft));
+    let parts = [
+        message,
+        codec::encode(program),
+        address.unwrap_or_default(),
+        draft.unwrap_or_default(),
+    ];
+    codec::encode(&parts.map(Blob).to_vec())
+}
+
+/// Reads what [`with_program`] made. Ignores parts that a newer program adds. A program with another draft of a format
+/// counts as one that does not read this format.
 pub(crate) fn split_program(protocol: Protocol, message: &Bytes) -> Option<(Bytes, Program)> {
     if protocol == Protocol::V1 {
         return Some((message.clone(), Program::of_protocol_one()));
@@ -76,21 +91,20 @@ pub(crate) fn split_program(protocol: Protocol, message: &Bytes) -> Option<(Byte
     let [message, program, ..] = parts.as_slice() else {
         return None;
     };
-    Some((message.0.clone(), codec::decode(&program.0).ok()?))
+    let mut program: Program = codec::decode(&program.0).ok()?;
+    let draft: Option<u16> = parts.get(3).and_then(|part| codec::decode(&part.0).ok());
+    let newest = Format(program.newest_format);
+    if newest <= Format::NEWEST && draft != newest.draft() {
+        program.version = format!("{} with another draft of format {newest}", program.version);
+        program.newest_format = newest.0.saturating_sub(1);
+    }
+    Some((message.0.clone(), program))
 }
 
 /// This node's greeting: its restart counter and logs, its program, and its address.
 pub(crate) fn own_greeting(inner: &Arc<Inner>, protocol: Protocol) -> Bytes {
     let address = inner.addresses.own_address();
-    if protocol == Protocol::V1 || address.is_empty() {
-        return with_program(protocol, encoded_hello(inner), &program(inner));
-    }
-    let parts = [
-        encoded_hello(inner),
-        codec::encode(&program(inner)),
-        codec::encode(&address.to_owned()),
-    ];
-    codec::encode(&parts.map(Blob).to_vec())
+    with_address(protocol, encoded_hello(inner), &program(inner), address)
 }
 
 /// The address in a peer's greeting. Programs before 0.4.0 name none.
@@ -249,4 +263,23 @@ fn acknowledged(opened: &OpenReplica, node: NodeId) -> u64 {
         .and_then(|peers| peers.get(&node.0).copied().flatten());
     let committed = metrics.local_committed.map_or(0, |id| id.index);
     matched.map_or(0, |id| id.index.min(committed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_of_another_draft_does_not_read_the_format() {
+        let program = Program::this_program(Format::NEWEST);
+        let greeting = with_program(Protocol::V2, Bytes::new(), &program);
+        assert_eq!(split_program(Protocol::V2, &greeting).unwrap().1, program);
+        assert_eq!(address_in(Protocol::V2, &greeting), None);
+        let mut parts: Vec<Blob> = codec::decode(&greeting).unwrap();
+        parts[3] = Blob(codec::encode(&0_u16));
+        let (_, other) = split_program(Protocol::V2, &codec::encode(&parts)).unwrap();
+        let reason = other.incompatibility(Format::NEWEST).unwrap();
+        assert!(reason.contains("another draft"), "{reason}");
+        assert!(other.reads(Format(Format::NEWEST.0 - 1)));
+    }
 }

@@ -3,6 +3,13 @@
 //! The gateway uses it, `service` implements it, and `node` connects the two. A call ends with an answer, with a final
 //! refusal ([`Refused`]), or with a failure that says whether anything may have changed ([`Failure`]).
 
+#![warn(
+    clippy::float_arithmetic,
+    clippy::arithmetic_side_effects,
+    clippy::indexing_slicing,
+    clippy::wildcard_enum_match_arm
+)]
+
 mod list;
 mod names;
 mod permit;

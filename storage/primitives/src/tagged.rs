@@ -7,11 +7,13 @@
 use bincode::de::{Decode, Decoder};
 use bincode::error::DecodeError;
 
-/// Implements bincode's traits for a struct with tagged fields. Tags begin with 1 and are never used again. A field that
+/// Implements bincode's traits for a struct with tagged fields. Tags ascend from 1 and are never used again. A field that
 /// is added to a released type is `optional`, and comes last.
 #[macro_export]
 macro_rules! tagged_fields {
     ($name:ident { $($tag:literal: $field:ident),* } optional { $($optional_tag:literal: $optional:ident),* }) => {
+        const _: () = assert!($crate::tagged::ascend(&[0, $($tag,)* $($optional_tag,)*]), "tags must ascend from 1");
+
         impl bincode::Encode for $name {
             fn encode<E: bincode::enc::Encoder>(&self, encoder: &mut E) -> Result<(), bincode::error::EncodeError> {
                 // A field without a tag does not compile.
@@ -37,6 +39,15 @@ macro_rules! tagged_fields {
 
         bincode::impl_borrow_decode!($name);
     };
+}
+
+/// Whether each tag is higher than the one before it.
+#[must_use]
+pub const fn ascend(tags: &[u16]) -> bool {
+    match tags {
+        [first, rest @ ..] => !matches!(rest, [second, ..] if *second <= *first) && ascend(rest),
+        [] => true,
+    }
 }
 
 /// Whether an optional field is left out.
@@ -121,6 +132,7 @@ mod tests {
 
     #[test]
     fn unknown_missing_repeated_and_cut_fields_are_refused() {
+        assert!(!super::ascend(&[0, 2, 2]) && !super::ascend(&[0, 0]));
         for bytes in [
             &[6, 1, 7, 4, 5, 0][..],
             &[6, 3, 5, 0],
