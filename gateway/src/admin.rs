@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use api::admin::{Liveness, Proof, ProofInput, Readiness, Restored};
 use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
@@ -30,20 +31,19 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use interface::{Failure, Refused};
 use model::backup::ExportRequest;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admin_route::AdminRoute;
 use crate::app::App;
 use crate::auth::unauthorized;
 use crate::error::{ApiError, Code};
 use crate::export_request;
 use crate::operator::{self, OperatorRequest};
+use crate::routes::{AdminHandler, AdminRoute};
 use crate::tenancy;
 
 /// Most open admin connections.
@@ -58,8 +58,10 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const META_STALE: Duration = Duration::from_secs(10);
 /// Longest time for the head of an admin request, also for the first one on an idle connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// The start of all paths except those of the probes and the metrics.
+const PREFIX: &str = "/admin/v1/";
 
-/// A request below `/admin/v1/`.
+/// A request that has a row with [`AdminHandler::Node`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminRequest {
     /// The method.
@@ -84,8 +86,6 @@ pub enum AdminReply {
     },
     /// No such path.
     NotFound,
-    /// The path does not have this method. Contains the value of the `Allow` header.
-    MethodNotAllowed(&'static str),
 }
 
 impl AdminReply {
@@ -94,16 +94,6 @@ impl AdminReply {
     pub const fn ok(text: String) -> Self {
         Self::Json { status: 200, text }
     }
-}
-
-/// The body of a request to authenticate a backup.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ProofRequest {
-    /// The backup's BLAKE3 hash, in hex.
-    hash: String,
-    /// The number of the master key. Without it, the key in use is taken.
-    key: Option<u32>,
 }
 
 /// A long answer, streamed while it is produced.
@@ -205,37 +195,64 @@ impl Admin {
 
     /// Answers a request. A change is completed and audited even if the client disconnects.
     async fn carry_out(self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
-        if matches!(*request.method(), Method::GET | Method::HEAD) {
-            return self.answer(request).await;
-        }
-        let tasks = self.tasks.clone();
-        let answered = tasks.spawn(self.answer(request)).await;
-        answered.unwrap_or_else(|_panic| Ok(refused(Code::Internal, None)))
+        let answered = if is_read(request.method()) {
+            self.answer(request).await
+        } else {
+            let tasks = self.tasks.clone();
+            let answered = tasks.spawn(self.answer(request)).await;
+            answered.unwrap_or_else(|_panic| Err(Code::Internal.into()))
+        };
+        Ok(answered.unwrap_or_else(|error| error.render(&hex::encode(rand::random::<[u8; 16]>()))))
     }
 
-    async fn answer(self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
-        let path = request.uri().path().to_owned();
-        let reads = matches!(*request.method(), Method::GET | Method::HEAD);
-        let response = match AdminRoute::parse(&path) {
-            AdminRoute::Unknown => refused(Code::RouteNotFound, None),
-            AdminRoute::Live | AdminRoute::Ready | AdminRoute::Metrics if !reads => {
-                refused(Code::MethodNotAllowed, Some("GET, HEAD"))
-            }
-            AdminRoute::Live => self.live(),
-            AdminRoute::Ready => self.ready(),
-            AdminRoute::Metrics => self.metrics(),
-            route => self.admin(route, request).await,
+    /// Checks what the request's row needs, reads the body, and calls the handler.
+    async fn answer(self, request: Request<Incoming>) -> Answered {
+        let (parts, body) = request.into_parts();
+        let (method, path) = (&parts.method, parts.uri.path());
+        if !is_read(method)
+            && path.starts_with(PREFIX)
+            && parts.headers.contains_key(header::ORIGIN)
+        {
+            let why = "The admin listener takes no changes from web pages: send no Origin header";
+            return Err(ApiError::new(Code::Forbidden, why));
+        }
+        let is_protected = AdminRoute::is_protected(path);
+        if is_protected && !self.app.auth.is_operator(&parts.headers) {
+            return Err(unauthorized());
+        }
+        let body = receive(body, if is_protected { MAX_RESTORE } else { MAX_BODY });
+        let route = AdminRoute::find(method, path)?;
+        let body = if route.handler.is_probe() {
+            Bytes::new()
+        } else {
+            body.await?
         };
-        Ok(response)
+        route.operation.check_format(&*self.app.tenancy)?;
+        let request = OperatorRequest {
+            method,
+            path: path.strip_prefix(PREFIX).unwrap_or(path),
+            query: parts.uri.query().unwrap_or(""),
+            body: &body,
+        };
+        match route.handler {
+            AdminHandler::Live => Ok(self.live()),
+            AdminHandler::Ready => Ok(self.ready()),
+            AdminHandler::Metrics => Ok(self.metrics()),
+            AdminHandler::Node => self.node(&request).await,
+            AdminHandler::Tenancy => self.operator(&request).await,
+            AdminHandler::Export => self.export(&request).await,
+            AdminHandler::Prove => self.prove(&body),
+            AdminHandler::Restore => {
+                let restored = self.hooks.restore(body).await?;
+                Ok(answer(200, &Restored { restored }))
+            }
+        }
     }
 
     fn live(&self) -> Response<Body> {
         let reasons = self.hooks.unhealthy();
-        let status = status_of(&reasons);
-        answer(
-            status,
-            &json!({"live": reasons.is_empty(), "reasons": reasons}),
-        )
+        let live = reasons.is_empty();
+        answer(if live { 200 } else { 503 }, &Liveness { live, reasons })
     }
 
     fn ready(&self) -> Response<Body> {
@@ -243,23 +260,14 @@ impl Admin {
         if self.app.drain_announced.load(Ordering::SeqCst) {
             reasons.push("draining".to_owned());
         }
-        let leaderless: Vec<_> = self
-            .app
-            .sessions
-            .leaderless()
-            .iter()
-            .map(ToString::to_string)
-            .collect();
-        let status = status_of(&reasons);
-        answer(
-            status,
-            &json!({
-                "ready": reasons.is_empty(),
-                "reasons": reasons,
-                "leaderless": leaderless,
-                "meta_stale": self.meta_age() > META_STALE,
-            }),
-        )
+        let leaderless = self.app.sessions.leaderless();
+        let readiness = Readiness {
+            ready: reasons.is_empty(),
+            reasons,
+            leaderless: leaderless.iter().map(ToString::to_string).collect(),
+            meta_stale: self.meta_age() > META_STALE,
+        };
+        answer(if readiness.ready { 200 } else { 503 }, &readiness)
     }
 
     /// The greatest possible age of this node's copy of tenants and plans. Without a copy, the time since the start.
@@ -278,170 +286,87 @@ impl Admin {
         response
     }
 
-    async fn admin(&self, route: AdminRoute<'_>, request: Request<Incoming>) -> Response<Body> {
-        let (parts, body) = request.into_parts();
-        let reads = matches!(parts.method, Method::GET | Method::HEAD);
-        if !reads && parts.headers.contains_key(header::ORIGIN) {
-            let why = "The admin listener takes no changes from web pages: send no Origin header";
-            return refused(ApiError::new(Code::Forbidden, why), None);
-        }
-        let for_operator = route.is_for_operator();
-        if for_operator && !self.app.auth.is_operator(&parts.headers) {
-            return refused(unauthorized(), None);
-        }
-        let most = if for_operator { MAX_RESTORE } else { MAX_BODY };
-        let body = match timeout(BODY_TIMEOUT, Limited::new(body, most).collect()).await {
-            Ok(Ok(body)) => body.to_bytes(),
-            Ok(Err(_too_large_or_cut)) => return refused(Code::InvalidRequest, None),
-            Err(_late) => return refused(Code::RequestTimeout, None),
-        };
-        let query = parts.uri.query().unwrap_or("");
-        let path = match route {
-            AdminRoute::Restore => return self.restore(&parts.method, body).await,
-            AdminRoute::Proof => return self.prove(&parts.method, &body),
-            AdminRoute::Export(group) => {
-                return self.export(&parts.method, group, query, &body).await;
-            }
-            AdminRoute::Tenancy(path) => {
-                let asked = OperatorRequest {
-                    method: &parts.method,
-                    path,
-                    query,
-                    body: &body,
-                };
-                return self.operator(&asked).await;
-            }
-            AdminRoute::Cluster(path) => path.to_owned(),
-            AdminRoute::Live | AdminRoute::Ready | AdminRoute::Metrics | AdminRoute::Unknown => {
-                return refused(Code::RouteNotFound, None);
-            }
-        };
-        let query = query.to_owned();
+    /// Passes a request about the node or its cluster on to the node.
+    async fn node(&self, request: &OperatorRequest<'_>) -> Answered {
         let request = AdminRequest {
-            method: parts.method,
-            path,
-            query,
-            body,
+            method: request.method.clone(),
+            path: request.path.to_owned(),
+            query: request.query.to_owned(),
+            body: request.body.clone(),
         };
         match self.hooks.admin(request).await {
-            AdminReply::Json { status, text } => {
-                let status =
-                    StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-                with_text(status, text)
-            }
-            AdminReply::NotFound => refused(Code::RouteNotFound, None),
-            AdminReply::MethodNotAllowed(allow) => refused(Code::MethodNotAllowed, Some(allow)),
-        }
-    }
-}
-
-impl Admin {
-    /// Restores frames of a backup.
-    async fn restore(&self, method: &Method, frames: Bytes) -> Response<Body> {
-        if *method != Method::POST {
-            return refused(Code::MethodNotAllowed, Some("POST"));
-        }
-        match self.hooks.restore(frames).await {
-            Ok(restored) => answer(StatusCode::OK, &json!({ "restored": restored })),
-            Err(failure) => refused(failure, None),
+            AdminReply::Json { status, text } => Ok(with_text(status, text)),
+            AdminReply::NotFound => Err(Code::RouteNotFound.into()),
         }
     }
 
     /// Authenticates the hash of a backup.
-    fn prove(&self, method: &Method, body: &Bytes) -> Response<Body> {
-        if *method != Method::POST {
-            return refused(Code::MethodNotAllowed, Some("POST"));
-        }
-        let asked: ProofRequest = match tenancy::parse_json(body) {
-            Ok(asked) => asked,
-            Err(error) => return refused(error, None),
-        };
+    fn prove(&self, body: &Bytes) -> Answered {
+        let input: ProofInput = tenancy::parse_json(body)?;
         let mut hash = [0; 32];
-        if hex::decode_to_slice(&asked.hash, &mut hash).is_err() {
+        if hex::decode_to_slice(&input.hash, &mut hash).is_err() {
             let text = "`hash` must have 64 hexadecimal digits";
-            return refused(ApiError::new(Code::InvalidRequest, text), None);
+            return Err(ApiError::new(Code::InvalidRequest, text));
         }
-        match self.hooks.authenticate_backup(&hash, asked.key) {
+        match self.hooks.authenticate_backup(&hash, input.key) {
             Ok((key, proof)) => {
-                let shape = json!({"key": key, "proof": hex::encode(proof)});
-                answer(StatusCode::OK, &shape)
+                let proof = hex::encode(proof);
+                Ok(answer(200, &Proof { key, proof }))
             }
-            Err(Failure::Refused(Refused::NotFound)) => refused(
-                ApiError::new(Code::KeyNotFound, "This node has no such master key"),
-                None,
-            ),
-            Err(failure) => refused(failure, None),
+            Err(Failure::Refused(Refused::NotFound)) => {
+                let text = "This node has no such master key";
+                Err(ApiError::new(Code::KeyNotFound, text))
+            }
+            Err(failure) => Err(failure.into()),
         }
     }
 
     /// Exports a group for a backup.
-    async fn export(
-        &self,
-        method: &Method,
-        group: &str,
-        query: &str,
-        body: &Bytes,
-    ) -> Response<Body> {
-        let request = match *method {
-            Method::GET => export_request::from_query(query),
-            Method::POST => export_request::from_body(body),
-            _ => return refused(Code::MethodNotAllowed, Some("GET, POST")),
+    async fn export(&self, request: &OperatorRequest<'_>) -> Answered {
+        let wanted = match *request.method {
+            Method::GET => export_request::from_query(request.query)?,
+            _ => export_request::from_body(request.body)?,
         };
-        let request = match request {
-            Ok(request) => request,
-            Err(error) => return refused(error, None),
-        };
-        match self.hooks.export(group, request).await {
-            Ok(pieces) => Response::new(Body::from_stream(pieces)),
-            Err(failure) => refused(failure, None),
-        }
+        let group = request.path.rsplit('/').next().unwrap_or_default();
+        let frames = self.hooks.export(group, wanted).await?;
+        Ok(Response::new(Body::from_stream(frames)))
     }
 
     /// Answers a request about tenants, plans or audit logs. The node's log never gets its content.
-    async fn operator(&self, asked: &OperatorRequest<'_>) -> Response<Body> {
-        let answered = operator::answer(&self.app, asked).await;
-        if !matches!(*asked.method, Method::GET | Method::HEAD) {
-            let (method, done) = (asked.method, answered.is_ok());
-            tracing::info!(%method, path = asked.path, done, "operator request");
+    async fn operator(&self, request: &OperatorRequest<'_>) -> Answered {
+        let answered = operator::answer(&self.app, request).await;
+        if !is_read(request.method) {
+            let (method, done) = (request.method, answered.is_ok());
+            tracing::info!(%method, path = request.path, done, "operator request");
         }
-        match answered {
-            Ok((status, value)) => {
-                let status = StatusCode::from_u16(status).unwrap_or(StatusCode::OK);
-                answer(status, &value)
-            }
-            Err(error) => refused(error, None),
-        }
+        answered.map(|(status, body)| answer(status, &body))
     }
 }
 
-const fn status_of(reasons: &[String]) -> StatusCode {
-    if reasons.is_empty() {
-        StatusCode::OK
-    } else {
-        StatusCode::SERVICE_UNAVAILABLE
+type Answered = Result<Response<Body>, ApiError>;
+
+fn is_read(method: &Method) -> bool {
+    matches!(*method, Method::GET | Method::HEAD)
+}
+
+/// Receives a body of at most `limit` bytes.
+async fn receive(body: Incoming, limit: usize) -> Result<Bytes, Code> {
+    match timeout(BODY_TIMEOUT, Limited::new(body, limit).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(_too_large_or_cut)) => Err(Code::InvalidRequest),
+        Err(_late) => Err(Code::RequestTimeout),
     }
 }
 
-fn answer(status: StatusCode, value: &Value) -> Response<Body> {
-    with_text(status, value.to_string())
+fn answer(status: u16, body: &impl Serialize) -> Response<Body> {
+    with_text(status, api::to_text(body))
 }
 
-fn with_text(status: StatusCode, text: String) -> Response<Body> {
+fn with_text(status: u16, text: String) -> Response<Body> {
     let mut response = Response::new(Body::from(text));
-    *response.status_mut() = status;
+    *response.status_mut() =
+        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let json = HeaderValue::from_static("application/json");
     response.headers_mut().insert(header::CONTENT_TYPE, json);
-    response
-}
-
-fn refused(error: impl Into<ApiError>, allow: Option<&'static str>) -> Response<Body> {
-    let mut response = error
-        .into()
-        .render(&hex::encode(rand::random::<[u8; 16]>()));
-    if let Some(allow) = allow {
-        response
-            .headers_mut()
-            .insert(header::ALLOW, HeaderValue::from_static(allow));
-    }
     response
 }

@@ -22,7 +22,6 @@
 
 pub mod address;
 mod admin;
-mod admin_route;
 mod admit;
 mod answers;
 mod app;
@@ -46,7 +45,6 @@ mod log_limit;
 mod media;
 mod metrics;
 pub mod negotiate;
-pub mod openapi;
 mod operator;
 pub mod path;
 pub mod query;

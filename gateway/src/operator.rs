@@ -1,30 +1,13 @@
 //! The operator's requests about tenants, plans and audit logs. They arrive at the admin listener, with the operator's
 //! key.
 //!
-//! | request below `/admin/v1/` | does |
-//! |---|---|
-//! | `GET plans`, `PUT plans/NAME` | lists plans; makes a plan or its next version |
-//! | `GET tenants?after=NAME`, `POST tenants` | lists tenants; makes one |
-//! | `GET tenants/NAME`, `PATCH tenants/NAME` | shows and changes one |
-//! | `GET` and `POST tenants/NAME/keys` | lists its keys; makes one, also for an existing text, by its hash |
-//! | `DELETE tenants/NAME/keys/ID`, `POST tenants/NAME/keys/ID/rotate` | revokes and replaces a key |
-//! | `PUT tenants/NAME/members`, `DELETE tenants/NAME/members?name=` | adds, changes and removes a member |
-//! | `GET tenants/NAME/usage`, `GET tenants/NAME/invoices/MONTH` | show usage and an invoice, as to the tenant |
-//! | `GET tenants/NAME/audit?after=N` | its audit log; that of `default` includes the operator's |
-//! | `GET audit?after=N` | the operator's audit log, for what concerns no single tenant |
-//! | `POST tenants/NAME/corrections` | books a correction in its ledger |
-//! | `GET` and `DELETE tenants/NAME/refused-events`, `POST` of its `resend` | lists, discards and resends what the usage sink refused |
-//! | `POST tenants/NAME/erase`, `GET` of the same | erases a tenant; shows the receipt |
-//! | `POST tenants/NAME/sealing-key`, `GET` of the same | replaces its encryption keys; shows how far that is |
-//!
-//! The requests below `/admin/v1/backup` are in `admin.rs`.
+//! [`ADMIN_ROUTES`](crate::routes::ADMIN_ROUTES) lists them, and the listener refuses all others.
 
 use api::invoices::{BookedCorrection, CorrectionInput};
 use api::tenants::{MemberInput, NewTenantInput, Plans, SealingKeyStatus, Tenants};
 use api::to_json;
 use bytes::Bytes;
 use http::Method;
-use http::header::{self, HeaderValue};
 use model::calendar::Month;
 use model::id::{RequestId, TenantId};
 use model::meta::{TenantChange, TenantCommand};
@@ -85,16 +68,8 @@ pub(crate) async fn answer(app: &App, asked: &OperatorRequest<'_>) -> Reply {
             let tenant = tenant.ok_or(Code::TenantNotFound)?;
             of_tenant(app, asked, tenant, rest).await
         }
-        (_, ["plans"] | ["audit"]) => Err(method_not_allowed("GET")),
-        (_, ["plans", _]) => Err(method_not_allowed("PUT")),
-        (_, ["tenants"]) => Err(method_not_allowed("GET, POST")),
         _ => Err(Code::RouteNotFound.into()),
     }
-}
-
-/// The error for a method that the path does not have.
-fn method_not_allowed(allow: &'static str) -> ApiError {
-    ApiError::from(Code::MethodNotAllowed).header(header::ALLOW, HeaderValue::from_static(allow))
 }
 
 fn query<'a>(asked: &'a OperatorRequest<'_>) -> Result<Query<'a>, ApiError> {
@@ -211,10 +186,6 @@ async fn of_tenant(app: &App, asked: &OperatorRequest<'_>, tenant: Tenant, rest:
             refused_events(app, asked.method, &tenant, rest).await
         }
         (_, [what @ ("erase" | "sealing-key")]) => erase_or_rotate(app, asked, tenant, what).await,
-        (_, []) => Err(method_not_allowed("GET, PATCH")),
-        (_, ["members"]) => Err(method_not_allowed("PUT, DELETE")),
-        (_, ["usage"] | ["audit"] | ["invoices", _]) => Err(method_not_allowed("GET")),
-        (_, ["corrections"]) => Err(method_not_allowed("POST")),
         _ => Err(Code::RouteNotFound.into()),
     }
 }
@@ -226,8 +197,6 @@ async fn refused_events(app: &App, method: &Method, tenant: &Tenant, rest: &[&st
         }
         (&Method::DELETE, []) => RefusedAction::Discard,
         (&Method::POST, ["resend"]) => RefusedAction::Resend,
-        (_, []) => return Err(method_not_allowed("GET, DELETE")),
-        (_, ["resend"]) => return Err(method_not_allowed("POST")),
         _ => return Err(Code::RouteNotFound.into()),
     };
     reply(
@@ -278,10 +247,8 @@ async fn erase_or_rotate(
 ) -> Reply {
     let (id, admin) = (tenant.id, app.operator_admin());
     match (asked.method, what) {
-        (&Method::POST, "erase") => {
-            if tenant.erased.is_none() {
-                tenancy::change(&admin, tenant, vec![TenantChange::Erase]).await?;
-            }
+        (&Method::POST, "erase") if tenant.erased.is_none() => {
+            tenancy::change(&admin, tenant, vec![TenantChange::Erase]).await?;
         }
         (&Method::GET, "erase") if tenant.erased.is_none() => {
             return Err(ApiError::new(
@@ -289,12 +256,11 @@ async fn erase_or_rotate(
                 "The tenant is not erased",
             ));
         }
-        (&Method::POST, _) => {
+        (&Method::POST, "sealing-key") => {
             let rotated = app.tenancy.rotate_keys(id);
             admin.grant(id, "sealing-key.rotate", "-", rotated).await?;
         }
-        (&Method::GET, _) => {}
-        _ => return Err(method_not_allowed("GET, POST")),
+        _ => {}
     }
     if what == "erase" {
         let receipt = app.tenancy.erased(id).await?;
@@ -333,9 +299,6 @@ async fn keys(app: &App, asked: &OperatorRequest<'_>, tenant: &Tenant, rest: &[&
                 &tenancy::rotate_key(&admin, key.0, key.1, &request).await?,
             )
         }
-        (_, []) => Err(method_not_allowed("GET, POST")),
-        (_, [_]) => Err(method_not_allowed("DELETE")),
-        (_, [_, "rotate"]) => Err(method_not_allowed("POST")),
         _ => Err(Code::RouteNotFound.into()),
     }
 }

@@ -153,6 +153,7 @@ impl Server {
         let carried_out = pin!(async {
             route.needs.check(&caller)?;
             let handler = handler?;
+            route.operation.check_format(&*self.app.tenancy)?;
             let call = Call::new(&self.app, caller, parts, body, matched.parameters, permit);
             if !route.waits {
                 // Pinned for the same reason as in `answer`: awaiting it by value would copy it.

@@ -173,7 +173,7 @@ optional_members! {
         /// Whether it is only sent over HTTPS.
         secure: bool,
         /// Whether it is sent with requests from other sites.
-        #[schema(value_type = SameSite, inline)]
+        #[schema(value_type = SameSite)]
         same_site: String,
         /// Its priority in Chromium.
         priority: String,

@@ -7,8 +7,8 @@ use api::server::{Endpoints, Health, Root};
 use axum::response::{IntoResponse, Response};
 use http::header::{self, HeaderValue};
 
+use super::openapi::DOCUMENT;
 use crate::app::App;
-use crate::openapi;
 
 pub(super) fn root(_app: &App) -> Response {
     json_text(api::to_text(&Root {
@@ -32,7 +32,7 @@ pub(super) fn health(app: &App) -> Response {
 }
 
 pub(super) fn openapi(_app: &App) -> Response {
-    json_text(openapi::DOCUMENT)
+    json_text(DOCUMENT.as_str())
 }
 
 fn json_text(text: impl IntoResponse) -> Response {

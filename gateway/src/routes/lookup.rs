@@ -13,7 +13,8 @@ use http::Method;
 use http::header::{self, HeaderValue};
 
 use super::handler::{Handler, OpenHandler};
-use super::table::{ROUTES, Route};
+use super::route::Route;
+use super::table::ROUTES;
 use crate::call::PathParameters;
 use crate::error::{ApiError, Code};
 
@@ -203,7 +204,10 @@ mod tests {
             let matched = find(&row.method, row.path);
             assert_eq!(label_of(&matched), row.path);
             match matched.action {
-                Action::Answer(_) => assert!(row.is_open(), "{row:?}"),
+                // An open route is answered before the check of its format.
+                Action::Answer(_) => {
+                    assert!(row.is_open() && row.operation.since.is_none(), "{row:?}")
+                }
                 Action::Admit { route, handler } => {
                     assert_eq!((&route.method, route.path), (&row.method, row.path));
                     assert!(handler.is_ok() && !row.is_open(), "{row:?}");

@@ -1,4 +1,4 @@
-//! The routes of the client listener: their table, its lookup, and the handlers.
+//! The route tables of both listeners, the OpenAPI document, and the handlers of the client listener.
 //!
 //! | file | routes |
 //! |---|---|
@@ -17,13 +17,16 @@
 //! | `edges` | all gateways, the nearest first |
 //! | `tenants` | the key's tenant: settings, keys, members, usage and invoices |
 //! | `health` | `GET /`, `GET /health`, `GET /openapi.json`, without credentials |
-//! | `table` | the table of all routes, with the permissions that each needs |
+//! | `table`, `admin` | the tables of the client listener and of the admin listener |
+//! | `route`, `operation` | no route: the parts of a row |
+//! | `openapi` | no route: generates the OpenAPI document from both tables |
 //! | `lookup` | no route: finds the row of a request, or the reason for 404 or 405 |
 //! | `handler` | no route: the kinds of handlers, and how each is called |
 //!
-//! A new route needs a row in [`ROUTES`], a handler, and an entry in the OpenAPI document. A test compares the table
-//! with the document.
+//! A new route needs a row, a handler, and its types in [`api`]. If it needs a new format, its row says so with
+//! [`Operation::since`].
 
+mod admin;
 mod birth;
 mod browsers;
 mod conflicts;
@@ -36,9 +39,12 @@ mod home;
 mod lists;
 mod lookup;
 mod names;
+pub mod openapi;
+mod operation;
 mod reads;
 mod replaced;
 mod revisions;
+mod route;
 mod sessions;
 mod table;
 mod tenants;
@@ -52,8 +58,11 @@ use crate::app::App;
 use crate::auth::Identity;
 use crate::error::{ApiError, Code};
 
+pub use admin::{ADMIN_ROUTES, AdminHandler, AdminRoute};
 pub(crate) use lookup::{Action, Matched, find, labels};
-pub use table::{ROUTES, RequiredPermissions, Route, Scope};
+pub use operation::Operation;
+pub use route::{RequiredPermissions, Route, Scope};
+pub use table::ROUTES;
 
 /// Checks that the session exists and that the caller may see it. For streams, and for routes that have released
 /// their run permit.

@@ -1,48 +1,39 @@
-//! The table of routes: method, path, required permissions, allowance and handler of each.
+//! The table of the client listener's routes: method, path, permissions, allowance, handler and description of each.
 //!
 //! The path is also the route's label in metrics and logs. `lookup` finds the row of a request.
 
+use api::document::{SessionInputV1, SessionV1};
+use api::invoices::{Invoice, Sla};
+use api::keys::{KeyInput, Keys, MadeKey, RevokedKey, RotateInput, SessionKeyInput};
+use api::server::{Browsers, Edges, Health, Root};
+use api::sessions::{
+    Cleaned, ConflictInput, ConflictingSessions, Conflicts, List, MoveInput, Moved, NameInput,
+    Named, Outcome, Revisions, SessionReceipt, Stats, Status, Written, WrittenV1,
+};
+use api::tenants::{MemberInput, Tenant, TenantInput};
+use api::usage::{Analytics, Usage};
 use http::Method;
 
-use super::handler::{Handler, OpenHandler};
+use super::handler::Handler;
+use super::openapi::parts::{
+    AFTER_RECORD, CONSISTENCY, CURSOR, ETAG, EXPORT_FORMAT, FIRST_DAY, FROM_VERSION, IDEMPOTENCY,
+    IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER, LIMIT, LOCATION,
+    MEMBER, NAME, OF_MONTH, OFFSET, ONLY_CREATE, OUTPUT_FORMAT, PLAYWRIGHT, PREFER, SEEN,
+    STALENESS, TAG, TOKEN, URL, WARNING,
+};
+use super::openapi::schemas::{
+    events, input_forms, json, json_lines, ledger, merge_patch, messages, nothing, object,
+    output_forms,
+};
+use super::operation::{MESSAGES, Operation};
+use super::route::{RequiredPermissions, Route, Scope};
 use super::{
     browsers, conflicts, edges, erase, health, home, lists, names, reads, revisions, sessions,
     tenants, v1, watch,
 };
-use crate::auth::{Identity, Permission};
-use crate::error::ApiError;
+use crate::auth::Permission;
 
-/// The scope that a key must have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scope {
-    /// One session. Every key has this scope, also one for a single session or for a tag.
-    Session,
-    /// Several sessions. A key for a single session does not have this scope.
-    Sessions,
-    /// The whole tenant. A key for a tag does not have this scope either.
-    Tenant,
-}
-
-impl Scope {
-    /// The name of the scope in errors.
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Session => "session",
-            Self::Sessions => "tag",
-            Self::Tenant => "tenant",
-        }
-    }
-}
-
-/// The permissions that a route needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RequiredPermissions {
-    /// No key.
-    Nothing,
-    /// A key with this permission and this scope.
-    Key(Permission, Scope),
-}
-
+const NO_KEY: RequiredPermissions = RequiredPermissions::Nothing;
 const READ_SESSION: RequiredPermissions =
     RequiredPermissions::Key(Permission::Read, Scope::Session);
 const READ_SESSIONS: RequiredPermissions =
@@ -56,63 +47,6 @@ const WRITE_TENANT: RequiredPermissions =
     RequiredPermissions::Key(Permission::Write, Scope::Tenant);
 const MANAGE_TENANT: RequiredPermissions =
     RequiredPermissions::Key(Permission::Manage, Scope::Tenant);
-
-impl RequiredPermissions {
-    /// Checks that the caller may use the route. Its handler checks that the session in the path is in the key's scope.
-    ///
-    /// # Errors
-    /// `forbidden`, with the role and the scope that the key lacks.
-    pub(crate) fn check(self, caller: &Identity) -> Result<(), ApiError> {
-        let Self::Key(access, reach) = self else {
-            return Ok(());
-        };
-        let role = caller.permits(access);
-        let reaches = match (&caller.access.session, &caller.access.tag) {
-            (Some(_), _) => Scope::Session,
-            (None, Some(_)) => Scope::Sessions,
-            (None, None) => Scope::Tenant,
-        };
-        if reaches >= reach {
-            return role;
-        }
-        let needed = match reach {
-            Scope::Tenant => "a key without `session` and `tag`",
-            Scope::Session | Scope::Sessions => "a key without `session`",
-        };
-        let error = ApiError::missing_scope(&caller.access, needed, role.err());
-        Err(error.with(|details| {
-            details.scope = Some(reaches.name().into());
-            details.required_scope = Some(reach.name().into());
-        }))
-    }
-}
-
-/// One row of the table.
-#[derive(Clone, Debug)]
-pub struct Route {
-    /// The method. Routes with `GET` also accept `HEAD`, and all paths accept `OPTIONS`.
-    pub method: Method,
-    /// The path in lower case. A name in braces (`{id}`, `{key}`, `{month}`) stands for a part that varies.
-    pub path: &'static str,
-    /// The permissions that it needs.
-    pub needs: RequiredPermissions,
-    /// Whether the route is about the tenant itself and its keys, not about the content of sessions. Such calls have an
-    /// allowance of their own when the tenant's limits are used up. Their changes are completed and audited even if the
-    /// client disconnects.
-    pub control: bool,
-    /// Whether its calls mostly wait for other nodes. With several regions, they release their run permit after a few
-    /// milliseconds. Other routes pass their permit to the store.
-    pub(crate) waits: bool,
-    pub(super) handler: Handler,
-}
-
-impl Route {
-    /// Whether the route needs no key.
-    #[must_use]
-    pub fn is_open(&self) -> bool {
-        self.needs == RequiredPermissions::Nothing
-    }
-}
 
 /// A handler that gets the path as it is.
 macro_rules! plain {
@@ -128,101 +62,169 @@ macro_rules! by_id {
     };
 }
 
-/// A route that needs no key.
-const fn open(path: &'static str, handler: OpenHandler) -> Route {
-    let needs = RequiredPermissions::Nothing;
-    row(Method::GET, path, needs, Handler::Open(handler))
+/// The result of a change: this type, always with this status. The schema is named after the status.
+macro_rules! outcome {
+    ($type:ty, $status:ident $(, $suffix:literal)?) => {
+        |schemas| schemas.outcome::<$type>(concat!(stringify!($status) $(, $suffix)?), Status::$status)
+    };
 }
 
-/// A route whose calls are subject to the tenant's limits.
-const fn row(
-    method: Method,
-    path: &'static str,
-    needs: RequiredPermissions,
-    handler: Handler,
-) -> Route {
-    Route {
-        method,
-        path,
-        needs,
-        control: false,
-        waits: false,
-        handler,
-    }
+/// How the calls of a route are admitted.
+enum Kind {
+    /// They are subject to the tenant's limits.
+    Direct,
+    /// They also wait for other nodes most of their time: see `Route::waits`.
+    Waiting,
+    /// They wait, and have the allowance of [`Route::control`].
+    Control,
 }
 
-/// A route whose calls mostly wait for other nodes: see `Route::waits`.
-const fn waiting(
-    method: Method,
-    path: &'static str,
-    needs: RequiredPermissions,
-    handler: Handler,
-) -> Route {
-    let mut route = row(method, path, needs, handler);
-    route.waits = true;
-    route
+/// Declares the rows: method, path, permissions, kind and handler; then the operation's id and summary, and calls of
+/// [`Operation`]'s methods.
+macro_rules! rows {
+    ($($method:ident $path:literal $needs:ident $kind:ident $handler:expr,
+        $id:ident $summary:literal $(.$with:ident $values:tt)*;)*) => {
+        &[$(Route {
+            method: Method::$method,
+            path: $path,
+            needs: $needs,
+            control: matches!(Kind::$kind, Kind::Control),
+            waits: !matches!(Kind::$kind, Kind::Direct),
+            handler: $handler,
+            operation: Operation::new(stringify!($id), $summary)$(.$with $values)*,
+        }),*]
+    };
 }
 
-/// A route that waits, and also has the allowance of [`Route::control`].
-const fn control(
-    method: Method,
-    path: &'static str,
-    needs: RequiredPermissions,
-    handler: Handler,
-) -> Route {
-    let mut route = waiting(method, path, needs, handler);
-    route.control = true;
-    route
-}
+/// All routes of the client listener. Those with the same path are adjacent.
+pub const ROUTES: &[Route] = rows! {
+    GET "/" NO_KEY Direct Handler::Open(health::root),
+        root "Returns the server's name, version and main routes.".ok(json::<Root>);
+    GET "/health" NO_KEY Direct Handler::Open(health::health),
+        health "Shows that the process answers.".ok(json::<Health>);
+    GET "/openapi.json" NO_KEY Direct Handler::Open(health::openapi),
+        openapi "Returns the OpenAPI document.".ok(object);
 
-/// All routes. Those with the same path are adjacent.
-#[rustfmt::skip]
-pub const ROUTES: &[Route] = &[
-    open("/", health::root),
-    open("/health", health::health),
-    open("/openapi.json", health::openapi),
-    row(Method::GET, "/api/v2/sessions", READ_SESSIONS, plain!(lists::list)),
-    row(Method::POST, "/api/v2/sessions", WRITE_SESSIONS, Handler::Create),
-    row(Method::GET, "/api/v2/sessions/{id}", READ_SESSION, Handler::Read),
-    row(Method::PUT, "/api/v2/sessions/{id}", WRITE_SESSION, Handler::Put),
-    row(Method::PATCH, "/api/v2/sessions/{id}", WRITE_SESSION, Handler::Patch),
-    row(Method::DELETE, "/api/v2/sessions/{id}", WRITE_SESSION, Handler::Delete),
-    row(Method::GET, "/api/v2/sessions/{id}/stats", READ_SESSION, by_id!(reads::stats)),
-    waiting(Method::GET, "/api/v2/sessions/{id}/revisions", READ_SESSION, by_id!(revisions::list)),
-    row(Method::GET, "/api/v2/sessions/{id}/revisions/{version}", READ_SESSION, by_id!(revisions::read)),
-    waiting(Method::GET, "/api/v2/sessions/{id}/conflicts", READ_TENANT, by_id!(conflicts::list)),
-    waiting(Method::POST, "/api/v2/sessions/{id}/conflicts/{version}", WRITE_TENANT, by_id!(conflicts::choose)),
-    waiting(Method::PUT, "/api/v2/sessions/{id}/name", WRITE_SESSIONS, by_id!(names::give)),
-    waiting(Method::POST, "/api/v2/sessions/{id}/move", WRITE_SESSION, by_id!(home::relocate)),
-    control(Method::POST, "/api/v2/sessions/{id}/erase", WRITE_SESSION, by_id!(erase::erase)),
-    control(Method::GET, "/api/v2/sessions/{id}/erase", READ_SESSION, by_id!(erase::show)),
-    waiting(Method::POST, "/api/v2/sessions/{id}/undelete", WRITE_SESSION, by_id!(erase::undelete)),
+    GET "/api/v2/sessions" READ_SESSIONS Direct plain!(lists::list),
+        listSessions "Lists sessions, without the values of cookies and storage."
+        .parameters(&[TAG, LABEL, LIMIT, OFFSET, CURSOR]).ok(json::<List>);
+    POST "/api/v2/sessions" WRITE_SESSIONS Direct Handler::Create,
+        createSession "Creates a session."
+        .parameters(&[INPUT_FORMAT, IDEMPOTENCY, PREFER, SEEN]).optional_body(input_forms)
+        .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, LEADER]).errors(&[402, 451]);
+    GET "/api/v2/sessions/{id}" READ_SESSION Direct Handler::Read,
+        readSession "Returns a session."
+        .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, URL, CONSISTENCY, IF_NONE_MATCH, IF_MATCH, SEEN])
+        .answer(200, output_forms, &[ETAG, TOKEN, STALENESS, NAME, WARNING])
+        .answer(304, nothing, &[ETAG, TOKEN, STALENESS]);
+    PUT "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Put,
+        updateSession "Replaces the fields that the body has, except null ones. By name, it creates a missing session."
+        .parameters(&[INPUT_FORMAT, IF_MATCH, ONLY_CREATE, IDEMPOTENCY, PREFER, SEEN]).body(input_forms)
+        .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER])
+        .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, NAME, LEADER]).errors(&[451]);
+    PATCH "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Patch,
+        patchSession "Applies a JSON merge patch (RFC 7396). Null removes a field."
+        .parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN]).body(merge_patch)
+        .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER]);
+    DELETE "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Delete,
+        deleteSession "Deletes a session.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN])
+        .answer(200, outcome!(Outcome, Deleted), &[TOKEN, LEADER]).answer(204, nothing, &[]);
+    GET "/api/v2/sessions/{id}/stats" READ_SESSION Direct by_id!(reads::stats),
+        sessionStats "Counts a session's cookies, storage entries and domains."
+        .parameters(&[CONSISTENCY, SEEN]).answer(200, json::<Stats>, &[TOKEN, STALENESS]);
+    GET "/api/v2/sessions/{id}/revisions" READ_SESSION Waiting by_id!(revisions::list),
+        listRevisions "Lists the older versions that the tenant's retention keeps.".ok(json::<Revisions>);
+    GET "/api/v2/sessions/{id}/revisions/{version}" READ_SESSION Direct by_id!(revisions::read),
+        readRevision "Returns an older version of a session."
+        .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, URL]).answer(200, output_forms, &[ETAG, WARNING]);
+    GET "/api/v2/sessions/{id}/conflicts" READ_TENANT Waiting by_id!(conflicts::list),
+        listConflicts "Lists a session's conflicts: versions that only a lost region had.".ok(json::<Conflicts>);
+    POST "/api/v2/sessions/{id}/conflicts/{version}" WRITE_TENANT Waiting by_id!(conflicts::choose),
+        chooseConflict "Resolves a conflict: keeps the current version, or restores the lost one."
+        .parameters(&[IF_MATCH]).body(json::<ConflictInput>).ok(outcome!(Outcome, Chosen)).errors(&[451]);
+    PUT "/api/v2/sessions/{id}/name" WRITE_SESSIONS Waiting by_id!(names::give),
+        nameSession "Gives a name to a session that has none. It can be repeated."
+        .body(json::<NameInput>).answer(200, outcome!(Named, Named), &[NAME]);
+    POST "/api/v2/sessions/{id}/move" WRITE_SESSION Waiting by_id!(home::relocate),
+        moveSession "Moves a session to another region."
+        .body(json::<MoveInput>).answer(200, outcome!(Moved, Moved), &[ETAG]).errors(&[451]);
+    POST "/api/v2/sessions/{id}/erase" WRITE_SESSION Control by_id!(erase::erase),
+        eraseSession "Destroys a live or deleted session and its encryption key. This cannot be undone."
+        .parameters(&[IF_MATCH]).ok(json::<SessionReceipt>);
+    GET "/api/v2/sessions/{id}/erase" READ_SESSION Control by_id!(erase::show),
+        showErasure "Returns the receipt of a session's erasure.".ok(json::<SessionReceipt>);
+    POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting by_id!(erase::undelete),
+        undeleteSession "Restores a session that was deleted in the last 7 days. It refuses a key for a tag."
+        .answer(200, outcome!(Outcome, Undeleted), &[ETAG]).errors(&[412]);
     // The name is not resolved first: a repeated request must find the session of its first try.
-    row(Method::POST, "/api/v2/sessions/{id}/clean", WRITE_SESSION, plain!(sessions::clean)),
-    waiting(Method::GET, "/api/v2/sessions/{id}/events", READ_SESSION, by_id!(watch::events)),
-    row(Method::POST, "/api/v2/sessions/{id}/connect", WRITE_SESSION, by_id!(browsers::connect)),
-    row(Method::GET, "/api/v2/browsers", READ_SESSION, plain!(browsers::list)),
-    row(Method::DELETE, "/api/v2/browsers/{id}", WRITE_SESSION, plain!(browsers::close)),
-    waiting(Method::GET, "/api/v2/conflicts", READ_TENANT, plain!(conflicts::all)),
-    row(Method::GET, "/api/v2/edges", READ_SESSION, plain!(edges::list)),
-    row(Method::GET, "/api/v2/ws", READ_SESSION, Handler::WebSocket),
-    row(Method::POST, "/api/v1/sessions", WRITE_SESSIONS, plain!(v1::create)),
-    row(Method::GET, "/api/v1/sessions/{id}", READ_SESSION, by_id!(v1::read)),
-    row(Method::POST, "/api/v1/sessions/{id}/connect", WRITE_SESSION, by_id!(browsers::connect)),
-    row(Method::DELETE, "/api/v1/browsers/{id}", WRITE_SESSION, plain!(browsers::close)),
-    control(Method::GET, "/api/v2/tenant", READ_TENANT, plain!(tenants::show)),
-    control(Method::PATCH, "/api/v2/tenant", MANAGE_TENANT, plain!(tenants::change)),
-    control(Method::GET, "/api/v2/keys", MANAGE_TENANT, plain!(tenants::keys)),
-    control(Method::POST, "/api/v2/keys", MANAGE_TENANT, plain!(tenants::make_key)),
-    control(Method::DELETE, "/api/v2/keys/{key}", MANAGE_TENANT, plain!(tenants::revoke_key)),
-    control(Method::POST, "/api/v2/keys/{key}/rotate", MANAGE_TENANT, plain!(tenants::rotate_key)),
-    control(Method::POST, "/api/v2/sessions/{id}/keys", WRITE_TENANT, by_id!(tenants::make_session_key)),
-    control(Method::PUT, "/api/v2/members", MANAGE_TENANT, plain!(tenants::put_member)),
-    control(Method::DELETE, "/api/v2/members", MANAGE_TENANT, plain!(tenants::remove_member)),
-    control(Method::GET, "/api/v2/usage", READ_TENANT, plain!(tenants::usage)),
-    control(Method::GET, "/api/v2/usage/export", READ_TENANT, plain!(tenants::export)),
-    control(Method::GET, "/api/v2/audit", MANAGE_TENANT, plain!(tenants::audit)),
-    control(Method::GET, "/api/v2/invoices/{month}", READ_TENANT, plain!(tenants::invoice)),
-    control(Method::GET, "/api/v2/sla", READ_TENANT, plain!(tenants::sla)),
-    control(Method::GET, "/api/v2/analytics", READ_TENANT, plain!(tenants::analytics)),
-];
+    POST "/api/v2/sessions/{id}/clean" WRITE_SESSION Direct plain!(sessions::clean),
+        cleanSession "Removes the cookies that have expired.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN])
+        .answer(200, outcome!(Cleaned, Cleaned), &[ETAG, TOKEN, LEADER]);
+    GET "/api/v2/sessions/{id}/events" READ_SESSION Waiting by_id!(watch::events),
+        sessionEvents "Streams a session's changes as server-sent events. An event's id is the version."
+        .parameters(&[LAST_EVENT_ID, FROM_VERSION]).ok(events);
+    POST "/api/v2/sessions/{id}/connect" WRITE_SESSION Direct by_id!(browsers::connect),
+        connectSession "Answers 501: this server has no browser pool.".errors(&[501]);
+    GET "/api/v2/browsers" READ_SESSION Direct plain!(browsers::list),
+        listBrowsers "Returns an empty list: this server has no browser pool.".ok(json::<Browsers>);
+    DELETE "/api/v2/browsers/{id}" WRITE_SESSION Direct plain!(browsers::close),
+        closeBrowser "Answers 404: this server has no browser pool.".ok(outcome!(Outcome, Closed));
+    GET "/api/v2/conflicts" READ_TENANT Waiting plain!(conflicts::all),
+        listSessionsWithConflicts "Lists the sessions that have unresolved conflicts.".ok(json::<ConflictingSessions>);
+    GET "/api/v2/edges" READ_SESSION Direct plain!(edges::list),
+        listEdges "Lists the gateways of all regions, the nearest first.".ok(json::<Edges>);
+    GET "/api/v2/ws" READ_SESSION Direct Handler::WebSocket,
+        watch "Opens a WebSocket that delivers the changes of many sessions."
+        .answer(101, nothing, &[]).answer(MESSAGES, messages, &[]).errors(&[426]);
+
+    POST "/api/v1/sessions" WRITE_SESSIONS Direct plain!(v1::create),
+        createSessionV1 "Creates a session from the fields of version 1."
+        .parameters(&[IDEMPOTENCY, PREFER, SEEN]).optional_body(json::<SessionInputV1>)
+        .answer(201, outcome!(WrittenV1, Created, "V1"), &[LOCATION, ETAG, TOKEN, LEADER]).errors(&[402, 451]);
+    GET "/api/v1/sessions/{id}" READ_SESSION Direct by_id!(v1::read),
+        readSessionV1 "Returns a session with the fields of version 1."
+        .parameters(&[CONSISTENCY, IF_NONE_MATCH, IF_MATCH, SEEN])
+        .answer(200, json::<SessionV1>, &[ETAG, TOKEN, STALENESS]).answer(304, nothing, &[ETAG, TOKEN, STALENESS]);
+    POST "/api/v1/sessions/{id}/connect" WRITE_SESSION Direct by_id!(browsers::connect),
+        connectSessionV1 "Answers 501, as in version 2.".errors(&[501]);
+    DELETE "/api/v1/browsers/{id}" WRITE_SESSION Direct plain!(browsers::close),
+        closeBrowserV1 "Answers 404, as in version 2.".ok(outcome!(Outcome, Closed));
+
+    GET "/api/v2/tenant" READ_TENANT Control plain!(tenants::show),
+        showTenant "Returns the key's tenant.".ok(json::<Tenant>);
+    PATCH "/api/v2/tenant" MANAGE_TENANT Control plain!(tenants::change),
+        changeTenant "Changes the tenant's title, spending cap and alerts."
+        .optional_body(json::<TenantInput>).ok(json::<Tenant>);
+    GET "/api/v2/keys" MANAGE_TENANT Control plain!(tenants::keys),
+        listKeys "Lists the tenant's API keys, without their texts.".ok(json::<Keys>);
+    POST "/api/v2/keys" MANAGE_TENANT Control plain!(tenants::make_key),
+        makeKey "Creates an API key. Only this answer shows its text."
+        .body(json::<KeyInput>).answer(201, json::<MadeKey>, &[]);
+    DELETE "/api/v2/keys/{key}" MANAGE_TENANT Control plain!(tenants::revoke_key),
+        revokeKey "Revokes an API key. Every reachable node refuses it from now on.".ok(json::<RevokedKey>);
+    POST "/api/v2/keys/{key}/rotate" MANAGE_TENANT Control plain!(tenants::rotate_key),
+        rotateKey "Replaces an API key. The old one stays valid for a grace period."
+        .optional_body(json::<RotateInput>).answer(201, json::<MadeKey>, &[]);
+    POST "/api/v2/sessions/{id}/keys" WRITE_TENANT Control by_id!(tenants::make_session_key),
+        makeSessionKey "Creates a short-lived API key for one session."
+        .optional_body(json::<SessionKeyInput>).answer(201, json::<MadeKey>, &[]);
+    PUT "/api/v2/members" MANAGE_TENANT Control plain!(tenants::put_member),
+        putMember "Adds a member, or changes a member's role.".body(json::<MemberInput>).ok(json::<Tenant>);
+    DELETE "/api/v2/members" MANAGE_TENANT Control plain!(tenants::remove_member),
+        removeMember "Removes a member. The member's API keys become invalid.".parameters(&[MEMBER]).ok(json::<Tenant>);
+    GET "/api/v2/usage" READ_TENANT Control plain!(tenants::usage),
+        usage "Returns the tenant's usage by month and day.".parameters(&[FIRST_DAY, LAST_DAY]).ok(json::<Usage>);
+    GET "/api/v2/usage/export" READ_TENANT Control plain!(tenants::export),
+        exportUsage "Exports the tenant's ledger, followed by its signed head."
+        .parameters(&[EXPORT_FORMAT, AFTER_RECORD]).ok(ledger);
+    GET "/api/v2/audit" MANAGE_TENANT Control plain!(tenants::audit),
+        exportAudit "Exports the tenant's audit log, followed by its signed head."
+        .parameters(&[AFTER_RECORD]).ok(json_lines);
+    GET "/api/v2/invoices/{month}" READ_TENANT Control plain!(tenants::invoice),
+        invoice "Returns the invoice of a month.".ok(json::<Invoice>);
+    GET "/api/v2/sla" READ_TENANT Control plain!(tenants::sla),
+        sla "Returns the promised and the measured availability of a month.".parameters(&[OF_MONTH]).ok(json::<Sla>);
+    GET "/api/v2/analytics" READ_TENANT Control plain!(tenants::analytics),
+        analytics "Returns statistics of the tenant's sessions, and the calls of each key."
+        .parameters(&[FIRST_DAY, LAST_DAY]).ok(json::<Analytics>);
+};

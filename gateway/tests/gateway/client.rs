@@ -48,12 +48,13 @@ impl Reply {
     }
 }
 
-/// Sends a request on a new connection.
+/// Sends a request on a new connection, and checks the answer against the OpenAPI document.
 pub(crate) async fn send(
     address: SocketAddr,
     protocol: Protocol,
     request: Request<Full<Bytes>>,
 ) -> Reply {
+    let (method, target) = (request.method().clone(), request.uri().clone());
     let stream = TcpStream::connect(address).await.expect("connects");
     let io = TokioIo::new(stream);
     let mut tasks = JoinSet::new();
@@ -86,11 +87,18 @@ pub(crate) async fn send(
         .expect("in time")
         .expect("whole")
         .to_bytes();
-    Reply {
+    let reply = Reply {
         status: parts.status,
         headers: parts.headers,
         body,
+    };
+    if let Err(difference) = crate::schema::check_answer(&method, &target, &reply) {
+        panic!(
+            "{method} {target}: the answer {} is not as documented: {difference}",
+            reply.status
+        );
     }
+    reply
 }
 
 /// Begins a request with the right key. HTTP/2 needs the authority in the target.

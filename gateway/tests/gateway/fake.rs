@@ -450,7 +450,6 @@ impl AdminHooks for Hooks {
     async fn admin(&self, request: AdminRequest) -> AdminReply {
         match request.path.as_str() {
             "cluster" => AdminReply::ok("{\"nodes\":[]}".to_owned()),
-            "drain" => AdminReply::MethodNotAllowed("POST"),
             _ => AdminReply::NotFound,
         }
     }

@@ -311,12 +311,12 @@ async fn the_admin_listener_shows_the_state_of_the_node() {
     );
     assert_eq!(get("/admin/v1/nothing").await.status, StatusCode::NOT_FOUND);
     assert_eq!(get("/api/v2/sessions").await.status, StatusCode::NOT_FOUND);
-    let wrong = get("/admin/v1/drain").await;
+    let wrong = get("/admin/v1/upgrade").await;
     assert_eq!(
         (wrong.status.as_u16(), wrong.header("allow")),
         (405, "POST")
     );
-    let foreign = admin(&setup, Method::POST, "/admin/v1/drain").await;
+    let foreign = admin(&setup, Method::POST, "/admin/v1/upgrade").await;
     assert_eq!(foreign.status, StatusCode::FORBIDDEN);
     assert_eq!(
         admin(&setup, Method::POST, "/metrics").await.status,

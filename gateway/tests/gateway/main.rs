@@ -14,6 +14,7 @@ mod http3;
 mod limits;
 mod openapi;
 mod routing;
+mod schema;
 mod setup;
 mod spoofed;
 mod tenants;

@@ -1,40 +1,30 @@
-//! Compares the OpenAPI document with the gateway's routes and error codes, and checks its references.
+//! Checks the OpenAPI document against the route tables and error codes, and the tables of `docs/api.md`.
+//!
+//! `WRITE_DOCS=1 cargo test -p gateway the_api_page` writes these tables.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
+use gateway::auth::Permission;
 use gateway::error::Code;
-use gateway::openapi::DOCUMENT;
-use gateway::routes::ROUTES;
+use gateway::routes::{ADMIN_ROUTES, AdminRoute, ROUTES, RequiredPermissions, Route, Scope};
 use serde_json::Value;
 
-fn document() -> Value {
-    serde_json::from_str(DOCUMENT).expect("json")
-}
+use crate::schema::DOCUMENT;
 
 #[test]
-fn every_route_is_in_the_document_and_the_other_way_round() {
-    let document = document();
-    let paths = document["paths"].as_object().expect("paths");
-    let written: BTreeSet<_> = paths
-        .iter()
-        .flat_map(|(path, operations)| {
-            operations
-                .as_object()
-                .expect("operations")
-                .keys()
-                .map(move |method| (path.clone(), method.to_uppercase()))
-        })
+fn every_route_has_an_operation_with_an_id_of_its_own() {
+    let paths = DOCUMENT["paths"].as_object().expect("paths").values();
+    let operations = paths.flat_map(|path| path.as_object().expect("operations").values());
+    let ids: BTreeSet<_> = operations
+        .map(|operation| operation["operationId"].as_str())
         .collect();
-    let served: BTreeSet<_> = ROUTES
-        .iter()
-        .map(|route| (route.path.to_owned(), route.method.as_str().to_owned()))
-        .collect();
-    assert_eq!(written, served);
+    assert_eq!(ids.len(), ROUTES.len() + ADMIN_ROUTES.len());
 }
 
 #[test]
 fn open_routes_are_open_and_the_others_may_answer_401() {
-    let document = document();
+    let document = &*DOCUMENT;
     for route in ROUTES {
         let operation = &document["paths"][route.path][route.method.as_str().to_lowercase()];
         assert_eq!(
@@ -58,7 +48,7 @@ fn open_routes_are_open_and_the_others_may_answer_401() {
 
 #[test]
 fn every_code_and_status_is_in_the_document_and_no_other() {
-    let document = document();
+    let document = &*DOCUMENT;
     let words = document["components"]["schemas"]["Error"]["properties"]["code"]["enum"]
         .as_array()
         .expect("words");
@@ -84,9 +74,9 @@ fn every_code_and_status_is_in_the_document_and_no_other() {
 
 #[test]
 fn every_reference_is_valid_and_every_component_is_used() {
-    let document = document();
+    let document = &*DOCUMENT;
     let mut used = BTreeSet::new();
-    collect(&document, &mut used);
+    collect(document, &mut used);
     for reference in &used {
         let pointer = reference.strip_prefix('#').expect("within the document");
         assert!(document.pointer(pointer).is_some(), "{reference}");
@@ -116,4 +106,88 @@ fn collect(value: &Value, used: &mut BTreeSet<String>) {
         Value::Array(items) => items.iter().for_each(|value| collect(value, used)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
+}
+
+fn route_line(route: &Route) -> String {
+    let (role, scoped) = match route.needs {
+        RequiredPermissions::Nothing => ("no key", ""),
+        RequiredPermissions::Key(permission, scope) => (
+            match permission {
+                Permission::Read => "reader",
+                Permission::Write => "member",
+                Permission::Manage => "owner",
+            },
+            match scope {
+                Scope::Session => "tag, session",
+                Scope::Sessions => "tag",
+                Scope::Tenant => "none",
+            },
+        ),
+    };
+    let Route { method, path, .. } = route;
+    format!(
+        "| `{method} {path}` | {} | {role} | {scoped} |\n",
+        route.operation.summary
+    )
+}
+
+fn admin_line(route: &AdminRoute) -> String {
+    let key = if route.needs_operator_key() {
+        "operator"
+    } else {
+        "none"
+    };
+    let AdminRoute { method, path, .. } = route;
+    format!(
+        "| `{method} {path}` | {} | {key} |\n",
+        route.operation.summary
+    )
+}
+
+/// Replaces the rows of the table that has this head.
+fn with_rows(page: &str, head: &str, rows: impl Iterator<Item = String>) -> String {
+    let (before, rest) = page.split_once(head).expect("the table is there");
+    let (_, after) = rest.split_once("\n\n").expect("text follows the table");
+    let rule = "---|".repeat(head.matches(" |").count());
+    format!(
+        "{before}{head}\n|{rule}\n{}\n{after}",
+        rows.collect::<String>()
+    )
+}
+
+#[test]
+fn the_api_page_has_every_route_and_every_error() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md");
+    let written = std::fs::read_to_string(&file).expect("the page is there");
+    let error_line = |code: &Code| {
+        format!(
+            "| {} | `{}` | {} |\n",
+            code.status(),
+            code.word(),
+            code.help()
+        )
+    };
+    let page = with_rows(
+        &written,
+        "| route | purpose | role | scoped keys |",
+        ROUTES.iter().map(route_line),
+    );
+    let page = with_rows(
+        &page,
+        "| route | purpose | key |",
+        ADMIN_ROUTES.iter().map(admin_line),
+    );
+    let page = with_rows(
+        &page,
+        "| status | code | meaning |",
+        Code::ALL.iter().map(error_line),
+    );
+    #[expect(clippy::disallowed_methods, reason = "a switch of this test")]
+    if std::env::var("WRITE_DOCS").is_ok() {
+        return std::fs::write(&file, &page).expect("the page can be written");
+    }
+    assert!(
+        written == page,
+        "docs/api.md is not what the source says: WRITE_DOCS=1 cargo test -p gateway the_api_page writes it"
+    );
 }

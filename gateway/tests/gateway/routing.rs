@@ -1,10 +1,12 @@
 //! The corners of routing: 404 against 405, `Allow`, and which refusals come before the check of the key.
 
+use gateway::routes::ADMIN_ROUTES;
 use http::Method;
 use serde_json::Value;
 
+use crate::client::{Protocol, send};
 use crate::setup::{KEY, Setup};
-use crate::tenants::ask;
+use crate::tenants::{ask, build_request, create_tenant, operator};
 
 /// Method, path, the status with a wrong key, and status, code and `Allow` with the right one.
 const CORNERS: &str = "
@@ -39,5 +41,49 @@ async fn each_refusal_keeps_its_place_before_or_after_the_check_of_the_key() {
         let (code, allow) = (right.code(), right.header("allow"));
         let answered = format!("{method} {path} {statuses} {code} {allow}");
         assert_eq!(answered.trim_end(), line);
+    }
+}
+
+#[tokio::test]
+async fn the_admin_listener_serves_its_table_and_nothing_else() {
+    let setup = Setup::new().await;
+    let owner = create_tenant(&setup, "acme", "payg").await;
+    let as_owner = async |method: Method, path: &str| {
+        let url = format!("http://{}{path}", setup.admin());
+        let request = build_request(url, method, &owner, &Value::Null);
+        send(setup.admin(), Protocol::Http1, request).await
+    };
+    for route in ADMIN_ROUTES {
+        let path = route
+            .path
+            .replace("{tenant}", "acme")
+            .replace("{month}", "2026-01");
+        let path = path.replace(['{', '}'], "");
+        let subject = path.split('/').nth(3);
+        let needs_key = matches!(subject, Some("tenants" | "plans" | "audit" | "backup"));
+        let status = as_owner(route.method.clone(), &path).await.status;
+        assert_eq!(status == 401, needs_key, "{route:?}");
+        if needs_key {
+            let below = path.trim_start_matches("/admin/v1/");
+            let reply = operator(&setup, route.method.clone(), below, Value::Null).await;
+            assert_ne!(reply.code(), "route_not_found", "{route:?}");
+        }
+    }
+    for (method, path, allow) in [
+        (Method::POST, "hashes", "GET, HEAD"),
+        (Method::PUT, "scrub", "GET, HEAD, POST"),
+        (Method::GET, "nodes/9", "DELETE"),
+        (Method::GET, "nodes/9/keep", "POST"),
+        (Method::GET, "nodes/9/drain", "POST"),
+        (Method::GET, "nodes/9/undrain", "POST"),
+        (Method::GET, "backup/proof", "POST"),
+        (Method::HEAD, "tenants/acme/erase", "GET, POST"),
+    ] {
+        let reply = operator(&setup, method, path, Value::Null).await;
+        assert_eq!(
+            (reply.status.as_u16(), reply.header("allow")),
+            (405, allow),
+            "{path}"
+        );
     }
 }

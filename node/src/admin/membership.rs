@@ -41,7 +41,6 @@ pub(super) async fn change_phase(
         ("drain", &Method::POST) => store.drain(node).await.map(|()| "draining")?,
         ("undrain", &Method::POST) => store.undrain(node).await.map(|()| "active")?,
         ("keep", &Method::POST) => store.keep(node).await.map(|()| "active")?,
-        ("drain" | "undrain" | "keep", _) => return Ok(AdminReply::MethodNotAllowed("POST")),
         _ => return Ok(AdminReply::NotFound),
     };
     node_reply(node, status)

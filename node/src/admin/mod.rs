@@ -1,7 +1,6 @@
 //! The administration of a node: health, metrics and `/admin/v1/*`, behind the gateway's admin listener.
 //!
-//! The OpenAPI document describes the requests below `/admin/v1`. Their bodies are in [`api::admin`] and
-//! [`model::status`].
+//! [`gateway::routes::ADMIN_ROUTES`] lists the requests, and the gateway refuses all others.
 //!
 //! An edge answers 400 to requests that need the master key or that change the cluster: join tokens, regions, nodes and
 //! the format.
@@ -162,7 +161,6 @@ impl Hooks {
         match (request.path.as_str(), &request.method, node) {
             ("cluster", &(Method::GET | Method::HEAD), _) => json_reply(200, &store.status()),
             ("scale", &(Method::GET | Method::HEAD), _) => json_reply(200, &store.scale().await?),
-            ("cluster" | "scale", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD")),
             ("regions", &(Method::GET | Method::HEAD), _) => {
                 json_reply(200, &store.region_status().await?)
             }
@@ -173,7 +171,6 @@ impl Hooks {
                 store.change_region(request).await?;
                 json_reply(200, &store.region_status().await?)
             }
-            ("regions", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD, POST")),
             ("master-key", &Method::POST, _) => {
                 let wanted: MasterKeyInput =
                     serde_json::from_slice(&request.body).map_err(|_json| {
@@ -187,7 +184,6 @@ impl Hooks {
             ("master-key", &(Method::GET | Method::HEAD), _) => {
                 json_reply(200, &store.master_key().await?)
             }
-            ("master-key", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD, POST")),
             ("hashes", &(Method::GET | Method::HEAD), _) => {
                 let busy = || {
                     AdminError::Unavailable(
@@ -196,13 +192,11 @@ impl Hooks {
                 };
                 json_reply(200, &store.hashes().await.ok_or_else(busy)?)
             }
-            ("hashes", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD")),
             ("scrub", &Method::POST, _) => {
                 store.scrub();
                 json_reply(202, &scrub_status(&**store))
             }
             ("scrub", &(Method::GET | Method::HEAD), _) => json_reply(200, &scrub_status(&**store)),
-            ("scrub", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD, POST")),
             ("compact", &Method::POST, _) => {
                 store.compact();
                 json_reply(202, &compact_status(&**store))
@@ -210,24 +204,20 @@ impl Hooks {
             ("compact", &(Method::GET | Method::HEAD), _) => {
                 json_reply(200, &compact_status(&**store))
             }
-            ("compact", _, _) => Ok(AdminReply::MethodNotAllowed("GET, HEAD, POST")),
             ("upgrade", &Method::POST, _) => json_reply(
                 200,
                 &Upgraded {
                     format: store.upgrade().await?,
                 },
             ),
-            ("upgrade", _, _) => Ok(AdminReply::MethodNotAllowed("POST")),
             ("join-tokens", &Method::POST, _) => {
                 membership::join_token(&**store, &request.body).await
             }
-            ("join-tokens", _, _) => Ok(AdminReply::MethodNotAllowed("POST")),
             (_, &Method::DELETE, Some(Ok(node))) => {
                 let force = request.query.split('&').any(|it| it == "force=true");
                 store.remove(NodeId(node), force).await?;
                 node_reply(NodeId(node), "leaving")
             }
-            (_, _, Some(Ok(_))) => Ok(AdminReply::MethodNotAllowed("DELETE")),
             (_, _, _) => Ok(AdminReply::NotFound),
         }
     }

@@ -133,7 +133,6 @@ async fn ask(hooks: &Hooks, method: Method, path: &str, body: &str) -> (u16, Str
     match hooks.admin(request).await {
         AdminReply::Json { status, text } => (status, text),
         AdminReply::NotFound => (404, String::new()),
-        AdminReply::MethodNotAllowed(allow) => (405, allow.to_owned()),
     }
 }
 
@@ -148,7 +147,6 @@ async fn every_request_of_the_table_has_its_answer() {
     assert!(status == 200 && text.contains("\"node\":7"), "{text}");
     let (status, text) = ask(&hooks, Method::GET, "hashes", "").await;
     assert!(status == 200 && text.contains("\"groups\":[]"), "{text}");
-    assert_eq!(ask(&hooks, Method::POST, "hashes", "").await.0, 405);
     let body = r#"{"minutes":60}"#;
     let (status, text) = ask(&hooks, Method::POST, "join-tokens", body).await;
     assert!(status == 201 && text.contains("3600s"), "{text}");
@@ -191,19 +189,19 @@ async fn every_request_of_the_table_has_its_answer() {
         ask(&hooks, Method::POST, "upgrade", "").await,
         (200, r#"{"format":7}"#.to_owned())
     );
-    assert_eq!(ask(&hooks, Method::GET, "upgrade", "").await.0, 405);
     let (status, text) = ask(&hooks, Method::DELETE, "nodes/9", "").await;
     assert!(status == 400 && text.contains("no such node"), "{text}");
     let (status, text) = ask(&hooks, Method::DELETE, "nodes/9?force=true", "").await;
     assert!(status == 200 && text.contains("leaving"), "{text}");
     let (status, text) = ask(&hooks, Method::POST, "nodes/9/keep", "").await;
     assert!(status == 503 && text.contains("upgrading"), "{text}");
-    assert_eq!(ask(&hooks, Method::GET, "nodes/9/keep", "").await.0, 405);
-    assert_eq!(
-        ask(&hooks, Method::GET, "nodes/9", "").await,
-        (405, "DELETE".to_owned())
-    );
-    assert_eq!(ask(&hooks, Method::GET, "nodes/x", "").await.0, 404);
+    for route in gateway::routes::ADMIN_ROUTES {
+        let path = route.path.replace("/admin/v1/", "").replace("{node}", "9");
+        let status = ask(&hooks, route.method.clone(), &path, "").await.0;
+        let is_own = route.handler == gateway::routes::AdminHandler::Node;
+        assert_eq!(status != 404, is_own, "{route:?}");
+    }
+    assert_eq!(ask(&hooks, Method::DELETE, "nodes/x", "").await.0, 404);
     assert_eq!(ask(&hooks, Method::GET, "other", "").await.0, 404);
     hooks.stop();
     assert_eq!(hooks.unready(), ["stopping"]);
@@ -216,7 +214,6 @@ async fn a_node_is_drained_and_undrained_and_a_token_is_shared() {
     for (path, phase) in [("nodes/9/drain", "draining"), ("nodes/9/undrain", "active")] {
         let expected = serde_json::json!({"id": 9, "status": phase}).to_string();
         assert_eq!(ask(&hooks, Method::POST, path, "").await, (200, expected));
-        assert_eq!(ask(&hooks, Method::GET, path, "").await.0, 405);
     }
     for path in ["nodes/x/drain", "nodes/9/other"] {
         assert_eq!(ask(&hooks, Method::POST, path, "").await.0, 404);

@@ -42,8 +42,7 @@ use report::{Report, files, name, read};
 
 #[test]
 fn the_openapi_document_has_all_that_a_release_had() {
-    let today = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../gateway/openapi.json"));
-    let today = serde_json::from_str(&today).unwrap();
+    let today = serde_json::from_str(&gateway::routes::openapi::DOCUMENT).unwrap();
     let mut report = Report::of("openapi");
     for release in releases() {
         let old = serde_json::from_str(&read(&release.join("openapi.json"))).unwrap();

@@ -1,0 +1,274 @@
+//! The table of the admin listener's routes. It decides which requests exist, and which need the operator's key.
+//!
+//! A handler gets only requests that have a row. Paths are taken as they are, and the first path that matches counts.
+
+use api::admin::{
+    BackupInput, CompactStatus, JoinToken, JoinTokenInput, Liveness, MasterKeyInput, NodeChanged,
+    Proof, ProofInput, Readiness, Restored, ScrubStatus, Upgraded,
+};
+use api::invoices::{BookedCorrection, CorrectionInput, Invoice};
+use api::keys::{AddedKey, KeyInput, Keys, MadeKey, RevokedKey, RotateInput};
+use api::records::{AuditLog, ClearedEvents, RefusedEvents};
+use api::scale::ScaleStatus;
+use api::tenants::{
+    MemberInput, NewTenantInput, OperatorTenantInput, Plans, SealingKeyStatus, Tenant,
+    TenantReceipt, Tenants,
+};
+use api::usage::Usage;
+use http::Method;
+use http::header::{self, HeaderValue};
+use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
+use model::tenant::Plan;
+
+use self::AdminHandler::{Export, Live, Metrics, Node, Prove, Ready, Restore, Tenancy};
+use super::openapi::parts::{
+    AFTER_RECORD, AFTER_TENANT, CHANGED_SINCE, FIRST_DAY, FORCE, LAST_DAY, MEMBER, MOVED_SINCE,
+};
+use super::openapi::schemas::{frames, json, text};
+use super::operation::Operation;
+use crate::error::{ApiError, Code};
+
+/// What answers a route of the admin listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AdminHandler {
+    /// The liveness probe.
+    Live,
+    /// The readiness probe.
+    Ready,
+    /// The metrics.
+    Metrics,
+    /// The node, through [`AdminHooks::admin`](crate::AdminHooks::admin).
+    Node,
+    /// The gateway's handlers for tenants, plans and audit logs.
+    Tenancy,
+    /// The export of a group for a backup.
+    Export,
+    /// The authentication of a backup's hash.
+    Prove,
+    /// The restore of a backup's frames.
+    Restore,
+}
+
+impl AdminHandler {
+    /// Whether it only reports on the process, and reads no body.
+    pub(crate) const fn is_probe(self) -> bool {
+        matches!(self, Live | Ready | Metrics)
+    }
+}
+
+/// One row of the admin listener's table.
+#[derive(Clone, Debug)]
+pub struct AdminRoute {
+    /// The method. Routes with `GET` that need no key also accept `HEAD`.
+    pub method: Method,
+    /// The path. A name in braces stands for a part that varies.
+    pub path: &'static str,
+    /// What answers it.
+    pub handler: AdminHandler,
+    /// Its description.
+    pub operation: Operation,
+}
+
+impl AdminRoute {
+    /// Whether the route needs the operator's key. The others need none, so clients must not reach the admin listener.
+    #[must_use]
+    pub const fn needs_operator_key(&self) -> bool {
+        match self.handler {
+            Tenancy | Export | Prove | Restore => true,
+            Live | Ready | Metrics | Node => false,
+        }
+    }
+
+    fn has_path(&self, path: &str) -> bool {
+        let mut parts = path.split('/');
+        let matches = |wanted: &str| {
+            parts
+                .next()
+                .is_some_and(|part| part == wanted || wanted.starts_with('{'))
+        };
+        self.path.split('/').all(matches) && parts.next().is_none()
+    }
+
+    fn methods(&self) -> impl Iterator<Item = &str> {
+        let takes_head = self.method == Method::GET && !self.needs_operator_key();
+        [self.method.as_str()]
+            .into_iter()
+            .chain(takes_head.then_some("HEAD"))
+    }
+
+    /// The row of a request.
+    ///
+    /// # Errors
+    /// `route_not_found`, or `method_not_allowed` with `Allow`.
+    pub(crate) fn find(method: &Method, path: &str) -> Result<&'static Self, ApiError> {
+        // Released programs take this spelling for a restore, not for a group without a name.
+        let path = if path == "/admin/v1/backup/" {
+            "/admin/v1/backup"
+        } else {
+            path
+        };
+        let first = ADMIN_ROUTES.iter().find(|route| route.has_path(path));
+        let path = first.ok_or(Code::RouteNotFound)?.path;
+        let rows = || ADMIN_ROUTES.iter().filter(|route| route.path == path);
+        let found = rows().find(|route| route.methods().any(|name| name == method.as_str()));
+        found.ok_or_else(|| {
+            let allow = rows()
+                .flat_map(Self::methods)
+                .collect::<Vec<_>>()
+                .join(", ");
+            let allow = HeaderValue::from_str(&allow).expect("methods are visible ASCII");
+            ApiError::from(Code::MethodNotAllowed).header(header::ALLOW, allow)
+        })
+    }
+
+    /// Whether a request needs the operator's key, even to learn that it has no row. It does if a row with the same
+    /// first part after `/admin/v1/` does.
+    pub(crate) fn is_protected(path: &str) -> bool {
+        let mut protected = ADMIN_ROUTES
+            .iter()
+            .filter(|route| route.needs_operator_key());
+        protected.any(|route| route.path.split('/').take(4).eq(path.split('/').take(4)))
+    }
+}
+
+/// Declares the rows: method, path, handler, the operation's id and summary, then calls of [`Operation`]'s methods.
+macro_rules! rows {
+    ($($method:ident $path:literal $handler:ident $id:ident $summary:literal $(.$with:ident $values:tt)*;)*) => {
+        &[$(AdminRoute {
+            method: Method::$method,
+            path: $path,
+            handler: $handler,
+            operation: Operation::new(stringify!($id), $summary)$(.$with $values)*,
+        }),*]
+    };
+}
+
+/// All routes of the admin listener.
+pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
+    GET "/livez" Live liveness "Says whether the process needs a restart."
+        .ok(json::<Liveness>).answer(503, json::<Liveness>, &[]);
+    GET "/readyz" Ready readiness "Says whether clients should use this node."
+        .ok(json::<Readiness>).answer(503, json::<Readiness>, &[]);
+    GET "/metrics" Metrics metrics "Returns the metrics in Prometheus' text format.".ok(text);
+
+    GET "/admin/v1/cluster" Node showCluster "Returns this node's view of the cluster.".ok(json::<ClusterStatus>);
+    GET "/admin/v1/scale" Node showScale "Returns the autoscaler's decision for this region.".ok(json::<ScaleStatus>);
+    GET "/admin/v1/regions" Node showRegions "Reports on the regions. It reads the record of every session."
+        .ok(json::<RegionsReport>);
+    POST "/admin/v1/regions" Node changeRegion "Fails a region over, evacuates it, or brings it back."
+        .body(json::<RegionRequest>).ok(json::<RegionsReport>);
+    GET "/admin/v1/master-key" Node showMasterKeys "Lists this node's master keys, and what each encrypts."
+        .ok(json::<MasterKeyStatus>);
+    POST "/admin/v1/master-key" Node useMasterKey "Encrypts the tenants' keys with another master key."
+        .body(json::<MasterKeyInput>).ok(json::<MasterKeyStatus>);
+    GET "/admin/v1/hashes" Node showHashes "Returns a hash of each replica on this node. It reads all state."
+        .ok(json::<StateHashes>);
+    GET "/admin/v1/scrub" Node showScrub "Returns what this node's scrubs have found.".ok(json::<ScrubStatus>);
+    POST "/admin/v1/scrub" Node startScrub "Starts to read all data of this node to find damage."
+        .answer(202, json::<ScrubStatus>, &[]);
+    GET "/admin/v1/compact" Node showCompaction "Returns the results of this node's compactions."
+        .ok(json::<CompactStatus>);
+    POST "/admin/v1/compact" Node startCompaction "Starts to rewrite this node's state to free space."
+        .answer(202, json::<CompactStatus>, &[]);
+    POST "/admin/v1/upgrade" Node upgradeCluster "Switches to the newest format that all nodes read."
+        .ok(json::<Upgraded>);
+    POST "/admin/v1/join-tokens" Node makeJoinToken "Creates a token with which nodes can join."
+        .body(json::<JoinTokenInput>).answer(201, json::<JoinToken>, &[]);
+    DELETE "/admin/v1/nodes/{node}" Node removeNode "Begins to remove a node."
+        .parameters(&[FORCE]).ok(json::<NodeChanged>);
+    POST "/admin/v1/nodes/{node}/keep" Node keepNode "Cancels the removal of a node.".ok(json::<NodeChanged>);
+    POST "/admin/v1/nodes/{node}/drain" Node drainNode "Moves a node's leaderships and replicas to other nodes."
+        .ok(json::<NodeChanged>);
+    POST "/admin/v1/nodes/{node}/undrain" Node undrainNode "Makes a draining node active again."
+        .ok(json::<NodeChanged>);
+
+    POST "/admin/v1/backup" Restore restoreBackup "Restores a part of a backup, of at most 16 MiB."
+        .body(frames).ok(json::<Restored>);
+    POST "/admin/v1/backup/proof" Prove proveBackup "Authenticates the hash of a backup under a master key."
+        .body(json::<ProofInput>).ok(json::<Proof>);
+    GET "/admin/v1/backup/{group}" Export exportGroup "Exports a group for a backup."
+        .parameters(&[CHANGED_SINCE, MOVED_SINCE]).ok(frames);
+    POST "/admin/v1/backup/{group}" Export exportPartOfGroup "Exports some sessions of a group, or its ledgers."
+        .body(json::<BackupInput>).ok(frames);
+
+    GET "/admin/v1/plans" Tenancy listPlans "Lists the plans.".ok(json::<Plans>);
+    PUT "/admin/v1/plans/{plan}" Tenancy putPlan "Creates a plan, or its next version."
+        .body(json::<Plan>).ok(json::<Plans>);
+    GET "/admin/v1/audit" Tenancy showOperatorAudit "Returns the audit log of changes that concern no single tenant."
+        .parameters(&[AFTER_RECORD]).ok(json::<AuditLog>);
+    GET "/admin/v1/tenants" Tenancy listTenants "Lists the tenants.".parameters(&[AFTER_TENANT]).ok(json::<Tenants>);
+    POST "/admin/v1/tenants" Tenancy makeTenant "Creates a tenant."
+        .body(json::<NewTenantInput>).answer(201, json::<Tenant>, &[]);
+    GET "/admin/v1/tenants/{tenant}" Tenancy showAnyTenant "Returns a tenant.".ok(json::<Tenant>);
+    PATCH "/admin/v1/tenants/{tenant}" Tenancy changeAnyTenant "Changes a tenant's plan, limits or other settings."
+        .body(json::<OperatorTenantInput>).ok(json::<Tenant>);
+    GET "/admin/v1/tenants/{tenant}/keys" Tenancy listTenantKeys "Lists a tenant's API keys.".ok(json::<Keys>);
+    POST "/admin/v1/tenants/{tenant}/keys" Tenancy makeTenantKey "Creates an API key, or adds one by its hash."
+        .body(json::<KeyInput>).answer(201, json::<AddedKey>, &[]);
+    DELETE "/admin/v1/tenants/{tenant}/keys/{key}" Tenancy revokeTenantKey "Revokes an API key."
+        .ok(json::<RevokedKey>);
+    POST "/admin/v1/tenants/{tenant}/keys/{key}/rotate" Tenancy rotateTenantKey "Replaces an API key."
+        .optional_body(json::<RotateInput>).answer(201, json::<MadeKey>, &[]);
+    PUT "/admin/v1/tenants/{tenant}/members" Tenancy putTenantMember "Adds a member, or changes a member's role."
+        .body(json::<MemberInput>).ok(json::<Tenant>);
+    DELETE "/admin/v1/tenants/{tenant}/members" Tenancy removeTenantMember "Removes a member."
+        .parameters(&[MEMBER]).ok(json::<Tenant>);
+    GET "/admin/v1/tenants/{tenant}/usage" Tenancy showTenantUsage "Returns a tenant's usage by month and day."
+        .parameters(&[FIRST_DAY, LAST_DAY]).ok(json::<Usage>);
+    GET "/admin/v1/tenants/{tenant}/invoices/{month}" Tenancy showTenantInvoice "Returns the invoice of a month."
+        .ok(json::<Invoice>);
+    GET "/admin/v1/tenants/{tenant}/audit" Tenancy showTenantAudit
+        "Returns a tenant's audit log. That of `default` includes the operator's."
+        .parameters(&[AFTER_RECORD]).ok(json::<AuditLog>);
+    POST "/admin/v1/tenants/{tenant}/corrections" Tenancy bookCorrection "Books a correction in a tenant's ledger."
+        .body(json::<CorrectionInput>).answer(201, json::<BookedCorrection>, &[]).errors(&[409]);
+    GET "/admin/v1/tenants/{tenant}/refused-events" Tenancy listRefusedEvents
+        "Lists the events that the usage sink has refused.".ok(json::<RefusedEvents>);
+    DELETE "/admin/v1/tenants/{tenant}/refused-events" Tenancy discardRefusedEvents "Discards the refused events."
+        .ok(json::<ClearedEvents>);
+    POST "/admin/v1/tenants/{tenant}/refused-events/resend" Tenancy resendRefusedEvents
+        "Sends the refused events again.".ok(json::<ClearedEvents>);
+    GET "/admin/v1/tenants/{tenant}/erase" Tenancy showTenantErasure "Returns the receipt of a tenant's erasure."
+        .ok(json::<TenantReceipt>);
+    POST "/admin/v1/tenants/{tenant}/erase" Tenancy eraseTenant "Erases a tenant. This cannot be undone."
+        .ok(json::<TenantReceipt>);
+    GET "/admin/v1/tenants/{tenant}/sealing-key" Tenancy showSealingKey
+        "Says how far the replacement of a tenant's encryption keys is.".ok(json::<SealingKeyStatus>);
+    POST "/admin/v1/tenants/{tenant}/sealing-key" Tenancy rotateSealingKey "Replaces a tenant's encryption keys."
+        .ok(json::<SealingKeyStatus>);
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_row_is_found_and_is_protected_as_it_says() {
+        for row in ADMIN_ROUTES {
+            let found = AdminRoute::find(&row.method, row.path).unwrap();
+            assert_eq!(found.operation.id, row.operation.id);
+            assert_eq!(
+                AdminRoute::is_protected(row.path),
+                row.needs_operator_key(),
+                "{row:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_whole_path_segments_choose_a_route() {
+        for (path, handler, is_protected) in [
+            ("/admin/v1/backup/", Some(Restore), true),
+            ("/admin/v1/backup/meta", Some(Export), true),
+            ("/admin/v1/backupmeta", None, false),
+            ("/admin/v1/tenants/acme/nothing", None, true),
+            ("/admin/v1/tenantsx", None, false),
+            ("/admin/v1//backup/meta", None, false),
+            ("/admin/v1", None, false),
+        ] {
+            let found = AdminRoute::find(&Method::POST, path).ok();
+            assert_eq!(found.map(|route| route.handler), handler, "{path}");
+            assert_eq!(AdminRoute::is_protected(path), is_protected, "{path}");
+        }
+    }
+}

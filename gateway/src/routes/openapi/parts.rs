@@ -1,0 +1,181 @@
+//! The parameters and the headers of answers that rows of the route tables name.
+//!
+//! Those with a `component` stand in the document once, under that name, which must not change.
+
+/// A parameter of a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Parameter {
+    pub(super) component: Option<&'static str>,
+    /// `path`, `query` or `header`.
+    pub(super) location: &'static str,
+    pub(super) name: &'static str,
+    /// Its JSON schema.
+    pub(super) schema: &'static str,
+    pub(super) description: &'static str,
+}
+
+/// A header of an answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Header {
+    pub(super) component: &'static str,
+    pub(super) name: &'static str,
+    /// Its JSON schema.
+    pub(super) schema: &'static str,
+    pub(super) description: &'static str,
+}
+
+macro_rules! parameters {
+    ($(#[doc = $text:literal]
+        $constant:ident: $location:ident $name:literal $(as $component:ident)?, $schema:expr;)*) => {$(
+        #[doc = $text]
+        pub(crate) const $constant: Parameter = Parameter {
+            component: <[&str]>::first(&[$(stringify!($component))?]).copied(),
+            location: stringify!($location),
+            name: $name,
+            schema: $schema,
+            description: $text.trim_ascii(),
+        };
+    )*};
+}
+
+macro_rules! headers {
+    ($(#[doc = $text:literal] $constant:ident: $name:literal as $component:ident, $schema:expr;)*) => {$(
+        #[doc = $text]
+        pub(crate) const $constant: Header = Header {
+            component: stringify!($component),
+            name: $name,
+            schema: $schema,
+            description: $text.trim_ascii(),
+        };
+    )*};
+}
+
+const TEXT: &str = r#"{"type": "string"}"#;
+const COUNT: &str = r#"{"type": "integer", "minimum": 0}"#;
+const COUNT_FROM_ZERO: &str = r#"{"type": "integer", "minimum": 0, "default": 0}"#;
+const DATE: &str = r#"{"type": "string", "format": "date"}"#;
+const YEAR_AND_MONTH: &str = r#"{"type": "string", "pattern": "^[0-9]{4}-(0[1-9]|1[0-2])$"}"#;
+
+/// The parameters of paths, which a row names in braces.
+pub(super) const IN_PATHS: &[Parameter] = &[ID, VERSION, KEY, MONTH, TENANT, PLAN, NODE, GROUP];
+
+parameters! {
+    /// An id. A session can also be `@NAME`, with 1 to 128 of A-Z, a-z, 0-9, `.`, `_` and `-`. Its case matters.
+    ID: path "id" as Id, TEXT;
+    /// A session's version: epoch and revision, as in `1.7`.
+    VERSION: path "version" as Version, r#"{"type": "string", "pattern": "^[0-9]+\\.[0-9]+$"}"#;
+    /// An API key's id, from the list of keys.
+    KEY: path "key" as KeyId, r#"{"type": "string", "pattern": "^[0-9a-f]{16}$"}"#;
+    /// A month in UTC, as in `2026-11`.
+    MONTH: path "month" as Month, YEAR_AND_MONTH;
+    /// A tenant's name.
+    TENANT: path "tenant" as TenantName, TEXT;
+    /// A plan's name.
+    PLAN: path "plan", TEXT;
+    /// A node's id.
+    NODE: path "node" as NodeId, COUNT;
+    /// A group's name, as in `meta` or `r0-s3`.
+    GROUP: path "group" as Group, TEXT;
+
+    /// Carries out the request only if the session has one of these versions. The suffix of a tag is ignored.
+    IF_MATCH: header "If-Match" as IfMatch, TEXT;
+    /// The answer is 304 if the session has one of these tags.
+    IF_NONE_MATCH: header "If-None-Match" as IfNoneMatch, TEXT;
+    /// With `*`, a request by name succeeds only if no session has the name.
+    ONLY_CREATE: header "If-None-Match" as OnlyCreate, TEXT;
+    /// With `return=minimal`, the answer has no document, and a deletion answers 204.
+    PREFER: header "Prefer" as Prefer, TEXT;
+    /// For 24 hours, a repetition with this key changes nothing and gets the first outcome. Another request gets 422.
+    IDEMPOTENCY: header "Idempotency-Key" as IdempotencyKey, r#"{"type": "string", "minLength": 1, "maxLength": 255}"#;
+    /// The token of an earlier answer. This answer is not older than that one.
+    SEEN: header "PSP-Consistency" as Token, TEXT;
+    /// The version after which the stream continues.
+    LAST_EVENT_ID: header "Last-Event-ID" as LastEventId, TEXT;
+
+    /// The version after which the stream continues. `Last-Event-ID` takes precedence.
+    FROM_VERSION: query "from" as From, TEXT;
+    /// With `local`, any replica may answer, and `PSP-Staleness-Ms` says how old the answer may be.
+    CONSISTENCY: query "consistency" as Consistency,
+        r#"{"type": "string", "enum": ["linearizable", "local"], "default": "linearizable"}"#;
+    /// The form of the body, in any letter case. Without it, the form is detected. A tool's form replaces the login.
+    INPUT_FORMAT: query "format" as Format, r#"{"type": "string", "default": "psp",
+        "enum": ["psp", "playwright", "puppeteer", "selenium", "cdp", "netscape"]}"#;
+    /// The form of the answer, in any letter case.
+    OUTPUT_FORMAT: query "format" as OutputFormat, r#"{"type": "string", "default": "psp",
+        "enum": ["psp", "playwright", "puppeteer", "selenium", "cdp", "netscape", "cookie-header"]}"#;
+    /// With `format=playwright`: the client's version, as in `1.66`. It selects the encoding of IndexedDB's values.
+    PLAYWRIGHT: query "version" as PlaywrightVersion, TEXT;
+    /// Required with `format=cookie-header`: the URL that the cookies are for.
+    URL: query "url" as Url, TEXT;
+    /// Lists only sessions with this tag.
+    TAG: query "tag", TEXT;
+    /// Lists only sessions whose `name` is exactly this.
+    LABEL: query "name", TEXT;
+    /// The largest number of sessions in the page.
+    LIMIT: query "limit", r#"{"type": "integer", "minimum": 1, "maximum": 1000, "default": 1000}"#;
+    /// The number of sessions to skip.
+    OFFSET: query "offset", COUNT_FROM_ZERO;
+    /// The `nextCursor` of the previous page.
+    CURSOR: query "cursor", TEXT;
+    /// The member's name.
+    MEMBER: query "name", TEXT;
+    /// The first day. The default is the first day of the month.
+    FIRST_DAY: query "from", DATE;
+    /// The last day. The default is today.
+    LAST_DAY: query "to", DATE;
+    /// The month. The default is the present one.
+    OF_MONTH: query "month", YEAR_AND_MONTH;
+    /// The form of the export.
+    EXPORT_FORMAT: query "format", r#"{"type": "string", "enum": ["jsonl", "csv", "cloudevents"], "default": "jsonl"}"#;
+    /// Returns only the records after the one with this number.
+    AFTER_RECORD: query "after", COUNT_FROM_ZERO;
+    /// The name of the last tenant of the previous page.
+    AFTER_TENANT: query "after", TEXT;
+    /// Removes the node even if the remaining nodes have no majority.
+    FORCE: query "force", r#"{"type": "boolean", "default": false}"#;
+    /// Exports only what has changed since this time, in milliseconds since 1970.
+    CHANGED_SINCE: query "since", COUNT;
+    /// Also names the sessions that have left the shard since this time, in milliseconds since 1970.
+    MOVED_SINCE: query "moved", COUNT;
+}
+
+headers! {
+    /// The version, with suffixes for form and compression, as in `"1.7-pw-zstd"`. By name, `@` and the id follow.
+    ETAG: "ETag" as ETag, TEXT;
+    /// A token for later requests. Their answers are not older than this one.
+    TOKEN: "PSP-Consistency" as Token, TEXT;
+    /// For a local read: how old the answer may be, in milliseconds.
+    STALENESS: "PSP-Staleness-Ms" as Staleness, COUNT;
+    /// The path of the new session.
+    LOCATION: "Location" as Location, TEXT;
+    /// The session's name without the `@`, if it has one.
+    NAME: "PSP-Name" as Name, TEXT;
+    /// What the form has changed or left out: one header for each kind, at most eight.
+    WARNING: "PSP-Warning" as Warning, TEXT;
+    /// The URL of the node that leads the session's shard, if it is another of this region. Writes there save a hop.
+    LEADER: "PSP-Leader" as Leader, TEXT;
+    /// The seconds to wait before a retry.
+    RETRY_AFTER: "Retry-After" as RetryAfter, COUNT;
+    /// The methods that the path has.
+    ALLOW: "Allow" as Allow, TEXT;
+    /// How to authenticate.
+    CHALLENGE: "WWW-Authenticate" as Challenge, TEXT;
+    /// The number of calls that the limit permits.
+    RATE_LIMIT: "RateLimit-Limit" as RateLimitLimit, COUNT;
+    /// The number of calls that are left, as far as this node knows.
+    RATE_REMAINING: "RateLimit-Remaining" as RateLimitRemaining, COUNT;
+    /// The seconds until more calls are permitted.
+    RATE_RESET: "RateLimit-Reset" as RateLimitReset, COUNT;
+}
+
+/// The headers of errors with this status.
+pub(super) const fn of_errors(status: u16) -> &'static [Header] {
+    match status {
+        401 => &[CHALLENGE],
+        405 => &[ALLOW],
+        412 => &[ETAG],
+        429 => &[RETRY_AFTER, RATE_LIMIT, RATE_REMAINING, RATE_RESET],
+        503 | 507 => &[RETRY_AFTER],
+        _ => &[],
+    }
+}
