@@ -37,7 +37,10 @@ pub(crate) const fn served(stored: &StoredSession) -> Served<'_> {
 /// The result of a change of this session.
 pub(crate) fn outcome(session: SessionId, status: Status) -> Outcome {
     let id = session.to_string();
-    Outcome { id, status }
+    Outcome {
+        id,
+        status: status.into(),
+    }
 }
 
 /// The parts of a [`Written`], with the document as its `session`.

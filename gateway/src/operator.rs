@@ -83,9 +83,9 @@ fn plans(app: &App) -> Reply {
         if versions.contains_key(&next) {
             shown.prices_from.insert(name.clone(), next.to_string());
         }
-        shown
-            .plans
-            .extend(versions.pop_last().map(|(_, newest)| (name, newest)));
+        if let Some((_, newest)) = versions.pop_last() {
+            shown.plans.insert(name, newest.into());
+        }
     }
     reply(200, &shown)
 }

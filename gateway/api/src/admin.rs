@@ -37,6 +37,8 @@ pub struct AdminError {
     /// The reason, for people.
     pub error: String,
     /// `refused` if repeating the request does not help, else `unavailable` or `upgrading`.
+    #[serde(default)]
+    #[schema(required)]
     pub code: String,
 }
 
@@ -96,6 +98,7 @@ pub struct MasterKeyInput {
 
 /// A new token with which nodes can join the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+// Members without a value are left out, because older nodes refuse members that they do not know.
 #[serde(deny_unknown_fields)]
 pub struct JoinTokenInput {
     /// Its lifetime: at most a day, or 366 days with several uses.
@@ -176,7 +179,7 @@ pub struct ProofInput {
     pub key: Option<u32>,
 }
 
-/// The hash of a backup, authenticated under a master key.
+/// The hash of a backup, authenticated under a master key. A backup stores it in this form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Proof {
     /// The number of the master key.

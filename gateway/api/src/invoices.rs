@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::Open;
+use crate::members::optional_members;
 
 /// What a month costs a tenant, in whole micro-dollars.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -135,74 +136,45 @@ pub enum InvoiceItem {
     CarriedForward,
 }
 
-/// The members of an invoice's line that depend on its `item`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct LineDetails {
-    /// With `fee`: what the quantity counts.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Per>, nullable = false)]
-    pub per: Option<Open<Per>>,
-    /// With `fee`: how API keys without a member are charged.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<KeysWithoutMember>, nullable = false)]
-    pub keys_without_member: Option<Open<KeysWithoutMember>>,
-    /// With `fee` and `keyFee`: the days of the month that had the plan.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub days: Option<u32>,
-    /// With `fee` and `keyFee`: all days of the month.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub days_of_month: Option<u32>,
-    /// With `keyFee`: the most API keys without a member at one time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub keys: Option<usize>,
-    /// With `keyFee`: the first moment with so many keys, in milliseconds since 1970.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub keys_at: Option<u64>,
-    /// With `keyFee`: the ids of these keys.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub key_ids: Option<Vec<String>>,
-    /// With `keyFee`: the number of keys that count as one seat.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub keys_per_seat: Option<u32>,
-    /// With `sessions`: the number of the line's first session, counted from 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub from: Option<u64>,
-    /// With `sessions`: the number of the line's last session.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub to: Option<u64>,
-    /// With `corrections`: the first 100.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub corrections: Option<Vec<Correction>>,
-    /// With `slaCredit`: the share that is credited.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub percent: Option<u8>,
-    /// With `slaCredit`: the amount of which it is a share.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub of_micro_dollars: Option<i64>,
-    /// With `slaCredit`: the promised share of good calls, in millionths.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub promised_ppm: Option<u32>,
-    /// With `slaCredit`: the calls that did not fail.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub good_calls: Option<u64>,
-    /// With `slaCredit`: all calls.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub total_calls: Option<u64>,
+optional_members! {
+    /// The members of an invoice's line that depend on its `item`.
+    #[derive(Debug)]
+    pub struct LineDetails {
+        /// With `fee`: what the quantity counts.
+        #[schema(value_type = Option<Per>)]
+        per: Open<Per>,
+        /// With `fee`: how API keys without a member are charged.
+        #[schema(value_type = Option<KeysWithoutMember>)]
+        keys_without_member: Open<KeysWithoutMember>,
+        /// With `fee` and `keyFee`: the days of the month that had the plan.
+        days: u32,
+        /// With `fee` and `keyFee`: all days of the month.
+        days_of_month: u32,
+        /// With `keyFee`: the most API keys without a member at one time.
+        keys: usize,
+        /// With `keyFee`: the first moment with so many keys, in milliseconds since 1970.
+        keys_at: u64,
+        /// With `keyFee`: the ids of these keys.
+        key_ids: Vec<String>,
+        /// With `keyFee`: the number of keys that count as one seat.
+        keys_per_seat: u32,
+        /// With `sessions`: the number of the line's first session, counted from 1.
+        from: u64,
+        /// With `sessions`: the number of the line's last session.
+        to: u64,
+        /// With `corrections`: the first 100.
+        corrections: Vec<Correction>,
+        /// With `slaCredit`: the share that is credited.
+        percent: u8,
+        /// With `slaCredit`: the amount of which it is a share.
+        of_micro_dollars: i64,
+        /// With `slaCredit`: the promised share of good calls, in millionths.
+        promised_ppm: u32,
+        /// With `slaCredit`: the calls that did not fail.
+        good_calls: u64,
+        /// With `slaCredit`: all calls.
+        total_calls: u64,
+    }
 }
 
 /// API keys without a member are `free`, or are charged in a `keyFee` line.

@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::Open;
+
 /// The autoscaler's present decision for a region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ScaleStatus {
     /// The id of the node that decides.
     pub decider: u64,
     /// That node's setting `scale.provider`.
-    pub provider: ProviderKind,
+    #[schema(value_type = ProviderKind)]
+    pub provider: Open<ProviderKind>,
     /// The decision on nodes that store sessions.
     pub nodes: Verdict,
     /// The decision on edges.

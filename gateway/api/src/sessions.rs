@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::Open;
 use crate::document::{Session, SessionV1, Source, Timestamps};
 use crate::tenants::TenantReceipt;
 
@@ -30,7 +31,8 @@ pub struct Outcome {
     #[schema(format = "uuid")]
     pub id: String,
     /// What the request has done.
-    pub status: Status,
+    #[schema(value_type = Status)]
+    pub status: Open<Status>,
 }
 
 /// The result of a write.

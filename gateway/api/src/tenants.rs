@@ -189,7 +189,8 @@ pub struct MemberInput {
 #[serde(rename_all = "camelCase")]
 pub struct Plans {
     /// The newest version of each plan, by its name.
-    pub plans: BTreeMap<String, Plan>,
+    #[schema(value_type = BTreeMap<String, Plan>)]
+    pub plans: BTreeMap<String, Open<Plan>>,
     /// For each plan whose new prices do not apply yet, the month from which they do.
     #[serde(default)]
     pub prices_from: BTreeMap<String, String>,

@@ -14,7 +14,7 @@ use super::cluster_tenants::{ClusterTenants, read_tenants};
 use super::keys::{self, KeyChanges, KeyFile, NAME_KEYS, current_keys};
 use super::ledgers;
 use super::moved_sessions::{MovedSessions, newest, without_older};
-use super::proof::Proof;
+use super::proof;
 use super::set::{self, BackupSet, FORMAT, FORMAT_WITH_LEDGERS, Group};
 use super::shard::ShardReader;
 use super::source::{SourceCluster, with_retries};
@@ -86,7 +86,7 @@ pub async fn create(
         groups,
         missing,
     };
-    set.proof = Proof::make(servers, &set.hash()?).await?;
+    set.proof = proof::make(servers, &set.hash()?).await?;
     if set.proof.is_none() {
         console::note("the backup is not authenticated, because the nodes run version 0.1.0");
     }
@@ -128,9 +128,9 @@ async fn new_name(place: &BackupStore) -> Result<String, Problem> {
 async fn is_authentic(servers: &Http, last: &BackupSet) -> Result<bool, Problem> {
     let hash = last.hash()?;
     let is_authentic = match &last.proof {
-        Some(proof) => matches!(proof.check(servers, &hash).await, Ok(true)),
+        Some(proof) => matches!(proof::check(proof, servers, &hash).await, Ok(true)),
         // Nodes of version 0.1.0 cannot authenticate backups. If this is still so, the last backup is accepted.
-        None => Proof::make(servers, &hash).await?.is_none(),
+        None => proof::make(servers, &hash).await?.is_none(),
     };
     if !is_authentic {
         console::note("the last backup is not authenticated, so everything is stored again");

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::admin::{BackupInput, KnownLedger};
 use http::Method;
 use model::backup::Frame;
 use model::id::TenantId;
 use model::shard::{LedgerHead, LedgerPart, LedgerSummary};
 use model::status::GroupStatus;
 use model::tenant::Tenant;
-use serde_json::{Value, json};
 
 use super::restore::{BATCH, send, send_one};
 use super::set::{BackupSet, Group, Ledgers};
@@ -115,14 +115,18 @@ async fn read(
         Some(base) => (summaries_of(place, base).await?, base.packs.clone()),
         None => Default::default(),
     };
-    let position = |(tenant, summary): (TenantId, Box<LedgerSummary>)| {
-        let (head, invoice) = (summary.position.head, summary.position.invoice);
-        let invoice = invoice.map(|month| month.to_string());
-        json!({"tenant": tenant.0, "records": head.records, "hash": hex::encode(head.hash), "invoice": invoice})
+    let position = |(tenant, summary): (TenantId, Box<LedgerSummary>)| KnownLedger {
+        tenant: tenant.0,
+        records: summary.position.head.records,
+        hash: hex::encode(summary.position.head.hash),
+        invoice: summary.position.invoice.map(|month| month.to_string()),
     };
-    let known: Vec<Value> = known.into_iter().map(position).collect();
+    let wanted = BackupInput {
+        sessions: None,
+        ledgers: Some(known.into_iter().map(position).collect()),
+    };
     let path = format!("/admin/v1/backup/{}", shard.group);
-    let call = Call::new(Method::POST, &path).json(json!({"ledgers": known}).to_string().into());
+    let call = Call::new(Method::POST, &path).json(&wanted);
     let mut frames = source.export(shard, &call).await?;
     let name = format!("ledgers/{set}/{}", shard.group);
     let (mut pack, mut summaries) = (Vec::new(), Vec::new());

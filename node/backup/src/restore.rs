@@ -11,7 +11,6 @@ use model::codec::Blob;
 use model::id::{SessionKey, TenantId};
 use model::meta::history::BillingStart;
 use model::tenant::Tenant;
-use serde_json::Value;
 
 use super::cluster_tenants::read_tenants;
 use super::create::sessions_of;
@@ -24,7 +23,7 @@ use super::source::SourceCluster;
 use super::store::BackupStore;
 use super::tenants::Tenants;
 use super::verify::list_of;
-use client::{Call, Http};
+use client::{Call, Http, json_of, typed};
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem, chain};
 
@@ -133,15 +132,13 @@ pub(crate) async fn send(servers: &Http, place: usize, frames: Vec<u8>) -> Resul
         }
         answer => answer?,
     };
-    let answer: Value = serde_json::from_slice(&answer)
-        .or_problem(Exit::Failed, || "the answer is not JSON".to_owned())?;
-    Ok(answer["restored"].as_u64().unwrap_or(0))
+    Ok(typed::<api::admin::Restored>(&json_of(&answer)?)?.restored)
 }
 
 /// Warns if the cluster cannot authenticate the backup.
 async fn check_proof(servers: &Http, set: &BackupSet) -> Result<(), Problem> {
     let is_proved = match &set.proof {
-        Some(proof) => proof.check(servers, &set.hash()?).await?,
+        Some(proof) => super::proof::check(proof, servers, &set.hash()?).await?,
         None => false,
     };
     if !is_proved {

@@ -1,9 +1,9 @@
 //! The table of contents of a backup.
 
+use api::admin::Proof;
 use serde::{Deserialize, Serialize};
 
 use super::lists::{SessionList, decode_entry};
-use super::proof::Proof;
 use super::store::{BackupStore, Object};
 use environment::exit::{Exit, OrProblem as _, Problem};
 

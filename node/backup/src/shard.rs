@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use api::admin::{BackupInput, BackupSession};
 use http::Method;
 use model::backup::{Frame, MAX_SELECTED_SESSIONS, content_hash};
 use model::codec::Blob;
 use model::id::{SessionKey, Version};
 use model::shard::Location;
 use model::status::GroupStatus;
-use serde_json::json;
 
 use super::keys::{KeyChanges, wrapped_key};
 use super::lists::{SessionList, decode_entry, encode_entry};
@@ -124,10 +124,15 @@ impl<'a> ShardReader<'a> {
     ) -> Result<(), Problem> {
         let path = format!("/admin/v1/backup/{}", group.group);
         for some in sessions.chunks(MAX_SELECTED_SESSIONS) {
-            let name = |SessionKey { tenant, session }: &SessionKey| json!({"tenant": tenant.0, "session": session.to_string()});
-            let names: Vec<_> = some.iter().map(name).collect();
-            let body = json!({ "sessions": names }).to_string().into();
-            let call = Call::new(Method::POST, &path).json(body);
+            let name = |key: &SessionKey| BackupSession {
+                tenant: key.tenant.0,
+                session: key.session.to_string(),
+            };
+            let wanted = BackupInput {
+                sessions: Some(some.iter().map(name).collect()),
+                ledgers: None,
+            };
+            let call = Call::new(Method::POST, &path).json(&wanted);
             let frames = source.export(group, &call).await?;
             self.take(frames, &group.group).await?;
         }

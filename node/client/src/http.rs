@@ -7,9 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use api::admin::AdminError;
+use api::error::{Details, Error};
 use http::{Method, StatusCode};
 use reqwest::{Client, RequestBuilder, Response};
 use secrecy::{ExposeSecret as _, SecretString};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -89,7 +93,8 @@ impl<'a> Call<'a> {
     }
 
     /// Sets a body of JSON.
-    pub fn json(self, body: Vec<u8>) -> Self {
+    pub fn json(self, body: &impl Serialize) -> Self {
+        let body = api::to_text(body).into_bytes();
         Self { body, ..self }.header("content-type", "application/json")
     }
 }
@@ -334,27 +339,46 @@ async fn read(response: Response) -> Result<Answer, Problem> {
         status if status.is_client_error() => Exit::Refused,
         _ => Exit::Failed,
     };
-    let body: Value = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
-    let said = |field: &str| body.get(field).and_then(Value::as_str).map(printable);
-    let mut text = said("error").unwrap_or_else(|| "no reason was given".to_owned());
-    for more in ["path", "version", "details"] {
-        if let Some(value) = said(more).filter(|value| !text.contains(value.as_str())) {
-            text.push_str(&format!(" ({more}: {value})"));
+    Err(refusal(exit, status, &bytes))
+}
+
+/// The problem for the body of an error. Only the gateway's errors have a request id, and a proxy's may be any text.
+fn refusal(exit: Exit, status: StatusCode, body: &[u8]) -> Problem {
+    let mut text = match serde_json::from_slice(body) {
+        Ok(AdminError { error, .. }) => printable(&error),
+        Err(_other) => "no reason was given".to_owned(),
+    };
+    let more: Details = serde_json::from_slice(body).unwrap_or_default();
+    for (name, value) in [
+        ("path", more.path),
+        ("version", more.version),
+        ("details", more.details),
+    ] {
+        let value = value.as_deref().map(printable);
+        if let Some(value) = value.filter(|value| !text.contains(value.as_str())) {
+            text.push_str(&format!(" ({name}: {value})"));
         }
     }
     let problem = Problem::new(exit, format!("{}: {text}", status.as_u16()));
-    Err(match (said("code"), said("requestId")) {
-        (code, Some(request)) => problem.hint(format!(
-            "code {}, request {request} in the node's log",
-            code.as_deref().unwrap_or("none")
-        )),
-        (_, None) => problem,
-    })
+    let Ok(error) = serde_json::from_slice::<Error>(body) else {
+        return problem;
+    };
+    let (code, request) = (error.refusal.code, error.request_id);
+    problem.hint(printable(&format!(
+        "code {code}, request {request} in the node's log"
+    )))
 }
 
-/// Parses the body of an answer.
+/// Parses the body of an answer. Commands print this JSON, because it also has the members of later versions.
 pub fn json_of(body: &[u8]) -> Result<Value, Problem> {
     serde_json::from_slice(body).or_problem(Exit::Failed, || "the answer is not JSON".to_owned())
+}
+
+/// Reads an answer, or a part of it, as a type of the API. Unknown members are ignored.
+pub fn typed<T: DeserializeOwned>(json: &Value) -> Result<T, Problem> {
+    T::deserialize(json).or_problem(Exit::Failed, || {
+        "the answer does not have the expected members".to_owned()
+    })
 }
 
 /// Reads JSON from the first server that can be reached.
@@ -367,10 +391,9 @@ pub async fn send(
     servers: &Http,
     method: Method,
     path: &str,
-    body: &Value,
+    body: &impl Serialize,
 ) -> Result<Value, Problem> {
-    let call = Call::new(method, path).json(body.to_string().into_bytes());
-    json_of(&servers.call(&call).await?)
+    json_of(&servers.call(&Call::new(method, path).json(body)).await?)
 }
 
 /// Encodes a part of a path or a value of a query.

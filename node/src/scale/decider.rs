@@ -166,7 +166,7 @@ impl Decider {
         let (nodes, edges) = (self.decide_nodes(survey), self.decide_edges(survey));
         ScaleStatus {
             decider: survey.decider,
-            provider: self.config.provider,
+            provider: self.config.provider.into(),
             nodes: self.nodes.record(nodes),
             edges: self.edges.record(edges),
             load: BTreeMap::new(),

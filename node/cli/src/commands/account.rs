@@ -3,12 +3,13 @@
 //! A named tenant is reached through the admin listener, with the operator's key. Without a name, or without the
 //! operator's key, the API key reaches its own tenant through a gateway. Both have the same routes below the tenant.
 
+use api::tenants::Tenant;
 use http::Method;
+use serde::Serialize;
 use serde_json::Value;
 
 use super::Context;
-use super::output::cell;
-use client::{Call, Http, get, json_of, percent_encode, send};
+use client::{Call, Http, get, json_of, percent_encode, send, typed};
 use environment::exit::{Exit, Problem};
 
 /// The operator's path of all tenants.
@@ -42,7 +43,7 @@ impl Account {
             path: None,
         };
         if let Some(name) = name {
-            let found = cell(&own.tenant().await?["name"]);
+            let found = typed::<Tenant>(&own.tenant().await?)?.name;
             if found != name {
                 let text = format!("the API key belongs to the tenant `{found}`, not to `{name}`");
                 let hint = "other tenants need the operator's key: --operator-key-file FILE";
@@ -69,7 +70,7 @@ impl Account {
         &self,
         method: Method,
         route: &str,
-        body: &Value,
+        body: &impl Serialize,
     ) -> Result<Value, Problem> {
         send(&self.servers, method, &self.below(route), body).await
     }

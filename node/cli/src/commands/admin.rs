@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
+use api::admin::{CompactStatus, Upgraded};
+use api::to_json;
 use http::Method;
 use model::format::Format;
 use model::status::{ClusterStatus, NodeStatus};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::output::{self, Output, print};
 use super::status_tables::tables;
-use client::cluster_status;
-use client::{Call, Http};
+use client::{Call, Http, cluster_status, json_of, typed};
 use environment::dev_file::DevFile;
-use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::exit::{Exit, Problem};
 use environment::{console, progress};
 
 /// Path that starts a scrub (`POST`) and shows its progress (`GET`).
@@ -37,10 +38,10 @@ pub(super) async fn status(
     if output == Output::Table {
         return print(&tables(&whole, &positions));
     }
-    let mut status = json!(whole);
+    let mut status = to_json(&whole);
     for (at, position) in positions.iter().enumerate() {
         if let Some(position) = position {
-            status["nodes"][at]["devNode"] = json!(position);
+            status["nodes"][at]["devNode"] = to_json(position);
         }
     }
     output::pretty(&status, None)
@@ -74,17 +75,15 @@ pub(super) async fn compact(servers: &Http, output: Option<Output>) -> Result<()
     for node in present_nodes(&whole) {
         progress::say(&format!("compacting node {}", node.id));
         let begun = report_of(servers, &node.admin, Method::POST, COMPACT).await?;
+        let begun: CompactStatus = typed(&begun)?;
         let mut idle = 0;
         let report = loop {
             let report = report_of(servers, &node.admin, Method::GET, COMPACT).await?;
-            if report["passes"].as_u64() > begun["passes"].as_u64() {
+            let status: CompactStatus = typed(&report)?;
+            if status.passes > begun.passes {
                 break report;
             }
-            idle = if report["running"] == true {
-                0
-            } else {
-                idle + 1
-            };
+            idle = if status.running { 0 } else { idle + 1 };
             if idle > MAX_IDLE {
                 let what = format!(
                     "node {} restarted meanwhile: run the command again",
@@ -114,10 +113,8 @@ async fn report_of(
     method: Method,
     path: &str,
 ) -> Result<Value, Problem> {
-    let answer = servers
-        .call_server(server, &Call::new(method, path))
-        .await?;
-    serde_json::from_slice(&answer).or_problem(Exit::Failed, || "the answer is not JSON".to_owned())
+    let call = Call::new(method, path);
+    json_of(&servers.call_server(server, &call).await?)
 }
 
 fn print_report(node: u64, mut report: Value, output: Option<Output>) -> Result<(), Problem> {
@@ -137,16 +134,14 @@ pub(super) async fn upgrade(servers: &Http, output: Option<Output>) -> Result<()
         ),
         _ => problem,
     })?;
-    let answer: Value = serde_json::from_slice(&answer)
-        .or_problem(Exit::Failed, || "the answer is not JSON".to_owned())?;
-    output::text(&upgraded(&answer)?, &answer, output)
+    let answer = json_of(&answer)?;
+    output::text(&upgraded(&typed(&answer)?)?, &answer, output)
 }
 
 /// The text for the answer. A node with an older version raises the format only to the newest one that it knows itself.
-fn upgraded(answer: &Value) -> Result<String, Problem> {
-    let format = answer["format"].as_u64().unwrap_or_default();
-    let newest = Format::NEWEST;
-    if format < u64::from(newest.0) {
+fn upgraded(answer: &Upgraded) -> Result<String, Problem> {
+    let (format, newest) = (answer.format, Format::NEWEST);
+    if format < newest.0 {
         let text = format!(
             "the cluster writes format {format}, not {newest}: the node that was asked runs an older version. Upgrade all nodes first"
         );
@@ -157,7 +152,7 @@ fn upgraded(answer: &Value) -> Result<String, Problem> {
 
 #[test]
 fn an_upgrade_by_an_older_node_is_an_error() {
-    let said = |format: u16| upgraded(&serde_json::json!({ "format": format }));
+    let said = |format: u16| upgraded(&Upgraded { format });
     let refused = said(Format::NEWEST.0 - 1).unwrap_err();
     assert_eq!(refused.exit(), Exit::Refused);
     assert!(said(Format::NEWEST.0).is_ok() && said(Format::NEWEST.0 + 1).is_ok());

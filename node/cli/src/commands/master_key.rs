@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use api::admin::MasterKeyInput;
 use http::Method;
 use model::status::MasterKeyStatus;
 use serde_json::json;
@@ -137,8 +138,7 @@ async fn try_to_begin(
     if !is_new && !has_waited && wanted.is_none() {
         return Ok(None);
     }
-    let body = json!({ "key": key }).to_string().into_bytes();
-    let call = Call::new(Method::POST, MASTER_KEY).json(body);
+    let call = Call::new(Method::POST, MASTER_KEY).json(&MasterKeyInput { key });
     servers.call(&call).await?;
     let known = nodes.values().flat_map(|it| it.known.iter().copied());
     let older = known.filter(|known| *known != key).collect();

@@ -1,14 +1,13 @@
 //! `pspd node join-token`, `drain`, `undrain`, `remove` and `keep`: the commands that let nodes in and out.
 
+use api::admin::{JoinToken, JoinTokenInput};
+use api::to_json;
 use http::Method;
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::node_wait::{Goal, NodeWait};
 use super::{Context, output};
-use client::storage_nodes;
-use client::{self as api, Call, Http};
-use environment::config::Role;
+use client::{Call, Http, send, storage_nodes, typed};
 use environment::exit::{Exit, Problem};
 
 /// Path that makes join tokens.
@@ -16,20 +15,7 @@ const TOKENS: &str = "/admin/v1/join-tokens";
 /// Path of the nodes. The path of one node has its id at the end.
 const NODES: &str = "/admin/v1/nodes";
 /// Longest validity of a token for one node, in minutes.
-const MAX_MINUTES: u32 = 24 * 60;
-
-/// The body of a request for a join token. Members without a value are left out, because older nodes refuse members
-/// that they do not know.
-#[derive(Serialize)]
-pub(super) struct TokenRequest {
-    pub(super) minutes: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) role: Option<Role>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) region: Option<u16>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) uses: Option<u32>,
-}
+const MAX_MINUTES: u64 = 24 * 60;
 
 /// The options of `pspd node remove`.
 #[derive(Clone, Copy)]
@@ -39,7 +25,7 @@ pub(super) struct Removal {
 }
 
 /// Prints a token with which new nodes can join.
-pub(super) async fn join_token(context: &Context, request: &TokenRequest) -> Result<(), Problem> {
+pub(super) async fn join_token(context: &Context, request: &JoinTokenInput) -> Result<(), Problem> {
     if request.uses.is_none() && request.minutes > MAX_MINUTES {
         let text = format!(
             "--minutes {} is too long: a token for one node is valid for at most {MAX_MINUTES} minutes",
@@ -48,15 +34,16 @@ pub(super) async fn join_token(context: &Context, request: &TokenRequest) -> Res
         let hint = "a token with --uses 2 or more may be valid for up to 366 days";
         return Err(Problem::new(Exit::Usage, text).hint(hint));
     }
-    let token = make_join_token(&context.admin()?, &json!(request)).await?;
-    output::text(&token, &json!({ "token": token }), context.output())
+    let made = make_join_token(&context.admin()?, request).await?;
+    output::text(&made.token, &to_json(&made), context.output())
 }
 
 /// Creates a token with which new nodes can join.
-pub(crate) async fn make_join_token(servers: &Http, body: &Value) -> Result<String, Problem> {
-    let answer = api::send(servers, Method::POST, TOKENS, body).await?;
-    let token = answer["token"].as_str().map(str::to_owned);
-    token.ok_or_else(|| Problem::new(Exit::Failed, "the answer holds no token"))
+pub(crate) async fn make_join_token(
+    servers: &Http,
+    request: &JoinTokenInput,
+) -> Result<JoinToken, Problem> {
+    typed(&send(servers, Method::POST, TOKENS, request).await?)
 }
 
 /// Drains a node.

@@ -5,6 +5,7 @@
 //! only local files. Any node of the cluster will do: if one cannot be reached, the next one is tried. Results go to
 //! standard output, as a table or as JSON.
 
+use api::admin::JoinTokenInput;
 use client::storage_nodes;
 use model::id::NodeId;
 use model::status::RegionAction;
@@ -105,9 +106,9 @@ pub(crate) async fn node(context: &Context, command: NodeCommand) -> Result<(), 
             region,
             uses,
         } => {
-            let token = membership::TokenRequest {
-                minutes,
-                role,
+            let token = JoinTokenInput {
+                minutes: minutes.into(),
+                role: role.map(Into::into),
                 region,
                 uses: Some(uses).filter(|uses| *uses > 1),
             };

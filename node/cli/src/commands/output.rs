@@ -1,6 +1,7 @@
 //! Prints results as `-o` asks. Without `-o`, each command has its usual form, which programs may rely on.
 
 use clap::ValueEnum;
+use serde::Serialize;
 use serde_json::Value;
 
 use super::Table;
@@ -51,36 +52,40 @@ pub(super) fn if_asked(value: &Value, output: Option<Output>) -> Result<(), Prob
 }
 
 /// A cell of a table.
-pub(super) fn cell(value: &Value) -> String {
-    match value {
+pub(super) fn cell(value: &impl Serialize) -> String {
+    match api::to_json(value) {
         Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => text,
         Value::Array(list) if list.is_empty() => "-".to_owned(),
         Value::Array(list) => list.iter().map(cell).collect::<Vec<_>>().join(","),
         other => other.to_string(),
     }
 }
 
-/// Prints a table with a row for each element of a list.
+/// A row with a [`cell`] for each value.
+macro_rules! cells {
+    ($($value:expr),* $(,)?) => { [$($crate::commands::output::cell(&$value)),*] };
+}
+pub(super) use cells;
+
+/// Prints a table.
 pub(super) fn table<const N: usize>(
     heads: [&'static str; N],
-    rows: &Value,
-    cells: impl Fn(&Value) -> [Value; N],
+    rows: impl IntoIterator<Item = [String; N]>,
 ) -> Result<(), Problem> {
     let mut table = Table::new(heads);
-    for row in rows.as_array().into_iter().flatten() {
-        table.row(cells(row).map(|value| cell(&value)));
+    for row in rows {
+        table.row(row);
     }
     print(&table.text())
 }
 
-/// The same, with the members of these names as cells.
-pub(super) fn columns<const N: usize>(
-    heads: [&'static str; N],
-    rows: &Value,
-    names: [&str; N],
-) -> Result<(), Problem> {
-    table(heads, rows, |row| names.map(|name| row[name].clone()))
+/// Takes the elements of a list out of an answer, with all their members.
+pub(super) fn take_list(answer: &mut Value, name: &str) -> Vec<Value> {
+    match answer.get_mut(name).map(Value::take) {
+        Some(Value::Array(elements)) => elements,
+        _ => Vec::new(),
+    }
 }
 
 /// Prints an object as a table with a row for each value, as in `limits.burst  1000`.

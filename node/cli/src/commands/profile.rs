@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::args::profile::{ProfileArgs, ProfileChanges, ProfileCommand};
 use super::context::urls;
 use super::file::read_text;
-use super::output::{Output, columns, pretty};
+use super::output::{Output, cells, pretty, table};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::secrets;
 
@@ -158,8 +158,8 @@ impl Profiles {
                 "operatorKeyFile": profile.operator_key_file, "data": profile.data,
             })
         };
-        let rows: Value = self.profiles.iter().map(row).collect();
         if output == Output::Json {
+            let rows: Value = self.profiles.iter().map(row).collect();
             return pretty(&json!({ "profiles": rows }), None);
         }
         let heads = [
@@ -171,16 +171,18 @@ impl Profiles {
             "OPERATOR KEY FILE",
             "DATA",
         ];
-        let names = [
-            "name",
-            "default",
-            "endpoint",
-            "keyFile",
-            "admin",
-            "operatorKeyFile",
-            "data",
-        ];
-        columns(heads, &rows, names)
+        let rows = self.profiles.iter().map(|(name, profile)| {
+            cells![
+                name,
+                self.default.as_ref() == Some(name),
+                profile.endpoint,
+                profile.key_file,
+                profile.admin,
+                profile.operator_key_file,
+                profile.data
+            ]
+        });
+        table(heads, rows)
     }
 }
 

@@ -239,11 +239,11 @@ pub(super) async fn change(
     act: RegionAction,
     output: Output,
 ) -> Result<(), Problem> {
-    let body = serde_json::json!(RegionRequest {
+    let body = RegionRequest {
         region: region.clone(),
-        act
-    });
-    let call = Call::new(Method::POST, "/admin/v1/regions").json(body.to_string().into_bytes());
+        act,
+    };
+    let call = Call::new(Method::POST, "/admin/v1/regions").json(&body);
     servers.call(&call).await?;
     let end = Instant::now() + CHANGE_TIMEOUT;
     // The other nodes see the change a moment later.

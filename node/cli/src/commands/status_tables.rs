@@ -1,7 +1,6 @@
 //! The tables of `pspd cluster status`: one of the nodes, and one of all groups.
 
 use model::status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaStatus};
-use serde_json::json;
 
 use super::output;
 use super::table::Table;
@@ -19,9 +18,7 @@ pub(super) fn tables(whole: &ClusterStatus, positions: &[Option<u16>]) -> String
     let head = format!("cluster {cluster}, region {region}, {shards} shards, format {format}");
     let mut nodes = node_table(whole);
     if positions.iter().any(Option::is_some) {
-        let cells = positions
-            .iter()
-            .map(|position| output::cell(&json!(position)));
+        let cells = positions.iter().map(output::cell);
         nodes.insert_column(1, "DEV NODE", cells.collect());
     }
     format!("{head}\n\n{}\n{}", nodes.text(), group_table(whole).text())

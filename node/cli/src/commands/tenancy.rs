@@ -2,68 +2,72 @@
 
 use std::time::Duration;
 
+use api::keys::{KeyInput, Keys, RotateInput};
+use api::tenants::{
+    MemberInput, NewTenantInput, OperatorTenantInput, Plans, SealingKeyStatus, Tenant, Tenants,
+};
+use api::to_json;
 use http::Method;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::account::{Account, TENANTS, path_of, tenant_and};
 use super::args::tenancy::{KeyCommand, MemberCommand, PlanCommand, TenantChanges, TenantCommand};
 use super::file::read_json;
-use super::output::{Output, columns, pretty, table};
+use super::output::{Output, cell, cells, pretty, table};
 use super::session::{erase, receipt_or_erase};
 use super::{Context, master_key};
-use client::{Call, Http, get, json_of, percent_encode, send};
+use client::{Call, Http, get, json_of, percent_encode, send, typed};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::progress;
 
 const PLANS: &str = "/admin/v1/plans";
+/// The cells of a plan in `pspd plan ls`. They are read from its JSON, because the type of a plan refuses the members
+/// that a later server adds.
+const PLAN_CELLS: [&str; 5] = [
+    "/limits/liveSessions",
+    "/limits/callsPerDay",
+    "/fee/microDollars",
+    "/fee/per",
+    "/sessions/model",
+];
 /// How often to check whether older keys remain.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Builds the body of a request that changes a tenant. `copies` are the tenant's present settings for copies.
+///
+/// Copies, limits and retention stay JSON: the server checks them, and a later server knows more members.
 fn settings_body(settings: TenantChanges, mut copies: Value) -> Result<Value, Problem> {
-    let mut body = Map::new();
-    let mut set = |name: &str, value: Option<Value>| {
-        if let Some(value) = value {
-            body.insert(name.to_owned(), value);
-        }
-    };
-    set("plan", settings.plan.map(Value::from));
-    set("title", settings.title.map(Value::from));
-    set("teams", settings.teams.map(Value::from));
-    let regions = settings.regions.map(|names| match names.as_slice() {
-        [all] if all == "all" => Value::Null,
-        _ => names.into(),
+    let pinned = |names: Vec<String>| (names != ["all"]).then_some(names);
+    let mut body = to_json(&OperatorTenantInput {
+        plan: settings.plan,
+        title: settings.title,
+        teams: settings.teams,
+        regions: settings.regions.map(pinned),
+        suspended: settings.suspended,
+        ..OperatorTenantInput::default()
     });
-    set("regions", regions);
-    let changes = [
-        ("mode", settings.copies.map(|it| json!(it))),
-        ("whenSilent", settings.when_silent.map(|it| json!(it))),
-        ("failover", settings.failover.map(|it| json!(it))),
-    ];
-    let is_changed = changes.iter().any(|(_, value)| value.is_some());
-    for (name, value) in changes {
-        if let Some(value) = value {
+    for (name, value) in [
+        ("mode", to_json(&settings.copies)),
+        ("whenSilent", to_json(&settings.when_silent)),
+        ("failover", to_json(&settings.failover)),
+    ] {
+        if !value.is_null() {
             copies[name] = value;
+            body["copies"] = copies.clone();
         }
     }
-    set("copies", is_changed.then_some(copies));
-    set("suspended", settings.suspended.map(Value::from));
-    let json = |text: Option<String>, what: &str, example: &str| {
-        let value = text
-            .map(|text| serde_json::from_str::<Value>(&text))
-            .transpose();
-        value.or_problem(Exit::Usage, || {
-            format!("{what} is not JSON, as in {example}, or null")
-        })
-    };
-    let example = r#"{"callsPerSecond":10,"burst":20}"#;
-    set("limits", json(settings.limits, "--limits", example)?);
-    let example = r#"{"revisions":10,"revisionDays":30}"#;
-    set(
-        "retention",
-        json(settings.retention, "--retention", example)?,
-    );
-    Ok(Value::Object(body))
+    let limits = r#"{"callsPerSecond":10,"burst":20}"#;
+    let retention = r#"{"revisions":10,"revisionDays":30}"#;
+    for (name, text, example) in [
+        ("limits", settings.limits, limits),
+        ("retention", settings.retention, retention),
+    ] {
+        let Some(text) = text else { continue };
+        body[name] = serde_json::from_str(&text).or_problem(Exit::Usage, || {
+            format!("--{name} is not JSON, as in {example}, or null")
+        })?;
+    }
+    Ok(body)
 }
 
 /// `pspd tenant ...`
@@ -75,8 +79,18 @@ pub(crate) async fn tenant(context: &Context, command: TenantCommand) -> Result<
                 return pretty(&tenants, None);
             }
             let heads = ["NAME", "PLAN", "TEAMS", "DEVELOPERS", "SUSPENDED", "TITLE"];
-            let names = ["name", "plan", "teams", "developers", "suspended", "title"];
-            return columns(heads, &tenants["tenants"], names);
+            let tenants = typed::<Tenants>(&tenants)?.tenants.into_iter();
+            let rows = tenants.map(|it| {
+                cells![
+                    it.name,
+                    it.plan,
+                    it.teams,
+                    it.developers,
+                    it.suspended,
+                    it.title
+                ]
+            });
+            return table(heads, rows);
         }
         TenantCommand::Show { name } => Account::open(context, name).await?.tenant().await?,
         TenantCommand::Make {
@@ -85,10 +99,12 @@ pub(crate) async fn tenant(context: &Context, command: TenantCommand) -> Result<
             title,
             regions,
         } => {
-            let mut settings = json!({"name": name, "plan": plan, "regions": regions});
-            if let Some(title) = title {
-                settings["title"] = title.into();
-            }
+            let settings = NewTenantInput {
+                name,
+                title,
+                plan,
+                regions,
+            };
             send(&context.operator()?, Method::POST, TENANTS, &settings).await?
         }
         TenantCommand::Set { name, changes } => {
@@ -128,10 +144,19 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
             let heads = [
                 "ID", "NAME", "ROLE", "TAG", "MEMBER", "CREATED", "EXPIRES", "REVOKED",
             ];
-            let names = [
-                "id", "name", "role", "tag", "member", "created", "expires", "revoked",
-            ];
-            return columns(heads, &listed["keys"], names);
+            let rows = typed::<Keys>(&listed)?.keys.into_iter().map(|key| {
+                cells![
+                    key.id,
+                    key.name,
+                    key.role,
+                    key.tag,
+                    key.member,
+                    key.created,
+                    key.expires,
+                    key.revoked
+                ]
+            });
+            return table(heads, rows);
         }
         KeyCommand::Make {
             tenant,
@@ -142,10 +167,13 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
             calls_per_second,
             expires_in_seconds,
         } => {
-            let settings = json!({
-                "name": name, "role": role, "tag": tag, "member": member,
-                "callsPerSecond": calls_per_second, "expiresInSeconds": expires_in_seconds,
-            });
+            let settings = KeyInput {
+                tag,
+                member,
+                calls_per_second,
+                expires_in_seconds,
+                ..KeyInput::new(name, role.into())
+            };
             let account = Account::open(context, tenant).await?;
             account.send(Method::POST, "keys", &settings).await?
         }
@@ -156,7 +184,9 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
         } => {
             let (tenant, id) = tenant_and(tenant, id, "the key's ID")?;
             let path = format!("keys/{}/rotate", percent_encode(&id));
-            let settings = json!({ "graceSeconds": grace_seconds });
+            let settings = RotateInput {
+                grace_seconds: Some(grace_seconds),
+            };
             let account = Account::open(context, tenant).await?;
             account.send(Method::POST, &path, &settings).await?
         }
@@ -185,13 +215,11 @@ async fn rotate_sealing(servers: &Http, tenant: &str) -> Result<Value, Problem> 
     loop {
         // Shards without a leader and nodes that do not answer are waited for.
         let status = json_of(&servers.call_with_retries(&Call::new(method, &path)).await?)?;
-        if status["pending"] == json!(0) {
+        let SealingKeyStatus { pending, .. } = typed(&status)?;
+        if pending == 0 {
             return Ok(status);
         }
-        progress::say(&format!(
-            "{} shards still have an older key",
-            status["pending"]
-        ));
+        progress::say(&format!("{pending} shards still have an older key"));
         tokio::time::sleep(POLL_INTERVAL).await;
         method = Method::GET;
     }
@@ -203,7 +231,10 @@ pub(crate) async fn member(context: &Context, command: MemberCommand) -> Result<
         MemberCommand::Ls { tenant } => Account::open(context, tenant).await?.tenant().await?,
         MemberCommand::Add { tenant, name, role } => {
             let (tenant, name) = tenant_and(tenant, name, "the member's NAME")?;
-            let member = json!({"name": name, "role": role});
+            let member = MemberInput {
+                name,
+                role: role.into(),
+            };
             let account = Account::open(context, tenant).await?;
             account.send(Method::PUT, "members", &member).await?
         }
@@ -216,11 +247,9 @@ pub(crate) async fn member(context: &Context, command: MemberCommand) -> Result<
     if context.output() == Some(Output::Json) {
         return pretty(&json!({"members": tenant["members"]}), None);
     }
-    columns(
-        ["NAME", "ROLE", "ADDED"],
-        &tenant["members"],
-        ["name", "role", "added"],
-    )
+    let members = typed::<Tenant>(&tenant)?.members.into_iter();
+    let rows = members.map(|member| cells![member.name, member.role, member.added]);
+    table(["NAME", "ROLE", "ADDED"], rows)
 }
 
 /// `pspd plan ...`
@@ -232,12 +261,7 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
             if output == Output::Json {
                 return pretty(&plans, None);
             }
-            let named = plans["plans"].as_object();
-            let rows: Vec<Value> = named
-                .into_iter()
-                .flatten()
-                .map(|(name, plan)| json!({"name": name, "plan": plan, "from": plans["pricesFrom"][name]}))
-                .collect();
+            let Plans { plans, prices_from } = typed(&plans)?;
             let heads = [
                 "NAME",
                 "SESSIONS",
@@ -247,18 +271,14 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
                 "SESSION PRICE",
                 "PRICES FROM",
             ];
-            table(heads, &rows.into(), |it| {
-                let plan = &it["plan"];
-                [
-                    it["name"].clone(),
-                    plan["limits"]["liveSessions"].clone(),
-                    plan["limits"]["callsPerDay"].clone(),
-                    plan["fee"]["microDollars"].clone(),
-                    plan["fee"]["per"].clone(),
-                    plan["sessions"]["model"].clone(),
-                    it["from"].clone(),
-                ]
-            })
+            let rows = plans.iter().map(|(name, plan)| {
+                let plan = to_json(plan);
+                let [sessions, calls, fee, per, price] =
+                    PLAN_CELLS.map(|place| cell(&plan.pointer(place)));
+                let from = prices_from.get(name);
+                cells![name, sessions, calls, fee, per, price, from]
+            });
+            table(heads, rows)
         }
         PlanCommand::Put { name, file } => {
             let plan = read_json(&file)?;
@@ -268,5 +288,14 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
                 context.output(),
             )
         }
+    }
+}
+
+#[test]
+fn a_plan_with_a_fee_has_every_cell() {
+    let plans = model::tenant::Plans::of_a_new_cluster(model::calendar::Month(0));
+    let plan = to_json(&plans.newest("professional"));
+    for place in PLAN_CELLS {
+        assert!(plan.pointer(place).is_some(), "{place} in {plan}");
     }
 }

@@ -3,6 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use api::invoices::{CorrectionInput, Invoice};
+use api::records::{AuditLog, ClearedEvents, ExportHead, RefusedEvents};
+use api::usage::{SessionMeters, Usage, UsageDay};
 use http::Method;
 use model::calendar::Month;
 use model::time::Clock as _;
@@ -12,8 +15,8 @@ use super::Context;
 use super::account::{Account, path_of};
 use super::args::tenancy::{AuditCommand, UsageCommand};
 use super::file::read_text;
-use super::output::{self, Output, cell, columns, pretty, print, table};
-use client::{Call, Http, get, json_of, percent_encode};
+use super::output::{self, Output, cell, cells, pretty, print, table, take_list};
+use client::{Call, Http, get, json_of, percent_encode, typed};
 use environment::clock::SystemClock;
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
@@ -69,8 +72,12 @@ pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<()
             console::note(&format!(
                 "To repeat this correction without booking it twice, add --id {id}"
             ));
-            let settings = json!({"id": id, "microDollars": micro_dollars, "text": text});
-            let call = Call::new(Method::POST, &path).json(settings.to_string().into_bytes());
+            let correction = CorrectionInput {
+                id: Some(id),
+                micro_dollars,
+                text,
+            };
+            let call = Call::new(Method::POST, &path).json(&correction);
             let booked = operator.exchange_twice(&call).await?;
             pretty(&json_of(&booked.body)?, context.output())
         }
@@ -87,11 +94,8 @@ pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<()
                 _ => return print_refused(&get(&operator, &path).await?, output),
             };
             let cleared = json_of(&operator.call(&Call::new(method, &path)).await?)?;
-            output::text(
-                &format!("{} events {done}", cleared["events"]),
-                &cleared,
-                Some(output),
-            )
+            let ClearedEvents { events } = typed(&cleared)?;
+            output::text(&format!("{events} events {done}"), &cleared, Some(output))
         }
         UsageCommand::Export { format } => {
             export(context, &format!("/api/v2/usage/export?format={format}")).await
@@ -108,69 +112,56 @@ fn is_month(text: &str) -> bool {
         .all(|c| c.is_ascii_digit() || "-./".contains(c))
 }
 
-/// A row for each day. With several regions, it is their total, and follows a row for each of them.
-fn rows_of_days(days: &Value) -> Value {
-    let mut rows = Vec::new();
-    for day in days.as_array().into_iter().flatten() {
-        let mut total = day.clone();
-        if let Some(regions) = day["regions"]
-            .as_array()
-            .filter(|regions| regions.len() > 1)
-        {
-            let row = |region: &Value| json!({"day": day["day"], "region": region["name"], "meters": region["meters"]});
-            rows.extend(regions.iter().map(row));
-            total["region"] = "all".into();
-        }
-        rows.push(total);
+/// The rows of a day. With several regions, their total follows a row for each of them.
+fn rows_of_day(day: &UsageDay) -> Vec<[String; 7]> {
+    let row = |region: &str, meters: &SessionMeters| {
+        cells![
+            day.day,
+            region,
+            meters.sessions_created,
+            meters.sessions_deleted,
+            meters.writes,
+            meters.live_sessions,
+            meters.stored_bytes
+        ]
+    };
+    if day.regions.len() <= 1 {
+        return vec![row(&day.region.to_string(), &day.meters.sessions)];
     }
-    rows.into()
+    let regions = day.regions.iter();
+    let regions = regions.map(|region| row(&region.name, &region.meters.sessions));
+    regions.chain([row("all", &day.meters.sessions)]).collect()
 }
 
 fn print_usage(usage: &Value, output: Output) -> Result<(), Problem> {
     if output == Output::Json {
         return pretty(usage, None);
     }
-    let heads = ["MONTH", "ACTIVE SESSIONS", "CLOSED"];
-    table(heads, &usage["months"], |it| {
-        ["month", "activeSessions", "closed"].map(|name| it[name].clone())
-    })?;
+    let Usage { months, days, .. } = typed(usage)?;
+    let months = months.iter();
+    let rows = months.map(|it| cells![it.month, it.active_sessions, it.closed]);
+    table(["MONTH", "ACTIVE SESSIONS", "CLOSED"], rows)?;
     print("")?;
     let heads = [
         "DAY", "REGION", "CREATED", "DELETED", "WRITES", "LIVE", "BYTES",
     ];
-    table(heads, &rows_of_days(&usage["days"]), |it| {
-        let meters = &it["meters"];
-        [
-            it["day"].clone(),
-            it["region"].clone(),
-            meters["sessionsCreated"].clone(),
-            meters["sessionsDeleted"].clone(),
-            meters["writes"].clone(),
-            meters["liveSessions"].clone(),
-            meters["storedBytes"].clone(),
-        ]
-    })
+    table(heads, days.iter().flat_map(rows_of_day))
 }
 
 fn print_refused(list: &Value, output: Output) -> Result<(), Problem> {
     if output == Output::Json {
         return pretty(list, None);
     }
-    table(["TIME", "STATUS", "ID", "TYPE"], &list["refused"], |row| {
-        [
-            &row["time"],
-            &row["status"],
-            &row["event"]["id"],
-            &row["event"]["type"],
-        ]
-        .map(Value::clone)
-    })
+    let refused = typed::<RefusedEvents>(list)?.refused.into_iter();
+    let rows = refused.map(|it| cells![it.time, it.status, it.event.id, it.event.kind]);
+    table(["TIME", "STATUS", "ID", "TYPE"], rows)
 }
 
 fn print_invoice(invoice: &Value, output: Output) -> Result<(), Problem> {
     if output == Output::Json {
         return pretty(invoice, None);
     }
+    let Invoice { charges, .. } = typed(invoice)?;
     let heads = [
         "ITEM",
         "PLAN",
@@ -179,25 +170,26 @@ fn print_invoice(invoice: &Value, output: Output) -> Result<(), Problem> {
         "UNIT MICRO-DOLLARS",
         "MICRO-DOLLARS",
     ];
-    let names = [
-        "item",
-        "plan",
-        "days",
-        "quantity",
-        "unitMicroDollars",
-        "microDollars",
-    ];
-    columns(heads, &invoice["lines"], names)?;
-    let mut lines = invoice["lines"].as_array().into_iter().flatten();
-    if let Some(corrections) = lines.find_map(|line| line.get("corrections")) {
+    let rows = charges.lines.iter().map(|line| {
+        cells![
+            line.item,
+            line.plan,
+            line.details.days,
+            line.quantity,
+            line.unit_micro_dollars,
+            line.micro_dollars
+        ]
+    });
+    table(heads, rows)?;
+    let mut lines = charges.lines.into_iter();
+    if let Some(listed) = lines.find_map(|line| line.details.corrections) {
         print("")?;
-        columns(
-            ["CORRECTION", "MICRO-DOLLARS", "REASON"],
-            corrections,
-            ["id", "microDollars", "text"],
-        )?;
+        let rows = listed
+            .iter()
+            .map(|it| cells![it.id, it.micro_dollars, it.text]);
+        table(["CORRECTION", "MICRO-DOLLARS", "REASON"], rows)?;
     }
-    let (total, status) = (&invoice["totalMicroDollars"], cell(&invoice["status"]));
+    let (total, status) = (charges.total_micro_dollars, cell(&charges.status));
     print(&format!("\ntotal {total} micro-dollars, {status}"))
 }
 
@@ -218,12 +210,9 @@ pub(crate) async fn audit(context: &Context, command: AuditCommand) -> Result<()
             if output == Output::Json {
                 return pretty(&log, None);
             }
-            let heads = ["NUMBER", "TIME", "BY", "WHAT", "ON"];
-            columns(
-                heads,
-                &log["records"],
-                ["number", "time", "by", "what", "on"],
-            )
+            let records = typed::<AuditLog>(&log)?.records.into_iter();
+            let rows = records.map(|it| cells![it.number, it.time, it.by, it.what, it.on]);
+            table(["NUMBER", "TIME", "BY", "WHAT", "ON"], rows)
         }
         AuditCommand::Export => export(context, "/api/v2/audit").await,
         AuditCommand::Verify { file, public_key } => {
@@ -235,20 +224,15 @@ pub(crate) async fn audit(context: &Context, command: AuditCommand) -> Result<()
 /// Reads an audit log from the admin listener.
 async fn pages(servers: &Http, path: &str, after: u64) -> Result<Value, Problem> {
     let mut log = get(servers, &format!("{path}?after={after}")).await?;
-    let mut last = log["records"]
-        .as_array()
-        .and_then(|page| page.last())
-        .cloned();
+    let mut page: AuditLog = typed(&log)?;
+    let mut records = take_list(&mut log, "records");
     // The server returns the records in pages.
-    while let Some(number) = last.and_then(|record| record["number"].as_u64()) {
-        let mut next = get(servers, &format!("{path}?after={number}")).await?;
-        let page = next["records"].take();
-        let page = page.as_array().map_or(&[][..], Vec::as_slice);
-        if let Some(records) = log["records"].as_array_mut() {
-            records.extend_from_slice(page);
-        }
-        last = page.last().cloned();
+    while let Some(last) = page.records.last() {
+        let mut next = get(servers, &format!("{path}?after={}", last.number)).await?;
+        page = typed(&next)?;
+        records.append(&mut take_list(&mut next, "records"));
     }
+    log["records"] = records.into();
     Ok(log)
 }
 
@@ -258,9 +242,11 @@ async fn own_log(servers: &Http, after: u64) -> Result<Value, Problem> {
     let export = servers.call(&Call::new(Method::GET, &path)).await?;
     let lines = export.trim_ascii_end().split(|byte| *byte == b'\n');
     let mut records = lines.map(json_of).collect::<Result<Vec<_>, _>>()?;
-    let last = records.pop().filter(|last| last["head"].is_object());
-    let last = last.ok_or_else(|| Problem::new(Exit::Unavailable, "the log broke off"))?;
-    Ok(json!({"records": records, "of": last["head"]["records"]}))
+    let head = records
+        .pop()
+        .and_then(|last| typed::<ExportHead>(&last["head"]).ok());
+    let head = head.ok_or_else(|| Problem::new(Exit::Unavailable, "the log broke off"))?;
+    Ok(json!({"records": records, "of": head.records}))
 }
 
 /// Copies an export of the API key's tenant to standard output.

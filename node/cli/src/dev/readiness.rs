@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use http::Method;
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use client::{Call, Http};
@@ -93,15 +92,10 @@ enum Readiness {
 
 impl Readiness {
     fn parse(body: &[u8], start: Start) -> Self {
-        let Ok(body) = serde_json::from_slice::<Value>(body) else {
+        let Ok(body) = serde_json::from_slice::<api::admin::Readiness>(body) else {
             return Self::NotReady("the answer of `/readyz` is not JSON".to_owned());
         };
-        let list = |field: &str| -> Vec<String> {
-            let values = body.get(field).and_then(Value::as_array);
-            let texts = values.into_iter().flatten().filter_map(Value::as_str);
-            texts.map(str::to_owned).collect()
-        };
-        let reasons = list("reasons");
+        let (reasons, leaderless) = (body.reasons, body.leaderless);
         let has = |reason: &str| reasons.iter().any(|it| it == reason);
         if has("alone") {
             let text = "it runs, but reaches no other node of its region. Start another one: then it becomes ready by itself";
@@ -114,11 +108,10 @@ impl Readiness {
         // A node that is drained or leaves does not become ready, but it serves clients.
         let is_phase = |reason: &String| reason == "draining" || reason == "leaving";
         let serves = !reasons.is_empty() && reasons.iter().all(is_phase);
-        if !serves && body.get("ready").and_then(Value::as_bool) != Some(true) {
+        if !serves && !body.ready {
             return Self::NotReady(format!("`/readyz` says: {}", reasons.join(", ")));
         }
         // A single node can be ready while groups have no leader, a cluster cannot.
-        let leaderless = list("leaderless");
         if start == Start::Cluster && !leaderless.is_empty() {
             return Self::NotReady(format!("no leader of {}", leaderless.join(", ")));
         }

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use api::admin::JoinTokenInput;
 use rustix::process::Signal;
 use secrecy::{ExposeSecret as _, SecretString};
-use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -38,7 +38,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 /// kill.
 const DEFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a join token for a wiped or added node is valid, in minutes.
-const TOKEN_MINUTES: u32 = 60;
+const TOKEN_MINUTES: u64 = 60;
 /// How often the cluster is asked whether it has removed a node that is down.
 const REMOVAL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -320,9 +320,12 @@ impl Supervisor {
     fn fetch_token(&mut self, node: u16) {
         let (http, path) = (self.client(), self.layout.join_token(node));
         self.waits.spawn(async move {
-            let token = make_join_token(&http, &json!({ "minutes": TOKEN_MINUTES })).await;
-            let written = token.and_then(|token| {
-                environment::secrets::write_private(&path, token.as_bytes())
+            let request = JoinTokenInput {
+                minutes: TOKEN_MINUTES,
+                ..JoinTokenInput::default()
+            };
+            let written = make_join_token(&http, &request).await.and_then(|made| {
+                environment::secrets::write_private(&path, made.token.as_bytes())
                     .or_problem(Exit::Failed, || "cannot write the join token".to_owned())
             });
             Event::Token(node, written.map_err(|problem| chain(&problem)))

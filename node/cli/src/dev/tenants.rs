@@ -5,14 +5,15 @@
 
 use std::time::Duration;
 
+use api::keys::{KeyInput, Keys};
+use api::tenants::NewTenantInput;
 use http::Method;
-use model::tenant::KeyHash;
+use model::tenant::{KeyHash, Role};
 use secrecy::ExposeSecret as _;
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::layout::Layout;
-use client::{Call, Http};
+use client::{Http, get, send, typed};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::secrets;
 
@@ -56,27 +57,27 @@ pub(super) async fn make(http: Http, keys: Vec<(&'static str, KeyHash)>) -> Resu
 
 async fn make_one(http: &Http, plan: &str, hash: KeyHash) -> Result<(), Problem> {
     let path = format!("/admin/v1/tenants/{plan}");
-    match http.call(&Call::new(Method::GET, &path)).await {
+    match get(http, &path).await {
         Ok(_) => {}
         Err(problem) if problem.exit() == Exit::NotFound => {
-            let body = json!({"name": plan, "title": format!("The {plan} plan"), "plan": plan});
-            post(http, "/admin/v1/tenants", &body).await?;
+            let tenant = NewTenantInput {
+                name: plan.to_owned(),
+                title: Some(format!("The {plan} plan")),
+                plan: plan.to_owned(),
+                regions: Vec::new(),
+            };
+            send(http, Method::POST, "/admin/v1/tenants", &tenant).await?;
         }
         Err(problem) => return Err(problem),
     }
     let path = format!("{path}/keys");
-    let known = http.call(&Call::new(Method::GET, &path)).await?;
-    let known: Value = serde_json::from_slice(&known)
-        .or_problem(Exit::Failed, || "the list of keys is not JSON".to_owned())?;
-    let keys = known["keys"].as_array();
-    if keys.is_some_and(|keys| keys.iter().any(|key| key["name"] == KEY_NAME)) {
+    let Keys { keys } = typed(&get(http, &path).await?)?;
+    if keys.iter().any(|key| key.name == KEY_NAME) {
         return Ok(());
     }
-    let body = json!({"name": KEY_NAME, "role": "owner", "hash": hex::encode(hash.0)});
-    post(http, &path, &body).await
-}
-
-async fn post(http: &Http, path: &str, body: &Value) -> Result<(), Problem> {
-    let call = Call::new(Method::POST, path).json(body.to_string().into_bytes());
-    http.call(&call).await.map(drop)
+    let key = KeyInput {
+        hash: Some(hex::encode(hash.0)),
+        ..KeyInput::new(KEY_NAME.to_owned(), Role::Owner)
+    };
+    send(http, Method::POST, &path, &key).await.map(drop)
 }

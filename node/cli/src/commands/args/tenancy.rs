@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use model::tenant::Role;
 use serde::Serialize;
 
 use super::target::Target;
@@ -165,8 +166,7 @@ pub(crate) struct KeyArgs {
 }
 
 /// The role of an API key or a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum KeyRole {
     /// May read sessions and usage.
     Reader,
@@ -174,6 +174,16 @@ pub(crate) enum KeyRole {
     Member,
     /// May also change keys and members.
     Owner,
+}
+
+impl From<KeyRole> for Role {
+    fn from(role: KeyRole) -> Self {
+        match role {
+            KeyRole::Reader => Self::Reader,
+            KeyRole::Member => Self::Member,
+            KeyRole::Owner => Self::Owner,
+        }
+    }
 }
 
 #[derive(Debug, Subcommand)]

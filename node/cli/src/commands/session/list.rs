@@ -3,15 +3,26 @@
 //! The server lists sessions in no useful order, so the command reads [`MAX_LIST`] of them, or `--limit` if that is
 //! more, and sorts these. It says so if there are others.
 
+use api::sessions::{List, Summary};
 use model::limits::MAX_LIST;
 use serde_json::Value;
 
 use super::address::{Address, SESSIONS};
 use crate::commands::args::session::ListOptions;
-use crate::commands::output::{Output, print, table};
-use client::{Http, get, percent_encode};
+use crate::commands::output::{Output, cells, print, table, take_list};
+use client::{Http, get, percent_encode, typed};
 use environment::exit::Problem;
 use environment::{console, progress};
+
+/// The sessions that were read. `-o json` prints the server's JSON, which may have members of a later version.
+struct Listed {
+    /// Each session with its JSON.
+    sessions: Vec<(Summary, Value)>,
+    /// The JSON of the last page, without its sessions.
+    page: Value,
+    /// Whether there are more pages.
+    has_more: bool,
+}
 
 pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Problem> {
     let limit = options.limit as usize;
@@ -22,12 +33,16 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
     } else {
         limit.max(MAX_LIST)
     };
-    let (mut answer, mut sessions) = pages(cluster, options, to_read).await?;
+    let Listed {
+        mut sessions,
+        mut page,
+        has_more,
+    } = pages(cluster, options, to_read).await?;
     // Times have one width and are in UTC, so their texts have their order.
-    sessions.sort_by(|one, other| other["updated"].as_str().cmp(&one["updated"].as_str()));
+    sessions.sort_by(|(one, _), (other, _)| other.facts.updated.cmp(&one.facts.updated));
     let read = sessions.len();
     sessions.truncate(limit);
-    if answer["nextCursor"].is_string() {
+    if has_more {
         console::note(&format!(
             "there are more sessions, and some may be newer than the {read} that were read; --limit shows more of them"
         ));
@@ -39,14 +54,14 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
             "these are the newest {limit} of {read} sessions; --limit shows more of them"
         ));
     }
-    if read > limit {
-        answer["nextCursor"] = Value::Null;
-    }
-    answer["count"] = sessions.len().into();
-    answer["limit"] = limit.into();
-    answer["sessions"] = sessions.into();
     if options.output == Output::Json {
-        return print(&answer.to_string());
+        if read > limit {
+            page["nextCursor"] = Value::Null;
+        }
+        page["count"] = sessions.len().into();
+        page["limit"] = limit.into();
+        page["sessions"] = sessions.into_iter().map(|(_, json)| json).collect();
+        return print(&page.to_string());
     }
     if let Some(name) = options
         .name
@@ -60,40 +75,36 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
     let heads = [
         "ID", "@NAME", "NAME", "TAGS", "VERSION", "COOKIES", "ORIGINS", "BYTES", "UPDATED",
     ];
-    let names = [
-        "id",
-        "pspName",
-        "name",
-        "tags",
-        "version",
-        "cookieCount",
-        "originCount",
-        "size",
-        "updated",
-    ];
-    table(heads, &answer["sessions"], |session| {
-        names.map(|field| match (field, &session[field]) {
-            ("pspName", Value::String(name)) => format!("@{name}").into(),
-            (_, value) => value.clone(),
-        })
-    })
+    let rows = sessions.into_iter().map(|(session, _)| {
+        let (saved_as, facts) = (
+            session.psp_name.map(|name| format!("@{name}")),
+            session.facts,
+        );
+        cells![
+            session.id,
+            saved_as,
+            session.name,
+            session.tags,
+            session.version,
+            facts.cookie_count,
+            facts.origin_count,
+            facts.size,
+            facts.updated
+        ]
+    });
+    table(heads, rows)
 }
 
-/// Reads at most `limit` sessions, and returns them with the rest of the last page. Pages can be short if there is a
-/// filter.
-async fn pages(
-    cluster: &Http,
-    options: &ListOptions,
-    limit: usize,
-) -> Result<(Value, Vec<Value>), Problem> {
+/// Reads at most `limit` sessions. Pages can be short if there is a filter.
+async fn pages(cluster: &Http, options: &ListOptions, limit: usize) -> Result<Listed, Problem> {
     let name = options.name.as_deref();
     // The server has no filter for `@NAME`. A document's name may begin with `@`, too.
     let saved_as = name
         .filter(|name| name.starts_with('@'))
         .and_then(|name| Address::name(name).ok());
-    let matches = |session: &Value| {
+    let matches = |(session, _): &(Summary, Value)| {
         saved_as.as_ref().is_none_or(|saved_as| {
-            session["pspName"] == saved_as.bare() || session["name"].as_str() == name
+            session.psp_name.as_deref() == Some(saved_as.bare()) || Some(&*session.name) == name
         })
     };
     let mut filter = String::new();
@@ -110,19 +121,24 @@ async fn pages(
         let left = limit.saturating_sub(sessions.len()).min(MAX_LIST);
         let left = if saved_as.is_some() { MAX_LIST } else { left };
         let mut page = get(cluster, &format!("{SESSIONS}?limit={left}{filter}{cursor}")).await?;
-        if let Some(Value::Array(more)) = page.get_mut("sessions").map(Value::take) {
-            sessions.extend(more.into_iter().filter(matches));
-        }
-        match page["nextCursor"].as_str() {
-            Some(next) if sessions.len() < limit => {
-                cursor = format!("&cursor={}", percent_encode(next));
-            }
-            _ if saved_as.is_some() => {
+        let list: List = typed(&page)?;
+        let more = list
+            .sessions
+            .into_iter()
+            .zip(take_list(&mut page, "sessions"));
+        sessions.extend(more.filter(matches));
+        let has_more = list.next_cursor.is_some();
+        let Some(next) = list.next_cursor.filter(|_| sessions.len() < limit) else {
+            if saved_as.is_some() {
                 page["total"] = sessions.len().into();
-                return Ok((page, sessions));
             }
-            _ => return Ok((page, sessions)),
-        }
+            return Ok(Listed {
+                sessions,
+                page,
+                has_more,
+            });
+        };
+        cursor = format!("&cursor={}", percent_encode(&next));
         progress::say(&format!("listing, {} sessions so far", sessions.len()));
     }
 }

@@ -8,15 +8,19 @@ mod write;
 
 use std::time::Duration;
 
+use api::sessions::{
+    self, ConflictInput, ConflictingSessions, Conflicts, NameInput, Outcome, SessionReceipt,
+};
+use api::tenants::{ErasureStatus, TenantReceipt};
 use http::Method;
 use model::id::SessionId;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Context;
 use super::args::session::{Keep, SessionCommand};
-use super::output::{self, Output, cell, columns, print};
+use super::output::{self, Output, cells, print, table};
 use address::{Address, SESSIONS};
-use client::{Call, Http, json_of, percent_encode};
+use client::{Call, Http, json_of, percent_encode, send, typed};
 use environment::exit::{Exit, Problem};
 use environment::progress;
 use write::Destination;
@@ -88,9 +92,9 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
         }
         SessionCommand::Name { id, name } => {
             let path = Address::parse(&id)?.path() + "/name";
-            let body = json!({"name": Address::name(&name)?.bare()});
-            let call = Call::new(Method::PUT, &path).json(body.to_string().into_bytes());
-            output::text(&id, &json_of(&cluster.call(&call).await?)?, output)
+            let name = Address::name(&name)?.bare().to_owned();
+            let named = send(cluster, Method::PUT, &path, &NameInput { name }).await?;
+            output::text(&id, &named, output)
         }
         SessionCommand::Rm { ids } => for_each(cluster, &ids, Method::DELETE, "", output).await,
         SessionCommand::Undelete { ids } => {
@@ -132,7 +136,7 @@ async fn for_each(
         let answer = json_of(&cluster.call(&Call::new(method.clone(), &path)).await?)?;
         // The name may pass to another session, and the id cannot.
         let id = if session.is_name() {
-            cell(&answer["id"])
+            typed::<Outcome>(&answer)?.id
         } else {
             session.to_string()
         };
@@ -156,18 +160,13 @@ async fn conflicts(
     }
     let answer = json_of(&answer)?;
     if id.is_none() {
-        return columns(
-            ["ID", "CONFLICTS"],
-            &answer["sessions"],
-            ["id", "conflicts"],
-        );
+        let sessions = typed::<ConflictingSessions>(&answer)?.sessions.into_iter();
+        let rows = sessions.map(|session| cells![session.id, session.conflicts]);
+        return table(["ID", "CONFLICTS"], rows);
     }
-    let heads = ["VERSION", "FOUND", "WRITTEN", "DELETED", "BYTES"];
-    columns(
-        heads,
-        &answer["conflicts"],
-        ["version", "found", "written", "deleted", "bytes"],
-    )
+    let conflicts = typed::<Conflicts>(&answer)?.conflicts.into_iter();
+    let rows = conflicts.map(|it| cells![it.version, it.found, it.written, it.deleted, it.bytes]);
+    table(["VERSION", "FOUND", "WRITTEN", "DELETED", "BYTES"], rows)
 }
 
 /// Resolves a conflict.
@@ -184,11 +183,10 @@ async fn choose(
         percent_encode(conflict)
     );
     let keep = match keep {
-        Keep::Current => "current",
-        Keep::Conflict => "conflict",
+        Keep::Current => sessions::Keep::Current,
+        Keep::Conflict => sessions::Keep::Conflict,
     };
-    let body = json!({"keep": keep}).to_string();
-    let call = Call::new(Method::POST, &path).json(body.into_bytes());
+    let call = Call::new(Method::POST, &path).json(&ConflictInput { keep });
     json_of(&cluster.call(&if_at(call, if_match)).await?)
 }
 
@@ -219,15 +217,18 @@ pub(super) async fn erase(
     };
     let mut receipt = json_of(&answer?)?;
     // The erasure frees a session's name: from now on, only its id finds the receipt.
-    let path = match receipt["id"].as_str() {
-        Some(id) if path.starts_with(SESSIONS) => Address::parse(id)?.path() + "/erase",
-        _ => path.to_owned(),
+    let path = if path.starts_with(SESSIONS) {
+        Address::parse(&typed::<SessionReceipt>(&receipt)?.id)?.path() + "/erase"
+    } else {
+        path.to_owned()
     };
-    while waits && receipt["status"] != "complete" {
-        progress::say(&format!(
-            "waiting for the erasure; missing: {}",
-            receipt["missing"]
-        ));
+    loop {
+        let TenantReceipt { status, missing } = typed(&receipt)?;
+        if !waits || status == api::Open::Known(ErasureStatus::Complete) {
+            return output::compact(&receipt, output);
+        }
+        let missing = api::to_json(&missing);
+        progress::say(&format!("waiting for the erasure; missing: {missing}"));
         tokio::time::sleep(POLL_INTERVAL).await;
         // Nodes that do not answer are waited for, too.
         let polled = cluster
@@ -239,7 +240,6 @@ pub(super) async fn erase(
             ))
         })?)?;
     }
-    output::compact(&receipt, output)
 }
 
 /// Adds `If-Match`, so that the write is refused if the session has another version.

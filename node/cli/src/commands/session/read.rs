@@ -5,17 +5,17 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use api::document::StorageState;
 use http::Method;
 use model::date::format_date;
 use model::time::UnixMillis;
-use serde_json::Value;
 
 use super::address::Address;
 use super::word_of;
 use crate::commands::Table;
 use crate::commands::args::session::{FormatOut, ReadOptions};
-use crate::commands::output::{Output, cell};
-use client::{Call, Http, json_of, percent_encode};
+use crate::commands::output::{Output, cells};
+use client::{Call, Http, json_of, percent_encode, typed};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::{console, secrets};
 
@@ -62,7 +62,7 @@ pub(super) async fn fetch(
     }
     let mut body = answer.body;
     if is_table {
-        return Ok(cookie_table(&json_of(&body)?).text().into_bytes());
+        return Ok(cookie_table(typed(&json_of(&body)?)?).text().into_bytes());
     }
     if !body.ends_with(b"\n") {
         body.push(b'\n');
@@ -71,7 +71,7 @@ pub(super) async fn fetch(
 }
 
 /// The cookies of a storage state, without their values.
-fn cookie_table(state: &Value) -> Table {
+fn cookie_table(state: StorageState) -> Table {
     let mut table = Table::new([
         "DOMAIN",
         "PATH",
@@ -81,18 +81,19 @@ fn cookie_table(state: &Value) -> Table {
         "HTTP ONLY",
         "SAME SITE",
     ]);
-    for cookie in state["cookies"].as_array().into_iter().flatten() {
-        let seconds = cookie["expires"].as_f64().unwrap_or(-1.0);
+    for cookie in state.cookies.unwrap_or_default() {
+        let seconds = cookie.expires.unwrap_or(-1.0);
         let end = std::time::Duration::try_from_secs_f64(seconds).ok();
         let end = end.and_then(|end| u64::try_from(end.as_millis()).ok());
-        table.row([
-            cell(&cookie["domain"]),
-            cell(&cookie["path"]),
-            cell(&cookie["name"]),
-            end.map_or_else(|| "session".to_owned(), |end| format_date(UnixMillis(end))),
-            cell(&cookie["secure"]),
-            cell(&cookie["httpOnly"]),
-            cell(&cookie["sameSite"]),
+        let end = end.map_or_else(|| "session".to_owned(), |end| format_date(UnixMillis(end)));
+        table.row(cells![
+            cookie.domain,
+            cookie.path,
+            cookie.name,
+            end,
+            cookie.secure,
+            cookie.http_only,
+            cookie.same_site
         ]);
     }
     table

@@ -5,6 +5,10 @@
 
 use std::time::Duration;
 
+use api::document::Session;
+use api::error::Code;
+use api::sessions::Stats;
+use api::watch::{Change, WatchMessage};
 use http::Method;
 use reqwest::Response;
 use serde_json::Value;
@@ -12,8 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::address::Address;
 use crate::commands::Context;
-use crate::commands::output::{Output, cell};
-use client::{Call, Http, json_of, percent_encode};
+use crate::commands::output::{Output, cell, cells};
+use client::{Call, Http, get, json_of, percent_encode, typed};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::printable::printable;
 use environment::{console, progress};
@@ -96,9 +100,10 @@ impl Watch {
             return;
         }
         let path = self.session.path() + "/stats";
-        let stats = cluster.call(&Call::new(Method::GET, &path)).await;
-        let stats = stats.and_then(|body| json_of(&body)).unwrap_or_default();
-        if let Some(Ok(id)) = stats["id"].as_str().map(Address::parse) {
+        let stats = get(cluster, &path)
+            .await
+            .and_then(|json| typed::<Stats>(&json));
+        if let Ok(id) = stats.and_then(|stats| Address::parse(&stats.id)) {
             self.session = id;
         }
     }
@@ -160,42 +165,52 @@ impl Watch {
     /// Prints an event. Returns whether the watch is over.
     fn show(&mut self, data: &[u8]) -> Result<bool, Problem> {
         let event = json_of(data)?;
-        if event["type"] == "ended" {
-            let exit = match event["code"].as_str() {
-                // This node cannot check keys. The stream ends next, and another node continues it.
-                Some("auth_stale") => return Ok(false),
-                Some("daily_limit") => Exit::Unavailable,
-                _ => Exit::Refused,
+        // A later server may send other types of messages. They are printed, too.
+        let message = typed::<WatchMessage>(&event).ok();
+        if let Some(WatchMessage::Ended(refusal)) = &message {
+            // This node cannot check keys. The stream ends next, and another node continues it.
+            if refusal.code == Code::AuthStale.word() {
+                return Ok(false);
+            }
+            let exit = if refusal.code == Code::DailyLimit.word() {
+                Exit::Unavailable
+            } else {
+                Exit::Refused
             };
-            let why = printable(&cell(&event["error"]));
+            let why = printable(&refusal.error);
             return Err(Problem::new(
                 exit,
                 format!("the server ended the watch: {why}"),
             ));
         }
         // The name may belong to another session by the time of the next stream.
-        if let Some(Ok(id)) = event["sessionId"].as_str().map(Address::parse) {
+        let change = typed::<Change>(&event).ok();
+        if let Some(Ok(id)) = change.as_ref().map(|it| Address::parse(&it.session_id)) {
             self.session = id;
         }
         let is_open = if self.is_json {
             write(&String::from_utf8_lossy(data))?
         } else {
-            write(&row(cells(&event)))?
+            let session = match &message {
+                Some(WatchMessage::Updated { session, .. }) => session.as_deref(),
+                _ => None,
+            };
+            write(&row(cells_of(&cell(&event["type"]), change, session)))?
         };
         self.left = self.left.map(|left| left.saturating_sub(1));
-        Ok(!is_open || self.left == Some(0) || event["type"] == "session.deleted")
+        let is_deleted = matches!(message, Some(WatchMessage::Deleted(_)));
+        Ok(!is_open || self.left == Some(0) || is_deleted)
     }
 }
 
-fn cells(event: &Value) -> [String; 5] {
-    let session = &event["session"];
-    let count = |field: &str| cell(&session[field].as_array().map(Vec::len).into());
-    [
-        cell(&event["version"]),
-        cell(&event["type"]).replace("session.", ""),
-        count("cookies"),
-        count("origins"),
-        cell(&session["timestamps"]["updated"]),
+fn cells_of(kind: &str, change: Option<Change>, session: Option<&Session>) -> [String; 5] {
+    let count = |list: &Value| list.as_array().map(Vec::len);
+    cells![
+        change.map(|change| change.version),
+        kind.replace("session.", ""),
+        session.and_then(|session| count(&session.cookies)),
+        session.and_then(|session| count(&session.origins)),
+        session.map(|session| &session.timestamps.updated),
     ]
 }
 

@@ -6,14 +6,16 @@
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use api::document::{Session, SessionInput};
+use api::sessions::Written;
 use http::Method;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::address::{Address, SESSIONS};
 use super::{if_at, word_of};
 use crate::commands::args::session::WriteOptions;
-use crate::commands::output::{self, Output, cell};
-use client::{Answer, Call, Http, json_of};
+use crate::commands::output::{self, Output};
+use client::{Answer, Call, Http, json_of, typed};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::printable::printable;
 use environment::{console, progress};
@@ -44,21 +46,16 @@ pub(super) async fn store(
     let body = read(file.to_owned()).await?;
     progress::say(&format!("storing {} bytes", body.len()));
     let stored = send(cluster, body, &to, &options).await?;
-    let answer = json_of(&stored.body)?;
-    let warnings = answer["warnings"].as_array().cloned().unwrap_or_default();
+    let Written {
+        outcome,
+        warnings,
+        session,
+    } = typed(&json_of(&stored.body)?)?;
     for warning in &warnings {
-        console::note(&format!("warning: {}", printable(&cell(warning))));
+        console::note(&format!("warning: {}", printable(warning)));
     }
-    let id = answer["id"].as_str();
-    let id = id.ok_or_else(|| Problem::new(Exit::Failed, "the answer names no session"))?;
-    let labelled = set_labels(
-        cluster,
-        id,
-        answer["session"].clone(),
-        stored.etag,
-        &options,
-    )
-    .await;
+    let id = &outcome.id;
+    let labelled = set_labels(cluster, id, session, stored.etag, &options).await;
     let etag = labelled.map_err(|problem| {
         let text =
             format!("the file is stored in session {id}, but setting --name and --tag failed");
@@ -66,7 +63,7 @@ pub(super) async fn store(
     })?;
     let name = to.session.as_ref().filter(|session| session.is_name());
     let result = json!({
-        "id": id, "pspName": name.map(Address::bare), "status": answer["status"],
+        "id": id, "pspName": name.map(Address::bare), "status": outcome.status,
         "version": etag.as_deref().and_then(version_in), "warnings": warnings,
     });
     match output {
@@ -80,18 +77,18 @@ pub(super) async fn store(
 async fn set_labels(
     cluster: &Http,
     id: &str,
-    mut session: Value,
+    mut session: Option<Session>,
     mut etag: Option<String>,
     options: &WriteOptions,
 ) -> Result<Option<String>, Problem> {
     let path = Address::parse(id)?.path();
     for _ in 0..MAX_LABEL_ATTEMPTS {
-        let labels = labels(&session, options);
-        if labels.is_empty() {
+        let labels = labels(session.as_ref(), options);
+        if labels.name.is_none() && labels.tags.is_none() {
             return Ok(etag);
         }
         let call = Call::new(Method::PATCH, &path)
-            .json(Value::Object(labels).to_string().into_bytes())
+            .json(&labels)
             .header("idempotency-key", new_key())
             .header("prefer", "return=minimal");
         let refusal = match cluster.exchange_twice(&if_at(call, etag.as_deref())).await {
@@ -102,7 +99,7 @@ async fn set_labels(
         if now.etag.as_deref().and_then(version_in) == etag.as_deref().and_then(version_in) {
             return Err(refusal);
         }
-        (session, etag) = (json_of(&now.body)?, now.etag);
+        (session, etag) = (typed(&json_of(&now.body)?)?, now.etag);
     }
     Err(Problem::new(
         Exit::Refused,
@@ -155,26 +152,21 @@ fn version_in(etag: &str) -> Option<&str> {
 }
 
 /// The merge patch that gives a stored session `--name` and `--tag`. It is empty if the session has them.
-fn labels(session: &Value, options: &WriteOptions) -> Map<String, Value> {
-    let mut patch = Map::new();
-    if let Some(name) = options
-        .name
-        .as_deref()
-        .filter(|name| session["name"] != *name)
-    {
-        patch.insert("name".to_owned(), name.into());
-    }
-    let mut tags = session["tags"].as_array().cloned().unwrap_or_default();
+fn labels(session: Option<&Session>, options: &WriteOptions) -> SessionInput {
+    let is_new = |name: &String| session.is_none_or(|session| session.name != *name);
+    let tags = session.and_then(|session| typed(&session.tags).ok());
+    let mut tags: Vec<String> = tags.unwrap_or_default();
     let before = tags.len();
     for tag in &options.tags {
-        if !tags.iter().any(|known| known == tag) {
-            tags.push(tag.as_str().into());
+        if !tags.contains(tag) {
+            tags.push(tag.clone());
         }
     }
-    if tags.len() > before {
-        patch.insert("tags".to_owned(), tags.into());
+    SessionInput {
+        name: options.name.clone().filter(is_new),
+        tags: (tags.len() > before).then_some(tags),
+        ..SessionInput::default()
     }
-    patch
 }
 
 /// Reads the file on another thread, so that `--timeout` also ends the wait for standard input.
