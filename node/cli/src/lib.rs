@@ -10,6 +10,8 @@ mod dev;
 mod examples;
 mod manual;
 #[cfg(test)]
+mod page;
+#[cfg(test)]
 mod tests;
 
 pub use commands::Table;
