@@ -206,7 +206,7 @@ mod tests {
             match matched.action {
                 // An open route is answered before the check of its format.
                 Action::Answer(_) => {
-                    assert!(row.is_open() && row.operation.since.is_none(), "{row:?}")
+                    assert!(row.is_open() && row.operation.since.is_none(), "{row:?}");
                 }
                 Action::Admit { route, handler } => {
                     assert_eq!((&route.method, route.path), (&row.method, row.path));
