@@ -18,7 +18,7 @@ use model::time::UnixMillis;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
-use super::remote_keys::RemoteKeyCache;
+use super::key_cache::RemoteKeyCache;
 use crate::core_parts::Core;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;

@@ -4,7 +4,7 @@
 //! | file | what |
 //! |---|---|
 //! | `identify.rs` | what a key permits, from this node's own copies |
-//! | `remote_keys.rs` | keys that are stored in other regions only |
+//! | `remote_keys.rs`, `key_cache.rs` | keys that are stored in other regions only |
 //! | `changes.rs` | makes and changes tenants and plans |
 //! | `keys.rs` | makes, replaces and revokes keys, and tells every node |
 //! | `names/` | names of pinned tenants, which are stored sealed |
@@ -21,6 +21,7 @@ pub(crate) mod changes;
 mod delivery;
 mod denials;
 pub(crate) mod identify;
+mod key_cache;
 pub(crate) mod keys;
 pub(crate) mod names;
 pub(crate) mod remote_keys;
