@@ -133,19 +133,19 @@ pub struct NodeChanged {
     pub status: String,
 }
 
-/// The part of a group that a backup wants. It has exactly one of the two members.
+/// The part of a group to export. It has exactly one of the two members.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BackupInput {
     /// Only these sessions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sessions: Option<Vec<BackupSession>>,
-    /// The ledgers, without what an earlier backup has of these.
+    /// Exports the ledgers, after these positions of an earlier backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ledgers: Option<Vec<KnownLedger>>,
 }
 
-/// A session that a backup wants.
+/// A session to export.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BackupSession {

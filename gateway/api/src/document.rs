@@ -166,7 +166,7 @@ optional_members! {
         domain: String,
         /// Its path.
         path: String,
-        /// Its end in seconds since 1970, or -1 if it ends with the browser.
+        /// Its expiry in seconds since 1970, or -1 for a session cookie.
         expires: f64,
         /// Whether it is hidden from scripts.
         http_only: bool,
@@ -176,14 +176,17 @@ optional_members! {
         #[schema(value_type = SameSite)]
         same_site: String,
         /// Its priority in Chromium.
-        priority: String,
+        #[schema(value_type = String)]
+        priority: Value,
         /// Chromium's `SameParty` attribute.
-        same_party: bool,
+        #[schema(value_type = bool)]
+        same_party: Value,
         /// The scheme of the URL that set it.
-        source_scheme: String,
+        #[schema(value_type = String)]
+        source_scheme: Value,
         /// The port of the URL that set it.
         #[schema(value_type = i64)]
-        source_port: f64,
+        source_port: Value,
         /// The site by which it is partitioned: a string, or the object of the DevTools protocol.
         partition_key: Value,
         ..other

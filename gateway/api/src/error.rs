@@ -117,7 +117,7 @@ codes! {
     KeyReused 422 "idempotency_key_reused" "The idempotency key was used for another request"
     /// The route speaks WebSocket. Open a WebSocket.
     UpgradeRequired 426 "upgrade_required" "This route speaks WebSocket"
-    /// One session gets more than 1,024 changes in 10 s, or 512 wait. Or a bound of idempotency keys, API keys,
+    /// A session gets over 1,024 changes in 10 s or has 512 queued, or a limit on idempotency keys, API keys,
     /// large uploads or subscriptions is reached. Wait for `Retry-After`, and write less often.
     TooManyRequests 429 "too_many_requests" "Too many requests"
     /// This address sends too many requests (`limit`). Wait for `Retry-After`.

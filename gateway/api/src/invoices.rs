@@ -152,7 +152,7 @@ optional_members! {
         days_of_month: u32,
         /// With `keyFee`: the most API keys without a member at one time.
         keys: usize,
-        /// With `keyFee`: the first moment with so many keys, in milliseconds since 1970.
+        /// With `keyFee`: the first moment with this number of keys, in milliseconds since 1970.
         keys_at: u64,
         /// With `keyFee`: the ids of these keys.
         key_ids: Vec<String>,
@@ -193,7 +193,7 @@ pub enum KeysWithoutMember {
 pub struct Forecast {
     /// The expected number of active sessions.
     pub active_sessions: u64,
-    /// The total with so many sessions.
+    /// The total with this number of sessions.
     pub total_micro_dollars: Option<i64>,
     /// The lower end of the range.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -211,7 +211,7 @@ pub struct Forecast {
 pub struct Estimate {
     /// A number of active sessions.
     pub active_sessions: u64,
-    /// The total with so many sessions.
+    /// The total with this number of sessions.
     pub total_micro_dollars: i64,
 }
 

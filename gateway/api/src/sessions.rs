@@ -110,7 +110,7 @@ pub struct Moved {
     pub region: String,
 }
 
-/// How far the erasure of a session is. The session is not served any more.
+/// The progress of a session's erasure. The session is not served any more.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = Receipt)]
 pub struct SessionReceipt {

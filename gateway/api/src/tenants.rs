@@ -196,7 +196,7 @@ pub struct Plans {
     pub prices_from: BTreeMap<String, String>,
 }
 
-/// How far an erasure is.
+/// The progress of an erasure.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TenantReceipt {
     /// Whether it is complete.
@@ -225,7 +225,7 @@ pub struct ErasureMissing {
     pub nodes: Vec<u64>,
 }
 
-/// How far the replacement of a tenant's encryption keys is.
+/// The progress of the replacement of a tenant's encryption keys.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct SealingKeyStatus {
     /// The number of shards that have encryption keys of the tenant.

@@ -128,7 +128,7 @@ pub struct SessionStatistics {
     pub ages: Vec<DaysBucket>,
     /// Sessions by size.
     pub sizes: Vec<SizeBucket>,
-    /// Sessions whose first login cookie expires within so many days. Each bucket includes the ones before it.
+    /// Sessions whose first login cookie expires within a bucket's days. Each bucket includes the ones before it.
     pub logins_end: Vec<DaysBucket>,
     /// Whether some sessions, domains or tags were not counted, because there are too many.
     pub truncated: bool,

@@ -82,9 +82,10 @@ impl AdminRoute {
     fn has_path(&self, path: &str) -> bool {
         let mut parts = path.split('/');
         let matches = |wanted: &str| {
-            parts
-                .next()
-                .is_some_and(|part| part == wanted || wanted.starts_with('{'))
+            parts.next().is_some_and(|part| match wanted {
+                "{node}" => part.parse::<u64>().is_ok(),
+                _ => part == wanted || wanted.starts_with('{'),
+            })
         };
         self.path.split('/').all(matches) && parts.next().is_none()
     }
@@ -233,7 +234,7 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
     POST "/admin/v1/tenants/{tenant}/erase" Tenancy eraseTenant "Erases a tenant. This cannot be undone."
         .ok(json::<TenantReceipt>);
     GET "/admin/v1/tenants/{tenant}/sealing-key" Tenancy showSealingKey
-        "Says how far the replacement of a tenant's encryption keys is.".ok(json::<SealingKeyStatus>);
+        "Shows the progress of replacing a tenant's encryption keys.".ok(json::<SealingKeyStatus>);
     POST "/admin/v1/tenants/{tenant}/sealing-key" Tenancy rotateSealingKey "Replaces a tenant's encryption keys."
         .ok(json::<SealingKeyStatus>);
 };
@@ -245,7 +246,7 @@ mod tests {
     #[test]
     fn every_row_is_found_and_is_protected_as_it_says() {
         for row in ADMIN_ROUTES {
-            let found = AdminRoute::find(&row.method, row.path).unwrap();
+            let found = AdminRoute::find(&row.method, &row.path.replace("{node}", "9")).unwrap();
             assert_eq!(found.operation.id, row.operation.id);
             assert_eq!(
                 AdminRoute::is_protected(row.path),

@@ -3,13 +3,18 @@
 
 use api::server::Browsers;
 use axum::response::Response;
+use http::StatusCode;
 
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::respond::Answer;
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
-    Answer::ok(&Browsers::default()).send(&call).await
+    // `Answer::ok` would sort the members.
+    let none = serde_json::to_vec(&Browsers::default()).expect("it has no map");
+    Answer::json(StatusCode::OK, vec![none.into()])
+        .send(&call)
+        .await
 }
 
 pub(super) async fn close(_call: Call) -> Result<Response, ApiError> {

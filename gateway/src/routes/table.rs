@@ -118,7 +118,7 @@ pub const ROUTES: &[Route] = rows! {
         .answer(200, output_forms, &[ETAG, TOKEN, STALENESS, NAME, WARNING])
         .answer(304, nothing, &[ETAG, TOKEN, STALENESS]);
     PUT "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Put,
-        updateSession "Replaces the fields that the body has, except null ones. By name, it creates a missing session."
+        updateSession "Replaces the fields that the body has, except null ones. With `@NAME`, it creates a missing session."
         .parameters(&[INPUT_FORMAT, IF_MATCH, ONLY_CREATE, IDEMPOTENCY, PREFER, SEEN]).body(input_forms)
         .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER])
         .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, NAME, LEADER]).errors(&[451]);
@@ -154,7 +154,7 @@ pub const ROUTES: &[Route] = rows! {
     GET "/api/v2/sessions/{id}/erase" READ_SESSION Control by_id!(erase::show),
         showErasure "Returns the receipt of a session's erasure.".ok(json::<SessionReceipt>);
     POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting by_id!(erase::undelete),
-        undeleteSession "Restores a session that was deleted in the last 7 days. It refuses a key for a tag."
+        undeleteSession "Restores a session that was deleted in the last 7 days. Keys limited to a tag cannot use it."
         .answer(200, outcome!(Outcome, Undeleted), &[ETAG]).errors(&[412]);
     // The name is not resolved first: a repeated request must find the session of its first try.
     POST "/api/v2/sessions/{id}/clean" WRITE_SESSION Direct plain!(sessions::clean),

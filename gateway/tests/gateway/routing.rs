@@ -58,7 +58,7 @@ async fn the_admin_listener_serves_its_table_and_nothing_else() {
             .path
             .replace("{tenant}", "acme")
             .replace("{month}", "2026-01");
-        let path = path.replace(['{', '}'], "");
+        let path = path.replace("{node}", "9").replace(['{', '}'], "");
         let subject = path.split('/').nth(3);
         let needs_key = matches!(subject, Some("tenants" | "plans" | "audit" | "backup"));
         let status = as_owner(route.method.clone(), &path).await.status;
@@ -68,6 +68,10 @@ async fn the_admin_listener_serves_its_table_and_nothing_else() {
             let reply = operator(&setup, route.method.clone(), below, Value::Null).await;
             assert_ne!(reply.code(), "route_not_found", "{route:?}");
         }
+    }
+    for path in ["nodes/x", "nodes/x/drain"] {
+        let reply = operator(&setup, Method::GET, path, Value::Null).await;
+        assert_eq!(reply.code(), "route_not_found", "{path}");
     }
     for (method, path, allow) in [
         (Method::POST, "hashes", "GET, HEAD"),

@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use api::admin::AdminError;
-use api::error::{Details, Error};
 use http::{Method, StatusCode};
 use reqwest::{Client, RequestBuilder, Response};
 use secrecy::{ExposeSecret as _, SecretString};
@@ -342,31 +340,22 @@ async fn read(response: Response) -> Result<Answer, Problem> {
     Err(refusal(exit, status, &bytes))
 }
 
-/// The problem for the body of an error. Only the gateway's errors have a request id, and a proxy's may be any text.
+/// The problem for the body of an error. Each member is read by itself, because a proxy's error may have any form.
 fn refusal(exit: Exit, status: StatusCode, body: &[u8]) -> Problem {
-    let mut text = match serde_json::from_slice(body) {
-        Ok(AdminError { error, .. }) => printable(&error),
-        Err(_other) => "no reason was given".to_owned(),
-    };
-    let more: Details = serde_json::from_slice(body).unwrap_or_default();
-    for (name, value) in [
-        ("path", more.path),
-        ("version", more.version),
-        ("details", more.details),
-    ] {
-        let value = value.as_deref().map(printable);
-        if let Some(value) = value.filter(|value| !text.contains(value.as_str())) {
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    let member = |name: &str| body[name].as_str().map(printable);
+    let mut text = member("error").unwrap_or_else(|| "no reason was given".to_owned());
+    for name in ["path", "version", "details"] {
+        if let Some(value) = member(name).filter(|value| !text.contains(value.as_str())) {
             text.push_str(&format!(" ({name}: {value})"));
         }
     }
     let problem = Problem::new(exit, format!("{}: {text}", status.as_u16()));
-    let Ok(error) = serde_json::from_slice::<Error>(body) else {
+    let Some(request) = member("requestId") else {
         return problem;
     };
-    let (code, request) = (error.refusal.code, error.request_id);
-    problem.hint(printable(&format!(
-        "code {code}, request {request} in the node's log"
-    )))
+    let code = member("code").unwrap_or_else(|| "none".to_owned());
+    problem.hint(format!("code {code}, request {request} in the node's log"))
 }
 
 /// Parses the body of an answer. Commands print this JSON, because it also has the members of later versions.
@@ -412,4 +401,13 @@ pub fn percent_encode(text: &str) -> String {
 #[test]
 fn a_filter_is_percent_encoded() {
     assert_eq!(percent_encode("a b&c=\u{e9}"), "a%20b%26c%3D%C3%A9");
+}
+
+#[test]
+fn an_error_of_a_proxy_keeps_its_reason() {
+    for code in ["403", "null"] {
+        let body = format!(r#"{{"error": "blocked", "code": {code}, "limit": "1", "path": "a"}}"#);
+        let problem = refusal(Exit::Refused, StatusCode::FORBIDDEN, body.as_bytes());
+        assert_eq!(problem.to_string(), "403: blocked (path: a)");
+    }
 }

@@ -180,7 +180,7 @@ pub struct RegionsReport {
 pub struct RegionRequest {
     /// Its name.
     pub region: String,
-    /// What to do with it.
+    /// The action.
     pub act: RegionAction,
 }
 
@@ -203,9 +203,9 @@ pub enum RegionAction {
 /// How far a region is behind the changes of another region's shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicationLag {
-    /// Upper bound of the changes that it lacks.
+    /// Upper bound of the changes that the receiving region lacks.
     pub backlog: u64,
-    /// Milliseconds since it last had all changes.
+    /// Milliseconds since the receiving region last had all changes.
     pub lag_millis: u64,
 }
 
@@ -220,8 +220,8 @@ pub struct MasterKeyStatus {
     pub shards_led: u64,
     /// How many tenants' keys of these shards each master key wraps.
     pub wrapped: BTreeMap<u32, u64>,
-    /// Whether older master keys may still be needed or may still open something: the node's disk may have replaced or
-    /// erased keys, or a shard that it leads may have a session's key directly under an older master key.
+    /// Whether an older master key may still decrypt something. The node's disk may hold replaced or erased keys, or a
+    /// shard that it leads may have a session's key that an older master key encrypts directly.
     pub leftovers: bool,
 }
 
@@ -256,7 +256,7 @@ pub struct NodeStatus {
     pub rtt_micros: Option<u64>,
     /// How many groups it leads, as far as the node that answers knows.
     pub leads: u64,
-    /// Of how many shards it has a replica.
+    /// Number of shards with a replica on it.
     #[serde(default)]
     pub replicas: u64,
     /// Whether it has been silent for longer than `cluster.replace_after`, so that its replicas are replaced.

@@ -40,6 +40,13 @@ fn document() -> Value {
         paths[route.path][route.method.as_str().to_lowercase()] = generator.admin_route(route);
     }
     let (mut components, mut used) = (generator.components, Map::new());
+    let items = paths.as_object().into_iter().flat_map(Map::values);
+    for operation in items.filter_map(Value::as_object).flat_map(Map::values) {
+        generator
+            .schemas
+            .collect(&operation["responses"], &mut used);
+    }
+    used.values_mut().for_each(schemas::open);
     for part in [&paths, &components] {
         generator.schemas.collect(part, &mut used);
     }

@@ -77,7 +77,7 @@ parameters! {
     /// A group's name, as in `meta` or `r0-s3`.
     GROUP: path "group" as Group, TEXT;
 
-    /// Carries out the request only if the session has one of these versions. The suffix of a tag is ignored.
+    /// Carries out the request only if the session has one of these versions. The suffix of an ETag is ignored.
     IF_MATCH: header "If-Match" as IfMatch, TEXT;
     /// The answer is 304 if the session has one of these tags.
     IF_NONE_MATCH: header "If-None-Match" as IfNoneMatch, TEXT;
@@ -85,7 +85,8 @@ parameters! {
     ONLY_CREATE: header "If-None-Match" as OnlyCreate, TEXT;
     /// With `return=minimal`, the answer has no document, and a deletion answers 204.
     PREFER: header "Prefer" as Prefer, TEXT;
-    /// For 24 hours, a repetition with this key changes nothing and gets the first outcome. Another request gets 422.
+    /// For 24 hours, a repetition with this key changes nothing and gets the first outcome. A different request with
+    /// the same key gets 422.
     IDEMPOTENCY: header "Idempotency-Key" as IdempotencyKey, r#"{"type": "string", "minLength": 1, "maxLength": 255}"#;
     /// The token of an earlier answer. This answer is not older than that one.
     SEEN: header "PSP-Consistency" as Token, TEXT;
@@ -97,7 +98,8 @@ parameters! {
     /// With `local`, any replica may answer, and `PSP-Staleness-Ms` says how old the answer may be.
     CONSISTENCY: query "consistency" as Consistency,
         r#"{"type": "string", "enum": ["linearizable", "local"], "default": "linearizable"}"#;
-    /// The form of the body, in any letter case. Without it, the form is detected. A tool's form replaces the login.
+    /// The form of the body, in any letter case. Without it, the form is detected.
+    /// A tool's form replaces the session's cookies and storage.
     INPUT_FORMAT: query "format" as Format, r#"{"type": "string", "default": "psp",
         "enum": ["psp", "playwright", "puppeteer", "selenium", "cdp", "netscape"]}"#;
     /// The form of the answer, in any letter case.
@@ -140,7 +142,8 @@ parameters! {
 }
 
 headers! {
-    /// The version, with suffixes for form and compression, as in `"1.7-pw-zstd"`. By name, `@` and the id follow.
+    /// The version, with suffixes for form and compression, as in `"1.7-pw-zstd"`. If the request names the
+    /// session, the ETag ends with `@` and the session's id.
     ETAG: "ETag" as ETag, TEXT;
     /// A token for later requests. Their answers are not older than this one.
     TOKEN: "PSP-Consistency" as Token, TEXT;
@@ -152,7 +155,8 @@ headers! {
     NAME: "PSP-Name" as Name, TEXT;
     /// What the form has changed or left out: one header for each kind, at most eight.
     WARNING: "PSP-Warning" as Warning, TEXT;
-    /// The URL of the node that leads the session's shard, if it is another of this region. Writes there save a hop.
+    /// The URL of the node that leads the session's shard, if that is another node in this region. Writes
+    /// there save a hop.
     LEADER: "PSP-Leader" as Leader, TEXT;
     /// The seconds to wait before a retry.
     RETRY_AFTER: "Retry-After" as RetryAfter, COUNT;

@@ -1,10 +1,11 @@
 //! The bodies that rows of the route tables name, and the schemas of their types.
 //!
-//! utoipa derives each schema. Three things are changed afterwards, so that generated clients keep their types:
+//! utoipa derives each schema. These things are changed afterwards, so that generated clients keep their types:
 //!
 //! - An object has the members of its flattened parts as its own.
 //! - A number has no `format` that tells its width in Rust.
 //! - Adjacent variants that differ only in their `type` member are one alternative.
+//! - An object in an answer permits other members, which later versions may add.
 
 use std::collections::BTreeMap;
 
@@ -95,6 +96,18 @@ impl Schemas {
     }
 }
 
+/// Lets all objects in a schema have other members.
+pub(super) fn open(schema: &mut Value) {
+    match schema {
+        Value::Object(members) => {
+            members.retain(|word, value| word != "additionalProperties" || *value != false);
+            members.values_mut().for_each(open);
+        }
+        Value::Array(all) => all.iter_mut().for_each(open),
+        _ => {}
+    }
+}
+
 /// The name of the schema to which a value refers.
 fn referred(value: &Value) -> Option<&str> {
     value["$ref"].as_str()?.strip_prefix(PREFIX)
@@ -131,7 +144,7 @@ fn join(variant: &mut Value, previous: &mut Value) -> bool {
         previous["description"].as_str(),
         variant["description"].as_str(),
     ) {
-        previous["description"] = format!("{first} Or: {second}").into();
+        previous["description"] = format!("{first} If `type` is {}: {second}", more[0]).into();
     }
     true
 }

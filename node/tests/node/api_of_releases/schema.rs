@@ -99,7 +99,8 @@ fn compare_one(comparison: &mut Comparison<'_>, side: Side, place: &str, old: &V
         }
     }
     let is_open = |schema: &Value| schema["additionalProperties"] != false;
-    if side == Side::Request && is_open(old) && !is_open(new) {
+    // A strict client refuses a later member of an answer that is closed.
+    if is_open(old) && !is_open(new) {
         comparison.add(place, "does not accept other members any more");
     }
 }

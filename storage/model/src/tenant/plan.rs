@@ -46,15 +46,19 @@ pub const MAX_REVISIONS: u32 = 100;
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Retention {
     /// Days after its creation at which a session expires.
+    #[serde(default)]
     #[schema(minimum = 1)]
     pub days: Option<u32>,
     /// Days after its last write at which a session expires.
+    #[serde(default)]
     #[schema(minimum = 1)]
     pub unwritten_days: Option<u32>,
     /// How many older versions of a session are kept. The default is 100 with `revisionDays`, and none without.
+    #[serde(default)]
     #[schema(maximum = 100)]
     pub revisions: Option<u32>,
     /// Days after its replacement at which an older version is removed.
+    #[serde(default)]
     #[schema(minimum = 1)]
     pub revision_days: Option<u32>,
 }
@@ -146,8 +150,8 @@ pub enum SessionPrice {
 /// One object for all variants: the published schema has this shape, and a derived one would be a `oneOf`.
 impl PartialSchema for SessionPrice {
     fn schema() -> RefOr<Schema> {
-        let text = "The price of a month's active sessions. `included`: the fee includes them. `volume`: all have the \
-            price of the last one's tier. `graduated`: each has the price of its own tier.";
+        let text = "The price of a month's active sessions. `included`: the fee includes them. `volume`: each costs the \
+            price of the tier that the total reaches. `graduated`: each costs the price of its own tier.";
         let model = ObjectBuilder::new().schema_type(Type::String);
         let model = model.enum_values(Some(["included", "volume", "graduated"]));
         ObjectBuilder::new()
@@ -384,6 +388,12 @@ mod tests {
         assert_ne!(plans.at("payg", Month(11)), Some(&dearer));
         assert_eq!(plans.at("payg", Month(3)), plans.at("payg", Month(10)));
         assert_eq!(plans.at("none", Month(11)), None);
+    }
+
+    #[test]
+    fn an_empty_retention_may_be_a_list_as_php_writes_it() {
+        let retention: Retention = serde_json::from_str("[]").unwrap();
+        assert_eq!(retention, Retention::default());
     }
 
     #[test]

@@ -121,3 +121,13 @@ pub(super) fn deliver(document: &[u8], file: Option<&Path>) -> Result<(), Proble
     };
     written.or_problem(Exit::Failed, || format!("cannot write {}", file.display()))
 }
+
+#[test]
+fn encrypted_members_that_the_table_does_not_show_are_no_error() {
+    let mut cookie = serde_json::json!({"name": "user"});
+    for member in ["priority", "sameParty", "sourceScheme", "sourcePort"] {
+        cookie[member]["ciphertext"] = "x".into();
+    }
+    let state = typed(&serde_json::json!({"cookies": [cookie]})).unwrap();
+    assert!(cookie_table(state).text().contains("user"));
+}

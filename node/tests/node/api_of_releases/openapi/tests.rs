@@ -129,7 +129,9 @@ fn a_changed_component_is_reported_once_for_each_side() {
         (
             "/additionalProperties",
             json!(false),
-            format!("{request}: does not accept other members any more"),
+            [request, answer]
+                .map(|place| format!("{place}: does not accept other members any more"))
+                .join("; "),
         ),
         (
             "/properties/name",
