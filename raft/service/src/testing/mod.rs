@@ -19,6 +19,8 @@ mod links;
 mod meta_group;
 mod region;
 mod regions;
+#[cfg(test)]
+pub(crate) mod requests;
 
 pub use group::{FakeGroup, Fault};
 pub use key_scanner::KeyScanner;

@@ -38,18 +38,8 @@ async fn an_export_has_the_new_regions_of_moved_sessions_and_single_sessions_on_
     let regions = FakeRegions::new([1.0; 3]);
     let session = SessionId::new(EU, Slot::wrapping(5), secret::random());
     let unknown = SessionId::new(EU, Slot::wrapping(5), secret::random());
-    let request = WriteRequest {
-        tenant: TENANT,
-        session,
-        request: RequestId(secret::random()),
-        not_after: regions.clock.now().plus(Duration::from_secs(20)),
-        op: WriteOp::Create(blob("{}")),
-        if_match: None,
-        idempotency: None,
-        want_document: false,
-        policy: Policy::default(),
-        tag: None,
-    };
+    let create = WriteOp::Create(blob("{}"));
+    let request = write_request(&*regions.clock, TENANT, session, create);
     let service = regions.service(EU);
     service.write(request, &NoPermit).await.unwrap();
     let limit = Duration::from_secs(10);

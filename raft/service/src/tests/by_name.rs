@@ -12,6 +12,7 @@ use model::shard::{Command, IdempotencyTag, NameToken, name_bindings};
 
 use super::*;
 use crate::testing::CallFault;
+use crate::testing::requests::named_write;
 
 const LIMIT: Duration = Duration::from_secs(5);
 
@@ -20,13 +21,7 @@ fn github() -> SessionName {
 }
 
 fn by_name(region: &FakeRegion, op: WriteOp) -> NamedWrite {
-    NamedWrite {
-        name: github(),
-        request: write(region, new_session(region), op),
-        may_create: true,
-        if_match: Vec::new(),
-        only: None,
-    }
+    named_write("github", write(region, new_session(region), op))
 }
 
 fn titled(title: &str) -> WriteOp {
@@ -34,10 +29,7 @@ fn titled(title: &str) -> WriteOp {
 }
 
 async fn send(region: &FakeRegion, node: u64, op: WriteOp) -> Result<WriteReply, Failure> {
-    region
-        .service(node)
-        .write_named(by_name(region, op), &NoPermit)
-        .await
+    region.write_named(node, by_name(region, op)).await
 }
 
 /// Saves through a node, and returns the session.
@@ -57,12 +49,7 @@ fn named_read() -> NamedRead {
 
 /// The document's own name, by a read of `@github` through a node.
 async fn load(region: &FakeRegion, node: u64) -> Result<String, Failure> {
-    match region
-        .service(node)
-        .read_named(named_read(), &NoPermit)
-        .await?
-        .1
-    {
+    match region.read_named(node, named_read()).await?.1 {
         ReadReply::Found { stored, .. } => Ok(stored.sections.summary().name.clone()),
         ReadReply::Unchanged { .. } => panic!("no version was known"),
     }
@@ -109,11 +96,7 @@ async fn a_new_name_costs_one_call_more_and_a_known_one_none() {
     let region = region(2, 1);
     let calls_of = async |work: &mut dyn FnMut() -> NamedWrite| {
         let before = region.calls();
-        region
-            .service(2)
-            .write_named(work(), &NoPermit)
-            .await
-            .unwrap();
+        region.write_named(2, work()).await.unwrap();
         region.calls() - before
     };
     assert_eq!(calls_of(&mut || by_name(&region, titled("a"))).await, 2);
@@ -140,7 +123,7 @@ async fn changes_by_id_keep_the_name_and_other_names_are_other_sessions() {
     let session = save(&region, 1, "a").await;
     for op in [titled("b"), WriteOp::Patch(blob(r#"{"name":null}"#))] {
         let request = write(&region, session, op);
-        region.service(2).write(request, &NoPermit).await.unwrap();
+        region.write(2, request).await.unwrap();
         assert_eq!(unique_name(&region, session).await, Some(github()));
     }
     let mut upper = by_name(&region, titled("c"));
@@ -148,11 +131,7 @@ async fn changes_by_id_keep_the_name_and_other_names_are_other_sessions() {
     let mut foreign = by_name(&region, titled("d"));
     foreign.request.tenant = TenantId(9);
     for other in [upper, foreign] {
-        let reply = region
-            .service(1)
-            .write_named(other, &NoPermit)
-            .await
-            .unwrap();
+        let reply = region.write_named(1, other).await.unwrap();
         assert_eq!(reply.version, Version::FIRST);
     }
 }
@@ -171,16 +150,12 @@ async fn a_node_that_remembers_a_deleted_session_finds_the_new_one() {
         known: vec![(old, Version::FIRST)],
         ..named_read()
     };
-    let (session, reply) = region
-        .service(2)
-        .read_named(known, &NoPermit)
-        .await
-        .unwrap();
+    let (session, reply) = region.read_named(2, known).await.unwrap();
     assert!(session == new && matches!(reply, ReadReply::Found { .. }));
     let mut conditional = by_name(&region, titled("lost update"));
     conditional.request.if_match = Some(Vec::new());
     conditional.if_match = vec![(old, Version::FIRST)];
-    let refused = region.service(1).write_named(conditional, &NoPermit).await;
+    let refused = region.write_named(1, conditional).await;
     let current = Version::FIRST;
     assert_eq!(
         refused.unwrap_err(),
@@ -195,11 +170,7 @@ async fn delete_with_key(region: &FakeRegion) -> WriteReply {
         key: [1; 32],
         fingerprint: [2; 32],
     });
-    region
-        .service(1)
-        .write_named(delete, &NoPermit)
-        .await
-        .unwrap()
+    region.write_named(1, delete).await.unwrap()
 }
 
 #[tokio::test]
@@ -275,10 +246,8 @@ async fn a_claim_without_a_session_is_used_by_the_next_save_or_runs_out() {
         Err(Failure::Refused(Refused::BadDocument { .. }))
     ));
     assert_eq!(load(&region, 2).await, Err(Refused::NotFound.into()));
-    assert_eq!(
-        give(&region, other, "github").await,
-        Err(Refused::NameTaken.into())
-    );
+    let refused = give(&region, other, "github").await;
+    assert_eq!(refused, Err(Refused::NameTaken.into()));
     region
         .clock
         .advance(NAME_CLAIM_TTL + Duration::from_secs(1));
@@ -308,14 +277,10 @@ async fn a_session_gets_one_name_that_no_other_has() {
         assert_eq!(give(&region, one, "github").await, Ok(()));
     }
     assert_eq!(load(&region, 1).await.unwrap(), "one");
-    assert_eq!(
-        give(&region, one, "other").await,
-        Err(Refused::AlreadyNamed.into())
-    );
-    assert_eq!(
-        give(&region, two, "github").await,
-        Err(Refused::NameTaken.into())
-    );
+    let refused = give(&region, one, "other").await;
+    assert_eq!(refused, Err(Refused::AlreadyNamed.into()));
+    let refused = give(&region, two, "github").await;
+    assert_eq!(refused, Err(Refused::NameTaken.into()));
     let missing = give(&region, new_session(&region), "other").await;
     assert_eq!(missing, Err(Refused::NotFound.into()));
     let (a, b) = tokio::join!(give(&region, two, "a"), give(&region, two, "b"));
@@ -333,32 +298,17 @@ async fn a_restricted_key_reaches_no_other_session_by_name() {
         let mut read = named_read();
         (write.only, read.only) = (only, only);
         (write.request.tag, read.request.tag) = (tag.clone(), tag);
-        let service = region.service(1);
-        assert_eq!(
-            service.write_named(write, &NoPermit).await.unwrap_err(),
-            not_found
-        );
-        assert_eq!(
-            service.read_named(read, &NoPermit).await.unwrap_err(),
-            not_found
-        );
+        assert_eq!(region.write_named(1, write).await.unwrap_err(), not_found);
+        assert_eq!(region.read_named(1, read).await.unwrap_err(), not_found);
     }
     assert_eq!(load(&region, 2).await.unwrap(), "secret");
     let hidden = NamedRead {
         only: Some(own),
         ..named_read()
     };
-    region
-        .service(2)
-        .read_named(hidden, &NoPermit)
-        .await
-        .unwrap_err();
-    let cached = region
-        .service(2)
-        .parts
-        .names
-        .name_cache
-        .get(TENANT, &github());
+    region.read_named(2, hidden).await.unwrap_err();
+    let names = &region.service(2).parts.names;
+    let cached = names.name_cache.get(TENANT, &github());
     assert!(cached.is_some(), "other callers still need the binding");
 }
 
@@ -384,12 +334,8 @@ async fn only_old_bindings_without_a_session_are_removed() {
     for (pause, left) in [(Duration::ZERO, 2), (Duration::from_hours(1), 1)] {
         region.clock.advance(pause);
         for group in service.parts.core.node.led_shards().unwrap() {
-            service
-                .parts
-                .names
-                .remove_unused_bindings_of(&group)
-                .await
-                .unwrap();
+            let removed = service.parts.names.remove_unused_bindings_of(&group);
+            removed.await.unwrap();
         }
         assert_eq!(bindings(&region), left);
     }

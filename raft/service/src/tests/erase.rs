@@ -1,6 +1,6 @@
 //! Erased sessions and tenants, undeleted sessions, and keys that change meanwhile.
 
-use interface::{NoPermit, Refused};
+use interface::Refused;
 use model::id::{NodeId, SessionKey};
 use model::meta::TenantChange;
 use model::shard::{Record, TenantKeys, wrapped_keys, wrapping_key};
@@ -41,7 +41,7 @@ async fn an_erased_session_is_gone_with_its_key_and_its_id_is_refused() {
         assert_eq!(secret, None);
     }
     let again = write(&region, session, WriteOp::Create(blob("{}")));
-    assert!(region.service(1).write(again, &NoPermit).await.is_err());
+    assert!(region.write(1, again).await.is_err());
     let back = region.service(1);
     let back = back.undelete(TENANT, session, Policy::default(), limit);
     assert_eq!(back.await, Err(Refused::NotFound.into()));
@@ -60,8 +60,7 @@ async fn an_id_that_never_existed_is_not_known() {
     assert_eq!(known(new_session(&region)).await, Ok(false));
     let session = create_session(&region, "{}").await;
     assert_eq!(known(session).await, Ok(true));
-    let request = write(&region, session, WriteOp::Delete);
-    region.service(1).write(request, &NoPermit).await.unwrap();
+    delete(&region, session).await;
     assert_eq!(known(session).await, Ok(true), "it can come back");
     assert_eq!(
         region.service(1).is_known(TenantId(9), session).await,
@@ -73,8 +72,7 @@ async fn an_id_that_never_existed_is_not_known() {
 async fn a_deleted_session_comes_back_as_it_was() {
     let region = region(2, 2);
     let session = create_session(&region, r#"{"name":"kept"}"#).await;
-    let request = write(&region, session, WriteOp::Delete);
-    region.service(1).write(request, &NoPermit).await.unwrap();
+    delete(&region, session).await;
     assert!(is_not_found(&read(&region, 2, session).await));
     let limit = Duration::from_secs(5);
     let back = region.service(2);
@@ -109,15 +107,10 @@ async fn a_tenants_key_is_changed_and_every_session_is_read_throughout() {
         sessions.push(create_session(&region, &format!(r#"{{"name":"{number}"}}"#)).await);
     }
     assert_eq!(under(&region, TENANT), [1; 40 + 3]);
-    region
-        .service(2)
-        .tenancy()
-        .rotate_keys(TENANT)
-        .await
-        .unwrap();
+    region.tenancy(2).rotate_keys(TENANT).await.unwrap();
     // The old keys still exist, and new sessions are under the new ones.
     sessions.push(create_session(&region, r#"{"name":"40"}"#).await);
-    let (shards, pending) = region.service(1).tenancy().old_keys(TENANT).await.unwrap();
+    let (shards, pending) = region.tenancy(1).old_keys(TENANT).await.unwrap();
     assert_eq!((shards, pending), (3, 3));
     for session in &sessions {
         read(&region, 2, *session).await.unwrap();
@@ -137,11 +130,8 @@ async fn a_tenants_key_is_changed_and_every_session_is_read_throughout() {
 #[tokio::test]
 async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
     let region = region(2, 2);
-    let service = region.service(1);
-    let made =
-        service
-            .tenancy()
-            .make_tenant("acme".into(), "Acme".into(), "payg".into(), Vec::new());
+    let tenancy = region.tenancy(1);
+    let made = tenancy.make_tenant("acme".into(), "Acme".into(), "payg".into(), Vec::new());
     let tenant = made.await.unwrap().id;
     for _ in 0..30 {
         let session = new_session(&region);
@@ -149,18 +139,12 @@ async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
             tenant,
             ..write(&region, session, WriteOp::Create(blob("{}")))
         };
-        service.write(request, &NoPermit).await.unwrap();
+        region.write(1, request).await.unwrap();
     }
     let other = create_session(&region, r#"{"name":"another tenant's"}"#).await;
-    let own = service
-        .tenancy()
-        .change_tenant(TENANT, TenantChange::Erase)
-        .await;
+    let own = tenancy.change_tenant(TENANT, TenantChange::Erase).await;
     assert!(own.is_err(), "the cluster's own stays");
-    let erased = service
-        .tenancy()
-        .change_tenant(tenant, TenantChange::Erase)
-        .await;
+    let erased = tenancy.change_tenant(tenant, TenantChange::Erase).await;
     assert!(erased.unwrap().erased.is_some());
     let is_gone = || {
         let mut groups = region.groups().map(|group| group.stored(NodeId(2)));
@@ -172,25 +156,16 @@ async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
         })
     };
     run_background_until(&region, is_gone).await;
-    assert!(
-        service
-            .tenancy()
-            .erased(tenant)
-            .await
-            .unwrap()
-            .is_complete()
-    );
+    assert!(tenancy.erased(tenant).await.unwrap().is_complete());
     let request = WriteRequest {
         tenant,
         ..write(&region, new_session(&region), WriteOp::Create(blob("{}")))
     };
     assert_eq!(
-        service.write(request, &NoPermit).await.map(|_| ()),
+        region.write(1, request).await.map(|_| ()),
         Err(Refused::Erased.into())
     );
-    let back = service
-        .tenancy()
-        .change_tenant(tenant, TenantChange::Suspended(false));
+    let back = tenancy.change_tenant(tenant, TenantChange::Suspended(false));
     assert!(back.await.is_err());
     read(&region, 2, other).await.unwrap();
     let kept = region.group(other).stored(NodeId(1));

@@ -27,7 +27,7 @@ async fn thirty_mebibytes_travel_in_chunks_there_and_back_over_another_node() {
     let body = noise(30 * 1024 * 1024);
     let request = write(&region, session, WriteOp::Create(body.clone()));
     region.group(session).fault(Fault::ChunksGone);
-    let reply = region.service(3).write(request, &NoPermit).await.unwrap();
+    let reply = region.write(3, request).await.unwrap();
     let sections = reply.stored.unwrap().sections;
     assert!(sections.len() >= body.0.len() - 64);
     let chunks = |node| {
@@ -71,7 +71,7 @@ async fn a_short_change_of_a_large_session_has_the_time_that_its_document_needs(
         let region = FakeRegion::new(3, 2, 1, &config);
         let session = new_session(&region);
         let create = write(&region, session, WriteOp::Create(noise(10 << 20)));
-        region.service(1).write(create, &NoPermit).await.unwrap();
+        region.write(1, create).await.unwrap();
         let (stored, _) = chunks(&region, session);
         assert!(stored >= 15);
         region.group(session).slow_chunks(Duration::from_millis(60));
@@ -79,10 +79,7 @@ async fn a_short_change_of_a_large_session_has_the_time_that_its_document_needs(
             for name in ["first", "second"] {
                 let begun = tokio::time::Instant::now();
                 let patch = WriteOp::Patch(blob(&format!(r#"{{"name":"{name}"}}"#)));
-                let reply = region
-                    .service(node)
-                    .write(write(&region, session, patch), &NoPermit)
-                    .await;
+                let reply = region.write(node, write(&region, session, patch)).await;
                 assert_eq!(reply.unwrap().stored.unwrap().sections.summary().name, name);
                 assert!(
                     begun.elapsed() > config.try_timeout,
@@ -112,13 +109,7 @@ async fn a_slow_write_of_a_large_session_is_not_begun_anew() {
         region.group(session).slow_chunks(time_of_four);
         let begun = tokio::time::Instant::now();
         let create = write(&region, session, WriteOp::Create(noise(4 << 20)));
-        let served = async {
-            region
-                .service(node)
-                .write(create, &NoPermit)
-                .await
-                .map(drop)
-        };
+        let served = async { region.write(node, create).await.map(drop) };
         tokio::select! {
             end = served => assert_eq!(end, Ok(())),
             () = region.run_background() => {}
@@ -139,7 +130,7 @@ async fn writes_that_fail_give_their_chunks_back() {
             region.group(session).fault(fault);
             let mut request = write(&region, session, WriteOp::Put(noise(2 << 20)));
             request.not_after = region.clock.now().plus(Duration::from_millis(700));
-            let end = region.service(1).write(request, &NoPermit).await;
+            let end = region.write(1, request).await;
             until(|| chunks(&region, session).1 == 0).await;
             drop(end);
         }

@@ -6,18 +6,10 @@ use interface::{ListReply, ListRequest, NoPermit};
 
 use super::*;
 use crate::testing::FakeRegion;
+use crate::testing::requests::first_page;
 
 fn listing(limit: usize) -> ListRequest {
-    ListRequest {
-        tenant: TENANT,
-        after: None,
-        offset: 0,
-        limit,
-        tag: None,
-        name: None,
-        timeout: Duration::from_secs(5),
-        scope: None,
-    }
+    first_page(TENANT, limit, Duration::from_secs(5))
 }
 
 async fn list(region: &FakeRegion, node: u64, request: ListRequest) -> ListReply {
@@ -131,14 +123,10 @@ async fn deleted_sessions_are_not_listed_and_expired_ones_are_marked() {
     let region = region(1, 1);
     let at = region.clock.now().plus(Duration::from_secs(5));
     let at = model::date::format_date(at);
-    let short = create_session(
-        &region,
-        &format!(r#"{{"timestamps":{{"expires":"{at}"}}}}"#),
-    )
-    .await;
+    let body = format!(r#"{{"timestamps":{{"expires":"{at}"}}}}"#);
+    let short = create_session(&region, &body).await;
     let gone = create_session(&region, "{}").await;
-    let request = write(&region, gone, WriteOp::Delete);
-    region.service(1).write(request, &NoPermit).await.unwrap();
+    delete(&region, gone).await;
     let page = list(&region, 1, listing(10)).await;
     assert_eq!((page.total, page.sessions.len()), (1, 1));
     assert!(!page.sessions[0].expired);

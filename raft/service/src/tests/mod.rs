@@ -29,6 +29,7 @@ use model::time::Clock;
 use crate::ServiceConfig;
 use crate::encryption::secret;
 use crate::testing::FakeRegion;
+use crate::testing::requests::{read_current, write_request};
 
 const TENANT: TenantId = TenantId::DEFAULT;
 
@@ -72,43 +73,31 @@ fn new_session(region: &FakeRegion) -> SessionId {
 
 fn write(region: &FakeRegion, session: SessionId, op: WriteOp) -> WriteRequest {
     WriteRequest {
-        tenant: TENANT,
-        session,
-        request: RequestId(secret::random()),
-        not_after: region.clock.now().plus(Duration::from_secs(20)),
-        op,
-        if_match: None,
-        idempotency: None,
         want_document: true,
-        policy: Policy::default(),
-        tag: None,
+        ..write_request(&*region.clock, TENANT, session, op)
     }
 }
 
 async fn create_session(region: &FakeRegion, body: &str) -> SessionId {
     let session = new_session(region);
     let request = write(region, session, WriteOp::Create(blob(body)));
-    let reply = region.service(1).write(request, &NoPermit).await.unwrap();
+    let reply = region.write(1, request).await.unwrap();
     assert_eq!(reply.version, Version::FIRST);
     session
 }
 
 async fn put(region: &FakeRegion, session: SessionId, body: &str) -> Result<WriteReply, Failure> {
     let request = write(region, session, WriteOp::Put(blob(body)));
-    region.service(1).write(request, &NoPermit).await
+    region.write(1, request).await
+}
+
+async fn delete(region: &FakeRegion, session: SessionId) {
+    let request = write(region, session, WriteOp::Delete);
+    region.write(1, request).await.unwrap();
 }
 
 fn read_request(session: SessionId) -> ReadRequest {
-    ReadRequest {
-        tenant: TENANT,
-        session,
-        consistency: Consistency::Linearizable,
-        at_least: None,
-        known_versions: Vec::new(),
-        timeout: Duration::from_secs(5),
-        tag: None,
-        revision: None,
-    }
+    read_current(TENANT, session, Consistency::Linearizable)
 }
 
 async fn read(
@@ -116,11 +105,7 @@ async fn read(
     node: u64,
     session: SessionId,
 ) -> Result<StoredSession, Failure> {
-    match region
-        .service(node)
-        .read(read_request(session), &NoPermit)
-        .await?
-    {
+    match region.read(node, read_request(session)).await? {
         ReadReply::Found { stored, .. } => Ok(*stored),
         ReadReply::Unchanged { .. } => panic!("no version was known"),
     }

@@ -6,12 +6,13 @@ use model::meta::TenantChange;
 use model::placement;
 use model::shard::{TenantKeys, wrapping_key};
 use model::tenant::service::{KeyLookup, NewKey, Tenancy as _};
-use model::tenant::{KeyHash, KeyId, Role, is_sealed};
+use model::tenant::{KeyHash, Role, is_sealed};
 
 use super::erase::run_background_until;
 use super::*;
+use crate::testing::requests::new_key;
 use crate::testing::{AP, EU, FakeRegions, US};
-use crate::{MasterKey, Service};
+use crate::{MasterKey, TenantStore};
 
 const TITLE: &str = "The Bank";
 const MEMBER: &str = "ada@bank.example";
@@ -20,10 +21,8 @@ const KEY: &str = "of the vault";
 /// A tenant that is pinned to `us`, made through `eu`.
 async fn bank(regions: &FakeRegions) -> TenantId {
     let (name, plan) = ("bank".to_owned(), "payg".to_owned());
-    let service = regions.service(EU);
-    let made = service
-        .tenancy()
-        .make_tenant(name, TITLE.to_owned(), plan, vec![US]);
+    let tenancy = regions.tenancy(EU);
+    let made = tenancy.make_tenant(name, TITLE.to_owned(), plan, vec![US]);
     let made = made.await.unwrap();
     assert_eq!(made.title, TITLE);
     made.id
@@ -31,25 +30,19 @@ async fn bank(regions: &FakeRegions) -> TenantId {
 
 fn key_of_member(tenant: TenantId) -> NewKey {
     NewKey {
-        tenant,
-        id: KeyId(secret::random()),
-        hash: KeyHash(secret::random()),
         name: KEY.to_owned(),
         role: Role::Owner,
         member: Some(MEMBER.to_owned()),
-        tag: None,
-        session: None,
-        calls_per_second: None,
-        lifetime: None,
+        ..new_key(tenant)
     }
 }
 
 /// The role of a key at a region's gateway.
 async fn role(regions: &FakeRegions, at: RegionId, hash: &KeyHash) -> Option<Role> {
-    let service = regions.service(at);
+    let tenancy = regions.tenancy(at);
     let known = match at {
-        US => service.tenancy().identify(hash),
-        _ => service.tenancy().identify_in(US, hash).await,
+        US => tenancy.identify(hash),
+        _ => tenancy.identify_in(US, hash).await,
     };
     match known {
         KeyLookup::Known(access) => Some(access.role),
@@ -57,14 +50,8 @@ async fn role(regions: &FakeRegions, at: RegionId, hash: &KeyHash) -> Option<Rol
     }
 }
 
-async fn until_erased(service: &Service, tenant: TenantId) {
-    while !service
-        .tenancy()
-        .erased(tenant)
-        .await
-        .unwrap()
-        .is_complete()
-    {
+async fn until_erased(tenancy: &TenantStore, tenant: TenantId) {
+    while !tenancy.erased(tenant).await.unwrap().is_complete() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -83,34 +70,20 @@ fn has(regions: &FakeRegions, region: RegionId, text: &str) -> bool {
 async fn a_member_of_a_pinned_tenant_has_a_name_everywhere_and_no_region_stores_it() {
     let regions = FakeRegions::new([1.0; 3]);
     let tenant = bank(&regions).await;
-    let change = async |change| {
-        regions
-            .service(AP)
-            .tenancy()
-            .change_tenant(tenant, change)
-            .await
-    };
+    let change = async |change| regions.tenancy(AP).change_tenant(tenant, change).await;
     let member = |role| TenantChange::SetMember(MEMBER.to_owned(), role);
     let changed = change(member(Role::Owner)).await.unwrap();
     assert_eq!(changed.members[0].name, MEMBER);
     let new = key_of_member(tenant);
-    let (made, _) = regions
-        .service(EU)
-        .tenancy()
-        .make_key(new.clone())
-        .await
-        .unwrap();
+    let (made, _) = regions.tenancy(EU).make_key(new.clone()).await.unwrap();
     assert_eq!((&*made.name, made.member.as_deref()), (KEY, Some(MEMBER)));
     for region in [EU, US, AP] {
         assert_eq!(role(&regions, region, &new.hash).await, Some(Role::Owner));
-        let service = regions.service(region);
-        let shown = service.tenancy().tenant(tenant).await.unwrap().unwrap();
+        let tenancy = regions.tenancy(region);
+        let shown = tenancy.tenant(tenant).await.unwrap().unwrap();
         assert_eq!((&*shown.title, &*shown.members[0].name), (TITLE, MEMBER));
-        assert_eq!(
-            service.tenancy().tenant_named("bank").await.unwrap(),
-            Some(shown)
-        );
-        let keys = service.tenancy().keys(tenant).await.unwrap();
+        assert_eq!(tenancy.tenant_named("bank").await.unwrap(), Some(shown));
+        let keys = tenancy.keys(tenant).await.unwrap();
         assert_eq!(keys, std::slice::from_ref(&made));
         for text in [TITLE, MEMBER, KEY] {
             assert!(!has(&regions, region, text), "{text}");
@@ -133,16 +106,16 @@ async fn names_are_shown_sealed_and_not_changed_while_the_ledger_region_does_not
     let regions = FakeRegions::new([1.0; 3]);
     let tenant = bank(&regions).await;
     regions.kill(US);
-    let service = regions.service(EU);
-    let shown = service.tenancy().tenants(None, 10).await.unwrap();
+    let tenancy = regions.tenancy(EU);
+    let shown = tenancy.tenants(None, 10).await.unwrap();
     let shown = shown.into_iter().find(|it| it.id == tenant).unwrap();
     assert!(is_sealed(&shown.title), "{}", shown.title);
     let change = TenantChange::Title("Another".to_owned());
-    let failed = service.tenancy().change_tenant(tenant, change).await;
+    let failed = tenancy.change_tenant(tenant, change).await;
     assert!(matches!(failed, Err(Failure::Unavailable { .. })));
     assert!(!has(&regions, EU, "Another"));
     regions.start(US).await;
-    let shown = service.tenancy().tenant(tenant).await.unwrap().unwrap();
+    let shown = tenancy.tenant(tenant).await.unwrap().unwrap();
     assert_eq!(shown.title, TITLE);
 }
 
@@ -156,14 +129,11 @@ async fn the_names_of_an_erased_tenant_open_nowhere() {
         keys.any(|keys| !keys.unwrap().keys.is_empty())
     };
     assert!(has_key());
-    let service = regions.service(EU);
-    let erased = service
-        .tenancy()
-        .change_tenant(tenant, TenantChange::Erase)
-        .await;
+    let tenancy = regions.tenancy(EU);
+    let erased = tenancy.change_tenant(tenant, TenantChange::Erase).await;
     assert!(erased.unwrap().erased.is_some());
     let limit = Duration::from_mins(5);
-    let erased = until_erased(&service, tenant);
+    let erased = until_erased(&tenancy, tenant);
     tokio::time::timeout(limit, erased).await.unwrap();
     assert!(!has_key());
 }
@@ -171,12 +141,10 @@ async fn the_names_of_an_erased_tenant_open_nowhere() {
 #[tokio::test]
 async fn before_format_eight_and_without_regions_names_are_stored_as_they_are() {
     let region = region(1, 1);
-    let service = region.service(1);
+    let tenancy = region.tenancy(1);
     let make = async |name: &str, regions| {
         let (title, plan) = (TITLE.to_owned(), "payg".to_owned());
-        let made = service
-            .tenancy()
-            .make_tenant(name.to_owned(), title, plan, regions);
+        let made = tenancy.make_tenant(name.to_owned(), title, plan, regions);
         made.await.unwrap().id
     };
     let directory = region.group_by_id(placement::directory_group(region.region()));
@@ -190,13 +158,9 @@ async fn before_format_eight_and_without_regions_names_are_stored_as_they_are() 
     assert!(!has_key(old));
     // A name from before stays in plain text, so that the keys of its member go on working.
     let member = TenantChange::SetMember(MEMBER.to_owned(), Role::Member);
-    service
-        .tenancy()
-        .change_tenant(old, member.clone())
-        .await
-        .unwrap();
+    tenancy.change_tenant(old, member.clone()).await.unwrap();
     region.write_format(Format::NEWEST);
-    let changed = service.tenancy().change_tenant(old, member).await.unwrap();
+    let changed = tenancy.change_tenant(old, member).await.unwrap();
     assert_eq!((changed.members.len(), has_key(old)), (1, false));
     assert!(has_key(make("new", vec![region.region()]).await));
 }
@@ -204,11 +168,9 @@ async fn before_format_eight_and_without_regions_names_are_stored_as_they_are() 
 #[tokio::test]
 async fn the_key_of_names_is_wrapped_anew_with_all_others() {
     let region = region(1, 1);
-    let service = region.service(1);
+    let (service, tenancy) = (region.service(1), region.tenancy(1));
     let (name, title) = ("bank".to_owned(), TITLE.to_owned());
-    let made = service
-        .tenancy()
-        .make_tenant(name, title, "payg".to_owned(), vec![region.region()]);
+    let made = tenancy.make_tenant(name, title, "payg".to_owned(), vec![region.region()]);
     let tenant = made.await.unwrap().id;
     let directory = region.group_by_id(placement::directory_group(region.region()));
     let is_under = |master| {
@@ -223,6 +185,6 @@ async fn the_key_of_names_is_wrapped_anew_with_all_others() {
     service.parts.core.node.keys.replace_file_keys(keys.into());
     service.use_master_key(2).await.unwrap();
     run_background_until(&region, || is_under(2)).await;
-    let shown = service.tenancy().tenant(tenant).await.unwrap().unwrap();
+    let shown = tenancy.tenant(tenant).await.unwrap().unwrap();
     assert_eq!(shown.title, TITLE);
 }

@@ -29,7 +29,7 @@ async fn a_known_version_is_answered_without_a_document() {
     for node in 1..=2 {
         let mut request = read_request(session);
         request.known_versions = vec![version(9), Version::FIRST];
-        let reply = region.service(node).read(request, &NoPermit).await.unwrap();
+        let reply = region.read(node, request).await.unwrap();
         assert!(matches!(
             reply,
             ReadReply::Unchanged { version, staleness: None } if version == Version::FIRST
@@ -45,7 +45,7 @@ async fn sessions_of_other_tenants_and_unknown_ids_are_not_found() {
     other.tenant = TenantId(2);
     let foreign = read_request(SessionId::from_bytes([0; 16]));
     for request in [other, foreign] {
-        let end = region.service(1).read(request, &NoPermit).await.map(|_| ());
+        let end = region.read(1, request).await.map(|_| ());
         assert_eq!(end, Err(Failure::Refused(Refused::NotFound)));
     }
 }
@@ -64,7 +64,7 @@ async fn an_expired_session_is_gone_at_every_node_until_it_is_renewed() {
         );
     }
     let clean = write(&region, session, WriteOp::Clean);
-    let end = region.service(1).write(clean, &NoPermit).await.map(|_| ());
+    let end = region.write(1, clean).await.map(|_| ());
     assert!(matches!(
         end,
         Err(Failure::Refused(Refused::Expired { .. }))
@@ -142,12 +142,12 @@ async fn a_local_read_answers_not_found_only_if_the_session_does_not_exist() {
     let group = region.group(session);
     group.lag(NodeId(2), true);
     let create = write(&region, session, WriteOp::Create(blob("{}")));
-    region.service(1).write(create, &NoPermit).await.unwrap();
+    region.write(1, create).await.unwrap();
     let local = ReadRequest {
         consistency: Consistency::Local,
         ..read_request(session)
     };
-    let reply = region.service(2).read(local, &NoPermit).await;
+    let reply = region.read(2, local).await;
     assert!(matches!(reply, Ok(ReadReply::Found { .. })), "{reply:?}");
 }
 
@@ -164,7 +164,7 @@ async fn a_version_of_a_lost_branch_is_refused() {
         at_least: Some(lost),
         ..read_request(session)
     };
-    let end = region.service(1).read(request, &NoPermit).await.map(|_| ());
+    let end = region.read(1, request).await.map(|_| ());
     assert_eq!(end, Err(Failure::Refused(Refused::BranchLost)));
 }
 
@@ -201,15 +201,11 @@ async fn without_a_leader_a_read_ends_in_time() {
     assert_eq!(region.service(1).leaderless().len(), 1);
     let mut request = read_request(session);
     request.timeout = Duration::from_millis(300);
-    let end = region
-        .service(1)
-        .read(request.clone(), &NoPermit)
-        .await
-        .map(|_| ());
+    let end = region.read(1, request.clone()).await.map(|_| ());
     assert!(matches!(end, Err(Failure::Unavailable { .. })));
     region.service(1).close();
     group.lead(Some(NodeId(1)));
-    let end = region.service(1).read(request, &NoPermit).await.map(|_| ());
+    let end = region.read(1, request).await.map(|_| ());
     assert!(matches!(end, Err(Failure::Unavailable { .. })));
 }
 
@@ -220,11 +216,7 @@ async fn a_node_that_starts_or_stops_refuses_requests_at_once() {
     region.service(1).close();
     let begun = tokio::time::Instant::now();
     let ends = [
-        region
-            .service(1)
-            .read(read_request(session), &NoPermit)
-            .await
-            .map(|_| ()),
+        region.read(1, read_request(session)).await.map(|_| ()),
         put(&region, session, "{}").await.map(|_| ()),
         region
             .service(1)
@@ -267,7 +259,7 @@ async fn older_versions_are_read_as_they_were_where_the_plan_keeps_them() {
     for text in ["two", "three", "four"] {
         let mut request = write(&region, session, WriteOp::Put(blob(&body(text))));
         request.policy.retention.revisions = Some(2);
-        region.service(1).write(request, &NoPermit).await.unwrap();
+        region.write(1, request).await.unwrap();
     }
     for node in 1..=3 {
         let service = region.service(node);

@@ -1,6 +1,6 @@
 //! API keys for a tag: sessions without the tag do not exist for them.
 
-use interface::{NoPermit, Refused};
+use interface::Refused;
 use model::shard::IdempotencyTag;
 
 use super::*;
@@ -18,23 +18,19 @@ async fn a_key_for_a_tag_learns_nothing_of_a_session_that_has_left_it() {
         key: [1; 32],
         fingerprint: [1; 32],
     });
-    let seen = region
-        .service(1)
-        .write(first.clone(), &NoPermit)
-        .await
-        .unwrap();
+    let seen = region.write(1, first.clone()).await.unwrap();
     assert!(seen.stored.is_some());
     put(&region, session, r#"{"name":"secret","tags":[]}"#)
         .await
         .unwrap();
     first.request = RequestId(secret::random());
-    let again = region.service(1).write(first, &NoPermit).await.unwrap();
+    let again = region.write(1, first).await.unwrap();
     assert!(again.replayed && again.stored.is_none());
     let none = Err(Failure::Refused(Refused::NotFound));
     for op in [WriteOp::Put(blob("{}")), WriteOp::Delete, WriteOp::Clean] {
         let mut conditional = scoped(op);
         conditional.if_match = Some(vec![version(1)]);
-        let refused = region.service(1).write(conditional, &NoPermit).await;
+        let refused = region.write(1, conditional).await;
         assert_eq!(refused.map(|_| ()), none);
     }
 }

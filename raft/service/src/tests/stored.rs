@@ -22,27 +22,15 @@ async fn limit(region: &FakeRegion, stored_bytes: u64) -> Result<(), Failure> {
         ..Limits::NONE
     };
     let change = TenantChange::Limits(Some(limits));
-    let changed = region
-        .service(1)
-        .tenancy()
-        .change_tenant(TENANT, change)
-        .await;
+    let changed = region.tenancy(1).change_tenant(TENANT, change).await;
     changed.map(drop)
 }
 
 async fn create(region: &FakeRegion, bytes: usize) -> Result<SessionId, Failure> {
     let session = new_session(region);
     let body = WriteOp::Create(blob(&of_bytes(bytes)));
-    let created = region
-        .service(1)
-        .write(write(region, session, body), &NoPermit)
-        .await;
+    let created = region.write(1, write(region, session, body)).await;
     created.map(|_| session)
-}
-
-async fn delete(region: &FakeRegion, session: SessionId) {
-    let delete = write(region, session, WriteOp::Delete);
-    region.service(1).write(delete, &NoPermit).await.unwrap();
 }
 
 #[tokio::test]
@@ -102,23 +90,15 @@ async fn a_retry_of_what_was_stored_is_answered_although_there_is_no_more_room()
     let body = WriteOp::Create(blob(&of_bytes(40_000)));
     let first = write(&region, new_session(&region), body.clone());
     region.group(first.session).fault(Fault::UnknownApplied);
-    let written = region
-        .service(1)
-        .write(first.clone(), &NoPermit)
-        .await
-        .unwrap();
+    let written = region.write(1, first.clone()).await.unwrap();
     assert_eq!(written.session, first.session);
-    let again = region.service(2).write(first, &NoPermit).await.unwrap();
+    let again = region.write(2, first).await.unwrap();
     assert!(again.replayed);
     let key = IdempotencyTag {
         key: [7; 32],
         fingerprint: [7; 32],
     };
-    region
-        .service(1)
-        .write(write(&region, written.session, WriteOp::Delete), &NoPermit)
-        .await
-        .unwrap();
+    delete(&region, written.session).await;
     let keyed = |session| WriteRequest {
         idempotency: Some(key),
         ..write(&region, session, body.clone())

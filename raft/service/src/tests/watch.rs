@@ -1,7 +1,7 @@
 //! Watches: order, resumption, coalescing, ends, and nodes without a replica.
 
 use futures::StreamExt;
-use interface::{NoPermit, Refused, WatchEvent, WatchStream};
+use interface::{Refused, WatchEvent, WatchStream};
 use model::shard::Command;
 
 use super::*;
@@ -30,6 +30,13 @@ async fn next_change(changes: &mut WatchStream) -> Option<(&'static str, u64, bo
     })
 }
 
+/// A region of one node and one shard, with changed settings.
+fn single_node(change: impl FnOnce(&mut ServiceConfig)) -> FakeRegion {
+    let mut config = config();
+    change(&mut config);
+    FakeRegion::new(1, 1, 1, &config)
+}
+
 async fn puts(region: &FakeRegion, session: SessionId, count: usize) {
     for _ in 0..count {
         put(region, session, "{}").await.unwrap();
@@ -52,8 +59,7 @@ async fn changes_come_in_order_until_the_session_is_gone() {
         }
     }
     let mut changes = watched(&region, 3, session, None).await.unwrap();
-    let delete = write(&region, session, WriteOp::Delete);
-    region.service(1).write(delete, &NoPermit).await.unwrap();
+    delete(&region, session).await;
     assert_eq!(next_change(&mut changes).await, Some(("deleted", 8, false)));
     assert_eq!(next_change(&mut changes).await, None);
     let end = watched(&region, 3, session, None).await.map(|_| ());
@@ -62,11 +68,7 @@ async fn changes_come_in_order_until_the_session_is_gone() {
 
 #[tokio::test]
 async fn a_watch_resumes_from_a_version_whole_or_with_a_resync() {
-    let config = ServiceConfig {
-        history_bytes: 5000,
-        ..config()
-    };
-    let region = FakeRegion::new(1, 1, 1, &config);
+    let region = single_node(|config| config.history_bytes = 5000);
     let session = create_session(&region, "{}").await;
     puts(&region, session, 3).await;
     let mut changes = watched(&region, 1, session, Some(2)).await.unwrap();
@@ -84,11 +86,7 @@ async fn a_watch_resumes_from_a_version_whole_or_with_a_resync() {
 
 #[tokio::test]
 async fn a_slow_watcher_gets_the_newest_version_marked_as_a_resync() {
-    let config = ServiceConfig {
-        watcher_queue: 4,
-        ..config()
-    };
-    let region = FakeRegion::new(1, 1, 1, &config);
+    let region = single_node(|config| config.watcher_queue = 4);
     let session = create_session(&region, "{}").await;
     let mut changes = watched(&region, 1, session, None).await.unwrap();
     puts(&region, session, 9).await;
@@ -141,19 +139,14 @@ async fn a_watch_on_a_node_without_a_replica_delivers_changes_too() {
     assert_eq!(next_change(&mut changes).await, Some(("updated", 3, false)));
     puts(&region, session, 2).await;
     assert_eq!(next_change(&mut changes).await, Some(("updated", 5, true)));
-    let delete = write(&region, session, WriteOp::Delete);
-    region.service(1).write(delete, &NoPermit).await.unwrap();
+    delete(&region, session).await;
     assert_eq!(next_change(&mut changes).await, Some(("deleted", 6, false)));
     assert_eq!(next_change(&mut changes).await, None);
 }
 
 #[tokio::test]
 async fn watches_are_bounded_and_end_with_the_node() {
-    let config = ServiceConfig {
-        max_watchers: 1,
-        ..config()
-    };
-    let region = FakeRegion::new(1, 1, 1, &config);
+    let region = single_node(|config| config.max_watchers = 1);
     let session = create_session(&region, "{}").await;
     let mut changes = watched(&region, 1, session, None).await.unwrap();
     let more = watched(&region, 1, session, None).await.map(|_| ());
@@ -164,11 +157,7 @@ async fn watches_are_bounded_and_end_with_the_node() {
 
 #[tokio::test]
 async fn a_large_version_that_is_gone_when_it_is_sent_is_skipped_with_a_resync() {
-    let config = ServiceConfig {
-        cache_bytes: 0,
-        ..config()
-    };
-    let region = FakeRegion::new(1, 1, 1, &config);
+    let region = single_node(|config| config.cache_bytes = 0);
     let session = create_session(&region, "{}").await;
     let mut changes = watched(&region, 1, session, None).await.unwrap();
     for name in ["a", "b"] {

@@ -25,16 +25,12 @@ async fn a_session_is_created_changed_read_and_deleted() {
     let document = text(&stored);
     assert!(document.contains("second") && document.contains(r#""extra":1.50"#));
     let patch = write(&region, session, WriteOp::Patch(blob(r#"{"tags":null}"#)));
-    let reply = region.service(1).write(patch, &NoPermit).await.unwrap();
+    let reply = region.write(1, patch).await.unwrap();
     assert_eq!(reply.stored.unwrap().sections.summary().tags.len(), 0);
     let delete = write(&region, session, WriteOp::Delete);
-    let reply = region
-        .service(1)
-        .write(delete.clone(), &NoPermit)
-        .await
-        .unwrap();
+    let reply = region.write(1, delete.clone()).await.unwrap();
     assert_eq!((reply.version, reply.replayed), (version(3), false));
-    let again = region.service(1).write(delete, &NoPermit).await.unwrap();
+    let again = region.write(1, delete).await.unwrap();
     assert_eq!((again.version, again.replayed), (version(3), true));
     let gone = Err(Failure::Refused(Refused::NotFound));
     assert_eq!(read(&region, 1, session).await.map(|_| ()), gone);
@@ -49,8 +45,7 @@ async fn a_bad_body_is_refused_with_its_place_and_not_its_value() {
         new_session(&region),
         WriteOp::Create(blob(r#"{"cookies":[{"name":"hunter2","value":17}]}"#)),
     );
-    let Err(Failure::Refused(Refused::BadDocument { text, path })) =
-        region.service(1).write(request, &NoPermit).await
+    let Err(Failure::Refused(Refused::BadDocument { text, path })) = region.write(1, request).await
     else {
         panic!("it was taken");
     };
@@ -91,11 +86,7 @@ async fn a_write_without_an_outcome_in_time_is_unknown() {
     }
     let mut request = write(&region, session, WriteOp::Put(blob("{}")));
     request.not_after = region.clock.now().plus(Duration::from_millis(300));
-    let end = region
-        .service(1)
-        .write(request, &NoPermit)
-        .await
-        .map(|_| ());
+    let end = region.write(1, request).await.map(|_| ());
     assert_eq!(end, Err(Failure::Unknown));
 }
 
@@ -264,7 +255,7 @@ async fn a_write_at_another_node_reaches_the_leader_whatever_happens_to_its_call
     ] {
         region.call_fault(fault);
     }
-    let reply = region.service(3).write(request, &NoPermit).await.unwrap();
+    let reply = region.write(3, request).await.unwrap();
     assert_eq!(reply.version, version(2));
     assert_eq!(reply.stored.unwrap().sections.summary().name, "far");
     assert_eq!(read(&region, 3, session).await.unwrap().version, version(2));
@@ -293,13 +284,13 @@ async fn clean_removes_expired_cookies_and_reports() {
         {"name":"b","value":"2","domain":"x","path":"/","expires":-1}]}"#;
     let session = create_session(&region, body).await;
     let request = write(&region, session, WriteOp::Clean);
-    let reply = region.service(1).write(request, &NoPermit).await.unwrap();
+    let reply = region.write(1, request).await.unwrap();
     let (removed, remaining) = (1, 1);
     assert_eq!(reply.clean, Some(CleanReport { removed, remaining }));
     assert_eq!(reply.stored.unwrap().sections.summary().cookie_count, 1);
     // A `clean` that removes nothing writes nothing: a further version would push out older ones.
     let again = write(&region, session, WriteOp::Clean);
-    let again = region.service(1).write(again, &NoPermit).await.unwrap();
+    let again = region.write(1, again).await.unwrap();
     let removed = 0;
     assert_eq!(again.clean, Some(CleanReport { removed, remaining }));
     assert_eq!(again.version, reply.version);
@@ -314,18 +305,14 @@ async fn a_clean_that_is_repeated_reports_what_it_did() {
         let session = create_session(&region, body).await;
         let mut clean = write(&region, session, WriteOp::Clean);
         clean.policy.retention.revisions = Some(kept);
-        let made = region
-            .service(1)
-            .write(clean.clone(), &NoPermit)
-            .await
-            .unwrap();
+        let made = region.write(1, clean.clone()).await.unwrap();
         let put = write(&region, session, WriteOp::Patch(blob(r#"{"cookies":[]}"#)));
         let put = WriteRequest {
             policy: clean.policy,
             ..put
         };
-        region.service(1).write(put, &NoPermit).await.unwrap();
-        let again = region.service(1).write(clean, &NoPermit).await.unwrap();
+        region.write(1, put).await.unwrap();
+        let again = region.write(1, clean).await.unwrap();
         assert!(again.replayed && again.version == made.version);
         let found = again.clean.map(|it| (it.removed, it.remaining));
         assert_eq!(found, report, "{kept} older versions are kept");
@@ -353,7 +340,7 @@ async fn a_node_refuses_requests_beyond_its_limits_at_once() {
         async {
             until(|| group.faults_left() == 0).await;
             let request = write(&region, session, WriteOp::Put(blob("{}")));
-            region.service(2).write(request, &NoPermit).await
+            region.write(2, request).await
         }
     );
     assert!(slow.is_ok());
@@ -391,11 +378,7 @@ async fn under_random_faults_each_write_is_applied_once() {
         let patch = format!(r#"{{"last":{round}}}"#);
         let request = write(&region, session, WriteOp::Patch(blob(&patch)));
         let node = random.random_range(1..=3);
-        let reply = region
-            .service(node)
-            .write(request, &NoPermit)
-            .await
-            .unwrap();
+        let reply = region.write(node, request).await.unwrap();
         revision += 1;
         assert_eq!(reply.version, version(revision), "round {round}");
     }
@@ -438,7 +421,7 @@ async fn what_was_made_on_top_of_a_lost_write_is_made_again() {
         );
         async move {
             let request = write(region, session, WriteOp::Patch(blob(&body)));
-            region.service(1).write(request, &NoPermit).await
+            region.write(1, request).await
         }
     });
     let (first, others) = tokio::join!(first, join_all(others));
@@ -469,7 +452,7 @@ async fn a_condition_is_judged_by_what_is_applied_not_by_what_is_under_way() {
     let second = async {
         let mut request = write(&region, session, WriteOp::Put(blob(r#"{"name":"two"}"#)));
         request.if_match = Some(vec![version(1)]);
-        region.service(1).write(request, &NoPermit).await
+        region.write(1, request).await
     };
     let (_, second) = tokio::join!(first, second);
     // The first write was lost when the second was judged, so the version was 1, unless the first was tried again

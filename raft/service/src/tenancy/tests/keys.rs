@@ -8,12 +8,7 @@ async fn a_new_key_is_accepted_on_every_node_and_a_revoked_one_on_none() {
     let tenant = tenant(&region, "acme", "payg").await;
     for node in 1..=3 {
         let new = new_key(tenant);
-        let (key, spread) = region
-            .service(node)
-            .tenancy()
-            .make_key(new.clone())
-            .await
-            .unwrap();
+        let (key, spread) = region.tenancy(node).make_key(new.clone()).await.unwrap();
         assert_eq!(spread.confirmed.len(), 3);
         assert_eq!(known(&region, &new.hash), [true; 3]);
         let other = region.service(node % 3 + 1);
@@ -21,11 +16,7 @@ async fn a_new_key_is_accepted_on_every_node_and_a_revoked_one_on_none() {
         assert!(spread.committed);
         assert_eq!(known(&region, &new.hash), [false; 3]);
     }
-    let unknown = region
-        .service(1)
-        .tenancy()
-        .revoke_key(tenant, KeyId([1; 8]))
-        .await;
+    let unknown = region.tenancy(1).revoke_key(tenant, KeyId([1; 8])).await;
     assert_eq!(unknown.err(), Some(Refused::NotFound.into()));
 }
 
@@ -35,21 +26,11 @@ async fn a_key_is_refused_everywhere_while_no_log_takes_its_revocation_and_for_g
     let region = region();
     let tenant = tenant(&region, "acme", "payg").await;
     let new = new_key(tenant);
-    let (key, _) = region
-        .service(1)
-        .tenancy()
-        .make_key(new.clone())
-        .await
-        .unwrap();
+    let (key, _) = region.tenancy(1).make_key(new.clone()).await.unwrap();
     let directory = region.group_by_id(placement::directory_group(region.region()));
     directory.lead(None);
     region.kill(3);
-    let spread = region
-        .service(2)
-        .tenancy()
-        .revoke_key(tenant, key.id)
-        .await
-        .unwrap();
+    let spread = region.tenancy(2).revoke_key(tenant, key.id).await.unwrap();
     assert!(!spread.committed);
     assert_eq!(
         spread.missing,
@@ -61,16 +42,8 @@ async fn a_key_is_refused_everywhere_while_no_log_takes_its_revocation_and_for_g
     directory.lead(Some(NodeId(1)));
     region.kill(2);
     until(region.service(1), || !knows(&region, 3, &new.hash)).await;
-    assert!(
-        region
-            .service(1)
-            .parts
-            .authenticator
-            .identities
-            .denied()
-            .is_empty()
-            || !knows(&region, 1, &new.hash)
-    );
+    let identities = &region.service(1).parts.authenticator.identities;
+    assert!(identities.denied().is_empty() || !knows(&region, 1, &new.hash));
 }
 
 #[tokio::test]
@@ -82,17 +55,12 @@ async fn a_node_that_is_cut_off_for_too_long_accepts_no_key() {
     let region = FakeRegion::new(3, 3, 6, &config);
     let tenant = tenant(&region, "acme", "payg").await;
     let new = new_key(tenant);
-    region
-        .service(1)
-        .tenancy()
-        .make_key(new.clone())
-        .await
-        .unwrap();
+    region.tenancy(1).make_key(new.clone()).await.unwrap();
     let directory = region.group_by_id(placement::directory_group(region.region()));
     directory.lag(NodeId(2), true);
     region.service(2).parts.authenticator.identities.clear();
     assert!(matches!(
-        region.service(2).tenancy().identify(&new.hash),
+        region.tenancy(2).identify(&new.hash),
         KeyLookup::Stale
     ));
     assert!(knows(&region, 1, &new.hash));
@@ -113,7 +81,7 @@ async fn what_a_key_permits_follows_its_tenant_and_its_member() {
     let change = |change| service.tenancy().change_tenant(id, change);
     let member = TenantChange::SetMember("ann".to_owned(), Role::Reader);
     change(member).await.unwrap();
-    let access = |node| match region.service(node).tenancy().identify(&new.hash) {
+    let access = |node| match region.tenancy(node).identify(&new.hash) {
         KeyLookup::Known(access) => access,
         other => panic!("{other:?}"),
     };

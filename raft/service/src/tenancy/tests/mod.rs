@@ -6,21 +6,20 @@ mod keys;
 use std::sync::Arc;
 use std::time::Duration;
 
-use interface::{
-    Consistency, Failure, NoPermit, ReadRequest, Refused, Sessions as _, WriteOp, WriteRequest,
-};
+use interface::{Consistency, Failure, ReadRequest, Refused, Sessions as _, WriteOp, WriteRequest};
 use model::calendar::Month;
-use model::id::{NodeId, RequestId, SessionId, Slot, TenantId};
+use model::id::{NodeId, SessionId, Slot, TenantId};
 use model::meta::TenantChange;
 use model::placement;
-use model::shard::AuditEvent;
-use model::tenant::service::{HeldCalls, KeyLookup, NewKey, Tenancy as _};
+use model::shard::{AuditEvent, Record};
+use model::tenant::service::{HeldCalls, KeyLookup, Tenancy as _};
 use model::tenant::{KeyHash, KeyId, Policy, Retention, Role, slot_of};
 use model::time::Clock as _;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::encryption::secret;
+use crate::testing::requests::{new_key, read_current, write_request};
 use crate::testing::{AP, EU, FakeRegion, FakeRegions, Fault, US};
 use crate::{Service, ServiceConfig};
 
@@ -37,39 +36,13 @@ fn region() -> FakeRegion {
 }
 
 async fn tenant(region: &FakeRegion, name: &str, plan: &str) -> TenantId {
-    let made = region
-        .service(1)
-        .tenancy()
-        .make_tenant(
-            name.to_owned(),
-            name.to_owned(),
-            plan.to_owned(),
-            Vec::new(),
-        )
-        .await;
-    made.unwrap().id
-}
-
-fn new_key(tenant: TenantId) -> NewKey {
-    NewKey {
-        tenant,
-        id: KeyId(secret::random()),
-        hash: KeyHash(secret::random()),
-        name: "a key".to_owned(),
-        role: Role::Member,
-        member: None,
-        tag: None,
-        session: None,
-        calls_per_second: None,
-        lifetime: None,
-    }
+    let (tenancy, name) = (region.tenancy(1), name.to_owned());
+    let made = tenancy.make_tenant(name.clone(), name, plan.to_owned(), Vec::new());
+    made.await.unwrap().id
 }
 
 fn knows(region: &FakeRegion, node: u64, hash: &KeyHash) -> bool {
-    matches!(
-        region.service(node).tenancy().identify(hash),
-        KeyLookup::Known(_)
-    )
+    matches!(region.tenancy(node).identify(hash), KeyLookup::Known(_))
 }
 
 fn known(region: &FakeRegion, hash: &KeyHash) -> [bool; 3] {
@@ -77,18 +50,7 @@ fn known(region: &FakeRegion, hash: &KeyHash) -> [bool; 3] {
 }
 
 fn write(region: &FakeRegion, tenant: TenantId, session: SessionId, op: WriteOp) -> WriteRequest {
-    WriteRequest {
-        tenant,
-        session,
-        request: RequestId(secret::random()),
-        not_after: region.clock.now().plus(Duration::from_secs(20)),
-        op,
-        if_match: None,
-        idempotency: None,
-        want_document: false,
-        policy: Policy::default(),
-        tag: None,
-    }
+    write_request(&*region.clock, tenant, session, op)
 }
 
 async fn create(region: &FakeRegion, node: u64, tenant: TenantId) -> SessionId {
@@ -97,30 +59,20 @@ async fn create(region: &FakeRegion, node: u64, tenant: TenantId) -> SessionId {
     let session = SessionId::new(region.region(), slot, secret::random());
     let op = WriteOp::Create(model::codec::Blob::default());
     let request = write(region, tenant, session, op);
-    region
-        .service(node)
-        .write(request, &NoPermit)
-        .await
-        .unwrap();
+    region.write(node, request).await.unwrap();
     session
 }
 
-fn read_request(tenant: TenantId, session: SessionId, consistency: Consistency) -> ReadRequest {
-    ReadRequest {
-        tenant,
-        session,
-        consistency,
-        at_least: None,
-        known_versions: Vec::new(),
-        timeout: Duration::from_secs(5),
-        tag: None,
-        revision: None,
-    }
+async fn total(region: &FakeRegion, node: u64, tenant: TenantId, month: Month) -> u64 {
+    let total = region.tenancy(node).month(tenant, month).await;
+    total.unwrap().sessions
 }
 
-async fn total(region: &FakeRegion, node: u64, tenant: TenantId, month: Month) -> u64 {
-    let total = region.service(node).tenancy().month(tenant, month).await;
-    total.unwrap().sessions
+/// Whether a session's record says that it was used in a month.
+fn is_active(region: &FakeRegion, tenant: TenantId, session: SessionId, month: Month) -> bool {
+    let state = region.group(session).stored(NodeId(1));
+    let record = Record::load(&state, tenant, session).unwrap();
+    matches!(record, Some(Record::Live(live)) if live.active_months.contains(month))
 }
 
 /// Runs a node's background tasks until a condition holds.
@@ -169,10 +121,7 @@ async fn a_limit_of_live_sessions_is_exact_for_concurrent_creates_through_all_no
                 session_limit: Some(10),
                 ..Policy::default()
             };
-            region
-                .service(number % 3 + 1)
-                .write(request, &NoPermit)
-                .await
+            region.write(number % 3 + 1, request).await
         });
     }
     let ends = tasks.join_all().await;
@@ -199,12 +148,7 @@ async fn a_ledger_has_each_session_once_although_answers_are_lost() {
     }
     assert_eq!(total(&region, 2, tenant, month).await, 30);
     assert_eq!(total(&region, 1, other, month).await, 0);
-    let (records, head) = region
-        .service(2)
-        .tenancy()
-        .records(tenant, 0, 1000)
-        .await
-        .unwrap();
+    let (records, head) = region.tenancy(2).records(tenant, 0, 1000).await.unwrap();
     assert_eq!((records.len(), head.records), (30, 30));
 }
 
@@ -245,20 +189,15 @@ async fn a_read_in_a_new_month_is_billed_once_and_a_local_one_later() {
     let month = Month::of(region.clock.now());
     assert_eq!(total(&region, 1, tenant, month).await, 0);
     for node in [2, 3, 1] {
-        let read = read_request(tenant, one, Consistency::Linearizable);
-        region.service(node).read(read, &NoPermit).await.unwrap();
+        let read = read_current(tenant, one, Consistency::Linearizable);
+        region.read(node, read).await.unwrap();
     }
     assert_eq!(total(&region, 1, tenant, month).await, 1);
-    let local = read_request(tenant, two, Consistency::Local);
-    region.service(2).read(local, &NoPermit).await.unwrap();
+    let local = read_current(tenant, two, Consistency::Local);
+    region.read(2, local).await.unwrap();
     assert_eq!(total(&region, 1, tenant, month).await, 1);
-    let group = region.group(two);
-    let is_active = || {
-        let state = group.stored(NodeId(1));
-        let record = model::shard::Record::load(&state, tenant, two).unwrap();
-        matches!(record, Some(model::shard::Record::Live(live)) if live.active_months.contains(month))
-    };
-    until(region.service(2), is_active).await;
+
+    until(region.service(2), || is_active(&region, tenant, two, month)).await;
     assert_eq!(total(&region, 3, tenant, month).await, 2);
 }
 
@@ -272,15 +211,13 @@ async fn a_read_that_a_full_log_does_not_take_is_served_and_billed_later() {
     region.clock.advance(Duration::from_hours(40 * 24));
     let month = Month::of(region.clock.now());
     region.group(session).fault(Fault::DiskFull);
-    let read = read_request(tenant, session, Consistency::Linearizable);
-    region.service(1).read(read, &NoPermit).await.unwrap();
+    let read = read_current(tenant, session, Consistency::Linearizable);
+    region.read(1, read).await.unwrap();
     assert_eq!(total(&region, 1, tenant, month).await, 0);
-    let is_active = || {
-        let state = region.group(session).stored(NodeId(1));
-        let record = model::shard::Record::load(&state, tenant, session).unwrap();
-        matches!(record, Some(model::shard::Record::Live(live)) if live.active_months.contains(month))
-    };
-    until(region.service(1), is_active).await;
+    until(region.service(1), || {
+        is_active(&region, tenant, session, month)
+    })
+    .await;
     assert_eq!(total(&region, 1, tenant, month).await, 1);
 }
 
@@ -294,35 +231,30 @@ async fn a_tagged_key_sees_and_makes_only_what_has_its_tag() {
         tag: Some("prod".to_owned()),
         ..write(&region, tenant, session, op)
     };
-    let service = region.service(2);
     let plain = session();
-    let made = write(
-        &region,
-        tenant,
-        plain,
-        WriteOp::Create(blob(r#"{"tags":["test"]}"#)),
-    );
-    service.write(made, &NoPermit).await.unwrap();
+    let create = WriteOp::Create(blob(r#"{"tags":["test"]}"#));
+    let made = write(&region, tenant, plain, create);
+    region.write(2, made).await.unwrap();
     let out = Failure::Refused(Refused::OutOfScope);
     let none = Failure::Refused(Refused::NotFound);
     let own = session();
-    let refused = service
-        .write(scoped(own, WriteOp::Create(blob("{}"))), &NoPermit)
+    let refused = region
+        .write(2, scoped(own, WriteOp::Create(blob("{}"))))
         .await;
     assert_eq!(refused.err(), Some(out.clone()));
     let tagged = WriteOp::Create(blob(r#"{"tags":["prod"]}"#));
-    service.write(scoped(own, tagged), &NoPermit).await.unwrap();
+    region.write(2, scoped(own, tagged)).await.unwrap();
     for op in [
         WriteOp::Put(blob(r#"{"tags":["prod"]}"#)),
         WriteOp::Patch(blob(r#"{"name":"x"}"#)),
         WriteOp::Clean,
         WriteOp::Delete,
     ] {
-        let refused = service.write(scoped(plain, op.clone()), &NoPermit).await;
+        let refused = region.write(2, scoped(plain, op.clone())).await;
         assert_eq!(refused.err(), Some(none.clone()), "{op:?}");
     }
-    let dropped = service
-        .write(scoped(own, WriteOp::Put(blob(r#"{"tags":[]}"#))), &NoPermit)
+    let dropped = region
+        .write(2, scoped(own, WriteOp::Put(blob(r#"{"tags":[]}"#))))
         .await;
     assert_eq!(dropped.err(), Some(out));
     for consistency in [Consistency::Linearizable, Consistency::Local] {
@@ -330,19 +262,16 @@ async fn a_tagged_key_sees_and_makes_only_what_has_its_tag() {
             let request = ReadRequest {
                 tag: Some("prod".to_owned()),
                 known_versions: vec![model::id::Version::FIRST],
-                ..read_request(tenant, session, consistency)
+                ..read_current(tenant, session, consistency)
             };
             assert_eq!(
-                service.read(request, &NoPermit).await.is_ok(),
+                region.read(2, request).await.is_ok(),
                 there,
                 "{consistency:?}"
             );
         }
     }
-    service
-        .write(scoped(own, WriteOp::Delete), &NoPermit)
-        .await
-        .unwrap();
+    region.write(2, scoped(own, WriteOp::Delete)).await.unwrap();
 }
 
 /// Holds an allowance of calls, as a gateway does.
@@ -365,24 +294,14 @@ async fn when_a_days_calls_are_given_out_other_nodes_give_up_their_allowance() {
         .set_allowances(Arc::<Holder>::clone(&holder));
     let mut served = 0;
     loop {
-        let allowed = region
-            .service(2)
-            .tenancy()
-            .grant_calls(tenant, 1000)
-            .await
-            .unwrap();
+        let allowed = region.tenancy(2).grant_calls(tenant, 1000).await.unwrap();
         if allowed.granted == 0 {
             break;
         }
         served += allowed.granted;
         if served < 500 {
-            *holder.0.lock() += region
-                .service(3)
-                .tenancy()
-                .grant_calls(tenant, 1000)
-                .await
-                .unwrap()
-                .granted;
+            let held = region.tenancy(3).grant_calls(tenant, 1000).await.unwrap();
+            *holder.0.lock() += held.granted;
         }
     }
     assert_eq!(served, 1000);
@@ -398,18 +317,12 @@ async fn the_operators_audit_log_is_one_for_all_regions() {
         action: "plan.put".to_owned(),
         target: "gold".to_owned(),
     };
-    let us = regions.service(US);
-    us.tenancy()
-        .audit(TenantId::OPERATOR, act.clone())
-        .await
-        .unwrap();
+    let us = regions.tenancy(US);
+    us.audit(TenantId::OPERATOR, act.clone()).await.unwrap();
     for region in [EU, US, AP] {
-        let service = regions.service(region);
-        let (records, _) = service
-            .tenancy()
-            .audit_records(TenantId::OPERATOR, 0, 10)
-            .await
-            .unwrap();
+        let tenancy = regions.tenancy(region);
+        let records = tenancy.audit_records(TenantId::OPERATOR, 0, 10).await;
+        let (records, _) = records.unwrap();
         let acts: Vec<&AuditEvent> = records.iter().map(|record| &record.act).collect();
         assert_eq!(acts, [&act]);
     }

@@ -7,21 +7,12 @@ use futures::future::join;
 use interface::{NoPermit, Sessions as _, WatchEvent, WatchStream, WriteOp};
 use model::codec::Blob;
 use model::id::{RegionId, SessionId};
-use model::tenant::ReplicationSettings;
-use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor};
 use tokio::time::timeout;
 
-use super::{Clients, LIMIT, REQUEST, until};
+use super::{Clients, LIMIT, REQUEST, STRICT, until};
 use crate::error::TryError;
 use crate::routing::wire::payloads::PartRequest;
-use crate::testing::{AP, EU, US};
-
-/// Writes wait until the successor has them, however long that takes.
-const STRICT: ReplicationSettings = ReplicationSettings {
-    mode: ReplicationMode::GeoSync,
-    when_silent: SilentSuccessor::Stop,
-    failover: FailoverMode::Automatic,
-};
+use crate::testing::{EU, US};
 
 impl Clients {
     /// A session's name in a list of its shard, as the leader answers it. `None` if the list lacks the session.
@@ -69,8 +60,7 @@ async fn a_watch_never_delivers_a_write_that_is_lost_with_its_region() {
     let mut changes = watch.changes;
     users.write(EU, ids[0], 2).await.unwrap();
     assert_eq!(next_name(&mut changes).await, "2");
-    users.regions.cut(EU, US);
-    users.regions.cut(EU, AP);
+    users.cut_off(EU);
     let lost = users.write(EU, ids[0], 3);
     let told = timeout(Duration::from_secs(20), changes.next());
     let (lost, told) = tokio::join!(lost, told);
@@ -79,12 +69,8 @@ async fn a_watch_never_delivers_a_write_that_is_lost_with_its_region() {
         told.is_err(),
         "the watch delivered a write that is not acknowledged"
     );
-    until("the successor serves", async || {
-        users.write(US, ids[0], 4).await.ok()
-    })
-    .await;
-    users.regions.heal(EU, US);
-    users.regions.heal(EU, AP);
+    users.until_written(US, ids[0], 4).await;
+    users.reconnect(EU);
     assert_eq!(next_name(&mut changes).await, "4");
 }
 
@@ -95,8 +81,7 @@ async fn lists_show_what_is_acknowledged_and_older_versions_wait_for_it() {
     let listed = users.listed(EU, ids[0], REQUEST).await;
     assert_eq!(listed, Ok(Some("1".to_owned())));
     let new = users.id(EU, None).await;
-    users.regions.cut(EU, US);
-    users.regions.cut(EU, AP);
+    users.cut_off(EU);
     let create = users.request(new, WriteOp::Create(Blob::default()));
     let lost = join(users.write(EU, ids[0], 2), service.write(create, &NoPermit));
     let looks = async {

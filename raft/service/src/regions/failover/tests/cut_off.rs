@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use interface::{Failure, Sessions as _};
 use model::id::SessionId;
-use model::tenant::replication::{FailoverMode, ReplicationMode};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::{Clients, REQUEST, replication, until};
+use super::{Clients, GEO_AUTOMATIC, REQUEST, until};
 use crate::testing::{AP, EU, US};
 
 /// Writes to a region that was cut off at this time, until long after its successor serves. Returns when the region
@@ -38,10 +37,7 @@ async fn last_answer(users: &Clients, session: SessionId, cut: Instant) -> Insta
 
 /// Returns when the successor first answers.
 async fn first_answer(users: &Clients, session: SessionId) -> Instant {
-    until("the successor serves", async || {
-        users.write(US, session, 1_000_000).await.ok()
-    })
-    .await;
+    users.until_written(US, session, 1_000_000).await;
     Instant::now()
 }
 
@@ -52,8 +48,7 @@ async fn no_two_regions_serve_a_session_whenever_one_of_them_is_cut_off() {
     let mut chance = StdRng::seed_from_u64(seed);
     let clocks = [[0.9, 1.1, 1.1], [1.1, 0.9, 0.9], [1.0; 3]];
     for rates in clocks.into_iter().cycle().take(6) {
-        let wanted = replication(ReplicationMode::Geo, FailoverMode::Automatic);
-        let (users, ids) = Clients::with_clocks(rates, wanted, &[]).await;
+        let (users, ids) = Clients::with_clocks(rates, GEO_AUTOMATIC, &[]).await;
         users.until_copied(US, ids[0], "1").await;
         // Leases are renewed every two seconds.
         let moment = Duration::from_millis(chance.random_range(0..2000));
@@ -62,16 +57,14 @@ async fn no_two_regions_serve_a_session_whenever_one_of_them_is_cut_off() {
             (began.elapsed() >= moment).then_some(())
         })
         .await;
-        users.regions.cut(EU, US);
-        users.regions.cut(EU, AP);
+        users.cut_off(EU);
         let cut = Instant::now();
         let last = last_answer(&users, ids[0], cut);
         let (last, first) = tokio::join!(last, first_answer(&users, ids[0]));
         let (last, first) = (last - cut, first - cut);
         println!("{rates:?}: {last:?} and {first:?} after the cut");
         assert!(last < first, "{last:?} {first:?}");
-        users.regions.heal(EU, US);
-        users.regions.heal(EU, AP);
+        users.reconnect(EU);
         users.until_region_state(EU, "well").await;
         until("what was written there alone is a conflict", async || {
             let service = users.regions.service(AP);

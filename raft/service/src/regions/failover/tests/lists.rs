@@ -8,6 +8,7 @@ use model::id::{RegionId, SessionId};
 use model::tenant::replication::{FailoverMode, ReplicationMode};
 
 use super::{Clients, REQUEST, document_named, replication, until_passed};
+use crate::testing::requests::first_page;
 use crate::testing::{AP, EU, US};
 
 const SESSIONS: usize = 40;
@@ -15,22 +16,10 @@ const REGIONS: [RegionId; 3] = [EU, US, AP];
 
 impl Clients {
     async fn list(&self, from: RegionId, change: impl Fn(&mut ListRequest)) -> ListReply {
-        let mut request = ListRequest {
-            tenant: self.tenant,
-            after: None,
-            offset: 0,
-            limit: 1000,
-            tag: None,
-            name: None,
-            scope: None,
-            timeout: REQUEST,
-        };
+        let mut request = first_page(self.tenant, 1000, REQUEST);
         change(&mut request);
-        self.regions
-            .service(from)
-            .list(request, &NoPermit)
-            .await
-            .unwrap()
+        let service = self.regions.service(from);
+        service.list(request, &NoPermit).await.unwrap()
     }
 
     /// The ids of all sessions, read in pages of this size.
@@ -75,12 +64,7 @@ async fn with_sessions(
     for (number, id) in ids.iter().enumerate() {
         let name = if number % 2 == 0 { "even" } else { "odd" };
         let request = users.request(*id, WriteOp::Patch(document_named(name)));
-        users
-            .regions
-            .service(EU)
-            .write(request, &NoPermit)
-            .await
-            .unwrap();
+        users.send(EU, request).await.unwrap();
     }
     (users, ids)
 }
@@ -122,11 +106,7 @@ async fn an_offset_counts_in_the_order_of_the_pages() {
     let ids: Vec<SessionId> = all.iter().copied().collect();
     for (number, session) in ids.iter().enumerate() {
         let to = REGIONS[number % 3];
-        let moved = users.regions.service(to);
-        moved
-            .relocate(users.tenant, *session, to, REQUEST)
-            .await
-            .unwrap();
+        users.relocate(to, *session, to).await;
     }
     for offset in [0, 1, 13, 39, 40, 99] {
         for name in [None, Some("odd")] {

@@ -7,11 +7,9 @@ use interface::Sessions as _;
 use model::id::{RegionId, SessionId, SessionKey};
 use model::shard::TenantKeys;
 use model::state::{Key, StateRead as _, StateWrite as _};
-use model::tenant::ReplicationSettings;
-use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor};
 use tokio::time::interval;
 
-use super::{Clients, REQUEST, make_tenant, replication, until};
+use super::{Clients, GEO_AUTOMATIC, GEO_MANUAL, STRICT, make_tenant, until};
 use crate::testing::{AP, EU, US};
 
 impl Clients {
@@ -41,11 +39,7 @@ impl Clients {
 
 #[tokio::test(start_paused = true)]
 async fn copies_come_when_their_region_has_the_master_key_that_it_lacked() {
-    let (users, ids) = Clients::new(
-        replication(ReplicationMode::Geo, FailoverMode::Automatic),
-        &[],
-    )
-    .await;
+    let (users, ids) = Clients::new(GEO_AUTOMATIC, &[]).await;
     let moves = users.create(US).await;
     users.write(US, moves, 1).await.unwrap();
     users.until_copied(AP, moves, "1").await;
@@ -56,13 +50,8 @@ async fn copies_come_when_their_region_has_the_master_key_that_it_lacked() {
     }
     users.until_copied(US, ids[0], "2").await;
     // The successor of this session's region lacks the key, and has to learn that the session has left.
-    let moved = users.regions.service(US);
-    let moved = moved.relocate(users.tenant, moves, EU, REQUEST).await;
-    moved.unwrap();
-    until("a session that moved is served", async || {
-        users.write(EU, moves, 3).await.ok()
-    })
-    .await;
+    users.relocate(US, moves, EU).await;
+    users.until_written(EU, moves, 3).await;
     users.regions.write_master_keys(AP, &[1, 2]);
     for id in &ids {
         users.until_copied(AP, *id, "2").await;
@@ -72,7 +61,7 @@ async fn copies_come_when_their_region_has_the_master_key_that_it_lacked() {
 
 #[tokio::test(start_paused = true)]
 async fn a_tenant_whose_master_key_is_missing_holds_up_no_other_tenants_copies() {
-    let wanted = replication(ReplicationMode::Geo, FailoverMode::Automatic);
+    let wanted = GEO_AUTOMATIC;
     let (mut users, ids) = Clients::new(wanted, &[]).await;
     for id in &ids {
         users.until_copied(AP, *id, "1").await;
@@ -94,8 +83,7 @@ async fn a_tenant_whose_master_key_is_missing_holds_up_no_other_tenants_copies()
 
 #[tokio::test(start_paused = true)]
 async fn a_session_whose_key_was_under_the_master_key_itself_opens_after_that_is_removed() {
-    let (users, ids) =
-        Clients::new(replication(ReplicationMode::Geo, FailoverMode::Manual), &[]).await;
+    let (users, ids) = Clients::new(GEO_MANUAL, &[]).await;
     users.store_key_under_master_key(EU, ids[0]);
     users.change_master_key().await;
     users.until_rewrapped().await;
@@ -110,12 +98,7 @@ async fn a_session_whose_key_was_under_the_master_key_itself_opens_after_that_is
 
 #[tokio::test(start_paused = true)]
 async fn no_list_shows_a_write_that_the_successor_cannot_take() {
-    let strict = ReplicationSettings {
-        mode: ReplicationMode::GeoSync,
-        when_silent: SilentSuccessor::Stop,
-        failover: FailoverMode::Automatic,
-    };
-    let (users, ids) = Clients::new(strict, &[]).await;
+    let (users, ids) = Clients::new(STRICT, &[]).await;
     users.restart_with_master_keys(US, &[2]).await;
     // The write is applied, and not acknowledged.
     until("a write is not acknowledged", async || {

@@ -46,10 +46,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use interface::{
-    Consistency, Failure, NoPermit, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteRequest,
+    Consistency, Failure, NoPermit, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteReply,
+    WriteRequest,
 };
 use model::codec::Blob;
-use model::id::{RegionId, RequestId, SessionId, Slot, TenantId};
+use model::id::{RegionId, SessionId, Slot, TenantId};
 use model::meta::TenantChange;
 use model::placement::{region_for_idempotency_key, slot_for_idempotency_key};
 use model::shard::IdempotencyTag;
@@ -57,11 +58,12 @@ use model::status::{RegionAction, RegionRequest};
 use model::tenant::replication::{FailoverMode, ReplicationMode, SilentSuccessor};
 use model::tenant::service::Tenancy as _;
 use model::tenant::{Policy, ReplicationSettings};
-use model::time::Clock as _;
+use model::time::{Clock as _, UnixMillis};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::encryption::secret::random;
-use crate::testing::{EU, FakeRegions};
+use crate::testing::requests::{read_current, write_request};
+use crate::testing::{AP, EU, FakeRegions, US};
 
 /// Sessions that are written while a region is lost.
 const SESSIONS: usize = 20;
@@ -96,13 +98,26 @@ const fn is_server_error<T>(end: &Result<T, Failure>) -> bool {
 
 /// Replication settings with this mode and kind of failover. While the successor does not answer, writes go on without
 /// it.
-fn replication(mode: ReplicationMode, failover: FailoverMode) -> ReplicationSettings {
+const fn replication(mode: ReplicationMode, failover: FailoverMode) -> ReplicationSettings {
     ReplicationSettings {
         mode,
         when_silent: SilentSuccessor::Degrade,
         failover,
     }
 }
+
+const NO_COPIES: ReplicationSettings = replication(ReplicationMode::None, FailoverMode::Manual);
+const GEO_MANUAL: ReplicationSettings = replication(ReplicationMode::Geo, FailoverMode::Manual);
+const GEO_AUTOMATIC: ReplicationSettings =
+    replication(ReplicationMode::Geo, FailoverMode::Automatic);
+const SYNC_AUTOMATIC: ReplicationSettings =
+    replication(ReplicationMode::GeoSync, FailoverMode::Automatic);
+/// Writes wait until the successor has them, however long that takes.
+const STRICT: ReplicationSettings = ReplicationSettings {
+    mode: ReplicationMode::GeoSync,
+    when_silent: SilentSuccessor::Stop,
+    failover: FailoverMode::Automatic,
+};
 
 fn document_named(name: &str) -> Blob {
     Blob(format!(r#"{{"name":"{name}"}}"#).into())
@@ -116,17 +131,11 @@ async fn make_tenant(
     allowed: &[RegionId],
 ) -> TenantId {
     let (name, plan) = (name.to_owned(), "payg".to_owned());
-    let service = regions.service(EU);
-    let made = service
-        .tenancy()
-        .make_tenant(name.clone(), name, plan, allowed.to_vec());
+    let tenancy = regions.tenancy(EU);
+    let made = tenancy.make_tenant(name.clone(), name, plan, allowed.to_vec());
     let tenant = made.await.unwrap().id;
     let copies = TenantChange::Replication(copies);
-    service
-        .tenancy()
-        .change_tenant(tenant, copies)
-        .await
-        .unwrap();
+    tenancy.change_tenant(tenant, copies).await.unwrap();
     tenant
 }
 
@@ -169,13 +178,28 @@ impl Clients {
         (users, ids)
     }
 
+    /// Clients of a new tenant without copies.
+    async fn without_sessions(regions: FakeRegions) -> Self {
+        let tenant = make_tenant(&regions, "payg", ReplicationSettings::default(), &[]).await;
+        Self { regions, tenant }
+    }
+
+    /// Cuts the links of a region to both others.
+    fn cut_off(&self, region: RegionId) {
+        for other in [EU, US, AP].into_iter().filter(|other| *other != region) {
+            self.regions.cut(region, other);
+        }
+    }
+
+    fn reconnect(&self, region: RegionId) {
+        for other in [EU, US, AP].into_iter().filter(|other| *other != region) {
+            self.regions.heal(region, other);
+        }
+    }
+
     async fn set(&self, change: TenantChange) {
-        let service = self.regions.service(EU);
-        service
-            .tenancy()
-            .change_tenant(self.tenant, change)
-            .await
-            .unwrap();
+        let tenancy = self.regions.tenancy(EU);
+        tenancy.change_tenant(self.tenant, change).await.unwrap();
     }
 
     fn next_month(&self) {
@@ -184,36 +208,53 @@ impl Clients {
 
     fn request(&self, session: SessionId, op: WriteOp) -> WriteRequest {
         WriteRequest {
-            tenant: self.tenant,
-            session,
-            request: RequestId(random()),
             not_after: self.regions.clock.now().plus(REQUEST),
-            op,
-            if_match: None,
-            idempotency: None,
             want_document: true,
-            policy: Policy::default(),
-            tag: None,
+            ..write_request(&*self.regions.clock, self.tenant, session, op)
         }
+    }
+
+    async fn send(&self, from: RegionId, request: WriteRequest) -> Result<WriteReply, Failure> {
+        self.regions.service(from).write(request, &NoPermit).await
     }
 
     /// Sets a session's name to a number, through the gateway of a region.
     async fn write(&self, from: RegionId, session: SessionId, number: u64) -> Result<(), Failure> {
         let request = self.request(session, WriteOp::Patch(document_named(&number.to_string())));
-        let written = self.regions.service(from).write(request, &NoPermit).await;
-        written.map(drop)
+        self.send(from, request).await.map(drop)
+    }
+
+    /// Repeats [`Self::write`] until it succeeds.
+    async fn until_written(&self, from: RegionId, session: SessionId, number: u64) {
+        let write = async || self.write(from, session, number).await.ok();
+        until(&format!("{number} is written through {from:?}"), write).await;
+    }
+
+    async fn delete(&self, from: RegionId, session: SessionId) {
+        let request = self.request(session, WriteOp::Delete);
+        self.send(from, request).await.unwrap();
+    }
+
+    async fn relocate(&self, from: RegionId, session: SessionId, to: RegionId) {
+        let service = self.regions.service(from);
+        let moved = service.relocate(self.tenant, session, to, REQUEST).await;
+        moved.unwrap();
+    }
+
+    /// Names a session `brief` and gives it an expiry, which it returns.
+    async fn expire_after(&self, session: SessionId, time: Duration) -> UnixMillis {
+        let expires = self.regions.clock.now().plus(time);
+        let date = model::date::format_date(expires);
+        let text = format!(r#"{{"name": "brief", "timestamps": {{"expires": "{date}"}}}}"#);
+        let request = self.request(session, WriteOp::Patch(Blob(text.into())));
+        self.send(EU, request).await.unwrap();
+        expires
     }
 
     fn read_request(&self, session: SessionId, consistency: Consistency) -> ReadRequest {
         ReadRequest {
-            tenant: self.tenant,
-            session,
-            consistency,
-            at_least: None,
-            known_versions: Vec::new(),
             timeout: REQUEST,
-            tag: None,
-            revision: None,
+            ..read_current(self.tenant, session, consistency)
         }
     }
 
@@ -257,12 +298,8 @@ impl Clients {
     /// An id for a new session, by the rules of the gateway.
     async fn id(&self, from: RegionId, tag: Option<&IdempotencyTag>) -> SessionId {
         let service = self.regions.service(from);
-        let tenant = service
-            .tenancy()
-            .tenant(self.tenant)
-            .await
-            .unwrap()
-            .unwrap();
+        let tenant = service.tenancy().tenant(self.tenant).await;
+        let tenant = tenant.unwrap().unwrap();
         let allows = |region: RegionId| tenant.residency.allows(region);
         let born = tag.and_then(|tag| {
             let mut regions = service.regions();
@@ -280,8 +317,7 @@ impl Clients {
     async fn create(&self, from: RegionId) -> SessionId {
         let id = self.id(from, None).await;
         let request = self.request(id, WriteOp::Create(Blob::default()));
-        let made = self.regions.service(from).write(request, &NoPermit).await;
-        made.unwrap().session
+        self.send(from, request).await.unwrap().session
     }
 
     /// Creates twelve sessions with idempotency keys, so that some are born in each region. The same keys return the
@@ -299,12 +335,7 @@ impl Clients {
                 idempotency: Some(tag),
                 ..self.request(id, WriteOp::Create(document_named(word)))
             };
-            let reply = self
-                .regions
-                .service(from)
-                .write(request, &NoPermit)
-                .await
-                .unwrap();
+            let reply = self.send(from, request).await.unwrap();
             let name = match reply.stored {
                 Some(stored) => Some(stored.sections.summary().name.clone()),
                 // The session lives in another region by now: the gateway reads it there.
@@ -317,12 +348,7 @@ impl Clients {
     }
 
     /// Sends an operator's request for a region to the node of the region `through`.
-    async fn request_region_act(
-        &self,
-        through: RegionId,
-        region: &str,
-        act: RegionAction,
-    ) -> Result<(), Failure> {
+    async fn act(&self, through: RegionId, region: &str, act: RegionAction) -> Result<(), Failure> {
         let region = region.to_owned();
         let service = self.regions.service(through);
         service.change_region(RegionRequest { region, act }).await

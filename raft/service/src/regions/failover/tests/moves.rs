@@ -4,14 +4,16 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use interface::{Failure, NoPermit, Sessions as _, WriteOp};
+use interface::{Failure, Sessions as _};
 use model::id::{RegionId, SessionId};
 use model::meta::TenantChange;
 use model::state::Key;
 use model::tenant::replication::{FailoverMode, ReplicationMode};
 use model::tenant::service::Tenancy as _;
 
-use super::{Clients, REQUEST, make_tenant, replication, until, until_passed};
+use super::{
+    Clients, GEO_AUTOMATIC, NO_COPIES, REQUEST, make_tenant, replication, until, until_passed,
+};
 use crate::encryption::seal::{Kind, has_kind};
 use crate::testing::{AP, EU, US};
 
@@ -26,20 +28,11 @@ const DIRECTIONS: [[RegionId; 3]; 6] = [
 ];
 
 impl Clients {
-    async fn relocate(&self, session: SessionId, [from, to, _]: [RegionId; 3]) {
-        let service = self.regions.service(from);
-        let moved = service.relocate(self.tenant, session, to, REQUEST).await;
-        moved.unwrap();
-    }
-
     /// Moves a session, and waits until its new region serves it and the third region has what is written there.
     async fn must_move(&self, session: SessionId, way: [RegionId; 3]) {
-        let [_, to, third] = way;
-        self.relocate(session, way).await;
-        until(&format!("it is served after {way:?}"), async || {
-            self.write(to, session, 2).await.ok()
-        })
-        .await;
+        let [from, to, third] = way;
+        self.relocate(from, session, to).await;
+        self.until_written(to, session, 2).await;
         self.until_copied(third, session, "2").await;
     }
 
@@ -82,11 +75,7 @@ impl Clients {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_moves_in_all_directions_after_the_master_key_was_changed() {
-    let (users, _) = Clients::new(
-        replication(ReplicationMode::Geo, FailoverMode::Automatic),
-        &[],
-    )
-    .await;
+    let (users, _) = Clients::new(GEO_AUTOMATIC, &[]).await;
     users.change_master_key().await;
     users.until_rewrapped().await;
     for way in DIRECTIONS {
@@ -100,20 +89,11 @@ async fn a_session_moves_in_all_directions_after_the_master_key_was_changed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_session_moves_before_its_third_region_has_a_copy() {
-    let wanted = (
-        replication(ReplicationMode::Geo, FailoverMode::Automatic),
-        &[][..],
-    );
-    let (mut users, _) = Clients::new(wanted.0, wanted.1).await;
+    let (mut users, _) = Clients::new(GEO_AUTOMATIC, &[]).await;
     for (number, way) in (2..).zip(DIRECTIONS) {
         // A new tenant has no keys in the third region.
-        users.tenant = make_tenant(
-            &users.regions,
-            &format!("tenant-{number}"),
-            wanted.0,
-            wanted.1,
-        )
-        .await;
+        let name = format!("tenant-{number}");
+        users.tenant = make_tenant(&users.regions, &name, GEO_AUTOMATIC, &[]).await;
         let session = users.create(way[0]).await;
         users.must_move(session, way).await;
     }
@@ -122,18 +102,12 @@ async fn a_session_moves_before_its_third_region_has_a_copy() {
 
 #[tokio::test(start_paused = true)]
 async fn copies_that_are_wanted_again_before_all_were_dropped_are_sent_anew() {
-    let wanted = replication(ReplicationMode::Geo, FailoverMode::Automatic);
+    let wanted = GEO_AUTOMATIC;
     let (users, ids) = Clients::new(wanted, &[]).await;
     for region in [US, AP] {
         users.until_copied(region, ids[0], "1").await;
     }
-    let change = async |copies| {
-        let service = users.regions.service(EU);
-        let changed = service
-            .tenancy()
-            .change_tenant(users.tenant, TenantChange::Replication(copies));
-        changed.await.unwrap();
-    };
+    let change = async |copies| users.set(TenantChange::Replication(copies)).await;
     // The home region cannot see that no other region has copies any more.
     users.regions.cut(EU, AP);
     change(replication(ReplicationMode::None, FailoverMode::Automatic)).await;
@@ -153,23 +127,13 @@ async fn copies_that_are_wanted_again_before_all_were_dropped_are_sent_anew() {
 
 #[tokio::test(start_paused = true)]
 async fn a_region_that_was_away_learns_of_an_erasure_that_followed_a_deletion() {
-    let (users, ids) = Clients::new(
-        replication(ReplicationMode::Geo, FailoverMode::Automatic),
-        &[],
-    )
-    .await;
+    let (users, ids) = Clients::new(GEO_AUTOMATIC, &[]).await;
     for id in &ids {
         users.must_move(*id, [EU, US, AP]).await;
     }
     users.regions.kill(AP);
     for id in &ids {
-        let request = users.request(*id, WriteOp::Delete);
-        users
-            .regions
-            .service(US)
-            .write(request, &NoPermit)
-            .await
-            .unwrap();
+        users.delete(US, *id).await;
     }
     // Deletions are sent to the other regions every half second.
     until_passed(Duration::from_millis(600)).await;
@@ -190,30 +154,18 @@ async fn a_region_that_was_away_learns_of_an_erasure_that_followed_a_deletion() 
 
 #[tokio::test(start_paused = true)]
 async fn a_write_whose_answer_was_lost_is_not_refused_after_its_session_has_moved_and_ended() {
-    let (users, _) = Clients::new(
-        replication(ReplicationMode::None, FailoverMode::Manual),
-        &[],
-    )
-    .await;
+    let (users, _) = Clients::new(NO_COPIES, &[]).await;
     let session = users.create(EU).await;
     let meanwhile = async {
         until("the write has arrived", async || {
             (users.name(EU, session).await? == "7").then_some(())
         })
         .await;
-        users.regions.cut(EU, AP);
-        users.regions.cut(US, AP);
-        users.relocate(session, [EU, US, AP]).await;
-        let deletion = users.request(session, WriteOp::Delete);
-        users
-            .regions
-            .service(US)
-            .write(deletion, &NoPermit)
-            .await
-            .unwrap();
+        users.cut_off(AP);
+        users.relocate(EU, session, US).await;
+        users.delete(US, session).await;
         until_passed(Duration::from_secs(2)).await;
-        users.regions.heal(EU, AP);
-        users.regions.heal(US, AP);
+        users.reconnect(AP);
     };
     let (written, ()) = tokio::join!(users.write(AP, session, 7), meanwhile);
     assert!(

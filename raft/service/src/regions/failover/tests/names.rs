@@ -3,34 +3,18 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use interface::{NamedSessions as _, NamedWrite, NoPermit, WriteReply};
+use interface::{NamedSessions as _, NoPermit};
 
 use super::*;
-use crate::testing::{AP, US};
+use crate::testing::requests::named_write;
 
 impl Clients {
     async fn save(&self, from: RegionId, name: &str) -> Result<WriteReply, Failure> {
         let id = self.id(from, None).await;
-        let write = NamedWrite {
-            name: name.parse().unwrap(),
-            request: self.request(id, WriteOp::Put(document_named(name))),
-            may_create: true,
-            if_match: Vec::new(),
-            only: None,
-        };
-        self.regions
-            .service(from)
-            .write_named(write, &NoPermit)
-            .await
-    }
-
-    async fn delete(&self, from: RegionId, session: SessionId) {
-        let request = self.request(session, WriteOp::Delete);
-        self.regions
-            .service(from)
-            .write(request, &NoPermit)
-            .await
-            .unwrap();
+        let request = self.request(id, WriteOp::Put(document_named(name)));
+        let write = named_write(name, request);
+        let service = self.regions.service(from);
+        service.write_named(write, &NoPermit).await
     }
 
     async fn until_saved(&self, from: RegionId, name: &str) -> SessionId {
@@ -52,11 +36,7 @@ async fn saves_in_three_regions_make_one_session_that_is_found_after_it_moves() 
     let session = saved[0];
     assert_eq!(BTreeSet::from_iter(saved), [session].into());
     for to in [AP, US, EU] {
-        let service = users.regions.service(EU);
-        service
-            .relocate(users.tenant, session, to, REQUEST)
-            .await
-            .unwrap();
+        users.relocate(EU, session, to).await;
         for from in [EU, US, AP] {
             assert_eq!(users.save(from, "github").await.unwrap().session, session);
         }
@@ -128,8 +108,7 @@ async fn a_session_that_is_undeleted_while_the_ledger_region_is_lost_has_no_name
 
 #[tokio::test(start_paused = true)]
 async fn a_save_whose_answer_was_lost_does_not_bring_back_a_session_that_has_moved_and_ended() {
-    let settings = replication(ReplicationMode::None, FailoverMode::Manual);
-    let users = Clients::new(settings, &[]).await.0;
+    let users = Clients::new(NO_COPIES, &[]).await.0;
     let session = users.until_saved(EU, "github").await;
     users.until_saved(AP, "github").await;
     users.write(EU, session, 1).await.unwrap();
@@ -138,15 +117,11 @@ async fn a_save_whose_answer_was_lost_does_not_bring_back_a_session_that_has_mov
             (users.name(EU, session).await? == "github").then_some(())
         })
         .await;
-        users.regions.cut(EU, AP);
-        users.regions.cut(US, AP);
-        let service = users.regions.service(EU);
-        let moved = service.relocate(users.tenant, session, US, REQUEST);
-        moved.await.unwrap();
+        users.cut_off(AP);
+        users.relocate(EU, session, US).await;
         users.delete(US, session).await;
         until_passed(Duration::from_secs(2)).await;
-        users.regions.heal(EU, AP);
-        users.regions.heal(US, AP);
+        users.reconnect(AP);
     };
     let (saved, ()) = tokio::join!(users.save(AP, "github"), meanwhile);
     let saved = saved.map(|reply| reply.session);

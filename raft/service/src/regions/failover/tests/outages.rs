@@ -3,11 +3,9 @@
 use model::calendar::{Day, Month};
 use model::shard::{CallCounts, Report};
 use model::tenant::invoice::Item;
-use model::tenant::service::NewKey;
-use model::tenant::{KeyHash, KeyId, Role};
 
 use super::*;
-use crate::testing::{AP, US};
+use crate::testing::requests::new_key;
 
 impl Clients {
     /// Reports 600 good calls a minute through a region's gateway, for so many minutes.
@@ -23,12 +21,7 @@ impl Clients {
                     ..CallCounts::default()
                 },
             };
-            self.regions
-                .service(from)
-                .tenancy()
-                .report(report)
-                .await
-                .unwrap();
+            self.regions.tenancy(from).report(report).await.unwrap();
             until_passed(Duration::from_mins(1)).await;
         }
     }
@@ -49,12 +42,8 @@ async fn an_outage_that_no_gateway_saw_is_credited() {
     users.outage_of(AP).await;
     users.call_for(US, 5).await;
     users.outage_of(US).await;
-    let service = users.regions.service(EU);
-    let missed = service
-        .tenancy()
-        .missed_calls(tenant, Month::of(now))
-        .await
-        .unwrap();
+    let tenancy = users.regions.tenancy(EU);
+    let missed = tenancy.missed_calls(tenant, Month::of(now)).await.unwrap();
     let [outage] = missed.outages[..] else {
         panic!("only `us` had calls: {missed:?}");
     };
@@ -64,20 +53,14 @@ async fn an_outage_that_no_gateway_saw_is_credited() {
         "{missed:?}"
     );
     assert!((880..=1190).contains(&missed.total), "{missed:?}");
-    let calls = service
-        .tenancy()
-        .calls_by_region(tenant, Day::of(now), Day::of(now))
-        .await;
-    assert_eq!(calls.unwrap()[&Day::of(now)], [(US, 6600)].into());
+    let today = Day::of(now);
+    let calls = tenancy.calls_by_region(tenant, today, today).await;
+    assert_eq!(calls.unwrap()[&today], [(US, 6600)].into());
     // Clocks that are set forward are no outage.
     users.next_month();
     until_passed(Duration::from_secs(20)).await;
-    let invoice = service
-        .tenancy()
-        .invoice(tenant, Month::of(now))
-        .await
-        .unwrap()
-        .unwrap();
+    let invoice = tenancy.invoice(tenant, Month::of(now)).await;
+    let invoice = invoice.unwrap().unwrap();
     assert_eq!(invoice.calls.unwrap().total, 6600 + missed.total);
     let credit = invoice.lines.last().unwrap();
     assert_eq!(
@@ -93,9 +76,9 @@ async fn an_invoice_that_waits_for_a_region_has_its_outage() {
     users.call_for(US, 2).await;
     users.regions.kill(US);
     users.next_month();
-    let service = users.regions.service(EU);
+    let tenancy = users.regions.tenancy(EU);
     let (invoice, ()) = tokio::join!(
-        service.tenancy().invoice(users.tenant, month),
+        tenancy.invoice(users.tenant, month),
         users.regions.start(US)
     );
     assert_eq!(invoice.unwrap().unwrap().total, 0);
@@ -105,19 +88,8 @@ async fn an_invoice_that_waits_for_a_region_has_its_outage() {
 async fn a_key_that_could_not_be_made_while_a_region_was_down_is_no_seat() {
     let (users, _) = Clients::new(ReplicationSettings::default(), &[]).await;
     users.regions.kill(AP);
-    let key = NewKey {
-        tenant: users.tenant,
-        id: KeyId([1; 8]),
-        hash: KeyHash([1; 32]),
-        name: "ci".to_owned(),
-        role: Role::Member,
-        member: None,
-        tag: None,
-        session: None,
-        calls_per_second: None,
-        lifetime: None,
-    };
-    let service = users.regions.service(EU);
-    assert!(is_server_error(&service.tenancy().make_key(key).await));
-    assert_eq!(service.tenancy().keys(users.tenant).await.unwrap(), []);
+    let key = new_key(users.tenant);
+    let tenancy = users.regions.tenancy(EU);
+    assert!(is_server_error(&tenancy.make_key(key).await));
+    assert_eq!(tenancy.keys(users.tenant).await.unwrap(), []);
 }

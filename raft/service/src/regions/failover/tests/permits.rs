@@ -1,11 +1,11 @@
 //! Requests release their run permits while they wait for other regions, and keep them otherwise.
 
-use interface::{ListRequest, NamedSessions as _, NamedWrite, RunPermit};
+use interface::{NamedSessions as _, RunPermit};
 use parking_lot::Mutex;
 
 use super::*;
 use crate::Service;
-use crate::testing::US;
+use crate::testing::requests::{first_page, named_write};
 
 /// Less than a round trip between two regions, and more than any work within one.
 const LOCAL_TIME: Duration = Duration::from_millis(20);
@@ -58,16 +58,7 @@ impl Clients {
                 at.read(request, &permit).await.unwrap();
             }
             Kind::List => {
-                let request = ListRequest {
-                    tenant: self.tenant,
-                    after: None,
-                    offset: 0,
-                    limit: 10,
-                    tag: None,
-                    name: None,
-                    scope: None,
-                    timeout: REQUEST,
-                };
+                let request = first_page(self.tenant, 10, REQUEST);
                 at.list(request, &permit).await.unwrap();
             }
             Kind::SaveByName => {
@@ -75,13 +66,7 @@ impl Clients {
                     session: self.id(at.own_region(), None).await,
                     ..write
                 };
-                let write = NamedWrite {
-                    name: "github".parse().unwrap(),
-                    request,
-                    may_create: true,
-                    if_match: Vec::new(),
-                    only: None,
-                };
+                let write = named_write("github", request);
                 at.write_named(write, &permit).await.unwrap();
             }
         }

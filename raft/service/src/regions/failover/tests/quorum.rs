@@ -3,25 +3,20 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use interface::{Failure, NoPermit, Sessions as _, WriteOp, WriteRequest};
+use interface::{Failure, Sessions as _, WriteOp, WriteRequest};
 use model::codec::Blob;
 use model::id::{RegionId, TenantId};
 use model::status::RegionAction;
-use model::tenant::replication::{FailoverMode, ReplicationMode};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::{Clients, document_named, replication, until, until_passed};
+use super::{Clients, GEO_AUTOMATIC, SYNC_AUTOMATIC, document_named, until_passed};
 use crate::testing::{AP, EU, US};
 
 const LINKS: [(RegionId, RegionId); 3] = [(EU, US), (EU, AP), (US, AP)];
 
 #[tokio::test(start_paused = true)]
 async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
-    let (users, _) = Clients::new(
-        replication(ReplicationMode::Geo, FailoverMode::Automatic),
-        &[],
-    )
-    .await;
+    let (users, _) = Clients::new(GEO_AUTOMATIC, &[]).await;
     // The cluster's own tenant wants no copies.
     let own = TenantId::DEFAULT;
     let mut pairs = Vec::new();
@@ -31,12 +26,7 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
             tenant: own,
             ..users.request(plain, WriteOp::Create(Blob::default()))
         };
-        users
-            .regions
-            .service(region)
-            .write(request, &NoPermit)
-            .await
-            .unwrap();
+        users.send(region, request).await.unwrap();
         pairs.push((region, plain, users.create(region).await));
     }
     let cut = Instant::now();
@@ -53,11 +43,7 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
                 tenant: own,
                 ..users.request(*plain, WriteOp::Patch(document_named("x")))
             };
-            let written = users
-                .regions
-                .service(*region)
-                .write(request, &NoPermit)
-                .await;
+            let written = users.send(*region, request).await;
             assert!(written.is_ok(), "no other region may write it: {written:?}");
             let began = cut.elapsed();
             let end = users.write(*region, *leased, 1).await;
@@ -76,8 +62,7 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
             ticks.tick().await;
         }
     }
-    let evacuated =
-        [EU, US, AP].map(|through| users.request_region_act(through, "ap", RegionAction::Evacuate));
+    let evacuated = [EU, US, AP].map(|through| users.act(through, "ap", RegionAction::Evacuate));
     for end in join_all(evacuated).await {
         assert!(end.is_err(), "no region can decide it");
     }
@@ -85,21 +70,14 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
         users.regions.heal(one, other);
     }
     for (region, _, leased) in &pairs {
-        until("it is written again", async || {
-            users.write(*region, *leased, 2).await.ok()
-        })
-        .await;
+        users.until_written(*region, *leased, 2).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn after_an_outage_of_the_meta_group_only_the_dead_region_is_lost() {
     for (dead, outage) in [(EU, 13_000), (US, 17_300), (AP, 21_700), (US, 26_100)] {
-        let (users, _) = Clients::new(
-            replication(ReplicationMode::GeoSync, FailoverMode::Automatic),
-            &[],
-        )
-        .await;
+        let (users, _) = Clients::new(SYNC_AUTOMATIC, &[]).await;
         let session = users.create(dead).await;
         let living: Vec<_> = [EU, US, AP].into_iter().filter(|it| *it != dead).collect();
         users.regions.kill(dead);
@@ -114,20 +92,15 @@ async fn after_an_outage_of_the_meta_group_only_the_dead_region_is_lost() {
             until_passed(Duration::from_millis(10)).await;
         }
         assert_eq!(users.regions.region_state(dead), "lost");
-        until("it is written again", async || {
-            users.write(living[0], session, 2).await.ok()
-        })
-        .await;
+        users.until_written(living[0], session, 2).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_declaration_that_began_in_an_outage_of_the_meta_group_ends_with_it() {
-    let settings = replication(ReplicationMode::Geo, FailoverMode::Automatic);
-    let (users, _) = Clients::new(settings, &[]).await;
+    let (users, _) = Clients::new(GEO_AUTOMATIC, &[]).await;
     users.create(AP).await;
-    users.regions.cut(EU, AP);
-    users.regions.cut(US, AP);
+    users.cut_off(AP);
     until_passed(Duration::from_secs(7)).await;
     users.regions.kill(US);
     until_passed(Duration::from_secs(8)).await;

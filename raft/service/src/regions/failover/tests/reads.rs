@@ -2,23 +2,16 @@
 
 use std::time::Duration;
 
-use interface::{Consistency, NoPermit, Sessions as _, WriteOp};
-use model::codec::Blob;
-use model::date::format_date;
+use interface::{Consistency, Sessions as _};
 use model::state::{Key, StateWrite as _};
-use model::tenant::replication::{FailoverMode, ReplicationMode};
 use model::time::Clock as _;
 
-use super::{Clients, replication, until};
+use super::{Clients, GEO_AUTOMATIC, GEO_MANUAL, NO_COPIES, until};
 use crate::testing::{AP, EU, FakeRegions, US};
 
 #[tokio::test(start_paused = true)]
 async fn two_reads_at_once_find_a_session_whose_remembered_home_is_wrong() {
-    let (users, ids) = Clients::new(
-        replication(ReplicationMode::None, FailoverMode::Manual),
-        &[],
-    )
-    .await;
+    let (users, ids) = Clients::new(NO_COPIES, &[]).await;
     // The node remembers a region in which the session lived long ago, and which knows nothing of it any more.
     let service = users.regions.service(AP);
     service.parts.core.homes.home_cache.learn(ids[0], US, 9);
@@ -31,11 +24,7 @@ async fn two_reads_at_once_find_a_session_whose_remembered_home_is_wrong() {
 
 #[tokio::test(start_paused = true)]
 async fn a_local_read_goes_to_the_home_when_the_copy_is_damaged() {
-    let (users, ids) = Clients::new(
-        replication(ReplicationMode::Geo, FailoverMode::Automatic),
-        &[],
-    )
-    .await;
+    let (users, ids) = Clients::new(GEO_AUTOMATIC, &[]).await;
     users.until_copied(US, ids[0], "1").await;
     let body = Key::Body(users.tenant, ids[0]);
     users.regions.damage(US, |state| state.delete(body));
@@ -45,18 +34,8 @@ async fn a_local_read_goes_to_the_home_when_the_copy_is_damaged() {
 
 #[tokio::test(start_paused = true)]
 async fn a_copy_expires_also_while_its_region_is_silent() {
-    let (users, ids) =
-        Clients::new(replication(ReplicationMode::Geo, FailoverMode::Manual), &[]).await;
-    let expires = users.regions.clock.now().plus(Duration::from_secs(20));
-    let date = format_date(expires);
-    let text = format!(r#"{{"name": "brief", "timestamps": {{"expires": "{date}"}}}}"#);
-    let write = users.request(ids[0], WriteOp::Patch(Blob(text.into())));
-    users
-        .regions
-        .service(EU)
-        .write(write, &NoPermit)
-        .await
-        .unwrap();
+    let (users, ids) = Clients::new(GEO_MANUAL, &[]).await;
+    let expires = users.expire_after(ids[0], Duration::from_secs(20)).await;
     users.until_copied(US, ids[0], "brief").await;
     users.regions.kill(EU);
     assert_eq!(users.local_name(US, ids[0]).await.as_deref(), Some("brief"));
@@ -69,8 +48,7 @@ async fn a_copy_expires_also_while_its_region_is_silent() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_without_a_replica_reads_the_copy_of_its_region() {
-    let wanted = replication(ReplicationMode::Geo, FailoverMode::Manual);
-    let (users, ids) = Clients::in_regions(FakeRegions::with_peers(), wanted, &[]).await;
+    let (users, ids) = Clients::in_regions(FakeRegions::with_peers(), GEO_MANUAL, &[]).await;
     users.until_copied(US, ids[0], "1").await;
     users.regions.drain_first(US);
     users.until_copied(US, ids[0], "1").await;

@@ -3,30 +3,14 @@
 use std::time::Duration;
 
 use interface::{RegionOutages, Sessions as _};
-use model::id::TenantId;
 use model::meta::TenantChange;
-use model::tenant::replication::{FailoverMode, ReplicationMode};
 use model::tenant::service::{KeyLookup, NewKey, Tenancy as _};
-use model::tenant::{KeyEnd, KeyHash, KeyId, ReplicationSettings, Role};
+use model::tenant::{KeyEnd, KeyHash, ReplicationSettings};
 
-use super::{Clients, make_tenant, replication, until, until_passed};
+use super::{Clients, SYNC_AUTOMATIC, make_tenant, until, until_passed};
 use crate::encryption::secret::random;
+use crate::testing::requests::new_key;
 use crate::testing::{EU, FakeRegions, US};
-
-fn new_key(tenant: TenantId, lifetime: Option<Duration>) -> NewKey {
-    NewKey {
-        tenant,
-        id: KeyId(random()),
-        hash: KeyHash(random()),
-        name: "a key".to_owned(),
-        role: Role::Member,
-        member: None,
-        tag: None,
-        session: None,
-        calls_per_second: None,
-        lifetime,
-    }
-}
 
 /// Waits until `us`, which stores a key, and `eu`, which must ask for it, both refuse it for this reason.
 async fn until_ended(regions: &FakeRegions, hash: &KeyHash, reason: KeyEnd) {
@@ -47,28 +31,25 @@ async fn until_ended(regions: &FakeRegions, hash: &KeyHash, reason: KeyEnd) {
 async fn every_region_says_why_a_key_of_a_pinned_tenant_has_ended() {
     let regions = FakeRegions::new([1.0; 3]);
     let tenant = make_tenant(&regions, "bank", ReplicationSettings::default(), &[US]).await;
-    let service = regions.service(US);
+    let tenancy = regions.tenancy(US);
     let lifetimes = [Some(Duration::from_secs(20)), None, None];
-    let [brief, revoked, lasting] = lifetimes.map(|lifetime| new_key(tenant, lifetime));
-    let (record, _) = service.tenancy().make_key(brief.clone()).await.unwrap();
-    service.tenancy().make_key(revoked.clone()).await.unwrap();
-    service.tenancy().make_key(lasting.clone()).await.unwrap();
-    assert_eq!(service.tenancy().key_end(&lasting.hash), None);
-    assert_eq!(service.tenancy().key_end(&KeyHash(random())), None);
+    let [brief, revoked, lasting] = lifetimes.map(|lifetime| NewKey {
+        lifetime,
+        ..new_key(tenant)
+    });
+    let (record, _) = tenancy.make_key(brief.clone()).await.unwrap();
+    tenancy.make_key(revoked.clone()).await.unwrap();
+    tenancy.make_key(lasting.clone()).await.unwrap();
+    assert_eq!(tenancy.key_end(&lasting.hash), None);
+    assert_eq!(tenancy.key_end(&KeyHash(random())), None);
 
-    service
-        .tenancy()
-        .revoke_key(tenant, revoked.id)
-        .await
-        .unwrap();
+    tenancy.revoke_key(tenant, revoked.id).await.unwrap();
     until_ended(&regions, &revoked.hash, KeyEnd::Revoked).await;
     until_passed(Duration::from_secs(20)).await;
     let at = record.expires.unwrap();
     until_ended(&regions, &brief.hash, KeyEnd::Expired { at }).await;
 
-    let suspended = service
-        .tenancy()
-        .change_tenant(tenant, TenantChange::Suspended(true));
+    let suspended = tenancy.change_tenant(tenant, TenantChange::Suspended(true));
     suspended.await.unwrap();
     until_ended(&regions, &lasting.hash, KeyEnd::TenantSuspended).await;
     // The denial in memory is gone by now, so the reason comes from the record. It outranks the suspension.
@@ -77,8 +58,7 @@ async fn every_region_says_why_a_key_of_a_pinned_tenant_has_ended() {
 
 #[tokio::test(start_paused = true)]
 async fn a_region_that_is_away_is_named_as_unreachable_and_then_as_lost() {
-    let settings = replication(ReplicationMode::GeoSync, FailoverMode::Automatic);
-    let (users, _) = Clients::new(settings, &[]).await;
+    let (users, _) = Clients::new(SYNC_AUTOMATIC, &[]).await;
     let service = users.regions.service(US);
     let outages = || service.outages(&|_region| true);
     assert_eq!(outages(), RegionOutages::default());

@@ -5,7 +5,6 @@ use interface::Refused;
 use model::tenant::slot_of;
 
 use super::*;
-use crate::testing::{AP, US};
 
 /// The policy of the plan `free`.
 fn limited() -> Policy {
@@ -27,9 +26,8 @@ fn fits<T>(end: Result<T, Failure>) -> bool {
 impl Clients {
     /// Clients of a tenant that had so many sessions in all regions when it moved to the plan `free`.
     async fn downgraded(count: usize) -> (Self, Vec<SessionId>) {
-        let regions = FakeRegions::new([1.0; 3]);
-        let tenant = make_tenant(&regions, "payg", ReplicationSettings::default(), &[]).await;
-        let (users, mut ids) = (Self { regions, tenant }, Vec::new());
+        let users = Self::without_sessions(FakeRegions::new([1.0; 3])).await;
+        let mut ids = Vec::new();
         for from in [US, AP, EU].into_iter().cycle().take(count) {
             ids.push(users.create(from).await);
         }
@@ -43,30 +41,19 @@ impl Clients {
             policy: limited(),
             ..self.request(id, WriteOp::Create(Blob::default()))
         };
-        self.regions
-            .service(from)
-            .write(request, &NoPermit)
-            .await
-            .map(drop)
+        self.send(from, request).await.map(drop)
     }
 
     async fn delete_all(&self, sessions: &[SessionId]) {
         for session in sessions {
-            let request = self.request(*session, WriteOp::Delete);
-            self.regions
-                .service(EU)
-                .write(request, &NoPermit)
-                .await
-                .unwrap();
+            self.delete(EU, *session).await;
         }
     }
 
     async fn undelete_limited(&self, from: RegionId, session: SessionId) -> Result<(), Failure> {
         let service = self.regions.service(from);
-        service
-            .undelete(self.tenant, session, limited(), REQUEST)
-            .await
-            .map(drop)
+        let undeleted = service.undelete(self.tenant, session, limited(), REQUEST);
+        undeleted.await.map(drop)
     }
 
     async fn live(&self) -> u64 {
@@ -133,56 +120,30 @@ async fn sessions_from_a_time_without_the_limit_are_counted_again() {
     let (users, _) = Clients::downgraded(0).await;
     until_passed(Duration::from_mins(2)).await;
     assert!(fits(users.create_limited(EU).await));
-    let service = users.regions.service(EU);
-    let free = service
-        .tenancy()
-        .plans()
-        .unwrap()
-        .newest("free")
-        .cloned()
-        .unwrap();
+    let tenancy = users.regions.tenancy(EU);
+    let free = tenancy.plans().unwrap().newest("free").cloned().unwrap();
     let mut open = free.clone();
     open.limits.live_sessions = None;
-    service
-        .tenancy()
-        .put_plan("free".to_owned(), open)
-        .await
-        .unwrap();
+    tenancy.put_plan("free".to_owned(), open).await.unwrap();
     for _ in 0..9 {
         users.create(US).await;
     }
-    service
-        .tenancy()
-        .put_plan("free".to_owned(), free)
-        .await
-        .unwrap();
+    tenancy.put_plan("free".to_owned(), free).await.unwrap();
     assert!(!fits(users.create_limited(EU).await));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_tenant_that_always_had_its_limit_needs_no_other_region() {
     let regions = FakeRegions::new([1.0; 3]);
-    let (service, name) = (regions.service(EU), "small".to_owned());
-    let made = service
-        .tenancy()
-        .make_tenant(name.clone(), name, "free".to_owned(), Vec::new());
+    let (tenancy, name) = (regions.tenancy(EU), "small".to_owned());
+    let made = tenancy.make_tenant(name.clone(), name, "free".to_owned(), Vec::new());
     let users = Clients {
         tenant: made.await.unwrap().id,
         regions,
     };
     // Another plan gets a limit.
-    let free = service
-        .tenancy()
-        .plans()
-        .unwrap()
-        .newest("free")
-        .cloned()
-        .unwrap();
-    service
-        .tenancy()
-        .put_plan("payg".to_owned(), free)
-        .await
-        .unwrap();
+    let free = tenancy.plans().unwrap().newest("free").cloned().unwrap();
+    tenancy.put_plan("payg".to_owned(), free).await.unwrap();
     users.regions.cut(EU, AP);
     let began = Instant::now();
     assert!(fits(users.create_limited(EU).await));
@@ -195,10 +156,7 @@ async fn the_sessions_of_a_lost_region_still_count() {
     assert!(!fits(users.create_limited(EU).await));
     users.regions.kill(AP);
     until("the region is declared lost", async || {
-        users
-            .request_region_act(EU, "ap", RegionAction::Failover)
-            .await
-            .ok()
+        users.act(EU, "ap", RegionAction::Failover).await.ok()
     })
     .await;
     users.until_region_state(AP, "lost").await;

@@ -5,7 +5,6 @@ use model::shard::{MarkKind, SinkEvent, SinkStream};
 use model::tenant::Limits;
 
 use super::*;
-use crate::testing::{AP, US};
 
 /// Longer than two rounds of the search for marks.
 const TWO_ROUNDS: Duration = Duration::from_secs(20);
@@ -14,8 +13,7 @@ impl Clients {
     async fn with_sink() -> Self {
         let regions = FakeRegions::new([1.0; 3]);
         regions.service(EU).sink().enable();
-        let tenant = make_tenant(&regions, "payg", ReplicationSettings::default(), &[]).await;
-        Self { regions, tenant }
+        Self::without_sessions(regions).await
     }
 
     /// Lets time pass, then takes all events like a sink.
@@ -42,11 +40,8 @@ impl Clients {
             SinkEvent::Mark(mark, _) => Some((mark.kind, mark.value, mark.percent)),
             _ => None,
         };
-        self.take_events()
-            .await
-            .into_iter()
-            .filter_map(mark)
-            .collect()
+        let events = self.take_events().await;
+        events.into_iter().filter_map(mark).collect()
     }
 
     async fn restart_with_sink(&self) {
@@ -93,15 +88,8 @@ async fn limits_have_marks_at_eighty_and_a_hundred_percent() {
     assert_eq!(users.take_marks().await, [(MarkKind::LiveSessions, 5, 80)]);
     users.create(AP).await;
     assert_eq!(users.take_marks().await, [(MarkKind::LiveSessions, 5, 100)]);
-    let service = users.regions.service(US);
-    while service
-        .tenancy()
-        .grant_calls(users.tenant, 10)
-        .await
-        .unwrap()
-        .left
-        > 0
-    {}
+    let tenancy = users.regions.tenancy(US);
+    while tenancy.grant_calls(users.tenant, 10).await.unwrap().left > 0 {}
     assert_eq!(
         users.take_marks().await,
         [80, 100].map(|percent| (MarkKind::CallsPerDay, 10, percent))
@@ -120,12 +108,8 @@ async fn closed_invoices_are_sent_once_and_in_order_without_a_request() {
             }
             _ => None,
         };
-        users
-            .take_events()
-            .await
-            .into_iter()
-            .filter_map(own)
-            .collect::<Vec<_>>()
+        let events = users.take_events().await;
+        events.into_iter().filter_map(own).collect::<Vec<_>>()
     };
     assert_eq!(invoices().await, []);
     users.next_month();
@@ -150,13 +134,8 @@ async fn closed_invoices_are_sent_once_and_in_order_without_a_request() {
 async fn the_work_for_a_sink_does_not_grow_with_idle_tenants() {
     let mut users = Clients::with_sink().await;
     for number in 0..200 {
-        users.tenant = make_tenant(
-            &users.regions,
-            &format!("t{number}"),
-            ReplicationSettings::default(),
-            &[],
-        )
-        .await;
+        let (name, copies) = (format!("t{number}"), ReplicationSettings::default());
+        users.tenant = make_tenant(&users.regions, &name, copies, &[]).await;
         users.create(EU).await;
     }
     // The records were booked before this start.

@@ -1,11 +1,10 @@
 //! A spending cap holds to the micro-dollar, over all regions.
 
 use futures::future::join_all;
-use interface::{Refused, WriteReply};
+use interface::Refused;
 use model::calendar::Month;
 
 use super::*;
-use crate::testing::{AP, US};
 
 /// The price of a session, in micro-dollars.
 const PRICE: i64 = 10_000;
@@ -13,13 +12,15 @@ const PRICE: i64 = 10_000;
 impl Clients {
     /// Clients of a tenant without sessions, whose cap permits this many.
     async fn capped(sessions: i64) -> Self {
-        let regions = FakeRegions::new([1.0; 3]);
-        let tenant = make_tenant(&regions, "payg", ReplicationSettings::default(), &[]).await;
-        let users = Self { regions, tenant };
+        let users = Self::without_sessions(FakeRegions::new([1.0; 3])).await;
+        users.cap_at(sessions).await;
         users
-            .set(TenantChange::SpendingCap(Some(sessions * PRICE)))
-            .await;
-        users
+    }
+
+    /// Sets the spending cap to the price of this many sessions.
+    async fn cap_at(&self, sessions: i64) {
+        let cap = TenantChange::SpendingCap(Some(sessions * PRICE));
+        self.set(cap).await;
     }
 
     async fn try_create(
@@ -32,7 +33,7 @@ impl Clients {
             idempotency: tag,
             ..self.request(id, WriteOp::Create(Blob::default()))
         };
-        self.regions.service(from).write(request, &NoPermit).await
+        self.send(from, request).await
     }
 
     /// Creates sessions with ten clients in each region, until the cap refuses each client. Returns the sessions.
@@ -52,11 +53,9 @@ impl Clients {
     }
 
     async fn total(&self) -> i64 {
-        let (service, month) = (
-            self.regions.service(EU),
-            Month::of(self.regions.clock.now()),
-        );
-        let invoice = service.tenancy().invoice(self.tenant, month).await;
+        let tenancy = self.regions.tenancy(EU);
+        let month = Month::of(self.regions.clock.now());
+        let invoice = tenancy.invoice(self.tenant, month).await;
         invoice.unwrap().unwrap().total
     }
 }
@@ -83,17 +82,12 @@ async fn rights_that_shards_hold_end_with_a_lower_cap_and_with_a_correction() {
         }
     };
     hold_rights().await;
-    users.set(TenantChange::SpendingCap(Some(10 * PRICE))).await;
+    users.cap_at(10).await;
     assert_eq!(users.fill().await.len(), 7);
-    users
-        .set(TenantChange::SpendingCap(Some(1000 * PRICE)))
-        .await;
+    users.cap_at(1000).await;
     hold_rights().await;
-    let service = users.regions.service(EU);
-    let charge =
-        service
-            .tenancy()
-            .correct(users.tenant, [1; 16], 985 * PRICE, "a charge".to_owned());
+    let tenancy = users.regions.tenancy(EU);
+    let charge = tenancy.correct(users.tenant, [1; 16], 985 * PRICE, "a charge".to_owned());
     charge.await.unwrap();
     assert_eq!(users.fill().await.len(), 2);
     users.set(TenantChange::SpendingCap(None)).await;
@@ -122,7 +116,7 @@ async fn the_tenant_chooses_whether_the_cap_refuses_older_sessions() {
     let ids = users.fill().await;
     users.total().await;
     users.next_month();
-    users.set(TenantChange::SpendingCap(Some(2 * PRICE))).await;
+    users.cap_at(2).await;
     users.set(TenantChange::CapRefusesUse(true)).await;
     users.read(US, ids[0], Consistency::Local).await.unwrap();
     users.write(AP, ids[1], 1).await.unwrap();

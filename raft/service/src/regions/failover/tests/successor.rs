@@ -7,12 +7,11 @@ use futures::future::join_all;
 use interface::Sessions as _;
 use model::calendar::Month;
 use model::id::SessionId;
-use model::tenant::replication::{FailoverMode, ReplicationMode};
 use model::tenant::service::Tenancy as _;
 use model::time::Clock as _;
 use tokio::time::Instant;
 
-use super::{Clients, REQUEST, is_server_error, replication, until};
+use super::{Clients, REQUEST, SYNC_AUTOMATIC, is_server_error, until};
 use crate::testing::{AP, EU, US};
 
 /// The number after which sessions are named once their region is lost.
@@ -41,23 +40,14 @@ async fn must_be_whole(users: &Clients, ids: &[SessionId]) {
         assert_eq!(conflicts, Ok(Vec::new()));
     }
     let month = Month::of(users.regions.clock.now());
-    let total = users
-        .regions
-        .service(AP)
-        .tenancy()
-        .month(users.tenant, month)
-        .await;
+    let total = users.regions.tenancy(AP).month(users.tenant, month).await;
     let keyed = 24;
     assert_eq!(total.unwrap().sessions, ids.len() as u64 + keyed);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_region_that_is_gone_loses_nothing_that_its_successor_had() {
-    let (users, ids) = Clients::new(
-        replication(ReplicationMode::GeoSync, FailoverMode::Automatic),
-        &[],
-    )
-    .await;
+    let (users, ids) = Clients::new(SYNC_AUTOMATIC, &[]).await;
     let before = users.create_with_keys(EU, "before").await;
     let last = written(&users, &ids).await;
     users.regions.kill(EU);
@@ -66,10 +56,7 @@ async fn a_region_that_is_gone_loses_nothing_that_its_successor_had() {
         assert_eq!(users.local_name(US, *id).await, Some(last.to_string()));
     }
     let anew = ids.iter().map(async |id| {
-        until("it is written elsewhere", async || {
-            users.write(US, *id, ANEW).await.ok()
-        })
-        .await;
+        users.until_written(US, *id, ANEW).await;
     });
     join_all(anew).await;
     let took = killed.elapsed();
@@ -93,16 +80,9 @@ async fn a_region_that_is_gone_loses_nothing_that_its_successor_had() {
 #[tokio::test(start_paused = true)]
 async fn a_region_waits_for_the_one_that_took_over_from_it() {
     // The tenant may use two regions only, so no other region has anything of it.
-    let (users, ids) = Clients::new(
-        replication(ReplicationMode::GeoSync, FailoverMode::Automatic),
-        &[EU, US],
-    )
-    .await;
+    let (users, ids) = Clients::new(SYNC_AUTOMATIC, &[EU, US]).await;
     users.regions.kill(EU);
-    until("the successor has taken over", async || {
-        users.write(US, ids[0], 2).await.ok()
-    })
-    .await;
+    users.until_written(US, ids[0], 2).await;
     users.regions.kill(US);
     users.regions.start(EU).await;
     users.until_region_state(US, "lost").await;
