@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use http_body_util::Full;
 
-use crate::client::{Protocol, Reply, raw, send, to_origin_form};
+use crate::client::{Protocol, Reply, raw, send, send_http1};
 use crate::setup::{KEY, Setup};
 
 async fn ask(setup: &Setup, path: &str, header: Option<(&str, &str)>) -> Reply {
@@ -14,8 +14,7 @@ async fn ask(setup: &Setup, path: &str, header: Option<(&str, &str)>) -> Reply {
     if let Some((name, value)) = header {
         request = request.header(name, value);
     }
-    let request = request.body(Full::<Bytes>::default()).expect("well formed");
-    send(setup.http(), Protocol::Http1, to_origin_form(request)).await
+    send_http1(setup.http(), request, "").await
 }
 
 fn basic(pair: &str) -> String {

@@ -4,11 +4,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -43,9 +45,38 @@ impl Reply {
             .map_or("", |value| value.to_str().expect("ascii"))
     }
 
+    #[track_caller]
+    pub(crate) fn assert_error(&self, status: u16, code: &str) {
+        assert_eq!((self.status.as_u16(), self.code().as_str()), (status, code));
+    }
+
     pub(crate) fn code(&self) -> String {
         self.json()["code"].as_str().unwrap_or_default().to_owned()
     }
+}
+
+/// Sends the first request of a connection, which runs in `tasks`.
+pub(crate) async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    protocol: Protocol,
+    request: Request<Full<Bytes>>,
+    tasks: &mut JoinSet<()>,
+) -> Response<Incoming> {
+    let io = TokioIo::new(stream);
+    let response = match protocol {
+        Protocol::Http1 => {
+            let (mut sender, connection) = http1::handshake(io).await.expect("greets");
+            tasks.spawn(async { drop(connection.await) });
+            sender.send_request(request).await
+        }
+        Protocol::Http2 => {
+            let greeted = http2::handshake(TokioExecutor::new(), io).await;
+            let (mut sender, connection) = greeted.expect("greets");
+            tasks.spawn(async { drop(connection.await) });
+            sender.send_request(request).await
+        }
+    };
+    response.expect("an answer")
 }
 
 /// Sends a request on a new connection, and checks the answer against the OpenAPI document.
@@ -56,37 +87,10 @@ pub(crate) async fn send(
 ) -> Reply {
     let (method, target) = (request.method().clone(), request.uri().clone());
     let stream = TcpStream::connect(address).await.expect("connects");
-    let io = TokioIo::new(stream);
     let mut tasks = JoinSet::new();
-    let answer = async {
-        match protocol {
-            Protocol::Http1 => {
-                let (mut sender, connection) = hyper::client::conn::http1::handshake(io)
-                    .await
-                    .expect("greets");
-                tasks.spawn(async { drop(connection.await) });
-                sender.send_request(request).await
-            }
-            Protocol::Http2 => {
-                let (mut sender, connection) =
-                    hyper::client::conn::http2::handshake(TokioExecutor::new(), io)
-                        .await
-                        .expect("greets");
-                tasks.spawn(async { drop(connection.await) });
-                sender.send_request(request).await
-            }
-        }
-    };
-    let response = timeout(LIMIT, answer)
-        .await
-        .expect("in time")
-        .expect("an answer");
+    let response = in_time(exchange(stream, protocol, request, &mut tasks)).await;
     let (parts, body) = response.into_parts();
-    let body = timeout(LIMIT, body.collect())
-        .await
-        .expect("in time")
-        .expect("whole")
-        .to_bytes();
+    let body = in_time(body.collect()).await.expect("whole").to_bytes();
     let reply = Reply {
         status: parts.status,
         headers: parts.headers,
@@ -109,17 +113,31 @@ pub(crate) fn request(method: Method, address: SocketAddr, path: &str) -> http::
         .header("authorization", format!("Bearer {KEY}"))
 }
 
-pub(crate) async fn get(address: SocketAddr, path: &str) -> Reply {
-    let request = request(Method::GET, address, path)
-        .body(Full::default())
-        .expect("well formed");
+/// Completes a request with its body, and sends it over HTTP/1.1.
+pub(crate) async fn send_http1(
+    address: SocketAddr,
+    request: http::request::Builder,
+    body: impl Into<Bytes>,
+) -> Reply {
+    let request = request.body(Full::new(body.into())).expect("well formed");
     send(address, Protocol::Http1, to_origin_form(request)).await
+}
+
+pub(crate) async fn get(address: SocketAddr, path: &str) -> Reply {
+    send_http1(address, request(Method::GET, address, path), "").await
 }
 
 pub(crate) async fn post(address: SocketAddr, path: &str, body: impl Into<Bytes>) -> Reply {
     let request = request(Method::POST, address, path).header("content-type", "application/json");
-    let request = request.body(Full::new(body.into())).expect("well formed");
-    send(address, Protocol::Http1, to_origin_form(request)).await
+    send_http1(address, request, body).await
+}
+
+/// Creates a session from a body in these content codings.
+pub(crate) async fn post_encoded(address: SocketAddr, coding: &str, body: Vec<u8>) -> Reply {
+    let request = request(Method::POST, address, "/api/v2/sessions")
+        .header("content-encoding", coding)
+        .header("content-type", "application/json");
+    send_http1(address, request, body).await
 }
 
 /// Puts the authority into `Host`, as HTTP/1.1 needs it.
@@ -143,8 +161,18 @@ pub(crate) async fn raw(address: SocketAddr, bytes: &[u8], half_close: bool) -> 
         let _closed = stream.shutdown().await;
     }
     let mut answer = Vec::new();
-    let _read = timeout(LIMIT, stream.read_to_end(&mut answer))
-        .await
-        .expect("in time");
+    let _read = in_time(stream.read_to_end(&mut answer)).await;
     String::from_utf8_lossy(&answer).into_owned()
+}
+
+/// Asserts the status and the error code in an answer of [`raw`].
+#[track_caller]
+pub(crate) fn assert_raw_error(answer: &str, status: u16, code: &str) {
+    let has_status = answer.starts_with(&format!("HTTP/1.1 {status}"));
+    assert!(has_status && answer.contains(code), "{answer}");
+}
+
+/// Awaits a future, and fails after [`LIMIT`].
+pub(crate) async fn in_time<T>(future: impl Future<Output = T>) -> T {
+    timeout(LIMIT, future).await.expect("in time")
 }

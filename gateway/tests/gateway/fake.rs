@@ -48,6 +48,11 @@ struct State {
     erased: Vec<SessionKey>,
 }
 
+fn updated(stored: StoredSession, resync: bool) -> WatchEvent {
+    let stored = Box::new(stored);
+    WatchEvent::Updated { stored, resync }
+}
+
 fn bad(error: &DocumentError) -> Failure {
     if let DocumentError::TooLarge { .. } = error {
         return Refused::TooLarge.into();
@@ -85,14 +90,7 @@ impl MemoryStore {
     /// Sends the current session to its watchers.
     pub(crate) fn send_current(&self, tenant: TenantId, session: SessionId) {
         let stored = self.state.lock().get(tenant, session).expect("it is there");
-        let stored = Box::new(stored);
-        self.send_change(
-            session,
-            WatchEvent::Updated {
-                stored,
-                resync: false,
-            },
-        );
+        self.send_change(session, updated(stored, false));
     }
 
     pub(crate) fn send_change(&self, session: SessionId, change: WatchEvent) {
@@ -263,13 +261,7 @@ impl Sessions for MemoryStore {
                 .keys
                 .insert(tag.key, (tag.fingerprint, stored.session));
         }
-        self.send_change(
-            stored.session,
-            WatchEvent::Updated {
-                stored: Box::new(stored.clone()),
-                resync: false,
-            },
-        );
+        self.send_change(stored.session, updated(stored.clone(), false));
         let (session, version) = (stored.session, stored.version);
         let stored = request.want_document.then_some(stored);
         Ok(WriteReply {
@@ -358,15 +350,8 @@ impl Sessions for MemoryStore {
                     .as_ref()
                     .is_none_or(|name| *name == summary.name)
         };
-        let own = state.sessions.iter().filter(
-            |(
-                SessionKey {
-                    tenant: owner,
-                    session: _,
-                },
-                _,
-            )| *owner == request.tenant,
-        );
+        let own = state.sessions.iter();
+        let own = own.filter(|(key, _)| key.tenant == request.tenant);
         let all: Vec<_> = own.map(|(_, stored)| stored).filter(fits).collect();
         let after = all
             .iter()
@@ -406,10 +391,7 @@ impl Sessions for MemoryStore {
         let after = from.unwrap_or(stored.version);
         let missed = from.filter(|from| *from < stored.version).map(|from| {
             let resync = from.next() < stored.version;
-            WatchEvent::Updated {
-                stored: Box::new(stored),
-                resync,
-            }
+            updated(stored, resync)
         });
         let live = futures::stream::unfold(changes, |mut changes| async {
             Some((changes.recv().await.ok()?, changes))

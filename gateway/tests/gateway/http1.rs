@@ -4,14 +4,12 @@ use std::net::SocketAddr;
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
-use gateway::LimitsConfig;
 use http::{Method, StatusCode};
-use http_body_util::Full;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::client::{Protocol, get, post, raw, request, send, to_origin_form};
+use crate::client::{assert_raw_error, get, post, post_encoded, raw, request, send_http1};
 use crate::setup::{KEY, Setup};
 
 const SESSIONS: &str = "/api/v2/sessions";
@@ -79,20 +77,14 @@ async fn invalid_utf8_is_400_with_the_offset() {
 async fn a_truncated_body_is_400_and_stores_nothing() {
     let setup = Setup::new().await;
     let answer = put_raw(setup.http(), "content-length: 100\r\n", b"{\"name\":\"cut").await;
-    assert!(
-        answer.starts_with("HTTP/1.1 400") && answer.contains("body_incomplete"),
-        "{answer}"
-    );
+    assert_raw_error(&answer, 400, "body_incomplete");
     let chunked = put_raw(
         setup.http(),
         "transfer-encoding: chunked\r\n",
         b"5\r\n{\"nam\r\n",
     )
     .await;
-    assert!(
-        chunked.starts_with("HTTP/1.1 400") && chunked.contains("body_incomplete"),
-        "{chunked}"
-    );
+    assert_raw_error(&chunked, 400, "body_incomplete");
     assert!(setup.fake.writes().is_empty());
     still_serves(setup.http()).await;
 }
@@ -101,10 +93,7 @@ async fn a_truncated_body_is_400_and_stores_nothing() {
 async fn a_body_that_says_it_is_too_large_is_413_before_it_is_sent() {
     let setup = Setup::new().await;
     let answer = put_raw(setup.http(), "content-length: 52428801\r\n", b"").await;
-    assert!(
-        answer.starts_with("HTTP/1.1 413") && answer.contains("body_too_large"),
-        "{answer}"
-    );
+    assert_raw_error(&answer, 413, "body_too_large");
     still_serves(setup.http()).await;
 }
 
@@ -113,16 +102,10 @@ async fn header_floods_are_431_and_long_targets_414() {
     let setup = Setup::new().await;
     let many: String = (0..70).map(|at| format!("x-{at}: 1\r\n")).collect();
     let answer = put_raw(setup.http(), &many, b"").await;
-    assert!(
-        answer.starts_with("HTTP/1.1 431") && answer.contains("headers_too_large"),
-        "{answer}"
-    );
+    assert_raw_error(&answer, 431, "headers_too_large");
     let large = format!("x-large: {}\r\n", "a".repeat(20_000));
     let answer = put_raw(setup.http(), &large, b"").await;
-    assert!(
-        answer.starts_with("HTTP/1.1 431") && answer.contains("headers_too_large"),
-        "{answer}"
-    );
+    assert_raw_error(&answer, 431, "headers_too_large");
     for flood in [
         "x: 1\r\n".repeat(5000),
         format!("x: {}\r\n", "a".repeat(300_000)),
@@ -138,10 +121,7 @@ async fn header_floods_are_431_and_long_targets_414() {
         "a".repeat(20_000)
     );
     let answer = raw(setup.http(), long.as_bytes(), false).await;
-    assert!(
-        answer.starts_with("HTTP/1.1 414") && answer.contains("target_too_long"),
-        "{answer}"
-    );
+    assert_raw_error(&answer, 414, "target_too_long");
     still_serves(setup.http()).await;
 }
 
@@ -223,11 +203,7 @@ async fn a_thousand_idle_connections_are_cheap_and_do_not_keep_others_out() {
 
 #[tokio::test]
 async fn one_connection_too_many_is_closed_at_once() {
-    let limits = LimitsConfig {
-        connections: 2,
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
+    let setup = Setup::with_limits(|limits| limits.connections = 2).await;
     let mut kept = Vec::new();
     for _ in 0..2 {
         let mut stream = TcpStream::connect(setup.http()).await.expect("connects");
@@ -262,11 +238,7 @@ async fn served_from(address: &str, setup: &Setup) -> Option<TcpStream> {
 
 #[tokio::test]
 async fn one_address_does_not_keep_others_out() {
-    let limits = LimitsConfig {
-        connections_per_address: 2,
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
+    let setup = Setup::with_limits(|limits| limits.connections_per_address = 2).await;
     let mut kept = Vec::new();
     for _ in 0..5 {
         kept.extend(served_from("127.0.0.2", &setup).await);
@@ -277,11 +249,8 @@ async fn one_address_does_not_keep_others_out() {
 
 #[tokio::test]
 async fn the_rate_limit_of_an_address_does_not_affect_others() {
-    let limits = LimitsConfig {
-        requests_per_address: NonZeroU32::new(3),
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
+    let limit = NonZeroU32::new(3);
+    let setup = Setup::with_limits(|limits| limits.requests_per_address = limit).await;
     let mut refused = 0;
     for _ in 0..8 {
         let reply = get(setup.http(), "/health").await;
@@ -304,12 +273,8 @@ async fn answers_are_compressed_as_the_client_accepts() {
     let cookies: Vec<_> = (0..200)
         .map(|at| json!({"name": format!("c{at}"), "value": "v", "domain": "d"}))
         .collect();
-    let made = post(
-        setup.http(),
-        SESSIONS,
-        json!({"cookies": cookies}).to_string(),
-    )
-    .await;
+    let body = json!({"cookies": cookies}).to_string();
+    let made = post(setup.http(), SESSIONS, body).await;
     let path = made.header("location").to_owned();
     let plain = get(setup.http(), &path).await;
     assert_eq!(plain.header("content-encoding"), "");
@@ -321,8 +286,7 @@ async fn answers_are_compressed_as_the_client_accepts() {
         ("br", "", "\"1.1\""),
     ] {
         let ask = request(Method::GET, setup.http(), &path).header("accept-encoding", accepts);
-        let ask = ask.body(Full::<Bytes>::default()).expect("well formed");
-        let reply = send(setup.http(), Protocol::Http1, to_origin_form(ask)).await;
+        let reply = send_http1(setup.http(), ask, "").await;
         assert_eq!(reply.header("content-encoding"), coding, "{accepts}");
         assert_eq!(reply.header("etag"), tag, "{accepts}");
         assert_eq!(reply.header("vary"), "Accept-Encoding");
@@ -360,16 +324,7 @@ async fn compressed_bodies_are_accepted_also_with_two_codings() {
         ("identity", text.to_vec()),
     ];
     for (coding, body) in rows {
-        let ask = request(Method::POST, setup.http(), SESSIONS).header("content-encoding", coding);
-        let ask = ask
-            .header("content-type", "application/json")
-            .body(Full::new(Bytes::from(body)));
-        let reply = send(
-            setup.http(),
-            Protocol::Http1,
-            to_origin_form(ask.expect("well formed")),
-        )
-        .await;
+        let reply = post_encoded(setup.http(), coding, body).await;
         assert_eq!(reply.status, StatusCode::CREATED, "{coding}");
         assert_eq!(reply.json()["session"]["name"], "packed", "{coding}");
     }
@@ -379,16 +334,7 @@ async fn compressed_bodies_are_accepted_also_with_two_codings() {
         ("zstd", gzip(text).to_vec()),
         ("gzip", b"\x1f\x8b".to_vec()),
     ] {
-        let ask = request(Method::POST, setup.http(), SESSIONS).header("content-encoding", coding);
-        let ask = ask
-            .header("content-type", "application/json")
-            .body(Full::new(Bytes::from(body)));
-        let reply = send(
-            setup.http(),
-            Protocol::Http1,
-            to_origin_form(ask.expect("well formed")),
-        )
-        .await;
+        let reply = post_encoded(setup.http(), coding, body).await;
         assert_eq!(
             (reply.status.as_u16(), reply.code().as_str()),
             (400, "invalid_content_coding"),
@@ -397,12 +343,7 @@ async fn compressed_bodies_are_accepted_also_with_two_codings() {
     }
     let ask = request(Method::POST, setup.http(), SESSIONS)
         .header("content-encoding", "gzip, gzip, gzip");
-    let reply = send(
-        setup.http(),
-        Protocol::Http1,
-        to_origin_form(ask.body(Full::default()).expect("well formed")),
-    )
-    .await;
+    let reply = send_http1(setup.http(), ask, "").await;
     assert_eq!(reply.status, StatusCode::UNSUPPORTED_MEDIA_TYPE);
 }
 

@@ -9,11 +9,12 @@ use http_body_util::{BodyExt, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
+use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
-use crate::client::{Protocol, request, send, to_origin_form};
+use crate::client::{Protocol, exchange, request, send, to_origin_form};
 use crate::setup::Setup;
 
 #[tokio::test]
@@ -48,17 +49,13 @@ async fn too_many_header_fields_are_431() {
     for at in 0..100 {
         ask = ask.header(format!("x-{at}"), "1");
     }
-    let reply = send(
-        setup.http(),
-        Protocol::Http2,
-        ask.body(Full::default()).expect("well formed"),
-    )
-    .await;
+    let ask = ask.body(Full::default()).expect("well formed");
+    let reply = send(setup.http(), Protocol::Http2, ask).await;
     assert_eq!(reply.status, StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE);
     assert_eq!(reply.code(), "headers_too_large");
 }
 
-pub(crate) fn certificate(folder: &std::path::Path) -> (TlsConfig, rcgen::Certificate) {
+fn certificate(folder: &std::path::Path) -> (TlsConfig, rcgen::Certificate) {
     let pair = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).expect("made");
     let config = TlsConfig {
         certificate: folder.join("certificate.pem"),
@@ -68,6 +65,14 @@ pub(crate) fn certificate(folder: &std::path::Path) -> (TlsConfig, rcgen::Certif
     std::fs::write(&config.key, pair.signing_key.serialize_pem()).expect("written");
     std::fs::write(&config.certificate, pair.cert.pem()).expect("written");
     (config, pair.cert)
+}
+
+/// Starts a gateway with a new certificate, whose files are in the returned folder.
+pub(crate) async fn with_tls() -> (TempDir, Setup, rcgen::Certificate) {
+    let folder = tempfile::tempdir().expect("made");
+    let (config, certificate) = certificate(folder.path());
+    let setup = Setup::with(LimitsConfig::default(), Some(config)).await;
+    (folder, setup, certificate)
 }
 
 fn connector(certificate: &rcgen::Certificate, alpn: &[u8]) -> TlsConnector {
@@ -98,37 +103,19 @@ pub(crate) async fn health(
         stream.get_ref().1.protocol_version(),
         Some(rustls::ProtocolVersion::TLSv1_3)
     );
-    let io = TokioIo::new(stream);
     let ask = request(Method::GET, setup.http(), "/health")
         .body(Full::<Bytes>::default())
         .expect("well formed");
     let mut tasks = JoinSet::new();
     let response = if alpn == b"h2" {
-        let (mut sender, connection) =
-            hyper::client::conn::http2::handshake(TokioExecutor::new(), io)
-                .await
-                .expect("greets");
-        tasks.spawn(async { drop(connection.await) });
-        sender.send_request(ask).await
+        exchange(stream, Protocol::Http2, ask, &mut tasks).await
     } else {
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(io)
-            .await
-            .expect("greets");
-        tasks.spawn(async { drop(connection.await) });
-        sender.send_request(to_origin_form(ask)).await
+        exchange(stream, Protocol::Http1, to_origin_form(ask), &mut tasks).await
     };
-    let response = response.expect("answered");
     let shown = (response.version(), response.headers().clone());
     assert_eq!(response.status(), StatusCode::OK);
-    assert!(
-        !response
-            .into_body()
-            .collect()
-            .await
-            .expect("whole")
-            .to_bytes()
-            .is_empty()
-    );
+    let body = response.into_body().collect().await.expect("whole");
+    assert!(!body.to_bytes().is_empty());
     Ok(shown)
 }
 
@@ -162,15 +149,9 @@ async fn alpn_chooses_the_protocol_and_a_new_certificate_is_loaded() {
 
 #[tokio::test]
 async fn a_client_without_tls_does_not_affect_others() {
-    let folder = tempfile::tempdir().expect("made");
-    let (config, certificate) = certificate(folder.path());
-    let setup = Setup::with(LimitsConfig::default(), Some(config)).await;
-    let answer = crate::client::raw(
-        setup.http(),
-        b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n",
-        true,
-    )
-    .await;
+    let (_folder, setup, certificate) = with_tls().await;
+    let plain = b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n";
+    let answer = crate::client::raw(setup.http(), plain, true).await;
     assert!(!answer.starts_with("HTTP/1.1 200"), "{answer}");
     assert!(health(&setup, &certificate, b"h2").await.is_ok());
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use gateway::LimitsConfig;
 use h3::client::SendRequest;
 use http::{Method, Request, StatusCode};
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Endpoint};
 use rustls::RootCertStore;
+use rustls::crypto::CryptoProvider;
 use tempfile::TempDir;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::client::{LIMIT, Reply, request};
-use crate::http2::{certificate, health};
+use crate::client::{LIMIT, Reply, in_time, request};
+use crate::http2::{health, with_tls};
 use crate::setup::Setup;
 
 pub(crate) struct Client {
@@ -28,25 +28,27 @@ pub(crate) struct Client {
     driver: JoinSet<h3::error::ConnectionError>,
 }
 
+/// A QUIC client for HTTP/3 that trusts these roots.
+pub(crate) fn quic_endpoint(provider: CryptoProvider, roots: RootCertStore) -> Endpoint {
+    let mut tls = rustls::ClientConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .expect("versions")
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    tls.alpn_protocols = vec![b"h3".to_vec()];
+    let tls = QuicClientConfig::try_from(tls).expect("a suite for QUIC");
+    let mut endpoint = Endpoint::client((Ipv4Addr::LOCALHOST, 0).into()).expect("a socket");
+    endpoint.set_default_client_config(ClientConfig::new(Arc::new(tls)));
+    endpoint
+}
+
 impl Client {
     pub(crate) async fn connect(to: SocketAddr, certificate: &rcgen::Certificate) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(certificate.der().clone()).expect("a certificate");
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let mut tls = rustls::ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .expect("versions")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        tls.alpn_protocols = vec![b"h3".to_vec()];
-        let tls = QuicClientConfig::try_from(tls).expect("a suite for QUIC");
-        let mut endpoint = Endpoint::client((Ipv4Addr::LOCALHOST, 0).into()).expect("a socket");
-        endpoint.set_default_client_config(ClientConfig::new(Arc::new(tls)));
+        let endpoint = quic_endpoint(rustls::crypto::aws_lc_rs::default_provider(), roots);
         let connection = endpoint.connect(to, "localhost").expect("well formed");
-        let connection = timeout(LIMIT, connection)
-            .await
-            .expect("in time")
-            .expect("greeted");
+        let connection = in_time(connection).await.expect("greeted");
         let own = h3_quinn::Connection::new(connection.clone());
         let (mut driven, sender) = h3::client::new(own).await.expect("greets");
         let mut driver = JoinSet::new();
@@ -84,7 +86,7 @@ impl Client {
                 body: body.into(),
             }
         };
-        timeout(LIMIT, answer).await.expect("in time")
+        in_time(answer).await
     }
 }
 
@@ -95,9 +97,7 @@ pub(crate) fn ask(method: Method, to: SocketAddr, path: &str) -> Request<()> {
 
 /// A gateway, the folder of its certificate, and a client that is connected to it.
 async fn connected() -> (TempDir, Setup, Client) {
-    let folder = tempfile::tempdir().expect("made");
-    let (config, certificate) = certificate(folder.path());
-    let setup = Setup::with(LimitsConfig::default(), Some(config)).await;
+    let (folder, setup, certificate) = with_tls().await;
     let client = Client::connect(setup.http(), &certificate).await;
     (folder, setup, client)
 }
@@ -172,20 +172,16 @@ async fn only_running_requests_are_answered_when_the_gateway_drains() {
     };
     let asked = client.send(ask(Method::POST, to, "/api/v2/sessions"), b"{}");
     let both = async { tokio::join!(asked, opens) };
-    let (made, ()) = timeout(LIMIT, both).await.expect("in time");
+    let (made, ()) = in_time(both).await;
     assert_eq!(made.status, StatusCode::CREATED);
-    let ended = timeout(LIMIT, client.driver.join_next())
-        .await
-        .expect("in time");
+    let ended = in_time(client.driver.join_next()).await;
     let ended = ended.expect("there is a driver").expect("no panic");
     assert!(ended.is_h3_no_error(), "{ended}");
 }
 
 #[tokio::test]
 async fn answers_over_tcp_advertise_http3() {
-    let folder = tempfile::tempdir().expect("made");
-    let (config, certificate) = certificate(folder.path());
-    let setup = Setup::with(LimitsConfig::default(), Some(config)).await;
+    let (_folder, setup, certificate) = with_tls().await;
     let (_, headers) = health(&setup, &certificate, b"h2").await.expect("answered");
     let port = setup.http().port();
     assert_eq!(headers["alt-svc"], format!("h3=\":{port}\"; ma=86400"));

@@ -15,22 +15,15 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::client::{LIMIT, Protocol, get, post, raw, request, send, to_origin_form};
+use crate::client::{
+    LIMIT, Protocol, assert_raw_error, get, post, post_encoded, raw, request, send, send_http1,
+};
 use crate::setup::{KEY, Setup};
 
 const SESSIONS: &str = "/api/v2/sessions";
 
 async fn packed(setup: &Setup, coding: &str, body: Vec<u8>) -> (u16, String) {
-    let ask = request(Method::POST, setup.http(), SESSIONS).header("content-encoding", coding);
-    let ask = ask
-        .header("content-type", "application/json")
-        .body(Full::new(Bytes::from(body)));
-    let reply = send(
-        setup.http(),
-        Protocol::Http1,
-        to_origin_form(ask.expect("well formed")),
-    )
-    .await;
+    let reply = post_encoded(setup.http(), coding, body).await;
     (reply.status.as_u16(), reply.code())
 }
 
@@ -70,15 +63,8 @@ async fn decompression_bombs_are_413() {
     let padded = packed(&setup, "gzip", padded.finish().expect("encoded")).await;
     assert_eq!(padded.0, 201);
     let zeros = vec![b' '; MAX_DOCUMENT_BYTES + 1];
-    assert_eq!(
-        packed(
-            &setup,
-            "zstd",
-            zstd::encode_all(zeros.as_slice(), 3).expect("zstd")
-        )
-        .await,
-        too_large
-    );
+    let zeros = zstd::encode_all(zeros.as_slice(), 3).expect("zstd");
+    assert_eq!(packed(&setup, "zstd", zeros).await, too_large);
     assert_eq!(
         post(setup.http(), SESSIONS, "{}").await.status,
         StatusCode::CREATED
@@ -118,29 +104,15 @@ async fn a_document_of_the_largest_size_goes_in_and_out_and_one_more_byte_does_n
     assert_eq!(back.status, StatusCode::OK);
     assert!(back.body.len() > MAX_DOCUMENT_BYTES);
     let larger = post(setup.http(), SESSIONS, format!("{body} ")).await;
-    assert_eq!(
-        (larger.status.as_u16(), larger.code().as_str()),
-        (413, "body_too_large")
-    );
+    larger.assert_error(413, "body_too_large");
 }
 
 #[tokio::test]
 async fn bodies_above_the_memory_limit_are_503_at_once() {
-    let limits = LimitsConfig {
-        body_bytes: 64 * 1024,
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
-    let reply = post(
-        setup.http(),
-        SESSIONS,
-        format!("{{\"x\":\"{}\"}}", "y".repeat(100_000)),
-    )
-    .await;
-    assert_eq!(
-        (reply.status.as_u16(), reply.code().as_str()),
-        (503, "overloaded")
-    );
+    let setup = Setup::with_limits(|limits| limits.body_bytes = 64 * 1024).await;
+    let body = format!("{{\"x\":\"{}\"}}", "y".repeat(100_000));
+    let reply = post(setup.http(), SESSIONS, body).await;
+    reply.assert_error(503, "overloaded");
     assert_eq!(reply.header("retry-after"), "1");
     assert!(setup.fake.writes().is_empty());
     assert_eq!(
@@ -151,11 +123,7 @@ async fn bodies_above_the_memory_limit_are_503_at_once() {
 
 #[tokio::test]
 async fn one_request_too_many_is_503_at_once_and_the_others_finish() {
-    let limits = LimitsConfig {
-        requests: 2,
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
+    let setup = Setup::with_limits(|limits| limits.requests = 2).await;
     let gate = Arc::new(Notify::new());
     *setup.fake.gate.lock() = Some(Arc::clone(&gate));
     let mut waiting = JoinSet::new();
@@ -168,10 +136,7 @@ async fn one_request_too_many_is_503_at_once_and_the_others_finish() {
         .expect("at once")
         .expect("one")
         .expect("no panic");
-    assert_eq!(
-        (refused.status.as_u16(), refused.code().as_str()),
-        (503, "overloaded")
-    );
+    refused.assert_error(503, "overloaded");
     *setup.fake.gate.lock() = None;
     while !waiting.is_empty() {
         gate.notify_waiters();
@@ -183,22 +148,13 @@ async fn one_request_too_many_is_503_at_once_and_the_others_finish() {
 
 #[tokio::test]
 async fn a_write_that_takes_too_long_is_504_and_a_read_503() {
-    let limits = LimitsConfig {
-        request_timeout: Duration::from_millis(30),
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
+    let limit = Duration::from_millis(30);
+    let setup = Setup::with_limits(|limits| limits.request_timeout = limit).await;
     *setup.fake.gate.lock() = Some(Arc::default());
     let write = post(setup.http(), SESSIONS, "{}").await;
-    assert_eq!(
-        (write.status.as_u16(), write.code().as_str()),
-        (504, "outcome_unknown")
-    );
+    write.assert_error(504, "outcome_unknown");
     let read = get(setup.http(), SESSIONS).await;
-    assert_eq!(
-        (read.status.as_u16(), read.code().as_str()),
-        (503, "unavailable")
-    );
+    read.assert_error(503, "unavailable");
 }
 
 #[tokio::test]
@@ -213,10 +169,7 @@ async fn a_body_that_stops_is_408_and_a_head_that_stops_ends_the_connection() {
         "POST {SESSIONS} HTTP/1.1\r\nhost: x\r\nx-api-key: {KEY}\r\ncontent-length: 10\r\n\r\n{{"
     );
     let answer = raw(setup.http(), head.as_bytes(), false).await;
-    assert!(
-        answer.starts_with("HTTP/1.1 408") && answer.contains("request_timeout"),
-        "{answer}"
-    );
+    assert_raw_error(&answer, 408, "request_timeout");
     let answer = raw(setup.http(), b"GET / HTTP/1.1\r\nx-never", false).await;
     assert!(
         answer.is_empty() || answer.starts_with("HTTP/1.1 408"),
@@ -228,12 +181,8 @@ async fn a_body_that_stops_is_408_and_a_head_that_stops_ends_the_connection() {
 async fn the_deadline_grows_with_the_body_and_stays_within_the_models_bound() {
     let setup = Setup::new().await;
     post(setup.http(), SESSIONS, "{}").await;
-    post(
-        setup.http(),
-        SESSIONS,
-        format!("{{\"x\":\"{}\"}}", "y".repeat(5 * 1024 * 1024)),
-    )
-    .await;
+    let body = format!("{{\"x\":\"{}\"}}", "y".repeat(5 * 1024 * 1024));
+    post(setup.http(), SESSIONS, body).await;
     let times: Vec<_> = setup
         .fake
         .writes()
@@ -248,8 +197,7 @@ async fn the_idempotency_key_of_a_create_chooses_the_slot() {
     let setup = Setup::new().await;
     for _ in 0..2 {
         let ask = request(Method::POST, setup.http(), SESSIONS).header("idempotency-key", "k-1");
-        let ask = ask.body(Full::<Bytes>::default()).expect("well formed");
-        send(setup.http(), Protocol::Http1, to_origin_form(ask)).await;
+        send_http1(setup.http(), ask, "").await;
     }
     let writes = setup.fake.writes();
     let [first, second] = writes.as_slice() else {
@@ -272,12 +220,8 @@ async fn admin(setup: &Setup, method: Method, path: &str) -> crate::client::Repl
         .uri(path)
         .header("host", "x")
         .header("origin", "http://x");
-    send(
-        setup.admin(),
-        Protocol::Http1,
-        ask.body(Full::default()).expect("well formed"),
-    )
-    .await
+    let ask = ask.body(Full::default()).expect("well formed");
+    send(setup.admin(), Protocol::Http1, ask).await
 }
 
 #[tokio::test]

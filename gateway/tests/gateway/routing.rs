@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::client::{Protocol, send};
 use crate::setup::{KEY, Setup};
-use crate::tenants::{ask, build_request, create_tenant, operator};
+use crate::tenants::{acme, ask, build_request, operator};
 
 /// Method, path, the status with a wrong key, and status, code and `Allow` with the right one.
 const CORNERS: &str = "
@@ -46,8 +46,7 @@ async fn each_refusal_keeps_its_place_before_or_after_the_check_of_the_key() {
 
 #[tokio::test]
 async fn the_admin_listener_serves_its_table_and_nothing_else() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let as_owner = async |method: Method, path: &str| {
         let url = format!("http://{}{path}", setup.admin());
         let request = build_request(url, method, &owner, &Value::Null);

@@ -32,6 +32,12 @@ impl Setup {
         Self::with(LimitsConfig::default(), None).await
     }
 
+    pub(crate) async fn with_limits(change: impl FnOnce(&mut LimitsConfig)) -> Self {
+        let mut limits = LimitsConfig::default();
+        change(&mut limits);
+        Self::with(limits, None).await
+    }
+
     pub(crate) async fn with(limits: LimitsConfig, tls: Option<TlsConfig>) -> Self {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let config = GatewayConfig {

@@ -2,23 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use gateway::LimitsConfig;
 use http::{Method, StatusCode};
-use quinn::crypto::rustls::QuicClientConfig;
-use quinn::{ClientConfig, Endpoint};
 use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use crate::client::LIMIT;
-use crate::http2::certificate;
-use crate::http3::{Client, ask};
-use crate::setup::Setup;
+use crate::http2::with_tls;
+use crate::http3::{Client, ask, quic_endpoint};
 
 /// The number of handshakes that the test begins.
 const HANDSHAKES: usize = 10_000;
@@ -36,15 +31,7 @@ async fn beginnings(count: usize) -> Vec<Vec<u8>> {
         kx_groups: vec![aws_lc_rs::kx_group::X25519],
         ..aws_lc_rs::default_provider()
     };
-    let mut tls = rustls::ClientConfig::builder_with_provider(Arc::new(provider))
-        .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("versions")
-        .with_root_certificates(RootCertStore::empty())
-        .with_no_client_auth();
-    tls.alpn_protocols = vec![b"h3".to_vec()];
-    let tls = QuicClientConfig::try_from(tls).expect("a suite for QUIC");
-    let mut endpoint = Endpoint::client((Ipv4Addr::LOCALHOST, 0).into()).expect("a socket");
-    endpoint.set_default_client_config(ClientConfig::new(Arc::new(tls)));
+    let endpoint = quic_endpoint(provider, RootCertStore::empty());
     let sink = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))
         .await
         .expect("a socket");
@@ -96,9 +83,7 @@ fn arrived(socket: &UdpSocket) -> usize {
 
 #[tokio::test]
 async fn ten_thousand_handshakes_from_spoofed_addresses_cause_no_flood() {
-    let folder = tempfile::tempdir().expect("made");
-    let (config, certificate) = certificate(folder.path());
-    let setup = Setup::with(LimitsConfig::default(), Some(config)).await;
+    let (_folder, setup, certificate) = with_tls().await;
     let beginnings = beginnings(HANDSHAKES).await;
     let (mut sent, mut back) = (0, 0);
     let mut watched = Vec::new();

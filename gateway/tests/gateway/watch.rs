@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::{SinkExt, StreamExt};
-use gateway::LimitsConfig;
 use http::{Method, StatusCode};
 use http_body_util::Full;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -18,7 +17,7 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-use crate::client::{LIMIT, Protocol, get, post, request, send, to_origin_form};
+use crate::client::{LIMIT, assert_raw_error, get, in_time, post, request, send, send_http1};
 use crate::setup::{KEY, Setup};
 use crate::tenants;
 
@@ -38,22 +37,19 @@ impl Socket {
         Self(connect_async(ask).await.expect("upgraded").0)
     }
 
+    async fn send(&mut self, message: Message) {
+        self.0.send(message).await.expect("sent");
+    }
+
     async fn send_message(&mut self, message: Value) {
-        self.0
-            .send(Message::text(message.to_string()))
-            .await
-            .expect("sent");
+        self.send(Message::text(message.to_string())).await;
     }
 
     /// The next message that is not a ping.
     pub(crate) async fn receive(&mut self) -> Value {
         loop {
-            let message = timeout(LIMIT, self.0.next())
-                .await
-                .expect("in time")
-                .expect("open")
-                .expect("whole");
-            match message {
+            let message = in_time(self.0.next()).await.expect("open");
+            match message.expect("whole") {
                 Message::Text(text) => return serde_json::from_str(&text).expect("json"),
                 Message::Ping(_) | Message::Pong(_) => {}
                 other => panic!("{other:?}"),
@@ -66,9 +62,19 @@ impl Socket {
         self.receive().await
     }
 
+    pub(crate) async fn subscribe(&mut self, session: &str) -> Value {
+        let message = json!({"type": "subscribe", "sessionId": session});
+        self.ask(message).await
+    }
+
+    async fn subscribe_from(&mut self, session: &str, version: &str) -> Value {
+        let message = json!({"type": "subscribe", "sessionId": session, "from": version});
+        self.ask(message).await
+    }
+
     pub(crate) async fn close_code(&mut self) -> u16 {
         loop {
-            match timeout(LIMIT, self.0.next()).await.expect("in time") {
+            match in_time(self.0.next()).await {
                 Some(Ok(Message::Close(Some(frame)))) => return frame.code.into(),
                 Some(Ok(_)) => {}
                 other => panic!("{other:?}"),
@@ -78,43 +84,23 @@ impl Socket {
 }
 
 async fn made(setup: &Setup, name: &str) -> String {
-    let reply = post(
-        setup.http(),
-        "/api/v2/sessions",
-        json!({"name": name}).to_string(),
-    )
-    .await;
+    let body = json!({"name": name}).to_string();
+    let reply = post(setup.http(), "/api/v2/sessions", body).await;
     reply.json()["id"].as_str().expect("an id").to_owned()
 }
 
 async fn renamed(setup: &Setup, id: &str, name: &str) {
-    let ask = request(
-        Method::PATCH,
-        setup.http(),
-        &format!("/api/v2/sessions/{id}"),
-    );
-    let body = Full::new(json!({"name": name}).to_string().into());
-    let reply = send(
-        setup.http(),
-        Protocol::Http1,
-        to_origin_form(ask.body(body).expect("well formed")),
-    )
-    .await;
+    let path = format!("/api/v2/sessions/{id}");
+    let ask = request(Method::PATCH, setup.http(), &path);
+    let body = json!({"name": name}).to_string();
+    let reply = send_http1(setup.http(), ask, body).await;
     assert_eq!(reply.status, StatusCode::OK);
 }
 
 async fn deleted(setup: &Setup, id: &str) {
-    let ask = request(
-        Method::DELETE,
-        setup.http(),
-        &format!("/api/v2/sessions/{id}"),
-    );
-    send(
-        setup.http(),
-        Protocol::Http1,
-        to_origin_form(ask.body(Full::default()).expect("well formed")),
-    )
-    .await;
+    let path = format!("/api/v2/sessions/{id}");
+    let ask = request(Method::DELETE, setup.http(), &path);
+    send_http1(setup.http(), ask, "").await;
 }
 
 #[tokio::test]
@@ -123,14 +109,10 @@ async fn a_socket_delivers_each_change_with_its_version() {
     let (one, two) = (made(&setup, "one").await, made(&setup, "two").await);
     let mut socket = Socket::open(&setup).await;
     assert_eq!(
-        socket
-            .ask(json!({"type": "subscribe", "sessionId": one}))
-            .await,
+        socket.subscribe(&one).await,
         json!({"type": "subscribed", "sessionId": one, "version": "1.1"})
     );
-    socket
-        .ask(json!({"type": "subscribe", "sessionId": two}))
-        .await;
+    socket.subscribe(&two).await;
     renamed(&setup, &one, "changed").await;
     let received = socket.receive().await;
     assert_eq!(received["type"], "session.updated");
@@ -143,10 +125,7 @@ async fn a_socket_delivers_each_change_with_its_version() {
         (&json!(one), &json!("changed"))
     );
     let expired = WatchEvent::Expired {
-        version: Version {
-            epoch: 1,
-            revision: 2,
-        },
+        version: Version::FIRST.next(),
     };
     setup.fake.send_change(one.parse().expect("an id"), expired);
     assert_eq!(
@@ -178,17 +157,13 @@ async fn a_socket_resumes_from_a_version() {
     renamed(&setup, &id, "second").await;
     renamed(&setup, &id, "third").await;
     let mut socket = Socket::open(&setup).await;
-    socket
-        .ask(json!({"type": "subscribe", "sessionId": id, "from": "1.1"}))
-        .await;
+    socket.subscribe_from(&id, "1.1").await;
     let received = socket.receive().await;
     assert_eq!(
         (&received["version"], &received["resync"]),
         (&json!("1.3"), &json!(true))
     );
-    socket
-        .ask(json!({"type": "subscribe", "sessionId": id, "from": "1.3"}))
-        .await;
+    socket.subscribe_from(&id, "1.3").await;
     assert_eq!(
         socket.ask(json!({"type": "ping"})).await,
         json!({"type": "pong"})
@@ -197,16 +172,10 @@ async fn a_socket_resumes_from_a_version() {
 
 #[tokio::test]
 async fn a_socket_stays_open_after_a_refused_message() {
-    let limits = LimitsConfig {
-        subscriptions: 1,
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
+    let setup = Setup::with_limits(|limits| limits.subscriptions = 1).await;
     let (one, two) = (made(&setup, "one").await, made(&setup, "two").await);
     let mut socket = Socket::open(&setup).await;
-    socket
-        .ask(json!({"type": "subscribe", "sessionId": one}))
-        .await;
+    socket.subscribe(&one).await;
     let rows = [
         (
             json!({"type": "subscribe", "sessionId": two}),
@@ -275,19 +244,11 @@ async fn a_watch_ends_when_the_session_loses_the_keys_tag() {
 async fn a_socket_ends_after_a_message_that_is_too_large_or_binary() {
     let setup = Setup::new().await;
     let mut large = Socket::open(&setup).await;
-    large
-        .0
-        .send(Message::text("x".repeat(10_000)))
-        .await
-        .expect("sent");
-    let ended = timeout(LIMIT, large.0.next()).await.expect("in time");
+    large.send(Message::text("x".repeat(10_000))).await;
+    let ended = in_time(large.0.next()).await;
     assert!(!matches!(ended, Some(Ok(Message::Text(_)))), "{ended:?}");
     let mut binary = Socket::open(&setup).await;
-    binary
-        .0
-        .send(Message::binary(vec![1, 2, 3]))
-        .await
-        .expect("sent");
+    binary.send(Message::binary(vec![1, 2, 3])).await;
     assert_eq!(binary.close_code().await, 1003);
 }
 
@@ -335,25 +296,17 @@ async fn http2_opens_a_socket_with_connect() {
         .send(Message::text("{\"type\":\"ping\"}"))
         .await
         .expect("sent");
-    let pong = timeout(LIMIT, socket.next())
-        .await
-        .expect("in time")
-        .expect("open")
-        .expect("whole");
+    let pong = in_time(socket.next()).await.expect("open").expect("whole");
     assert_eq!(pong, Message::text("{\"type\":\"pong\"}"));
 }
 
 #[tokio::test]
 async fn a_silent_socket_is_pinged_and_closed_when_the_gateway_drains() {
-    let limits = LimitsConfig {
-        heartbeat: Duration::from_millis(200),
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
+    let limit = Duration::from_millis(200);
+    let setup = Setup::with_limits(|limits| limits.heartbeat = limit).await;
     let mut socket = Socket::open(&setup).await;
-    let first = timeout(LIMIT, socket.0.next())
+    let first = in_time(socket.0.next())
         .await
-        .expect("in time")
         .expect("open")
         .expect("whole");
     assert!(matches!(first, Message::Ping(_)), "{first:?}");
@@ -369,10 +322,7 @@ async fn a_silent_socket_is_pinged_and_closed_when_the_gateway_drains() {
 pub(crate) async fn read_until(stream: &mut TcpStream, seen: &mut String, wanted: &str) {
     let mut buffer = [0; 4096];
     while !seen.contains(wanted) {
-        let length = timeout(LIMIT, stream.read(&mut buffer))
-            .await
-            .expect("in time")
-            .expect("read");
+        let length = in_time(stream.read(&mut buffer)).await.expect("read");
         assert!(length > 0, "ended before {wanted}: {seen}");
         seen.push_str(&String::from_utf8_lossy(&buffer[..length]));
     }
@@ -395,20 +345,14 @@ pub(crate) async fn events_with(
     stream.write_all(ask.as_bytes()).await.expect("written");
     let mut seen = String::new();
     read_until(&mut stream, &mut seen, ": watching").await;
-    assert!(
-        seen.starts_with("HTTP/1.1 200") && seen.contains("content-type: text/event-stream"),
-        "{seen}"
-    );
+    assert_raw_error(&seen, 200, "content-type: text/event-stream");
     (stream, seen)
 }
 
 #[tokio::test]
 async fn events_have_the_version_as_id_and_end_when_the_session_is_deleted() {
-    let limits = LimitsConfig {
-        heartbeat: Duration::from_millis(30),
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
+    let limit = Duration::from_millis(30);
+    let setup = Setup::with_limits(|limits| limits.heartbeat = limit).await;
     let id = made(&setup, "first").await;
     let (mut stream, mut seen) = events(&setup, &id, "").await;
     read_until(&mut stream, &mut seen, ": still here").await;
@@ -440,10 +384,7 @@ async fn events_resume_after_the_last_one_seen() {
         "/api/v2/sessions/00000000-0000-8000-8000-000000000000/events",
     )
     .await;
-    assert_eq!(
-        (gone.status.as_u16(), gone.code().as_str()),
-        (404, "session_not_found")
-    );
+    gone.assert_error(404, "session_not_found");
     let bad = get(
         setup.http(),
         &format!("/api/v2/sessions/{id}/events?from=seven"),
@@ -454,18 +395,11 @@ async fn events_resume_after_the_last_one_seen() {
 
 #[tokio::test]
 async fn one_watch_too_many_is_503_and_draining_ends_the_others() {
-    let limits = LimitsConfig {
-        watches: 1,
-        ..LimitsConfig::default()
-    };
-    let setup = Setup::with(limits, None).await;
+    let setup = Setup::with_limits(|limits| limits.watches = 1).await;
     let id = made(&setup, "first").await;
     let (mut stream, mut seen) = events(&setup, &id, "").await;
     let refused = get(setup.http(), &format!("/api/v2/sessions/{id}/events")).await;
-    assert_eq!(
-        (refused.status.as_u16(), refused.code().as_str()),
-        (503, "overloaded")
-    );
+    refused.assert_error(503, "overloaded");
     let (drained, ()) = tokio::join!(
         timeout(LIMIT, setup.gateway.drain(Duration::from_secs(10))),
         read_until(&mut stream, &mut seen, "\r\n0\r\n\r\n")

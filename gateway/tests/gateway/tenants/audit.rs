@@ -13,7 +13,10 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
-use super::{SESSIONS, ask, create, create_key, create_tenant, get, operator, text};
+use super::{
+    SESSIONS, acme, create, create_key, create_tenant, delete, get, operator, patch, post, put,
+    text,
+};
 use crate::client::{LIMIT, Protocol, request, send};
 use crate::setup::{KEY, OPERATOR, Setup};
 
@@ -40,15 +43,14 @@ async fn until_written(setup: &Setup, log: &str, what: &str, on: &str) {
 
 #[tokio::test]
 async fn changes_of_a_tenant_are_recorded_and_a_forged_record_is_found() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let other = create_tenant(&setup, "other", "payg").await;
     let made = create_key(&setup, &owner, json!({"name": "ci", "role": "reader"})).await;
     let id = text(&made["id"]).to_owned();
     let member = json!({"name": "Ada", "role": "owner"});
-    ask(&setup, &owner, Method::PUT, "/api/v2/members", member).await;
+    put(&setup, &owner, "/api/v2/members", member).await;
     let path = format!("/api/v2/keys/{id}");
-    let revoked = ask(&setup, &owner, Method::DELETE, &path, Value::Null).await;
+    let revoked = delete(&setup, &owner, &path).await;
     assert_eq!(revoked.status, StatusCode::OK);
     let exported = get(&setup, &owner, "/api/v2/audit").await;
     let whole = String::from_utf8(exported.body.to_vec()).expect("text");
@@ -89,24 +91,16 @@ async fn changes_of_a_tenant_are_recorded_and_a_forged_record_is_found() {
     let reader = create_key(&setup, &owner, json!({"name": "r", "role": "reader"})).await;
     let refused = get(&setup, text(&reader["key"]), "/api/v2/audit").await;
     assert_eq!(refused.status, StatusCode::FORBIDDEN);
-    let denied = ask(
-        &setup,
-        text(&reader["key"]),
-        Method::POST,
-        SESSIONS,
-        json!({}),
-    )
-    .await;
+    let denied = post(&setup, text(&reader["key"]), SESSIONS, json!({})).await;
     assert_eq!(denied.status, StatusCode::FORBIDDEN);
 }
 
 #[tokio::test]
 async fn no_owner_sees_what_the_operator_does_with_other_tenants() {
-    let setup = Setup::new().await;
-    create_tenant(&setup, "acme", "payg").await;
+    let (setup, _) = acme().await;
     setup.advance_clock(Duration::from_secs(1));
     let title = json!({"title": "Ours"});
-    let changed = ask(&setup, KEY, Method::PATCH, "/api/v2/tenant", title).await;
+    let changed = patch(&setup, KEY, "/api/v2/tenant", title).await;
     assert_eq!(changed.status, StatusCode::OK);
     setup.advance_clock(Duration::from_secs(1));
     create_tenant(&setup, "other", "payg").await;
@@ -135,8 +129,7 @@ async fn no_owner_sees_what_the_operator_does_with_other_tenants() {
 
 #[tokio::test]
 async fn a_change_by_the_operator_is_recorded_even_if_the_connection_ends() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let made = create_key(&setup, &owner, json!({"name": "ci"})).await;
     let id = text(&made["id"]);
     let (begun, goes_on) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
@@ -167,7 +160,7 @@ async fn an_erasure_is_recorded_even_if_its_client_disconnects_or_its_outcome_is
     let path = format!("{SESSIONS}/{session}/erase");
     let log = "tenants/default/audit";
     setup.fake.fail_next(Failure::Unknown);
-    let unknown = ask(&setup, KEY, Method::POST, &path, Value::Null).await;
+    let unknown = post(&setup, KEY, &path, Value::Null).await;
     assert_eq!(unknown.code(), "outcome_unknown");
     let on = format!("outcome_unknown: {session}");
     until_written(&setup, log, "session.erase failed", &on).await;
@@ -193,8 +186,7 @@ async fn an_erasure_is_recorded_even_if_its_client_disconnects_or_its_outcome_is
 
 #[tokio::test]
 async fn refused_changes_are_not_recorded_as_done() {
-    let setup = Setup::new().await;
-    create_tenant(&setup, "acme", "payg").await;
+    let (setup, _) = acme().await;
     let plans = operator(&setup, Method::GET, "plans", Value::Null).await;
     let plan = plans.json()["plans"]["free"].take();
     let logs = async || {
@@ -232,11 +224,10 @@ async fn refused_changes_are_not_recorded_as_done() {
 
 #[tokio::test]
 async fn if_one_of_several_changes_is_refused_none_is_made() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let path = "/api/v2/tenant";
     let both = json!({"title": "New", "alertsMicroDollars": [-1]});
-    let refused = ask(&setup, &owner, Method::PATCH, path, both).await;
+    let refused = patch(&setup, &owner, path, both).await;
     assert_eq!(refused.status, StatusCode::BAD_REQUEST);
     let shown = get(&setup, &owner, path).await.json();
     assert_ne!(shown["title"], "New");

@@ -1,10 +1,10 @@
 //! Isolation of tenants: on no route does one tenant see anything of another.
 
-use http::{Method, StatusCode};
+use http::StatusCode;
 use model::id::SessionId;
 use serde_json::{Value, json};
 
-use super::{SESSIONS, ask, create, create_key, create_tenant, get, text};
+use super::{SESSIONS, ask, create, create_key, create_tenant, get, put, text};
 use crate::client::Reply;
 use crate::setup::Setup;
 
@@ -28,15 +28,11 @@ async fn one_tenant_never_sees_anything_of_another_on_any_route() {
             "httpOnly": false, "secure": true, "sameSite": "Lax"}],
     });
     let session = create(&setup, &mine, secret).await.to_string();
-    let made = create_key(
-        &setup,
-        &mine,
-        json!({"name": "hush-key", "tag": "hush-tag"}),
-    )
-    .await;
+    let body = json!({"name": "hush-key", "tag": "hush-tag"});
+    let made = create_key(&setup, &mine, body).await;
     let key_id = text(&made["id"]).to_owned();
     let member = json!({"name": "hush-member", "role": "owner"});
-    ask(&setup, &mine, Method::PUT, "/api/v2/members", member).await;
+    put(&setup, &mine, "/api/v2/members", member).await;
     let absent = SessionId::from_bytes({
         let mut bytes = *session.parse::<SessionId>().expect("an id").as_bytes();
         bytes[15] ^= 1;

@@ -10,27 +10,24 @@ use model::tenant::{KeyHash, KeyId, Role};
 use serde_json::{Value, json};
 
 use super::{
-    SESSIONS, ask, build_request, create, create_key, create_tenant, get, id_of, operator, text,
+    SESSIONS, acme, ask, build_request, create, create_key, create_tenant, delete, get, id_of,
+    operator, patch, post, put, text,
 };
 use crate::client::{Protocol, send};
 use crate::setup::{KEY, OPERATOR, Setup};
 
 #[tokio::test]
 async fn a_key_is_shown_once_and_its_role_limits_it() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let reader = create_key(&setup, &owner, json!({"name": "r", "role": "reader"})).await;
     let member = create_key(&setup, &owner, json!({"name": "m"})).await;
     let (read, write) = (text(&reader["key"]), text(&member["key"]));
     assert_eq!(get(&setup, read, SESSIONS).await.status, StatusCode::OK);
-    let created = ask(&setup, read, Method::POST, SESSIONS, json!({})).await;
-    assert_eq!(
-        (created.status.as_u16(), created.code()),
-        (403, "forbidden".to_owned())
-    );
+    let created = post(&setup, read, SESSIONS, json!({})).await;
+    created.assert_error(403, "forbidden");
     create(&setup, write, json!({})).await;
     for path in ["/api/v2/keys", "/api/v2/keys/0000000000000000/rotate"] {
-        let refused = ask(&setup, write, Method::POST, path, json!({"name": "x"})).await;
+        let refused = post(&setup, write, path, json!({"name": "x"})).await;
         assert_eq!(refused.status, StatusCode::FORBIDDEN, "{path}");
     }
     let listed = get(&setup, &owner, "/api/v2/keys").await;
@@ -49,58 +46,33 @@ async fn a_key_is_shown_once_and_its_role_limits_it() {
         json!({"name": "x", "other": 1}),
         json!([]),
     ] {
-        let refused = ask(&setup, &owner, Method::POST, "/api/v2/keys", wrong.clone()).await;
+        let refused = post(&setup, &owner, "/api/v2/keys", wrong.clone()).await;
         assert_eq!(refused.status, StatusCode::BAD_REQUEST, "{wrong}");
     }
 }
 
 #[tokio::test]
 async fn a_key_ends_when_it_is_revoked_replaced_or_expired() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let status = async |key: &str| get(&setup, key, SESSIONS).await.status.as_u16();
     let made = create_key(&setup, &owner, json!({"name": "a"})).await;
     let path = format!("/api/v2/keys/{}", text(&made["id"]));
     assert_eq!(status(text(&made["key"])).await, 200);
-    let revoked = ask(&setup, &owner, Method::DELETE, &path, Value::Null).await;
+    let revoked = delete(&setup, &owner, &path).await;
     assert_eq!(revoked.json()["status"], "revoked");
     assert_eq!(status(text(&made["key"])).await, 401);
-    let none = ask(
-        &setup,
-        &owner,
-        Method::DELETE,
-        "/api/v2/keys/0123456789abcdef",
-        Value::Null,
-    );
+    let none = delete(&setup, &owner, "/api/v2/keys/0123456789abcdef");
     assert_eq!(none.await.code(), "key_not_found");
 
     let old = create_key(&setup, &owner, json!({"name": "b"})).await;
     let path = format!("/api/v2/keys/{}/rotate", text(&old["id"]));
-    let new = ask(
-        &setup,
-        &owner,
-        Method::POST,
-        &path,
-        json!({"graceSeconds": 60}),
-    )
-    .await;
+    let new = post(&setup, &owner, &path, json!({"graceSeconds": 60})).await;
     assert_eq!(new.status, StatusCode::CREATED);
     let new = new.json();
-    assert_eq!(
-        (
-            status(text(&old["key"])).await,
-            status(text(&new["key"])).await
-        ),
-        (200, 200)
-    );
+    let (old_key, new_key) = (text(&old["key"]), text(&new["key"]));
+    assert_eq!((status(old_key).await, status(new_key).await), (200, 200));
     setup.advance_clock(Duration::from_secs(61));
-    assert_eq!(
-        (
-            status(text(&old["key"])).await,
-            status(text(&new["key"])).await
-        ),
-        (401, 200)
-    );
+    assert_eq!((status(old_key).await, status(new_key).await), (401, 200));
 
     let brief = create_key(&setup, &owner, json!({"name": "c", "expiresInSeconds": 5})).await;
     assert_eq!(status(text(&brief["key"])).await, 200);
@@ -110,62 +82,43 @@ async fn a_key_ends_when_it_is_revoked_replaced_or_expired() {
 
 #[tokio::test]
 async fn a_members_key_permits_no_more_than_its_member_and_ends_with_it() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let status = async |key: &str| get(&setup, key, SESSIONS).await.status.as_u16();
     let member = json!({"name": "ann", "role": "reader"});
-    let put = ask(&setup, &owner, Method::PUT, "/api/v2/members", member).await;
-    assert_eq!(put.status, StatusCode::OK);
-    let anns = create_key(
-        &setup,
-        &owner,
-        json!({"name": "d", "role": "owner", "member": "ann"}),
-    )
-    .await;
+    let added = put(&setup, &owner, "/api/v2/members", member).await;
+    assert_eq!(added.status, StatusCode::OK);
+    let body = json!({"name": "d", "role": "owner", "member": "ann"});
+    let anns = create_key(&setup, &owner, body).await;
     let anns = text(&anns["key"]);
     assert_eq!(status(anns).await, 200);
-    let bounded = ask(&setup, anns, Method::POST, SESSIONS, json!({})).await;
+    let bounded = post(&setup, anns, SESSIONS, json!({})).await;
     assert_eq!(
         bounded.status,
         StatusCode::FORBIDDEN,
         "no more than the member may"
     );
-    let gone = ask(
-        &setup,
-        &owner,
-        Method::DELETE,
-        "/api/v2/members?name=ann",
-        Value::Null,
-    );
+    let gone = delete(&setup, &owner, "/api/v2/members?name=ann");
     assert_eq!(gone.await.status, StatusCode::OK);
     assert_eq!(status(anns).await, 401);
 }
 
 #[tokio::test]
 async fn a_key_for_one_session_permits_nothing_else() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let (one, other) = (
         create(&setup, &owner, json!({})).await,
         create(&setup, &owner, json!({})).await,
     );
     let path = format!("{SESSIONS}/{one}/keys");
-    let made = ask(
-        &setup,
-        &owner,
-        Method::POST,
-        &path,
-        json!({"role": "owner"}),
-    )
-    .await;
+    let made = post(&setup, &owner, &path, json!({"role": "owner"})).await;
     assert_eq!(made.status, StatusCode::CREATED);
     let made = made.json();
     let only = text(&made["key"]);
     let read = async |id: SessionId| get(&setup, only, &format!("{SESSIONS}/{id}")).await.status;
     assert_eq!(read(one).await, StatusCode::OK);
     assert_eq!(read(other).await, StatusCode::NOT_FOUND);
-    let patch = format!("{SESSIONS}/{one}");
-    let patched = ask(&setup, only, Method::PATCH, &patch, json!({"name": "n"})).await;
+    let own = format!("{SESSIONS}/{one}");
+    let patched = patch(&setup, only, &own, json!({"name": "n"})).await;
     assert_eq!(patched.status, StatusCode::OK);
     for (method, path) in [
         (Method::GET, SESSIONS),
@@ -182,13 +135,12 @@ async fn a_key_for_one_session_permits_nothing_else() {
 
 #[tokio::test]
 async fn a_key_for_one_session_ends_with_the_key_that_made_it_and_with_its_member() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let session = create(&setup, &owner, json!({})).await;
     let path = format!("{SESSIONS}/{session}");
     let of = async |maker: &Value| {
         let keys = format!("{path}/keys");
-        let made = ask(&setup, text(&maker["key"]), Method::POST, &keys, json!({})).await;
+        let made = post(&setup, text(&maker["key"]), &keys, json!({})).await;
         assert_eq!(made.status, StatusCode::CREATED, "{:?}", made.json());
         made.json()
     };
@@ -199,14 +151,14 @@ async fn a_key_for_one_session_ends_with_the_key_that_made_it_and_with_its_membe
     let body = json!({"name": "brief", "expiresInSeconds": 60});
     let brief = of(&create_key(&setup, &owner, body).await).await;
     let member = json!({"name": "ann", "role": "member"});
-    ask(&setup, &owner, Method::PUT, "/api/v2/members", member).await;
+    put(&setup, &owner, "/api/v2/members", member).await;
     let anns = of(&create_key(&setup, &owner, json!({"name": "a", "member": "ann"})).await).await;
     assert_eq!(anns["member"], "ann");
     assert_eq!((status(&brief).await, status(&anns).await), (200, 200));
     setup.advance_clock(Duration::from_secs(60));
     assert_eq!((status(&brief).await, status(&anns).await), (401, 200));
     let gone = "/api/v2/members?name=ann";
-    ask(&setup, &owner, Method::DELETE, gone, Value::Null).await;
+    delete(&setup, &owner, gone).await;
     assert_eq!(status(&anns).await, 401);
     // It ends at once if its creator is revoked, and after the grace period if its creator is replaced.
     for (method, end, grace) in [(Method::DELETE, "", 0), (Method::POST, "/rotate", 60)] {
@@ -227,8 +179,7 @@ async fn a_key_for_one_session_ends_with_the_key_that_made_it_and_with_its_membe
 
 #[tokio::test]
 async fn keys_for_single_sessions_leave_room_for_other_keys() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let old = create_key(&setup, &owner, json!({"name": "old"})).await;
     let session = create(&setup, &owner, json!({})).await;
     for _ in 1..MAX_SESSION_KEYS {
@@ -247,46 +198,44 @@ async fn keys_for_single_sessions_leave_room_for_other_keys() {
         setup.tenancy.make_key(new).await.expect("there is room");
     }
     let path = format!("{SESSIONS}/{session}/keys");
-    let last = ask(&setup, &owner, Method::POST, &path, json!({})).await;
+    let last = post(&setup, &owner, &path, json!({})).await;
     assert_eq!(last.status, StatusCode::CREATED);
-    let refused = ask(&setup, &owner, Method::POST, &path, json!({})).await;
+    let refused = post(&setup, &owner, &path, json!({})).await;
     assert_eq!(refused.code(), "too_many_requests");
     let path = format!("/api/v2/keys/{}/rotate", text(&old["id"]));
-    let rotated = ask(&setup, &owner, Method::POST, &path, json!({})).await;
+    let rotated = post(&setup, &owner, &path, json!({})).await;
     assert_eq!(rotated.status, StatusCode::CREATED, "{:?}", rotated.json());
     create_key(&setup, &owner, json!({"name": "new"})).await;
 }
 
 #[tokio::test]
 async fn a_member_who_is_added_again_needs_new_keys() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let body = json!({"name": "k", "member": "ann"});
-    let refused = ask(&setup, &owner, Method::POST, "/api/v2/keys", body.clone()).await;
+    let refused = post(&setup, &owner, "/api/v2/keys", body.clone()).await;
     assert_eq!(refused.status, StatusCode::BAD_REQUEST, "there is none");
     let member = json!({"name": "ann", "role": "member"});
     let members = "/api/v2/members";
-    ask(&setup, &owner, Method::PUT, members, member.clone()).await;
+    put(&setup, &owner, members, member.clone()).await;
     let old = create_key(&setup, &owner, body.clone()).await;
     let status = async |key: &Value| get(&setup, text(&key["key"]), SESSIONS).await.status;
     assert_eq!(status(&old).await, StatusCode::OK);
     setup.advance_clock(Duration::from_mins(1));
     let gone = "/api/v2/members?name=ann";
-    ask(&setup, &owner, Method::DELETE, gone, Value::Null).await;
-    ask(&setup, &owner, Method::PUT, members, member.clone()).await;
+    delete(&setup, &owner, gone).await;
+    put(&setup, &owner, members, member.clone()).await;
     assert_eq!(status(&old).await, StatusCode::UNAUTHORIZED);
     let new = create_key(&setup, &owner, body).await;
     assert_eq!(status(&new).await, StatusCode::OK);
     // A change of the role does not end the member's keys.
     let reader = json!({"name": "ann", "role": "reader"});
-    ask(&setup, &owner, Method::PUT, members, reader).await;
+    put(&setup, &owner, members, reader).await;
     assert_eq!(status(&new).await, StatusCode::OK);
 }
 
 #[tokio::test]
 async fn only_the_operators_key_permits_managing_tenants() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     for key in [owner.as_str(), KEY, ""] {
         for path in [
             "tenants",

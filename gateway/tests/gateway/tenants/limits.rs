@@ -8,7 +8,8 @@ use model::tenant::slot_of;
 use serde_json::json;
 
 use super::{
-    SESSIONS, ask, build_request, create, create_tenant, get, id_of, operator, set_limits,
+    SESSIONS, acme, build_request, create, create_tenant, get, id_of, operator, patch, post,
+    set_limits,
 };
 use crate::client::{Protocol, send};
 use crate::setup::{KEY, Setup};
@@ -74,8 +75,7 @@ async fn the_daily_limit_is_exact_and_failed_calls_do_not_count() {
 
 #[tokio::test]
 async fn the_rate_limit_of_a_tenant_does_not_affect_others() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let other = create_tenant(&setup, "other", "payg").await;
     set_limits(&setup, "acme", json!({"callsPerSecond": 1, "burst": 4})).await;
     let mut refused = 0;
@@ -93,10 +93,9 @@ async fn the_rate_limit_of_a_tenant_does_not_affect_others() {
 
 #[tokio::test]
 async fn calls_above_the_limit_of_a_key_do_not_count_for_its_tenant() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let body = json!({"name": "crawler", "callsPerSecond": 2});
-    let made = ask(&setup, &owner, Method::POST, "/api/v2/keys", body).await;
+    let made = post(&setup, &owner, "/api/v2/keys", body).await;
     assert_eq!(made.status, StatusCode::CREATED);
     let made = made.json();
     assert_eq!(made["callsPerSecond"], 2);
@@ -112,7 +111,7 @@ async fn calls_above_the_limit_of_a_key_do_not_count_for_its_tenant() {
     }
     assert!((3..=6).contains(&refused), "{refused}");
     let none = json!({"name": "none", "callsPerSecond": 0});
-    let none = ask(&setup, &owner, Method::POST, "/api/v2/keys", none).await;
+    let none = post(&setup, &owner, "/api/v2/keys", none).await;
     assert_eq!(none.status, StatusCode::BAD_REQUEST);
 }
 
@@ -126,7 +125,7 @@ async fn before_format_13_the_gateway_checks_the_spending_cap_for_new_sessions()
     let owner = create_tenant(&setup, "acme", "payg").await;
     let id = id_of(&setup, "acme").await;
     let cap = json!({"spendingCapMicroDollars": 20_000});
-    let changed = ask(&setup, &owner, Method::PATCH, "/api/v2/tenant", cap).await;
+    let changed = patch(&setup, &owner, "/api/v2/tenant", cap).await;
     assert_eq!(changed.status, StatusCode::OK);
     let session = create(&setup, &owner, json!({})).await;
     for _ in 0..2 {
@@ -135,11 +134,8 @@ async fn before_format_13_the_gateway_checks_the_spending_cap_for_new_sessions()
     }
     // The gateway uses the earlier amount for a few seconds.
     until_refused(&setup, &owner).await;
-    let refused = ask(&setup, &owner, Method::POST, SESSIONS, json!({})).await;
-    assert_eq!(
-        (refused.status.as_u16(), refused.code()),
-        (402, "spending_cap".to_owned())
-    );
+    let refused = post(&setup, &owner, SESSIONS, json!({})).await;
+    refused.assert_error(402, "spending_cap");
     assert_eq!(refused.json()["spentMicroDollars"], 20_000);
     let path = format!("{SESSIONS}/{session}");
     assert_eq!(get(&setup, &owner, &path).await.status, StatusCode::OK);
@@ -147,11 +143,7 @@ async fn before_format_13_the_gateway_checks_the_spending_cap_for_new_sessions()
 
 async fn until_refused(setup: &Setup, owner: &str) {
     let refused = async {
-        while ask(setup, owner, Method::POST, SESSIONS, json!({}))
-            .await
-            .status
-            != StatusCode::PAYMENT_REQUIRED
-        {
+        while post(setup, owner, SESSIONS, json!({})).await.status != StatusCode::PAYMENT_REQUIRED {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -161,8 +153,7 @@ async fn until_refused(setup: &Setup, owner: &str) {
 
 #[tokio::test]
 async fn each_write_carries_the_retention() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let body = json!({"retention": {"days": 30, "unwrittenDays": 7}});
     let changed = operator(&setup, Method::PATCH, "tenants/acme", body).await;
     assert_eq!(
@@ -176,7 +167,7 @@ async fn each_write_carries_the_retention() {
     assert_eq!(refused.status, StatusCode::BAD_REQUEST);
     let session = create(&setup, &owner, json!({})).await;
     let path = format!("{SESSIONS}/{session}");
-    ask(&setup, &owner, Method::PATCH, &path, json!({"name": "n"})).await;
+    patch(&setup, &owner, &path, json!({"name": "n"})).await;
     for write in setup.fake.writes() {
         let kept = write.policy.retention;
         assert_eq!((kept.days, kept.unwritten_days), (Some(30), Some(7)));
@@ -185,14 +176,10 @@ async fn each_write_carries_the_retention() {
 
 #[tokio::test]
 async fn a_node_that_is_cut_off_for_long_cannot_check_keys() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     setup.tenancy.set_stale(true);
     let reply = get(&setup, &owner, SESSIONS).await;
-    assert_eq!(
-        (reply.status.as_u16(), reply.code()),
-        (503, "auth_stale".to_owned())
-    );
+    reply.assert_error(503, "auth_stale");
     assert_eq!(reply.header("retry-after"), "1");
     assert_eq!(
         get(&setup, KEY, SESSIONS).await.status,

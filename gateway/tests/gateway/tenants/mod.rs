@@ -60,16 +60,28 @@ pub(super) async fn ask(
     body: Value,
 ) -> Reply {
     let url = format!("http://{}{path}", setup.http());
-    send(
-        setup.http(),
-        Protocol::Http1,
-        build_request(url, method, key, &body),
-    )
-    .await
+    let request = build_request(url, method, key, &body);
+    send(setup.http(), Protocol::Http1, request).await
 }
 
 pub(super) async fn get(setup: &Setup, key: &str, path: &str) -> Reply {
     ask(setup, key, Method::GET, path, Value::Null).await
+}
+
+pub(super) async fn post(setup: &Setup, key: &str, path: &str, body: Value) -> Reply {
+    ask(setup, key, Method::POST, path, body).await
+}
+
+pub(super) async fn put(setup: &Setup, key: &str, path: &str, body: Value) -> Reply {
+    ask(setup, key, Method::PUT, path, body).await
+}
+
+pub(super) async fn patch(setup: &Setup, key: &str, path: &str, body: Value) -> Reply {
+    ask(setup, key, Method::PATCH, path, body).await
+}
+
+pub(super) async fn delete(setup: &Setup, key: &str, path: &str) -> Reply {
+    ask(setup, key, Method::DELETE, path, Value::Null).await
 }
 
 pub(super) async fn operator(setup: &Setup, method: Method, path: &str, body: Value) -> Reply {
@@ -90,6 +102,13 @@ pub(super) async fn create_tenant(setup: &Setup, name: &str, plan: &str) -> Stri
     made.json()["key"].as_str().expect("a key").to_owned()
 }
 
+/// Starts a gateway with the tenant `acme` on the plan `payg`. Returns an owner's key, too.
+pub(super) async fn acme() -> (Setup, String) {
+    let setup = Setup::new().await;
+    let owner = create_tenant(&setup, "acme", "payg").await;
+    (setup, owner)
+}
+
 pub(super) async fn id_of(setup: &Setup, name: &str) -> TenantId {
     let tenant = setup.tenancy.tenant_named(name).await;
     tenant.expect("reads").expect("is there").id
@@ -102,7 +121,7 @@ pub(super) async fn set_limits(setup: &Setup, name: &str, limits: Value) {
 }
 
 pub(super) async fn create_key(setup: &Setup, owner: &str, body: Value) -> Value {
-    let made = ask(setup, owner, Method::POST, "/api/v2/keys", body).await;
+    let made = post(setup, owner, "/api/v2/keys", body).await;
     assert_eq!(made.status, StatusCode::CREATED, "{:?}", made.json());
     made.json()
 }
@@ -112,7 +131,7 @@ pub(super) fn text(value: &Value) -> &str {
 }
 
 pub(super) async fn create(setup: &Setup, key: &str, body: Value) -> SessionId {
-    let made = ask(setup, key, Method::POST, SESSIONS, body).await;
+    let made = post(setup, key, SESSIONS, body).await;
     assert_eq!(made.status, StatusCode::CREATED, "{:?}", made.json());
     text(&made.json()["id"]).parse().expect("an id")
 }

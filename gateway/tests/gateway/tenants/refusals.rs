@@ -6,7 +6,9 @@ use http::Method;
 use interface::{Failure, Refused, RegionOutages};
 use serde_json::{Value, json};
 
-use super::{SESSIONS, ask, create, create_key, create_tenant, get, operator, set_limits, text};
+use super::{
+    SESSIONS, acme, create, create_key, delete, get, operator, post, put, set_limits, text,
+};
 use crate::client::Reply;
 use crate::setup::Setup;
 
@@ -23,15 +25,12 @@ fn check(reply: &Reply, status: u16, members: &Value, parts: &[&str]) {
     }
 }
 
-/// A gateway with the tenant `acme`, and an owner's key of it.
-async fn acme() -> (Setup, String) {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
-    (setup, owner)
+fn refuse_next(setup: &Setup, refused: Refused) {
+    setup.fake.fail_next(refused.into());
 }
 
 async fn post_session(setup: &Setup, key: &str) -> Reply {
-    ask(setup, key, Method::POST, SESSIONS, json!({})).await
+    post(setup, key, SESSIONS, json!({})).await
 }
 
 /// Lists sessions until a rate limit refuses it.
@@ -49,9 +48,7 @@ async fn first_refusal(setup: &Setup, key: &str) -> Reply {
 #[tokio::test]
 async fn the_limits_of_sessions_and_bytes_name_their_value_and_the_operators_command() {
     let (setup, owner) = acme().await;
-    setup
-        .fake
-        .fail_next(Refused::SessionLimit { cap: 10 }.into());
+    refuse_next(&setup, Refused::SessionLimit { cap: 10 });
     let members = json!({
         "code": "session_limit", "limitName": "liveSessions", "limit": 10,
         "changedBy": "operator", "changeWith": "pspd tenant set",
@@ -59,9 +56,7 @@ async fn the_limits_of_sessions_and_bytes_name_their_value_and_the_operators_com
     let parts = ["live sessions (10)", "Delete a session", "pspd tenant set"];
     check(&post_session(&setup, &owner).await, 402, &members, &parts);
 
-    setup
-        .fake
-        .fail_next(Refused::StorageLimit { bytes: 4096 }.into());
+    refuse_next(&setup, Refused::StorageLimit { bytes: 4096 });
     let members = json!({"code": "storage_limit", "limitName": "storedBytes", "limit": 4096});
     let parts = ["stored bytes (4096)", "Delete sessions", "The operator"];
     check(&post_session(&setup, &owner).await, 402, &members, &parts);
@@ -71,9 +66,7 @@ async fn the_limits_of_sessions_and_bytes_name_their_value_and_the_operators_com
 async fn the_spending_cap_names_its_amount_the_end_of_the_month_and_the_owners_request() {
     let (setup, owner) = acme().await;
     let (cap, spent) = (20_000, 30_000);
-    setup
-        .fake
-        .fail_next(Refused::SpendingCap { cap, spent }.into());
+    refuse_next(&setup, Refused::SpendingCap { cap, spent });
     let members = json!({
         "code": "spending_cap", "capMicroDollars": 20_000, "spentMicroDollars": 30_000,
         "resetsAt": "2026-02-01T00:00:00.000Z", "changedBy": "owner", "changeWith": "PATCH /api/v2/tenant",
@@ -125,25 +118,14 @@ async fn a_key_that_expired_or_was_rotated_says_when() {
     let brief = create_key(&setup, &owner, json!({"name": "a", "expiresInSeconds": 5})).await;
     let old = create_key(&setup, &owner, json!({"name": "b"})).await;
     let path = format!("/api/v2/keys/{}/rotate", text(&old["id"]));
-    ask(
-        &setup,
-        &owner,
-        Method::POST,
-        &path,
-        json!({"graceSeconds": 60}),
-    )
-    .await;
+    post(&setup, &owner, &path, json!({"graceSeconds": 60})).await;
     setup.advance_clock(Duration::from_secs(61));
 
     let refused = get(&setup, text(&brief["key"]), SESSIONS).await;
     let at = "2026-01-01T00:00:05.000Z";
     let members = json!({"code": "unauthorized", "reason": "key_expired", "expired": at, "changedBy": "owner"});
-    check(
-        &refused,
-        401,
-        &members,
-        &["expired at", at, "POST /api/v2/keys"],
-    );
+    let parts = ["expired at", at, "POST /api/v2/keys"];
+    check(&refused, 401, &members, &parts);
     assert_eq!(refused.header("www-authenticate"), "Bearer realm=\"psp\"");
 
     let refused = get(&setup, text(&old["key"]), SESSIONS).await;
@@ -158,19 +140,13 @@ async fn only_the_full_text_of_a_revoked_key_learns_of_the_revocation() {
     let made = create_key(&setup, &owner, json!({"name": "k"})).await;
     let (key, id) = (text(&made["key"]), text(&made["id"]));
     let keys = format!("{session}/keys");
-    let derived = ask(&setup, key, Method::POST, &keys, json!({}))
-        .await
-        .json();
+    let derived = post(&setup, key, &keys, json!({})).await.json();
     let path = format!("/api/v2/keys/{id}");
-    ask(&setup, &owner, Method::DELETE, &path, Value::Null).await;
+    delete(&setup, &owner, &path).await;
 
     let refused = get(&setup, key, SESSIONS).await;
-    check(
-        &refused,
-        401,
-        &json!({"reason": "key_revoked"}),
-        &["revoked"],
-    );
+    let members = json!({"reason": "key_revoked"});
+    check(&refused, 401, &members, &["revoked"]);
     assert!(!refused.json().to_string().contains(key));
 
     let refused = get(&setup, text(&derived["key"]), &session).await;
@@ -189,21 +165,17 @@ async fn only_the_full_text_of_a_revoked_key_learns_of_the_revocation() {
 async fn a_key_says_that_its_member_was_removed_or_its_tenant_is_suspended() {
     let (setup, owner) = acme().await;
     let ann = json!({"name": "ann", "role": "member"});
-    ask(&setup, &owner, Method::PUT, "/api/v2/members", ann).await;
+    put(&setup, &owner, "/api/v2/members", ann).await;
     let anns = create_key(&setup, &owner, json!({"name": "k", "member": "ann"})).await;
     let path = "/api/v2/members?name=ann";
-    ask(&setup, &owner, Method::DELETE, path, Value::Null).await;
+    delete(&setup, &owner, path).await;
     let suspend = json!({"suspended": true});
     operator(&setup, Method::PATCH, "tenants/acme", suspend).await;
 
     let refused = get(&setup, &owner, SESSIONS).await;
     let members = json!({"reason": "tenant_suspended", "changedBy": "operator"});
-    check(
-        &refused,
-        401,
-        &members,
-        &["is suspended", "--suspended false"],
-    );
+    let parts = ["is suspended", "--suspended false"];
+    check(&refused, 401, &members, &parts);
     // The end of the suspension would not help this key.
     let refused = get(&setup, text(&anns["key"]), SESSIONS).await;
     let members = json!({"reason": "member_removed", "changedBy": "owner"});
@@ -216,15 +188,11 @@ async fn a_forbidden_request_names_the_role_that_it_needs() {
     let reader = create_key(&setup, &owner, json!({"name": "r", "role": "reader"})).await;
     let refused = post_session(&setup, text(&reader["key"])).await;
     let members = json!({"code": "forbidden", "role": "reader", "requiredRole": "member", "requiredScope": null});
-    check(
-        &refused,
-        403,
-        &members,
-        &["needs the role `member`", "POST /api/v2/keys"],
-    );
+    let parts = ["needs the role `member`", "POST /api/v2/keys"];
+    check(&refused, 403, &members, &parts);
 
     let ann = json!({"name": "ann", "role": "member"});
-    ask(&setup, &owner, Method::PUT, "/api/v2/members", ann).await;
+    put(&setup, &owner, "/api/v2/members", ann).await;
     let body = json!({"name": "k", "role": "owner", "member": "ann"});
     let anns = create_key(&setup, &owner, body).await;
     let refused = get(&setup, text(&anns["key"]), "/api/v2/keys").await;
@@ -239,25 +207,17 @@ async fn a_request_outside_the_scope_of_its_key_names_the_scope() {
     let tagged = text(&tagged["key"]);
     let refused = get(&setup, tagged, "/api/v2/usage").await;
     let members = json!({"code": "forbidden", "scope": "tag", "requiredScope": "tenant", "requiredRole": null});
-    check(
-        &refused,
-        403,
-        &members,
-        &["one tag", "without `session` and `tag`"],
-    );
+    let parts = ["one tag", "without `session` and `tag`"];
+    check(&refused, 403, &members, &parts);
 
     let refused = get(&setup, tagged, "/api/v2/keys").await;
     let members = json!({"requiredRole": "owner", "requiredScope": "tenant"});
     check(&refused, 403, &members, &["role `owner`", "one tag"]);
 
-    setup.fake.fail_next(Refused::OutOfScope.into());
+    refuse_next(&setup, Refused::OutOfScope);
     let members = json!({"code": "out_of_scope", "tag": "ci"});
-    check(
-        &post_session(&setup, tagged).await,
-        403,
-        &members,
-        &["tag `ci`"],
-    );
+    let refused = post_session(&setup, tagged).await;
+    check(&refused, 403, &members, &["tag `ci`"]);
 }
 
 #[tokio::test]
@@ -293,16 +253,10 @@ async fn an_unavailable_store_names_the_regions_that_are_away() {
 async fn a_key_for_one_session_learns_no_amount_from_the_spending_cap() {
     let (setup, owner) = acme().await;
     let session = create(&setup, &owner, json!({})).await;
-    let key = create_key(
-        &setup,
-        &owner,
-        json!({"name": "k", "session": session.to_string()}),
-    )
-    .await;
+    let body = json!({"name": "k", "session": session.to_string()});
+    let key = create_key(&setup, &owner, body).await;
     let (cap, spent) = (20_000, 30_000);
-    setup
-        .fake
-        .fail_next(Refused::SpendingCap { cap, spent }.into());
+    refuse_next(&setup, Refused::SpendingCap { cap, spent });
     let refused = get(&setup, text(&key["key"]), &format!("{SESSIONS}/{session}")).await;
     assert_eq!(refused.code(), "spending_cap");
     let body = refused.json().to_string();

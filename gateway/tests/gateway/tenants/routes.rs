@@ -2,11 +2,10 @@
 
 use gateway::auth::Permission;
 use gateway::routes::{ROUTES, RequiredPermissions, Route, Scope};
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{SESSIONS, ask, create, create_key, create_tenant, text};
-use crate::setup::Setup;
+use super::{SESSIONS, acme, ask, create, create_key, get, text};
 
 /// The permissions that every route needs. They are repeated here, so that a change of permissions shows as a failing
 /// test.
@@ -99,28 +98,19 @@ fn spellings(path: &str, key: &str) -> Vec<(String, bool)> {
 
 #[tokio::test]
 async fn no_route_accepts_a_key_without_the_needed_permission() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let session = create(&setup, &owner, json!({"tags": ["t"]})).await;
     let session = session.to_string();
     let of = async |body: Value| text(&create_key(&setup, &owner, body).await["key"]).to_owned();
+    let reader = of(json!({"name": "r", "role": "reader"})).await;
+    let member = of(json!({"name": "m"})).await;
+    let tagged = of(json!({"name": "t", "role": "owner", "tag": "t"})).await;
+    let single = of(json!({"name": "s", "role": "owner", "session": session})).await;
     let keys = [
-        (
-            of(json!({"name": "r", "role": "reader"})).await,
-            0,
-            Scope::Tenant,
-        ),
-        (of(json!({"name": "m"})).await, 1, Scope::Tenant),
-        (
-            of(json!({"name": "t", "role": "owner", "tag": "t"})).await,
-            2,
-            Scope::Sessions,
-        ),
-        (
-            of(json!({"name": "s", "role": "owner", "session": session})).await,
-            2,
-            Scope::Session,
-        ),
+        (reader, 0, Scope::Tenant),
+        (member, 1, Scope::Tenant),
+        (tagged, 2, Scope::Sessions),
+        (single, 2, Scope::Session),
     ];
     for route in ROUTES {
         let path = route.path.replace("{id}", &session);
@@ -159,7 +149,7 @@ async fn no_route_accepts_a_key_without_the_needed_permission() {
         }
     }
     let path = format!("{SESSIONS}/{session}");
-    let kept = ask(&setup, &owner, Method::GET, &path, Value::Null).await;
+    let kept = get(&setup, &owner, &path).await;
     assert!(
         kept.header("etag").starts_with("\"1.1"),
         "nothing was changed"

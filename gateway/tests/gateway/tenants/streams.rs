@@ -9,7 +9,10 @@ use model::tenant::service::Tenancy as _;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{SESSIONS, ask, create, create_key, create_tenant, id_of, operator, set_limits, text};
+use super::{
+    SESSIONS, acme, create, create_key, create_tenant, delete, get, id_of, operator, put,
+    set_limits, text,
+};
 use crate::client::LIMIT;
 use crate::setup::Setup;
 use crate::watch::{Socket, events_with, read_until};
@@ -19,11 +22,11 @@ async fn end(setup: &Setup, owner: &str, made: &Value, how: &str) {
     let ended = match how {
         "revoked" => {
             let path = format!("/api/v2/keys/{}", text(&made["id"]));
-            ask(setup, owner, Method::DELETE, &path, Value::Null).await
+            delete(setup, owner, &path).await
         }
         "member removed" => {
             let path = "/api/v2/members?name=ann";
-            ask(setup, owner, Method::DELETE, path, Value::Null).await
+            delete(setup, owner, path).await
         }
         "suspended" => {
             let body = json!({"suspended": true});
@@ -40,17 +43,15 @@ async fn end(setup: &Setup, owner: &str, made: &Value, how: &str) {
 #[tokio::test]
 async fn open_streams_end_within_a_second_of_their_key() {
     for how in ["revoked", "member removed", "suspended", "its time is over"] {
-        let setup = Setup::new().await;
-        let owner = create_tenant(&setup, "acme", "payg").await;
+        let (setup, owner) = acme().await;
         let session = create(&setup, &owner, json!({})).await.to_string();
         let ann = json!({"name": "ann", "role": "reader"});
-        ask(&setup, &owner, Method::PUT, "/api/v2/members", ann).await;
+        put(&setup, &owner, "/api/v2/members", ann).await;
         let body = json!({"name": "k", "member": "ann", "expiresInSeconds": 60});
         let made = create_key(&setup, &owner, body).await;
         let shown = text(&made["key"]);
         let mut socket = Socket::open_with(&setup, shown).await;
-        let subscribe = json!({"type": "subscribe", "sessionId": session});
-        assert_eq!(socket.ask(subscribe).await["type"], "subscribed");
+        assert_eq!(socket.subscribe(&session).await["type"], "subscribed");
         let (mut stream, mut seen) = events_with(&setup, &session, shown, "").await;
         end(&setup, &owner, &made, how).await;
         let begun = Instant::now();
@@ -78,8 +79,7 @@ async fn a_session_that_is_delivered_is_a_read() {
     set_limits(&setup, "acme", limits).await;
     let session = create(&setup, &owner, json!({})).await.to_string();
     let mut socket = Socket::open_with(&setup, &owner).await;
-    let subscribe = json!({"type": "subscribe", "sessionId": session});
-    assert_eq!(socket.ask(subscribe).await["type"], "subscribed");
+    assert_eq!(socket.subscribe(&session).await["type"], "subscribed");
     let tenant = id_of(&setup, "acme").await;
     let mut delivered: u32 = 0;
     let last = loop {
@@ -128,25 +128,19 @@ async fn an_owner_revokes_a_key_that_has_used_up_all_calls() {
     let limits = json!({"callsPerDay": 3, "callsPerSecond": 1, "burst": 3});
     set_limits(&setup, "acme", limits).await;
     let read = async || {
-        let read = ask(
-            &setup,
-            text(&leaked["key"]),
-            Method::GET,
-            SESSIONS,
-            Value::Null,
-        );
+        let read = get(&setup, text(&leaked["key"]), SESSIONS);
         read.await.status
     };
     while read().await == StatusCode::OK {}
     assert_eq!(read().await, StatusCode::TOO_MANY_REQUESTS);
     let path = format!("/api/v2/keys/{}", text(&leaked["id"]));
-    let revoked = ask(&setup, &owner, Method::DELETE, &path, Value::Null).await;
+    let revoked = delete(&setup, &owner, &path).await;
     assert_eq!(revoked.status, StatusCode::OK, "{:?}", revoked.json());
     assert_eq!(read().await, StatusCode::UNAUTHORIZED);
     // This allowance is limited, too.
     let mut refused = 0;
     for _ in 0..200 {
-        let shown = ask(&setup, &owner, Method::GET, "/api/v2/tenant", Value::Null).await;
+        let shown = get(&setup, &owner, "/api/v2/tenant").await;
         refused += usize::from(shown.status == StatusCode::TOO_MANY_REQUESTS);
     }
     assert!(refused > 0);

@@ -8,7 +8,7 @@ use model::id::SessionId;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::{create_key, create_tenant, get, id_of, operator, text};
+use super::{acme, create_key, create_tenant, get, id_of, operator, text};
 use crate::setup::Setup;
 
 /// Recomputes a ledger's hash from its export, as a customer's script does.
@@ -38,8 +38,7 @@ fn chained(lines: &[Value]) -> String {
 
 #[tokio::test]
 async fn an_export_is_complete_and_signed_and_the_invoice_is_its_sum() {
-    let setup = Setup::new().await;
-    let owner = create_tenant(&setup, "acme", "payg").await;
+    let (setup, owner) = acme().await;
     let id = id_of(&setup, "acme").await;
     for _ in 0..1200 {
         let session = SessionId::from_bytes(rand::random());
@@ -53,10 +52,7 @@ async fn an_export_is_complete_and_signed_and_the_invoice_is_its_sum() {
     }
     let other = json!({"id": "ab".repeat(16), "microDollars": -1, "text": "another"});
     let other = operator(&setup, Method::POST, "tenants/acme/corrections", other).await;
-    assert_eq!(
-        (other.status.as_u16(), other.code().as_str()),
-        (409, "correction_exists")
-    );
+    other.assert_error(409, "correction_exists");
     let exported = get(&setup, &owner, "/api/v2/usage/export").await;
     let whole = String::from_utf8(exported.body.to_vec()).expect("text");
     let mut lines: Vec<Value> = whole
@@ -138,12 +134,8 @@ async fn one_person_is_one_member_however_the_name_is_spelled() {
             (&json!(1), &json!("Dev@Example.com"))
         );
     }
-    let key = create_key(
-        &setup,
-        &owner,
-        json!({"name": "k", "member": "DEV@example.com"}),
-    )
-    .await;
+    let body = json!({"name": "k", "member": "DEV@example.com"});
+    let key = create_key(&setup, &owner, body).await;
     assert_eq!(key["member"], "Dev@Example.com");
     let path = format!("{members}?name=dev@example.com");
     let tenant = operator(&setup, Method::DELETE, &path, Value::Null)
