@@ -99,13 +99,19 @@ impl Machine {
 }
 
 impl Cluster {
+    fn stopped_machine(&mut self, node: NodeId) -> &mut Machine {
+        let machine = self.machines.get_mut(&node).expect("the machine was added");
+        assert!(machine.host.is_none(), "{node} runs");
+        machine
+    }
+
     /// The disk of a node's log, to make it fail.
     ///
     /// # Panics
     /// When there is no such machine.
     #[must_use]
     pub fn log_disk(&self, node: NodeId) -> &SimDisk {
-        let machine = self.machines.get(&node).expect("the machine was added");
+        let machine = self.machine(node);
         &machine.log
     }
 
@@ -115,7 +121,7 @@ impl Cluster {
     /// When there is no such machine.
     #[must_use]
     pub fn own_files(&self, node: NodeId) -> &SimDisk {
-        let machine = self.machines.get(&node).expect("the machine was added");
+        let machine = self.machine(node);
         &machine.own
     }
 
@@ -125,11 +131,7 @@ impl Cluster {
     /// When there is no such machine.
     #[must_use]
     pub fn state_disk(&self, node: NodeId) -> &MemoryDisk {
-        &self
-            .machines
-            .get(&node)
-            .expect("the machine was added")
-            .state
+        &self.machine(node).state
     }
 
     /// Starts all nodes that do not run, but this one.
@@ -156,7 +158,7 @@ impl Cluster {
         node: NodeId,
         accept_loss: bool,
     ) -> Result<RecoveryReport, RecoveryError> {
-        let machine = self.machines.get(&node).expect("the machine was added");
+        let machine = self.machine(node);
         let engines = machine.engines(node, self.rocksdb.as_deref());
         recover_on(&engines, self.tuning.log.clone(), accept_loss)
     }
@@ -166,8 +168,7 @@ impl Cluster {
     /// # Panics
     /// When there is no such machine, or a host runs there.
     pub fn cut_power(&mut self, node: NodeId, keeps: CrashKeeps) {
-        let machine = self.machines.get_mut(&node).expect("the machine was added");
-        assert!(machine.host.is_none(), "{node} runs");
+        let machine = self.stopped_machine(node);
         machine.log = machine.log.crash(keeps);
         machine.own = machine.own.crash(keeps);
         machine.state.crash();
@@ -179,7 +180,7 @@ impl Cluster {
     /// When there is no such machine.
     #[must_use]
     pub fn image(&self, node: NodeId) -> DiskImage {
-        let machine = self.machines.get(&node).expect("the machine was added");
+        let machine = self.machine(node);
         DiskImage {
             log: machine.log.image(),
             own: machine.own.image(),
@@ -193,8 +194,7 @@ impl Cluster {
     /// # Panics
     /// When there is no such machine, or it runs.
     pub fn restore_log(&mut self, node: NodeId, image: &DiskImage) {
-        let machine = self.machines.get_mut(&node).expect("the machine was added");
-        assert!(machine.host.is_none(), "{node} runs");
+        let machine = self.stopped_machine(node);
         let counter = |disk: &SimDisk| {
             let disk: Arc<dyn Disk> = Arc::new(disk.clone());
             IncarnationCounter::open(&disk, || 0).expect("the restart counter is read")
@@ -212,8 +212,7 @@ impl Cluster {
     /// # Panics
     /// When there is no such machine, or it runs.
     pub fn restore(&mut self, node: NodeId, image: &DiskImage) {
-        let machine = self.machines.get_mut(&node).expect("the machine was added");
-        assert!(machine.host.is_none(), "{node} runs");
+        let machine = self.stopped_machine(node);
         machine.log = machine.log.restore(&image.log);
         machine.own = machine.own.restore(&image.own);
         machine.state = image.state.image();

@@ -3,6 +3,8 @@
 //! Nodes can be killed, started again, wiped and cut off. All time is tokio's. Not for production.
 
 mod faults;
+#[cfg(test)]
+mod steps;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -264,14 +266,17 @@ impl Cluster {
         Ok(())
     }
 
+    fn machine(&self, node: NodeId) -> &Machine {
+        self.machines.get(&node).expect("the machine was added")
+    }
+
     /// The node's host.
     ///
     /// # Panics
     /// When it does not run.
     #[must_use]
     pub fn host(&self, node: NodeId) -> &Host {
-        let machine = self.machines.get(&node).expect("the machine was added");
-        machine.host.as_ref().expect("the node runs")
+        self.machine(node).host.as_ref().expect("the node runs")
     }
 
     /// The node's wall clock.
@@ -280,13 +285,7 @@ impl Cluster {
     /// When there is no such machine.
     #[must_use]
     pub fn clock(&self, node: NodeId) -> Arc<TestClock> {
-        Arc::clone(
-            &self
-                .machines
-                .get(&node)
-                .expect("the machine was added")
-                .clock,
-        )
+        Arc::clone(&self.machine(node).clock)
     }
 
     /// The disk of the node's own files.
@@ -295,13 +294,7 @@ impl Cluster {
     /// When there is no such machine.
     #[must_use]
     pub fn own_disk(&self, node: NodeId) -> Arc<dyn Disk> {
-        Arc::new(
-            self.machines
-                .get(&node)
-                .expect("the machine was added")
-                .own
-                .clone(),
-        )
+        Arc::new(self.machine(node).own.clone())
     }
 
     /// Admits a new node as a join does, and starts it on a new machine. Returns its id.

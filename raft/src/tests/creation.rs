@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use model::id::NodeId;
-use tokio::time::timeout;
 
 use crate::error::Fatal;
 use crate::testing::Cluster;
@@ -20,16 +19,10 @@ fn cluster_of(cluster: &Cluster, node: NodeId) -> Option<[u8; 16]> {
     map.is_bootstrapped().then_some(map.cluster)
 }
 
-fn is_known_to_all(cluster: &Cluster) -> bool {
-    nodes().all(|node| cluster_of(cluster, node).is_some())
-}
-
 /// A new cluster, and its id.
 async fn created(seed: u64) -> (Cluster, [u8; 16]) {
     let cluster = Cluster::started(seed, 3, 2).await;
-    cluster
-        .until("all nodes know their cluster", is_known_to_all)
-        .await;
+    cluster.until_bootstrapped().await;
     let id = cluster_of(&cluster, NodeId(1)).expect("it is created");
     (cluster, id)
 }
@@ -40,15 +33,6 @@ async fn lose_all_data(cluster: &mut Cluster) {
     for node in nodes() {
         cluster.add(node);
     }
-}
-
-async fn why_it_ends(cluster: &Cluster, node: NodeId) -> Fatal {
-    let mut fatal = cluster.host(node).fatal();
-    let reported = timeout(LIMIT, fatal.wait_for(Option::is_some)).await;
-    let reason = reported
-        .expect("it ends in time")
-        .expect("the host is there");
-    reason.clone().expect("there is a reason")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -66,16 +50,13 @@ async fn a_cluster_whose_data_is_missing_everywhere_is_not_created_again() {
         let expected = Fatal::DataMissing {
             cluster: hex::encode(id),
         };
-        assert_eq!(why_it_ends(&cluster, node).await, expected);
+        assert_eq!(cluster.until_fatal(node, LIMIT).await, expected);
     }
     assert!(nodes().all(|node| cluster_of(&cluster, node).is_none()));
     cluster.stop_all().await;
     // The operator gives up the data.
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
-    cluster
-        .until("a new cluster is created", is_known_to_all)
-        .await;
+    cluster.start_and_elect().await;
+    cluster.until_bootstrapped().await;
     assert_ne!(cluster_of(&cluster, NodeId(1)), Some(id));
     cluster.stop_all().await;
 }
@@ -91,16 +72,14 @@ async fn data_may_be_given_up_on_one_node_after_another() {
     cluster.known_cluster = None;
     cluster.start(NodeId(1)).await.unwrap();
     for node in [2, 3].map(NodeId) {
-        why_it_ends(&cluster, node).await;
+        cluster.until_fatal(node, LIMIT).await;
     }
     for node in [2, 3].map(NodeId) {
         cluster.stop(node).await;
         cluster.start(node).await.unwrap();
     }
     cluster.wait_for_leaders().await;
-    cluster
-        .until("a new cluster is created", is_known_to_all)
-        .await;
+    cluster.until_bootstrapped().await;
     cluster.stop_all().await;
 }
 
@@ -111,7 +90,7 @@ async fn a_node_whose_data_alone_is_missing_is_refused_by_the_others() {
     cluster.stop(NodeId(3)).await;
     cluster.add(NodeId(3));
     cluster.start(NodeId(3)).await.unwrap();
-    let reason = why_it_ends(&cluster, NodeId(3)).await;
+    let reason = cluster.until_fatal(NodeId(3), LIMIT).await;
     assert!(matches!(reason, Fatal::Rebuild { .. }), "{reason:?}");
     // Nodes that have their data start, whatever their identity folder says.
     cluster.known_cluster = Some([7; 16]);

@@ -4,16 +4,14 @@ use std::time::Duration;
 
 use model::id::{GroupId, NodeId};
 use model::state::Key;
+use model::status::ScrubReport;
 use storage::disk::CrashKeeps;
 use tokio::time::Instant;
 
+use super::others;
 use crate::testing::{Cluster, chunk, read, shard, write};
 
 const BARRIER: Duration = Duration::from_secs(3);
-
-fn others(leader: NodeId) -> Vec<NodeId> {
-    (1..=3).map(NodeId).filter(|node| *node != leader).collect()
-}
 
 /// How many chunks `filled` writes: more than the entries that a purge keeps in the log.
 const FILLED: u64 = 90;
@@ -23,22 +21,15 @@ const BYTES: usize = 2_000;
 async fn filled(seed: u64, log_bytes: Option<u64>) -> Cluster {
     let mut cluster = Cluster::new(seed, 3, 2);
     cluster.tuning.log_bytes = log_bytes.unwrap_or(cluster.tuning.log_bytes);
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
-    for id in 0..FILLED {
-        cluster.write(shard(0), id, &[9; BYTES]).await;
-    }
+    cluster.start_and_elect().await;
+    cluster.fill(0..FILLED, &[9; BYTES]).await;
     until_whole(&cluster, FILLED).await;
     cluster
 }
 
 /// The length of a chunk on a node's replica of the first shard; `None` without the chunk or without an open replica.
 fn held(cluster: &Cluster, node: NodeId, id: u64) -> Option<usize> {
-    let local = cluster
-        .host(node)
-        .handle()
-        .topology
-        .local_replica(shard(0))?;
+    let local = cluster.replica(node, shard(0))?;
     read(&*local, id).map(|data| data.len())
 }
 
@@ -55,6 +46,24 @@ async fn until_whole(cluster: &Cluster, count: u64) {
     for node in cluster.running() {
         assert_eq!(cluster.host(node).fatal().borrow().clone(), None, "{node}");
     }
+}
+
+/// Writes another chunk, and waits until every replica has all of them.
+async fn write_one_more(cluster: &Cluster) {
+    cluster.write(shard(0), FILLED, &[9; BYTES]).await;
+    until_whole(cluster, FILLED + 1).await;
+}
+
+/// Begins a scrub, and waits for its report.
+async fn scrub_until(cluster: &Cluster, node: NodeId, is_reached: fn(ScrubReport) -> bool) {
+    cluster.host(node).scrub();
+    let is_reported = |cluster: &Cluster| is_reached(cluster.host(node).scrub_report());
+    cluster.until("the scrub reports it", is_reported).await;
+}
+
+async fn until_purged(cluster: &Cluster, node: NodeId, index: u64) {
+    let is_done = |cluster: &Cluster| is_purged(cluster, node, index);
+    cluster.until("its log is purged", is_done).await;
 }
 
 fn damage(cluster: &Cluster, node: NodeId, key: &Key) {
@@ -84,8 +93,7 @@ async fn a_follower_that_reads_a_damaged_value_is_rebuilt_while_its_other_groups
     let other = cluster.group(damaged, shard(1));
     other.barrier(BARRIER).await.unwrap();
     until_whole(&cluster, FILLED).await;
-    cluster.write(shard(0), FILLED, &[9; BYTES]).await;
-    until_whole(&cluster, FILLED + 1).await;
+    write_one_more(&cluster).await;
     cluster.stop_all().await;
 }
 
@@ -97,9 +105,7 @@ async fn a_replica_that_was_closed_to_be_rebuilt_applies_nothing_to_the_new_stat
     disk.set_stalled(true);
     // More entries than one commit takes, so the state machine has a queue when it is closed.
     let all = FILLED + 200;
-    for id in FILLED..all {
-        cluster.write(shard(0), id, &[9; BYTES]).await;
-    }
+    cluster.fill(FILLED..all, &[9; BYTES]).await;
     let closed = cluster.host(damaged).progress_for_test(shard(0));
     let store = cluster.host(damaged).store_for_test(shard(0));
     let before = closed.applied_index();
@@ -112,12 +118,8 @@ async fn a_replica_that_was_closed_to_be_rebuilt_applies_nothing_to_the_new_stat
     cluster.until("it has another state", is_new).await;
     disk.set_stalled(false);
     until_whole(&cluster, all).await;
-    let since = Instant::now();
-    cluster
-        .until("the closed machine had time to go on", |_| {
-            since.elapsed() > Duration::from_secs(1)
-        })
-        .await;
+    // Until the closed machine had time to go on.
+    cluster.until_passed(Duration::from_secs(1)).await;
     assert_eq!(closed.applied_index(), before);
     cluster.stop_all().await;
 }
@@ -140,8 +142,7 @@ async fn a_leader_that_is_damaged_hands_over_and_is_rebuilt_although_its_log_is_
         })
         .await;
     assert!(began.elapsed() < Duration::from_secs(4));
-    cluster.write(shard(0), FILLED, &[9; BYTES]).await;
-    until_whole(&cluster, FILLED + 1).await;
+    write_one_more(&cluster).await;
     cluster.stop_all().await;
 }
 
@@ -153,8 +154,7 @@ async fn damage_that_an_apply_meets_stops_that_replica_only_until_it_is_rebuilt(
         damage(&cluster, victim, &Key::ChunkInfo(chunk(3)));
         // Applying it reads what is known of the chunk.
         cluster.write(shard(0), 3, &[9; BYTES]).await;
-        cluster.write(shard(0), FILLED, &[9; BYTES]).await;
-        until_whole(&cluster, FILLED + 1).await;
+        write_one_more(&cluster).await;
     }
     cluster.stop_all().await;
 }
@@ -177,14 +177,9 @@ async fn a_state_that_is_gone_while_its_log_is_purged_is_fetched() {
     let mut cluster = filled(44, Some(16 << 10)).await;
     let leader = cluster.wait_for_leader(shard(0)).await;
     let damaged = others(leader)[1];
-    cluster
-        .until("its log is purged", |cluster| {
-            is_purged(cluster, damaged, 80)
-        })
-        .await;
+    until_purged(&cluster, damaged, 80).await;
     // A purge is written with the next entry.
-    cluster.write(shard(0), FILLED, &[9; BYTES]).await;
-    until_whole(&cluster, FILLED + 1).await;
+    write_one_more(&cluster).await;
     cluster.kill(damaged, CrashKeeps::Everything).await;
     cluster.state_disk(damaged).remove_group(shard(0).to_raw());
     cluster.start(damaged).await.unwrap();
@@ -195,13 +190,7 @@ async fn a_state_that_is_gone_while_its_log_is_purged_is_fetched() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_meta_group_is_rebuilt_too_and_followed_again() {
     let mut cluster = filled(45, None).await;
-    let named = |cluster: &Cluster| {
-        cluster
-            .running()
-            .into_iter()
-            .all(|node| cluster.host(node).map().borrow().is_bootstrapped())
-    };
-    cluster.until("the cluster is named", named).await;
+    cluster.until_bootstrapped().await;
     let victim = NodeId(2);
     let meta = GroupId::Meta.to_raw();
     assert!(cluster.state_disk(victim).damage(meta, &Key::Meta));
@@ -230,26 +219,19 @@ async fn two_damaged_replicas_of_a_group_are_both_rebuilt_from_the_third() {
         assert_eq!(held(&cluster, victim, 5), None, "it is not served");
     }
     until_whole(&cluster, FILLED).await;
-    cluster.write(shard(0), FILLED, &[9; BYTES]).await;
-    until_whole(&cluster, FILLED + 1).await;
+    write_one_more(&cluster).await;
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_replica_there_is_stays_open_and_serves_what_is_whole() {
     let mut cluster = Cluster::started(47, 1, 1).await;
-    for id in 0..3 {
-        cluster.write(shard(0), id, &[9; BYTES]).await;
-    }
+    cluster.fill(0..3, &[9; BYTES]).await;
     damage(&cluster, NodeId(1), &Key::Chunk(chunk(1)));
     let group = cluster.group(NodeId(1), shard(0));
     assert_eq!(read(&*group, 1), None);
-    let reads = Instant::now();
-    cluster
-        .until("maintenance has checked twice", |_| {
-            reads.elapsed() > Duration::from_millis(2500)
-        })
-        .await;
+    // Until maintenance has checked twice.
+    cluster.until_passed(Duration::from_millis(2500)).await;
     assert!(cluster.host(NodeId(1)).repairs().is_empty());
     write(&*group, 4, b"four").await.unwrap();
     assert_eq!(held(&cluster, NodeId(1), 2), Some(BYTES));
@@ -263,19 +245,9 @@ async fn a_scrub_finds_damage_that_no_request_reads() {
     damage(&cluster, damaged, &Key::Chunk(chunk(7)));
     let before = cluster.group(damaged, shard(0));
     assert!(before.view().is_ok());
-    cluster.host(damaged).scrub();
-    cluster
-        .until("the scrub has found it", |cluster| {
-            cluster.host(damaged).scrub_report().damage > 0
-        })
-        .await;
+    scrub_until(&cluster, damaged, |report| report.damage > 0).await;
     until_whole(&cluster, FILLED).await;
-    cluster.host(damaged).scrub();
-    cluster
-        .until("another pass has ended", |cluster| {
-            cluster.host(damaged).scrub_report().passes > 1
-        })
-        .await;
+    scrub_until(&cluster, damaged, |report| report.passes > 1).await;
     let report = cluster.host(damaged).scrub_report();
     assert_eq!(report.damage, 1, "{report:?}");
     assert!(before.view().is_err(), "its store has another state now");
@@ -292,19 +264,10 @@ async fn a_damaged_snapshot_of_a_leader_is_replaced_and_harms_no_follower() {
     let leader = cluster.wait_for_leader(shard(0)).await;
     let behind = others(leader)[0];
     cluster.kill(behind, CrashKeeps::Everything).await;
-    for id in FILLED..200 {
-        cluster.write(shard(0), id, &[9; BYTES]).await;
-    }
-    cluster
-        .until("its log is purged", |cluster| {
-            is_purged(cluster, leader, 180)
-        })
-        .await;
-    assert!(
-        cluster
-            .state_disk(leader)
-            .damage_snapshot(shard(0).to_raw())
-    );
+    cluster.fill(FILLED..200, &[9; BYTES]).await;
+    until_purged(&cluster, leader, 180).await;
+    let disk = cluster.state_disk(leader);
+    assert!(disk.damage_snapshot(shard(0).to_raw()));
     cluster.start(behind).await.unwrap();
     until_whole(&cluster, 200).await;
     assert!(cluster.host(leader).scrub_report().damage > 0);
@@ -315,11 +278,7 @@ async fn a_damaged_snapshot_of_a_leader_is_replaced_and_harms_no_follower() {
 async fn no_snapshot_takes_the_place_of_a_damaged_one_from_a_damaged_state() {
     let mut cluster = filled(53, Some(16 << 10)).await;
     let damaged = others(cluster.wait_for_leader(shard(0)).await)[0];
-    cluster
-        .until("its log is purged", |cluster| {
-            is_purged(cluster, damaged, 60)
-        })
-        .await;
+    until_purged(&cluster, damaged, 60).await;
     // No other node runs from which it could be rebuilt, so the result of the scrub stays.
     for other in others(damaged) {
         cluster.kill(other, CrashKeeps::Everything).await;
@@ -336,12 +295,7 @@ async fn no_snapshot_takes_the_place_of_a_damaged_one_from_a_damaged_state() {
     let before = disk.snapshot(shard(0).to_raw());
     damage(&cluster, damaged, &Key::Chunk(chunk(3)));
     assert!(disk.damage_snapshot(shard(0).to_raw()));
-    cluster.host(damaged).scrub();
-    cluster
-        .until("the pass has ended", |cluster| {
-            cluster.host(damaged).scrub_report().passes > 0
-        })
-        .await;
+    scrub_until(&cluster, damaged, |report| report.passes > 0).await;
     let report = cluster.host(damaged).scrub_report();
     assert_eq!(report.damage, 2, "{report:?}");
     assert_eq!(disk.snapshot(shard(0).to_raw()), before);
@@ -356,21 +310,11 @@ async fn a_leader_whose_state_is_damaged_cannot_spread_it_by_a_snapshot() {
     cluster.kill(behind, CrashKeeps::Everything).await;
     damage(&cluster, leader, &Key::Chunk(chunk(3)));
     // The snapshot that is taken before the purge contains the damage, and its manifest has the damaged file's hash.
-    for id in FILLED..200 {
-        cluster.write(shard(0), id, &[9; BYTES]).await;
-    }
-    cluster
-        .until("its log is purged", |cluster| {
-            is_purged(cluster, leader, 180)
-        })
-        .await;
+    cluster.fill(FILLED..200, &[9; BYTES]).await;
+    until_purged(&cluster, leader, 180).await;
     cluster.start(behind).await.unwrap();
-    let offered = Instant::now();
-    cluster
-        .until("the snapshot was offered", |_| {
-            offered.elapsed() > Duration::from_millis(1500)
-        })
-        .await;
+    // Until the snapshot was offered.
+    cluster.until_passed(Duration::from_millis(1500)).await;
     assert_eq!(cluster.host(behind).fatal().borrow().clone(), None);
     cluster.host(leader).scrub();
     until_whole(&cluster, 200).await;
@@ -381,11 +325,8 @@ async fn a_leader_whose_state_is_damaged_cannot_spread_it_by_a_snapshot() {
 async fn a_damaged_segment_of_the_log_is_purged_before_a_restart_finds_it() {
     let mut cluster = Cluster::new(51, 3, 1);
     cluster.tuning.log.segment_bytes = 256 << 10;
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
-    for id in 0..400 {
-        cluster.write(shard(0), id, &[9; BYTES]).await;
-    }
+    cluster.start_and_elect().await;
+    cluster.fill(0..400, &[9; BYTES]).await;
     let rotten = others(cluster.wait_for_leader(shard(0)).await)[0];
     let stats = |cluster: &Cluster| cluster.host(rotten).log_stats().unwrap();
     cluster
@@ -403,12 +344,7 @@ async fn a_damaged_segment_of_the_log_is_purged_before_a_restart_finds_it() {
         .expect("an entry is there");
     disk.flip_bits("segment-00000000", 100_000 + entry + 32, 4)
         .unwrap();
-    cluster.host(rotten).scrub();
-    cluster
-        .until("the damage is found", |cluster| {
-            cluster.host(rotten).scrub_report().damage > 0
-        })
-        .await;
+    scrub_until(&cluster, rotten, |report| report.damage > 0).await;
     for id in 1000..u64::MAX {
         if stats(&cluster).oldest_generation > 1 {
             break;

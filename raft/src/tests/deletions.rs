@@ -1,20 +1,19 @@
 //! What a replica deletes of its own log and state: only what it has elsewhere on its disk, or what was never
 //! committed.
 
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::{GroupId, NodeId};
-use model::status::GroupStatus;
 use openraft::storage::{RaftSnapshotBuilder as _, RaftStateMachine as _};
 use storage::disk::{CrashKeeps, SimDisk};
 use storage::log::{GroupLog, LogConfig, LogEngine};
 use storage::state::{StateEngine, TabletStore};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::conformance::apply;
+use super::others;
 use crate::fetch::{self, FetchRequest};
 use crate::format::ClusterFormat;
 use crate::log_store::storage_log_id;
@@ -29,28 +28,10 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const CHUNKS: u64 = 150;
 const DATA: [u8; 2000] = [9; 2000];
 
-async fn fill(cluster: &Cluster, chunks: Range<u64>) {
-    for id in chunks {
-        cluster.write(shard(0), id, &DATA).await;
-    }
-}
-
-/// A node's replica of the first shard.
-fn status(cluster: &Cluster, node: NodeId) -> GroupStatus {
-    let mut groups = cluster.host(node).status().groups.into_iter();
-    let group = groups.find(|group| group.group == shard(0).to_string());
-    group.expect("the node has a replica")
-}
-
 async fn until_whole(cluster: &Cluster, node: NodeId, chunks: u64) {
     let is_whole = |cluster: &Cluster| {
-        let local = cluster.host(node).handle().topology.local_replica(shard(0));
-        let has = |id| {
-            local
-                .as_ref()
-                .and_then(|group| read(&**group, id))
-                .is_some()
-        };
+        let local = cluster.replica(node, shard(0));
+        let has = |id| local.as_ref().is_some_and(|it| read(&**it, id).is_some());
         cluster.host(node).repairs().is_empty() && (0..chunks).all(has)
     };
     cluster.until("the node has all chunks", is_whole).await;
@@ -61,16 +42,15 @@ async fn purged(seed: u64, rocksdb: Option<&Path>) -> Cluster {
     let mut cluster = Cluster::new(seed, 3, 1);
     cluster.tuning.log_bytes = 16 << 10;
     cluster.rocksdb = rocksdb.map(Path::to_owned);
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
-    fill(&cluster, 0..CHUNKS - 1).await;
+    cluster.start_and_elect().await;
+    cluster.fill(0..CHUNKS - 1, &DATA).await;
     let is_purged = |cluster: &Cluster| {
-        let mut all = NODES.iter().map(|node| status(cluster, *node));
+        let mut all = NODES.iter().map(|node| cluster.shard_status(*node));
         all.all(|it| it.snapshot_index > CHUNKS / 2 && it.log_bytes < 160_000)
     };
     cluster.until("all logs are purged", is_purged).await;
     // A purge is written with the next entry.
-    fill(&cluster, CHUNKS - 1..CHUNKS).await;
+    cluster.fill(CHUNKS - 1..CHUNKS, &DATA).await;
     for node in NODES {
         until_whole(&cluster, node, CHUNKS).await;
     }
@@ -83,8 +63,7 @@ async fn what_is_purged_from_all_logs_is_there_after_a_power_cut() {
     for node in NODES {
         cluster.kill(node, CrashKeeps::Nothing).await;
     }
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
+    cluster.start_and_elect().await;
     for node in NODES {
         until_whole(&cluster, node, CHUNKS).await;
     }
@@ -94,16 +73,16 @@ async fn what_is_purged_from_all_logs_is_there_after_a_power_cut() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_leaders_own_entries_give_way_and_what_was_acknowledged_stays() {
     let mut cluster = Cluster::started(82, 3, 1).await;
-    fill(&cluster, 0..10).await;
+    cluster.fill(0..10, &DATA).await;
     let old = cluster.wait_for_leader(shard(0)).await;
     let replica = cluster.group(old, shard(0));
-    let last = |cluster: &Cluster| status(cluster, old).last_index;
+    let last = |cluster: &Cluster| cluster.shard_status(old).last_index;
     let before = last(&cluster);
     cluster.isolate(old);
     let alone = write(&*replica, 100, &DATA).await;
     assert!(alone.is_err(), "no majority has it");
     assert!(last(&cluster) > before, "it is in the old leader's log");
-    let others: Vec<NodeId> = NODES.into_iter().filter(|node| *node != old).collect();
+    let others = others(old);
     let leads = |node: &&NodeId| cluster.group(**node, shard(0)).is_leader();
     let mut new = None;
     let is_led = |_: &Cluster| {
@@ -210,9 +189,8 @@ async fn a_state_that_does_not_open_is_kept_until_another_one_has_taken_its_plac
     cluster.start(damaged).await.unwrap();
     let is_set_aside = |_: &Cluster| aside.exists() && state.join("CURRENT").exists();
     cluster.until("it is set aside", is_set_aside).await;
-    let since = Instant::now();
-    let is_later = |_: &Cluster| since.elapsed() > Duration::from_secs(1);
-    cluster.until("the repair was tried again", is_later).await;
+    // The repair is tried again meanwhile.
+    cluster.until_passed(Duration::from_secs(1)).await;
     assert!(aside.join("CURRENT").exists(), "it may be the only one");
     cluster.start_all().await;
     until_whole(&cluster, damaged, CHUNKS).await;

@@ -1,12 +1,14 @@
 //! Disks that fail, lie, hang, are slow, or are set back to an old image: nothing is acknowledged that is not durable,
 //! and other nodes lead.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use model::id::{GroupId, NodeId};
 use storage::disk::CrashKeeps;
 use tokio::time::{Instant, timeout};
 
+use super::others;
 use crate::error::{Fatal, StartError};
 use crate::testing::{Cluster, read, region, shard, write};
 
@@ -15,24 +17,11 @@ const BARRIER: Duration = Duration::from_secs(3);
 const MOVES_WITHIN: Duration = Duration::from_secs(5);
 const SHARDS: u16 = 3;
 
-fn others(node: NodeId) -> [NodeId; 2] {
-    let others: Vec<_> = (1..=3).map(NodeId).filter(|other| *other != node).collect();
-    others.try_into().expect("of three nodes two are others")
-}
-
 /// A new cluster with ten chunks in its first shard, and the node that leads this shard.
 async fn filled(seed: u64) -> (Cluster, NodeId) {
     let cluster = Cluster::started(seed, 3, SHARDS).await;
-    for id in 0..10 {
-        cluster.write(shard(0), id, b"kept").await;
-    }
-    let named = |cluster: &Cluster| {
-        let nodes = (1..=3).map(NodeId);
-        nodes
-            .into_iter()
-            .all(|node| cluster.host(node).map().borrow().is_bootstrapped())
-    };
-    cluster.until("the cluster is created", named).await;
+    cluster.fill(0..10, b"kept").await;
+    cluster.until_bootstrapped().await;
     let leader = cluster.wait_for_leader(shard(0)).await;
     (cluster, leader)
 }
@@ -44,6 +33,11 @@ fn lead(cluster: &Cluster, nodes: [NodeId; 2]) -> bool {
             .into_iter()
             .any(|node| cluster.group(node, shard(number)).is_leader())
     })
+}
+
+async fn until_led_by(cluster: &Cluster, nodes: [NodeId; 2]) {
+    let are_leading = |cluster: &Cluster| lead(cluster, nodes);
+    cluster.until("the others lead", are_leading).await;
 }
 
 /// Writes through the leader, which is one of these nodes, until that succeeds.
@@ -70,34 +64,21 @@ async fn has_all(cluster: &Cluster, node: NodeId, chunks: u64) {
     }
 }
 
-async fn why_it_ends(cluster: &Cluster, node: NodeId) -> Fatal {
-    let mut fatal = cluster.host(node).fatal();
-    let reported = timeout(MOVES_WITHIN, fatal.wait_for(Option::is_some)).await;
-    let reason = reported
-        .expect("it ends in time")
-        .expect("the host is there");
-    reason.clone().expect("there is a reason")
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_sync_fails_once_acknowledges_nothing_more_and_others_lead() {
     let (mut cluster, leader) = filled(60).await;
-    cluster
-        .log_disk(leader)
-        .fail_sync(0, std::io::ErrorKind::Other);
+    cluster.log_disk(leader).fail_sync(0, ErrorKind::Other);
     let group = cluster.group(leader, shard(0));
     let began = Instant::now();
     // The followers are a quorum, so the write may still be applied. The node with the failed disk does not acknowledge
     // it.
     drop(write(&*group, 100, b"unknown").await);
-    why_it_ends(&cluster, leader).await;
+    cluster.until_fatal(leader, MOVES_WITHIN).await;
     let refused = write(&*group, 101, b"never").await;
     assert!(refused.is_err(), "{refused:?}");
     cluster.kill(leader, CrashKeeps::Nothing).await;
     let well = others(leader);
-    cluster
-        .until("the others lead", |cluster| lead(cluster, well))
-        .await;
+    until_led_by(&cluster, well).await;
     assert!(began.elapsed() < MOVES_WITHIN);
     write_by(&cluster, well, 10).await;
     cluster.start(leader).await.unwrap();
@@ -111,12 +92,8 @@ async fn a_log_that_fails_without_writes_ends_its_node() {
     let (mut cluster, leader) = filled(61).await;
     let quiet = others(leader)[0];
     // The next sync is that of the restart counter, which is raised every few seconds, or that of the log.
-    cluster
-        .log_disk(quiet)
-        .fail_sync(0, std::io::ErrorKind::Other);
-    let mut fatal = cluster.host(quiet).fatal();
-    let reported = timeout(MOVES_WITHIN + BARRIER, fatal.wait_for(Option::is_some)).await;
-    assert!(reported.expect("in time").is_ok());
+    cluster.log_disk(quiet).fail_sync(0, ErrorKind::Other);
+    cluster.until_fatal(quiet, MOVES_WITHIN + BARRIER).await;
     cluster.stop_all().await;
 }
 
@@ -125,9 +102,7 @@ async fn a_disk_that_lied_is_refused_after_a_power_cut_and_rebuilt_under_a_new_i
     let (mut cluster, leader) = filled(62).await;
     let liar = others(leader)[0];
     cluster.log_disk(liar).set_ignore_syncs(true);
-    for id in 10..20 {
-        cluster.write(shard(0), id, b"kept").await;
-    }
+    cluster.fill(10..20, b"kept").await;
     let acknowledged = |cluster: &Cluster| {
         let status = cluster.host(leader).status();
         let replicas = status.groups.into_iter().flat_map(|group| group.replicas);
@@ -137,15 +112,11 @@ async fn a_disk_that_lied_is_refused_after_a_power_cut_and_rebuilt_under_a_new_i
     cluster.until("all is acknowledged", acknowledged).await;
     cluster.kill(liar, CrashKeeps::Nothing).await;
     cluster.start(liar).await.unwrap();
-    let reason = why_it_ends(&cluster, liar).await;
+    let reason = cluster.until_fatal(liar, MOVES_WITHIN).await;
     assert!(matches!(reason, Fatal::Rebuild { .. }), "{reason:?}");
     cluster.kill(liar, CrashKeeps::Nothing).await;
     let new = cluster.admit(leader, Some(liar)).await;
-    cluster
-        .until("the liar is gone", |cluster| {
-            cluster.host(leader).map().borrow().removed.contains(&liar)
-        })
-        .await;
+    cluster.until_removed(leader, liar).await;
     has_all(&cluster, new, 20).await;
     cluster.stop_all().await;
 }
@@ -155,9 +126,7 @@ async fn refused(seed: u64) -> (Cluster, NodeId) {
     let (mut cluster, leader) = filled(seed).await;
     let old = others(leader)[0];
     let before = cluster.image(old);
-    for id in 10..20 {
-        cluster.write(shard(0), id, b"kept").await;
-    }
+    cluster.fill(10..20, b"kept").await;
     // A start of the old image raises its restart counter by one. So the peers must have seen two more raises of the
     // disk that it replaces.
     let restart_counter = cluster.host(old).incarnation();
@@ -166,12 +135,8 @@ async fn refused(seed: u64) -> (Cluster, NodeId) {
             cluster.host(old).incarnation() > restart_counter + 1
         })
         .await;
-    let met = Instant::now();
-    cluster
-        .until("the others have seen that", |_| {
-            met.elapsed() > Duration::from_millis(1500)
-        })
-        .await;
+    // Until the others have seen that.
+    cluster.until_passed(Duration::from_millis(1500)).await;
     cluster.kill(old, CrashKeeps::Everything).await;
     for peer in others(old) {
         cluster.stop(peer).await;
@@ -179,7 +144,7 @@ async fn refused(seed: u64) -> (Cluster, NodeId) {
     cluster.start_all_except(old).await;
     cluster.restore(old, &before);
     cluster.start(old).await.unwrap();
-    let reason = why_it_ends(&cluster, old).await;
+    let reason = cluster.until_fatal(old, MOVES_WITHIN).await;
     assert!(matches!(reason, Fatal::Rebuild { .. }), "{reason:?}");
     (cluster, old)
 }
@@ -188,9 +153,7 @@ async fn refused(seed: u64) -> (Cluster, NodeId) {
 async fn an_old_image_of_all_disks_is_refused_even_by_peers_that_were_restarted() {
     let (mut cluster, old) = refused(63).await;
     let well = others(old);
-    cluster
-        .until("the others lead", |cluster| lead(cluster, well))
-        .await;
+    until_led_by(&cluster, well).await;
     write_by(&cluster, well, 20).await;
     cluster.stop_all().await;
 }
@@ -218,9 +181,7 @@ async fn a_node_killed_before_the_purge_after_a_snapshot_is_durable_comes_back()
         .collect();
     cluster.kill(behind, CrashKeeps::Everything).await;
     let before = cluster.image(behind);
-    for id in 10..20 {
-        cluster.write(shard(0), id, b"kept").await;
-    }
+    cluster.fill(10..20, b"kept").await;
     cluster.start(behind).await.unwrap();
     has_all(&cluster, behind, 20).await;
     let is_done = |cluster: &Cluster| {
@@ -285,13 +246,9 @@ async fn a_leader_whose_disk_is_slow_gives_its_leaderships_to_healthy_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_that_are_all_slow_keep_their_leaderships() {
     let (mut cluster, _) = filled(65).await;
-    let pretend = |cluster: &Cluster, slow| {
-        let nodes = (1..=3).map(NodeId);
-        nodes
-            .into_iter()
-            .for_each(|node| cluster.host(node).simulate_slow_disk(slow));
-    };
-    pretend(&cluster, true);
+    for node in (1..=3).map(NodeId) {
+        cluster.host(node).simulate_slow_disk(true);
+    }
     let known = |cluster: &Cluster| {
         let mut nodes = (1..=3).map(NodeId);
         nodes.all(|node| cluster.host(node).unfit_reasons().is_empty())
@@ -335,9 +292,7 @@ async fn a_leader_whose_sync_never_returns_leads_no_more_and_says_so() {
     // Without a write, the hanging disk would not be noticed.
     let group = cluster.group(leader, shard(0));
     drop(timeout(Duration::from_millis(500), write(&*group, 100, b"unknown")).await);
-    cluster
-        .until("the others lead", |cluster| lead(cluster, well))
-        .await;
+    until_led_by(&cluster, well).await;
     assert!(
         began.elapsed() < MOVES_WITHIN + BARRIER,
         "{:?}",
@@ -351,13 +306,7 @@ async fn a_leader_whose_sync_never_returns_leads_no_more_and_says_so() {
     write_by(&cluster, well, 10).await;
     cluster.log_disk(leader).block_syncs(false);
     has_all(&cluster, leader, 11).await;
-    assert!(
-        cluster
-            .host(leader)
-            .status()
-            .groups
-            .iter()
-            .all(|group| { group.group != GroupId::Meta.to_string() || group.leader.is_some() })
-    );
+    let mut groups = cluster.host(leader).status().groups.into_iter();
+    assert!(groups.all(|group| group.group != GroupId::Meta.to_string() || group.leader.is_some()));
     cluster.stop_all().await;
 }

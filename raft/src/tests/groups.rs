@@ -1,5 +1,6 @@
 //! Clusters of three nodes in one process.
 
+use std::sync::Weak;
 use std::time::Duration;
 
 use model::id::NodeId;
@@ -8,14 +9,25 @@ use storage::disk::CrashKeeps;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::others;
+use crate::error::Fatal;
 use crate::log_time::ClusterClock;
 use crate::shard::ProposeError;
 use crate::testing::{Cluster, read, shard, write};
 
 const BARRIER: Duration = Duration::from_secs(3);
 
-fn others(leader: NodeId) -> Vec<NodeId> {
-    (1..=3).map(NodeId).filter(|node| *node != leader).collect()
+/// Waits until another node than `old` leads the first shard, and returns that node.
+async fn until_another_leads(cluster: &Cluster, old: NodeId) -> NodeId {
+    let leads = |node: &NodeId| cluster.group(*node, shard(0)).is_leader();
+    let new = || others(old).into_iter().find(leads);
+    cluster.until("another leads", |_| new().is_some()).await;
+    new().unwrap()
+}
+
+async fn until_freed<T>(cluster: &Cluster, host: &Weak<T>) {
+    let is_freed = |_: &Cluster| host.strong_count() == 0;
+    cluster.until("the host is gone", is_freed).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,19 +65,11 @@ async fn another_leads_within_700_ms_after_a_kill_and_nothing_is_lost() {
 async fn kill_the_leader(seed: u64) {
     let mut cluster = Cluster::started(seed, 3, 1).await;
     let group = shard(0);
-    for id in 0..20 {
-        cluster.write(group, id, b"before").await;
-    }
+    cluster.fill(0..20, b"before").await;
     let leader = cluster.wait_for_leader(group).await;
     let killed = Instant::now();
     cluster.isolate(leader);
-    cluster
-        .until("another leads", |cluster| {
-            others(leader)
-                .into_iter()
-                .any(|node| cluster.group(node, group).is_leader())
-        })
-        .await;
+    until_another_leads(&cluster, leader).await;
     let took = killed.elapsed();
     let term = |node| cluster.group(node, group).term();
     let terms: Vec<u64> = others(leader).into_iter().map(term).collect();
@@ -138,14 +142,11 @@ async fn leaderships_are_spread_over_the_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_whole_cluster_comes_back_after_a_power_cut() {
     let mut cluster = Cluster::started(5, 3, 2).await;
-    for id in 0..30 {
-        cluster.write(shard(0), id, &[7; 20_000]).await;
-    }
+    cluster.fill(0..30, &[7; 20_000]).await;
     for node in (1..=3).map(NodeId) {
         cluster.kill(node, CrashKeeps::Nothing).await;
     }
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
+    cluster.start_and_elect().await;
     let leader = cluster.wait_for_leader(shard(0)).await;
     let replica = cluster.group(leader, shard(0));
     replica.barrier(BARRIER).await.unwrap();
@@ -166,17 +167,8 @@ async fn a_leader_that_is_cut_off_answers_no_read_once_another_leads() {
     cluster.write(group, 1, b"old").await;
     let old = cluster.wait_for_leader(group).await;
     cluster.net.isolate(old, &others(old));
-    cluster
-        .until("another leads", |cluster| {
-            others(old)
-                .into_iter()
-                .any(|node| cluster.group(node, group).is_leader())
-        })
-        .await;
-    let new = others(old)
-        .into_iter()
-        .find(|node| cluster.group(*node, group).is_leader());
-    let new = cluster.group(new.unwrap(), group);
+    let new = until_another_leads(&cluster, old).await;
+    let new = cluster.group(new, group);
     write(&*new, 2, b"new").await.unwrap();
     let stale = cluster.group(old, group);
     let answer = stale.barrier(Duration::from_millis(300)).await;
@@ -201,10 +193,7 @@ async fn a_leader_does_not_hide_what_a_follower_has_shown() {
         let leads = cluster.group(leader, group);
         proposed.spawn(async move { write(&*leads, 2, b"new").await });
     }
-    let followers: Vec<_> = others(leader)
-        .into_iter()
-        .map(|node| cluster.group(node, group))
-        .collect();
+    let followers = others(leader).map(|node| cluster.group(node, group));
     cluster
         .until("a follower shows it", |_| {
             read(&*followers[0], 2).as_deref() == Some(&b"new"[..])
@@ -228,15 +217,12 @@ async fn a_leader_does_not_hide_what_a_follower_has_shown() {
 async fn a_replica_far_behind_gets_a_snapshot() {
     let mut cluster = Cluster::new(7, 3, 1);
     cluster.tuning.log_bytes = 256 << 10;
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
+    cluster.start_and_elect().await;
     let group = shard(0);
     let leader = cluster.wait_for_leader(group).await;
     let behind = others(leader)[0];
     cluster.kill(behind, CrashKeeps::Everything).await;
-    for id in 0..150 {
-        cluster.write(group, id, &[9; 10_000]).await;
-    }
+    cluster.fill(0..150, &[9; 10_000]).await;
     let snapshot = |cluster: &Cluster| {
         let status = cluster.host(leader).status();
         let shard = status.groups.iter().find(|group| group.group != "meta");
@@ -261,14 +247,11 @@ async fn quiet_groups_do_not_keep_the_log_of_a_busy_one_from_being_used_again() 
     cluster.tuning.log_bytes = 256 << 10;
     cluster.tuning.log.segment_bytes = 256 << 10;
     cluster.tuning.log.max_segments = 96;
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
+    cluster.start_and_elect().await;
     // This is half as much again as the log can hold. The other shard and the meta group have a few entries each, which
     // are the oldest of all.
     cluster.write(shard(1), 1, b"quiet").await;
-    for id in 0..3600 {
-        cluster.write(shard(0), id, &[9; 10_000]).await;
-    }
+    cluster.fill(0..3600, &[9; 10_000]).await;
     let replica = cluster.group(cluster.wait_for_leader(shard(1)).await, shard(1));
     assert_eq!(read(&*replica, 1).as_deref(), Some(&b"quiet"[..]));
     cluster.stop_all().await;
@@ -281,11 +264,8 @@ async fn a_log_that_is_full_for_a_while_on_every_node_frees_itself() {
     cluster.tuning.log.segment_bytes = 256 << 10;
     // The log fills up several times, each time before the next round of maintenance.
     cluster.tuning.log.max_segments = 8;
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
-    for id in 0..900 {
-        cluster.write(shard(0), id, &[9; 10_000]).await;
-    }
+    cluster.start_and_elect().await;
+    cluster.fill(0..900, &[9; 10_000]).await;
     let refused = (1..=3)
         .map(NodeId)
         .map(|node| cluster.host(node).log_stats());
@@ -336,16 +316,13 @@ async fn a_leader_whose_disk_is_short_of_space_hands_over_and_no_write_is_refuse
         !matches!(written, Err(ProposeError::DiskFull)),
         "a majority has room"
     );
-    cluster
-        .until("another node leads", |cluster| {
-            let host_handle = cluster.host(leader).handle();
-            host_handle
-                .topology
-                .local_replica(shard(0))
-                .and_then(|group| group.leader())
-                .is_some_and(|now| now != leader)
-        })
-        .await;
+    let has_handed_over = |cluster: &Cluster| {
+        let replica = cluster.replica(leader, shard(0));
+        replica
+            .and_then(|group| group.leader())
+            .is_some_and(|now| now != leader)
+    };
+    cluster.until("another node leads", has_handed_over).await;
     cluster.write(shard(0), 3, b"three").await;
 }
 
@@ -353,14 +330,11 @@ async fn a_leader_whose_disk_is_short_of_space_hands_over_and_no_write_is_refuse
 async fn no_space_for_snapshots_ends_no_node_and_they_are_taken_when_there_is_space() {
     let mut cluster = Cluster::new(19, 3, 1);
     cluster.tuning.log_bytes = 16 << 10;
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
+    cluster.start_and_elect().await;
     let nodes = || (1..=3).map(NodeId);
     let group = shard(0).to_raw();
     nodes().for_each(|node| cluster.state_disk(node).set_full(true));
-    for id in 0..20 {
-        cluster.write(shard(0), id, &[9; 10_000]).await;
-    }
+    cluster.fill(0..20, &[9; 10_000]).await;
     cluster
         .until("each node was refused a snapshot twice", |cluster| {
             nodes().all(|node| cluster.state_disk(node).full_errors() > 1)
@@ -399,13 +373,8 @@ async fn a_node_with_a_wiped_disk_is_refused() {
     cluster.kill(wiped, CrashKeeps::Everything).await;
     cluster.add(wiped);
     cluster.start(wiped).await.unwrap();
-    let mut fatal = cluster.host(wiped).fatal();
-    let reported = tokio::time::timeout(BARRIER, fatal.wait_for(Option::is_some)).await;
-    let reason = reported.expect("in time").unwrap().clone();
-    assert!(
-        matches!(reason, Some(crate::error::Fatal::Rebuild { .. })),
-        "{reason:?}"
-    );
+    let reason = cluster.until_fatal(wiped, BARRIER).await;
+    assert!(matches!(reason, Fatal::Rebuild { .. }), "{reason:?}");
     cluster.write(shard(0), 2, b"two").await;
     cluster.stop_all().await;
 }
@@ -413,26 +382,14 @@ async fn a_node_with_a_wiped_disk_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_node_takes_the_place_of_a_lost_one() {
     let mut cluster = Cluster::started(9, 3, 2).await;
-    for id in 0..10 {
-        cluster.write(shard(0), id, b"kept").await;
-    }
-    cluster
-        .until("the cluster is created", |cluster| {
-            (1..=3)
-                .map(NodeId)
-                .all(|node| cluster.host(node).map().borrow().is_bootstrapped())
-        })
-        .await;
+    cluster.fill(0..10, b"kept").await;
+    cluster.until_bootstrapped().await;
     let leader = cluster.wait_for_leader(shard(0)).await;
     let lost = others(leader)[1];
     cluster.kill(lost, CrashKeeps::Nothing).await;
     let new = cluster.admit(leader, Some(lost)).await;
     assert_eq!(new, NodeId(4));
-    cluster
-        .until("the lost node is gone", |cluster| {
-            cluster.host(leader).map().borrow().removed.contains(&lost)
-        })
-        .await;
+    cluster.until_removed(leader, lost).await;
     let replica = cluster.group(new, shard(0));
     replica.barrier(BARRIER).await.unwrap();
     for id in 0..10 {
@@ -451,12 +408,8 @@ async fn a_host_that_was_stopped_or_killed_leaves_nothing_in_memory() {
     );
     cluster.stop(NodeId(1)).await;
     cluster.kill(NodeId(2), CrashKeeps::Nothing).await;
-    cluster
-        .until("the stopped host is gone", |_| stopped.strong_count() == 0)
-        .await;
-    cluster
-        .until("the killed host is gone", |_| killed.strong_count() == 0)
-        .await;
+    until_freed(&cluster, &stopped).await;
+    until_freed(&cluster, &killed).await;
     cluster.stop_all().await;
 }
 
@@ -468,8 +421,6 @@ async fn a_host_that_stops_opens_no_group_again() {
     let stopped = host.weak();
     tokio::join!(host.stop(), host.open_wanted());
     cluster.stop(NodeId(1)).await;
-    cluster
-        .until("the stopped host is gone", |_| stopped.strong_count() == 0)
-        .await;
+    until_freed(&cluster, &stopped).await;
     cluster.stop_all().await;
 }

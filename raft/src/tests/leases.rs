@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use model::id::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::others;
 use crate::shard::ShardGroup;
 use crate::testing::{Cluster, read, shard, write};
 use crate::transport::testing::Link;
@@ -38,16 +38,11 @@ async fn a_late_answer_does_not_renew_the_lease_of_a_leader_that_is_cut_off() {
     let group = shard(0);
     cluster.write(group, 1, b"old").await;
     let old = cluster.wait_for_leader(group).await;
-    let others: Vec<NodeId> = (1..=3).map(NodeId).filter(|node| *node != old).collect();
+    let others = others(old);
     for (node, millis) in others.iter().zip([900, 960]) {
         cluster.net.set_link(*node, old, late(millis));
     }
-    let last = |cluster: &Cluster, node| {
-        let groups = cluster.host(node).status().groups;
-        let mut groups = groups.iter();
-        let status = groups.find(|status| status.group == group.to_string());
-        status.unwrap().last_index
-    };
+    let last = |cluster: &Cluster, node| cluster.shard_status(node).last_index;
     let before = last(&cluster, old);
     let leads = cluster.group(old, group);
     let mut proposed = JoinSet::new();

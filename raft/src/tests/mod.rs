@@ -16,3 +16,11 @@ mod relays;
 mod snapshots;
 mod space;
 mod upgrade;
+
+use model::id::NodeId;
+
+/// The two other nodes of a cluster of three.
+fn others(node: NodeId) -> [NodeId; 2] {
+    let others: Vec<_> = (1..=3).map(NodeId).filter(|other| *other != node).collect();
+    others.try_into().expect("of three nodes two are others")
+}

@@ -20,14 +20,8 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// A new cluster of three nodes, with chunks in its first shard on every node.
 async fn filled(seed: u64) -> Cluster {
     let cluster = Cluster::started(seed, 3, 1).await;
-    let is_created = |cluster: &Cluster| {
-        let mut nodes = NODES.into_iter();
-        nodes.all(|node| cluster.host(node).map().borrow().is_bootstrapped())
-    };
-    cluster.until("the cluster is created", is_created).await;
-    for id in 0..CHUNKS {
-        cluster.write(shard(0), id, DATA).await;
-    }
+    cluster.until_bootstrapped().await;
+    cluster.fill(0..CHUNKS, DATA).await;
     for node in NODES {
         until_whole(&cluster, node).await;
     }
@@ -36,7 +30,7 @@ async fn filled(seed: u64) -> Cluster {
 
 async fn until_whole(cluster: &Cluster, node: NodeId) {
     let is_whole = |cluster: &Cluster| {
-        let local = cluster.host(node).handle().topology.local_replica(shard(0));
+        let local = cluster.replica(node, shard(0));
         local.is_some_and(|group| (0..CHUNKS).all(|id| read(&*group, id).as_deref() == Some(DATA)))
     };
     cluster.until("the node has all chunks", is_whole).await;
@@ -44,11 +38,7 @@ async fn until_whole(cluster: &Cluster, node: NodeId) {
 
 /// Waits until retained replicas were checked twice.
 async fn two_checks(cluster: &Cluster) {
-    let since = Instant::now();
-    let is_over = |_: &Cluster| since.elapsed() > Duration::from_millis(2500);
-    cluster
-        .until("retained replicas were checked", is_over)
-        .await;
+    cluster.until_passed(Duration::from_millis(2500)).await;
 }
 
 /// Reverses [`Cluster::isolate`].
@@ -117,8 +107,7 @@ async fn all_nodes_start_with_damaged_small_files_and_have_everything() {
         cluster.write(shard(0), CHUNKS, DATA).await;
     }
     cluster.stop_all().await;
-    cluster.start_all().await;
-    cluster.wait_for_leaders().await;
+    cluster.start_and_elect().await;
     cluster.stop_all().await;
 }
 
@@ -137,10 +126,7 @@ async fn an_old_replica_stays_until_the_new_one_has_caught_up_and_the_old_id_is_
     cluster.until("it is deleted", |_| !has_shard(&disk)).await;
     let opened = cluster.group(new, shard(0));
     assert_eq!(read(&*opened, CHUNKS - 1).as_deref(), Some(DATA));
-    let status = cluster.host(new).status();
-    let mut groups = status.groups.iter();
-    let group = groups.find(|group| group.group == shard(0).to_string());
-    let mut replicas = group.unwrap().replicas.iter();
+    let mut replicas = cluster.shard_status(new).replicas.into_iter();
     assert!(replicas.all(|replica| replica.node != old.0 || replica.role == "learner"));
     cluster.stop_all().await;
 }

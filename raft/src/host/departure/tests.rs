@@ -28,9 +28,7 @@ async fn with_a_spare_node(seed: u64, rocksdb: Option<&Path>) -> Cluster {
     cluster.until("the cluster is created", is_newest).await;
     assert_eq!(cluster.admit(FIRST, None).await, SPARE);
     cluster.until("the new node knows it", is_newest).await;
-    for id in 0..CHUNKS {
-        cluster.write(shard(0), id, b"kept").await;
-    }
+    cluster.fill(0..CHUNKS, b"kept").await;
     cluster
 }
 
@@ -52,11 +50,8 @@ fn has_files(cluster: &Cluster, node: NodeId) -> bool {
 async fn drain(cluster: &Cluster, node: NodeId) {
     cluster.host(FIRST).drain_node(node, false).await.unwrap();
     let is_drained = |cluster: &Cluster| {
-        cluster
-            .host(FIRST)
-            .status()
-            .drain_progress(node.0)
-            .is_done()
+        let status = cluster.host(FIRST).status();
+        status.drain_progress(node.0).is_done()
     };
     cluster.until("it is drained", is_drained).await;
 }
@@ -68,7 +63,7 @@ async fn until_stage(cluster: &Cluster, node: NodeId, wanted: DepartureStage) {
 
 async fn until_whole(cluster: &Cluster, node: NodeId) {
     let is_whole = |cluster: &Cluster| {
-        let replica = cluster.host(node).handle().topology.local_replica(shard(0));
+        let replica = cluster.replica(node, shard(0));
         replica.is_some_and(|replica| (0..CHUNKS).all(|id| read(&*replica, id).is_some()))
     };
     cluster.until("the replica has all chunks", is_whole).await;
@@ -88,12 +83,8 @@ async fn a_replica_is_deleted_after_its_last_reader_and_a_crash_and_may_return()
         .unwrap();
     assert!(has_files(&cluster, SOURCE), "a reader has them open");
     let log = |cluster: &Cluster| {
-        inner(cluster, SOURCE)
-            .log
-            .lock()
-            .as_ref()
-            .unwrap()
-            .group(shard(0).to_raw())
+        let log = inner(cluster, SOURCE).log.lock();
+        log.as_ref().unwrap().group(shard(0).to_raw())
     };
     assert_eq!(
         log(&cluster).bytes(),
@@ -148,12 +139,8 @@ async fn a_lost_node_is_replaced_and_keeps_its_replica_until_a_majority_holds_al
     until_whole(&cluster, SOURCE).await;
     cluster.kill(SOURCE, CrashKeeps::Nothing).await;
     let is_lost = |cluster: &Cluster| {
-        cluster
-            .host(FIRST)
-            .status()
-            .nodes
-            .iter()
-            .any(|node| node.lost)
+        let nodes = cluster.host(FIRST).status().nodes;
+        nodes.iter().any(|node| node.lost)
     };
     cluster.until("it counts as lost", is_lost).await;
     let is_replaced = |cluster: &Cluster| {
@@ -166,20 +153,14 @@ async fn a_lost_node_is_replaced_and_keeps_its_replica_until_a_majority_holds_al
 
     // The node learns of the move, while two of the shard's three voters are closed.
     for node in [STALE, SPARE] {
-        inner(&cluster, node)
-            .departures
-            .under_way
-            .lock()
-            .insert(shard(0));
+        let departures = &inner(&cluster, node).departures;
+        departures.under_way.lock().insert(shard(0));
         assert!(groups::close(inner(&cluster, node), shard(0)).await);
     }
     cluster.start(SOURCE).await.unwrap();
     let knows = |cluster: &Cluster| !groups::is_listed(inner(cluster, SOURCE), shard(0));
     cluster.until("it knows of the move", knows).await;
-    let later = Instant::now() + CHECK_INTERVAL * 3;
-    cluster
-        .until("some checks later", |_| Instant::now() >= later)
-        .await;
+    cluster.until_passed(CHECK_INTERVAL * 3).await;
     assert_eq!(stage(&cluster, SOURCE), None);
 
     inner(&cluster, SPARE).departures.cancel(shard(0));
@@ -209,10 +190,8 @@ async fn an_erasure_waits_until_the_log_has_no_entries_of_a_deleted_replica() {
 async fn the_outage_of_a_whole_region_makes_no_node_lost() {
     let mut cluster = with_a_spare_node(95, None).await;
     cluster.isolate(FIRST);
-    let later = Instant::now() + cluster.tuning.replace_after + Duration::from_secs(3);
-    cluster
-        .until("the time is over", |_| Instant::now() >= later)
-        .await;
+    let time = cluster.tuning.replace_after + Duration::from_secs(3);
+    cluster.until_passed(time).await;
     let lost = |node| -> Vec<u64> {
         let nodes = cluster.host(node).status().nodes.into_iter();
         nodes.filter(|node| node.lost).map(|node| node.id).collect()
@@ -245,12 +224,8 @@ async fn a_group_moves_although_all_its_voters_are_drained() {
         let has_moved = |cluster: &Cluster| {
             let mut placement = cluster.host(SPARE).status().placement.into_iter();
             placement.all(|group| {
-                group
-                    .replicas
-                    .iter()
-                    .filter(|node| **node < SPARE.0)
-                    .count()
-                    <= left
+                let old = group.replicas.iter().filter(|node| **node < SPARE.0);
+                old.count() <= left
             })
         };
         cluster.until("one more voter has moved", has_moved).await;
