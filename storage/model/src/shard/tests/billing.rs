@@ -17,22 +17,18 @@ fn month(text: &str) -> Month {
     text.parse().expect("a month")
 }
 
+fn limited(cap: u32) -> Policy {
+    Policy {
+        version: 1,
+        session_limit: Some(cap),
+        ..Policy::default()
+    }
+}
+
 impl Shard {
     fn create_within(&mut self, session: SessionId, cap: u32) -> Outcome {
-        let request = self.tag();
-        self.apply(Command::Create {
-            tenant: TENANT,
-            session,
-            request,
-            idempotency: None,
-            key: Blob::default(),
-            content: content("{}"),
-            policy: Policy {
-                version: 1,
-                session_limit: Some(cap),
-                ..Policy::default()
-            },
-        })
+        let create = self.create_command(session, content("{}"), limited(cap));
+        self.apply(create)
     }
 
     fn read(&mut self, session: SessionId) -> Outcome {
@@ -68,20 +64,17 @@ fn the_session_limit_is_exact_and_a_deletion_allows_one_more() {
     let mut shard = shard();
     for random in 0..10 {
         let made = shard.create_within(session(random), 10);
-        assert!(matches!(made, Outcome::Written { .. }), "{made:?}");
+        assert_written(&made);
     }
     let full = Outcome::Rejected(Rejection::SessionLimit { cap: 10 });
     assert_eq!(shard.create_within(session(10), 10), full);
     assert!(matches!(shard.delete(session(3)), Outcome::Deleted { .. }));
-    assert!(matches!(
-        shard.create_within(session(11), 10),
-        Outcome::Written { .. }
-    ));
+    assert_written(&shard.create_within(session(11), 10));
     assert_eq!(shard.create_within(session(12), 10), full);
     // A lower limit refuses new sessions and removes none.
-    assert_eq!(
-        shard.create_within(session(13), 2),
-        Outcome::Rejected(Rejection::SessionLimit { cap: 2 })
+    assert_rejected(
+        &shard.create_within(session(13), 2),
+        Rejection::SessionLimit { cap: 2 },
     );
     assert_eq!(live_sessions(&shard.state, TENANT).expect("reads"), 10);
 }
@@ -89,25 +82,9 @@ fn the_session_limit_is_exact_and_a_deletion_allows_one_more() {
 #[test]
 fn a_retry_of_the_last_create_is_answered_and_not_refused() {
     let mut shard = shard();
-    let request = shard.tag();
-    let create = Command::Create {
-        tenant: TENANT,
-        session: session(1),
-        request,
-        idempotency: None,
-        key: Blob::default(),
-        content: content("{}"),
-        policy: Policy {
-            version: 1,
-            session_limit: Some(1),
-            ..Policy::default()
-        },
-    };
+    let create = shard.create_command(session(1), content("{}"), limited(1));
     shard.apply(create.clone());
-    assert!(matches!(
-        shard.apply(create),
-        Outcome::Written { replayed: true, .. }
-    ));
+    assert_eq!(was_replayed(&shard.apply(create)), Some(true));
 }
 
 #[test]
@@ -151,10 +128,7 @@ fn failed_requests_and_deletions_are_not_billed() {
         Outcome::Done { changed: 0 },
         "it has expired"
     );
-    assert_eq!(
-        shard.read(session(3)),
-        Outcome::Rejected(Rejection::NotFound)
-    );
+    assert_rejected(&shard.read(session(3)), Rejection::NotFound);
     shard.update(session(2), version(7), content("{}"));
     shard.delete(session(2));
     assert_eq!(shard.deliver(), 0);
@@ -172,10 +146,7 @@ fn booking_twice_changes_nothing_and_records_are_chained() {
     assert_eq!(rows.len(), 5);
     assert_eq!(shard.deliver(), 5);
     let (head, before) = (LedgerHead::load(&shard.state, TENANT), shard.ledger());
-    assert_eq!(
-        shard.apply(Command::Book(rows)),
-        Outcome::Done { changed: 0 }
-    );
+    assert_done(&shard.apply(Command::Book(rows)), 0);
     assert_eq!(shard.ledger(), before);
     let mut hash = [0; 32];
     for (record, number) in before.iter().zip(1..) {
@@ -391,16 +362,8 @@ fn a_session_is_kept_no_longer_than_its_plan_says() {
         retention,
         ..Policy::default()
     };
-    let request = shard.tag();
-    shard.apply(Command::Create {
-        tenant: TENANT,
-        session: session(1),
-        request,
-        idempotency: None,
-        key: Blob::default(),
-        content: content("{}"),
-        policy,
-    });
+    let create = shard.create_command(session(1), content("{}"), policy);
+    shard.apply(create);
     let expires = |shard: &Shard| match shard.record(session(1)) {
         Some(Record::Live(live)) => live.expires,
         _ => None,
@@ -408,19 +371,9 @@ fn a_session_is_kept_no_longer_than_its_plan_says() {
     assert_eq!(expires(&shard), Some(at("2026-11-08T00:00:00Z")));
     let mut revision = 1;
     let mut write = |shard: &mut Shard, content| {
-        let request = shard.tag();
         let expected = version(revision);
         revision += 1;
-        shard.apply(Command::Update {
-            tenant: TENANT,
-            session: session(1),
-            request,
-            idempotency: None,
-            expected,
-            predecessor: None,
-            content,
-            policy,
-        })
+        shard.update_with(session(1), expected, content, policy)
     };
     shard.now = at("2026-11-07T00:00:00Z");
     write(&mut shard, content("{}"));

@@ -1,7 +1,7 @@
 //! Tests the blind index, from a session's creation to its erasure.
 
 use super::*;
-use crate::shard::{Erase, sessions_with_token};
+use crate::shard::sessions_with_token;
 
 /// Asserts that the index has exactly the tokens of the live sessions.
 pub(super) fn assert_consistent(state: &MemoryState) {
@@ -38,22 +38,14 @@ fn a_session_is_found_by_its_current_tokens_only_while_it_lives() {
     let all = [session(1), session(2), session(3)];
     assert_eq!(found(&shard, "a"), all);
     let first = shard.update(session(1), version(1), content("b"));
-    assert!(matches!(first, Outcome::Written { .. }));
+    assert_written(&first);
     assert_eq!(found(&shard, "a"), all[1..]);
     assert_eq!(found(&shard, "b"), all[..1]);
     shard.delete(session(1));
     assert_eq!(found(&shard, "b"), []);
-    shard.apply(Command::Undelete {
-        tenant: TENANT,
-        session: session(1),
-        policy: Policy::default(),
-    });
+    shard.undelete(session(1));
     assert_eq!(found(&shard, "b"), all[..1]);
-    let erase = |session| Erase::Session {
-        session,
-        notify_regions: false,
-    };
-    shard.apply(Command::Erase(TENANT, erase(session(1))));
+    shard.erase(session(1));
     assert_eq!(found(&shard, "b"), []);
     let other = sessions_with_token(&shard.state, TenantId(9), index_token("a"), session(0), 100);
     assert_eq!(other.expect("memory does not fail"), []);

@@ -24,7 +24,7 @@ impl Shard {
             minute: minute_of(at),
             counted,
         }));
-        assert_eq!(outcome, Outcome::Done { changed: 0 });
+        assert_done(&outcome, 0);
     }
 
     fn bad(&self) -> Vec<u32> {
@@ -57,18 +57,11 @@ fn a_create_that_is_refused_changes_nothing() {
     let mut shard = shard();
     shard.create(session(1), content("{}"));
     shard.now = START.plus(DAY);
-    let create = Command::Create {
-        tenant: TENANT,
-        session: session(2),
-        request: shard.tag(),
-        idempotency: None,
-        key: Blob::default(),
-        content: content("{}"),
-        policy: Policy {
-            session_limit: Some(1),
-            ..Policy::default()
-        },
+    let policy = Policy {
+        session_limit: Some(1),
+        ..Policy::default()
     };
+    let create = shard.create_command(session(2), content("{}"), policy);
     shard.apply(Command::Sweep);
     let before = shard.state.clone();
     let full = Outcome::Rejected(Rejection::SessionLimit { cap: 1 });

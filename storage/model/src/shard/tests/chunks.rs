@@ -7,22 +7,10 @@ fn an_expired_session_can_be_renewed_for_a_day_and_is_purged_with_its_chunks_aft
     let mut shard = shard();
     let expires = Some(START.plus(Duration::from_secs(60)));
     shard.put_chunk(1);
-    shard.create(
-        session(1),
-        Content {
-            expires,
-            ..chunked(&[1])
-        },
-    );
-    shard.create(
-        session(2),
-        Content {
-            expires,
-            ..content("b")
-        },
-    );
-    shard.now = START.plus(Duration::from_secs(61));
-    shard.apply(Command::Sweep);
+    for (number, content) in [(1, chunked(&[1])), (2, content("b"))] {
+        shard.create(session(number), Content { expires, ..content });
+    }
+    shard.sweep_at(START.plus(Duration::from_secs(61)));
     let expired = shard
         .events
         .iter()
@@ -30,23 +18,15 @@ fn an_expired_session_can_be_renewed_for_a_day_and_is_purged_with_its_chunks_aft
         .count();
     assert_eq!(expired, 2);
     let renewed = shard.update(session(2), version(1), content("b"));
-    assert!(matches!(renewed, Outcome::Written { .. }));
-    shard.now = START.plus(PURGE_AFTER).plus(Duration::from_secs(59));
-    shard.apply(Command::Sweep);
+    assert_written(&renewed);
+    shard.sweep_at(START.plus(PURGE_AFTER).plus(Duration::from_secs(59)));
     assert!(matches!(shard.record(session(1)), Some(Record::Live(_))));
-    shard.now = START.plus(PURGE_AFTER).plus(Duration::from_secs(60));
-    shard.apply(Command::Sweep);
+    shard.sweep_at(START.plus(PURGE_AFTER).plus(Duration::from_secs(60)));
     assert!(matches!(
         shard.record(session(1)),
         Some(Record::Tombstone(_))
     ));
-    assert_eq!(
-        shard
-            .state
-            .get(&Key::Chunk(ChunkId([1; 16])))
-            .expect("reads"),
-        None
-    );
+    assert!(!shard.state.0.contains_key(&Key::Chunk(ChunkId([1; 16]))));
     assert!(matches!(shard.record(session(2)), Some(Record::Live(_))));
 }
 
@@ -55,21 +35,14 @@ fn a_shared_chunk_stays_until_no_body_refers_to_it() {
     let mut shard = shard();
     shard.put_chunk(1);
     shard.put_chunk(2);
-    assert!(matches!(
-        shard.create(session(1), chunked(&[1])).1,
-        Outcome::Written { .. }
-    ));
-    assert!(matches!(
-        shard.update(session(1), version(1), chunked(&[1, 2])),
-        Outcome::Written { .. }
-    ));
+    assert_written(&shard.create(session(1), chunked(&[1])).1);
+    assert_written(&shard.update(session(1), version(1), chunked(&[1, 2])));
     assert!(shard.state.0.contains_key(&Key::Chunk(ChunkId([1; 16]))));
     shard.update(session(1), version(2), chunked(&[2]));
     assert!(!shard.state.0.contains_key(&Key::Chunk(ChunkId([1; 16]))));
     shard.delete(session(1));
     assert!(shard.state.0.contains_key(&Key::Chunk(ChunkId([2; 16]))));
-    shard.now = shard.now.plus(TOMBSTONE_TTL);
-    shard.apply(Command::Sweep);
+    shard.sweep_after(TOMBSTONE_TTL);
     assert!(!shard.state.0.contains_key(&Key::Chunk(ChunkId([2; 16]))));
 }
 
@@ -79,10 +52,7 @@ fn a_body_whose_chunks_are_missing_is_refused_and_changes_nothing() {
     shard.put_chunk(1);
     let before = shard.state.clone();
     let (_, outcome) = shard.create(session(1), chunked(&[1, 3]));
-    assert_eq!(
-        outcome,
-        Outcome::Rejected(Rejection::ChunksMissing(vec![ChunkId([3; 16])]))
-    );
+    assert_rejected(&outcome, Rejection::ChunksMissing(vec![ChunkId([3; 16])]));
     assert_eq!(shard.state, before);
 }
 
@@ -92,8 +62,7 @@ fn an_unreferenced_chunk_is_removed_after_its_time_and_a_used_one_stays() {
     shard.put_chunk(1);
     shard.put_chunk(2);
     shard.create(session(1), chunked(&[2]));
-    shard.now = START.plus(CHUNK_TTL);
-    shard.apply(Command::Sweep);
+    shard.sweep_at(START.plus(CHUNK_TTL));
     assert!(!shard.state.0.contains_key(&Key::Chunk(ChunkId([1; 16]))));
     assert!(shard.state.0.contains_key(&Key::Chunk(ChunkId([2; 16]))));
     assert_eq!(
@@ -117,7 +86,7 @@ fn another_tenant_sees_neither_session_nor_chunk() {
         idempotency,
         expected,
     };
-    assert_eq!(shard.apply(delete), Outcome::Rejected(Rejection::NotFound));
+    assert_rejected(&shard.apply(delete), Rejection::NotFound);
     let request = shard.tag();
     let (key, content) = (Blob::default(), chunked(&[1]));
     let steal = Command::Create {
@@ -130,10 +99,7 @@ fn another_tenant_sees_neither_session_nor_chunk() {
         policy: Policy::default(),
     };
     let missing = vec![ChunkId([1; 16])];
-    assert_eq!(
-        shard.apply(steal),
-        Outcome::Rejected(Rejection::ChunksMissing(missing))
-    );
+    assert_rejected(&shard.apply(steal), Rejection::ChunksMissing(missing));
 }
 
 #[test]
@@ -146,13 +112,12 @@ fn a_body_without_chunks_is_not_read_when_it_is_replaced_or_deleted() {
     let body = Key::Body(TENANT, id);
     shard.state.put(body, damaged.clone());
     let written = shard.update(id, Version::FIRST, content("b"));
-    assert!(matches!(written, Outcome::Written { .. }), "{written:?}");
+    assert_written(&written);
     assert_ne!(shard.state.get(&body).unwrap(), Some(damaged.clone()));
     shard.state.put(body, damaged);
     let deleted = shard.delete(id);
     assert!(matches!(deleted, Outcome::Deleted { .. }), "{deleted:?}");
-    shard.now = shard.now.plus(TOMBSTONE_TTL);
-    shard.apply(Command::Sweep);
+    shard.sweep_after(TOMBSTONE_TTL);
     assert_eq!(shard.state.get(&body).unwrap(), None);
 }
 
@@ -167,21 +132,14 @@ fn the_chunks_of_a_failed_write_are_removed_and_used_or_foreign_ones_stay() {
         tenant,
         chunks: vec![chunks[0], chunks[1], ChunkId([3; 16])],
     };
-    assert_eq!(
-        shard.apply(drop_chunks(TenantId(2))),
-        Outcome::Done { changed: 0 }
-    );
-    assert_eq!(
-        shard.apply(drop_chunks(TENANT)),
-        Outcome::Done { changed: 1 }
-    );
+    assert_done(&shard.apply(drop_chunks(TenantId(2))), 0);
+    assert_done(&shard.apply(drop_chunks(TENANT)), 1);
     let stays = chunks.map(|chunk| shard.state.0.contains_key(&Key::Chunk(chunk)));
     assert_eq!(stays, [false, true]);
     let loose = counter(&shard.state, &Key::UnreferencedChunkBytes(TENANT));
     assert_eq!(loose.expect("reads"), 0);
     // The chunk's due item still exists, but must have no effect.
-    shard.now = START.plus(CHUNK_TTL);
-    shard.apply(Command::Sweep);
+    shard.sweep_at(START.plus(CHUNK_TTL));
     let loose = counter(&shard.state, &Key::UnreferencedChunkBytes(TENANT));
     assert_eq!(loose.expect("reads"), 0);
 }

@@ -4,13 +4,11 @@
 use super::replication::assert_consistent;
 use super::three_regions::{SHARD, World, policy, region};
 use super::*;
-use crate::id::SessionKey;
 use crate::state::Due;
 
 /// The first region is lost with a write that the second one never received.
 fn lost_with_a_write() -> (World, SessionId) {
-    let (mut world, session) = (World::new(), World::session(0, 1));
-    world.create(0, 1);
+    let (mut world, session) = World::with_session();
     world.stream_all(0, 1);
     world.write(session);
     world.lose(0);
@@ -22,8 +20,7 @@ fn with_a_conflict() -> (World, SessionId, Version) {
     let (mut world, session) = lost_with_a_write();
     world.write(session);
     world.settle();
-    let found =
-        conflicts_of(&world.shards[1].state, SessionKey::new(TENANT, session)).expect("reads");
+    let found = world.shards[1].conflicts(session);
     let [(there, _)] = &found[..] else {
         panic!("{found:?}")
     };
@@ -45,15 +42,12 @@ fn a_choice_ends_a_conflict_and_no_version_names_two_contents() {
             home: region(1),
             policy: policy(),
         };
-        assert_eq!(
-            world.failover(1, choose.clone()),
-            Outcome::Done { changed: 1 }
-        );
+        assert_done(&world.failover(1, choose.clone()), 1);
         let after = world.home(session).expect("it lives").1;
         assert_eq!(after.version.epoch > before.version.epoch, take);
         assert_eq!(world.text(1, session), Some(if take { 2 } else { 3 }));
         let again = world.failover(1, choose);
-        assert_eq!(again, Outcome::Rejected(Rejection::NotFound));
+        assert_rejected(&again, Rejection::NotFound);
         world.settle();
         for other in [0, 2] {
             assert_eq!(world.text(other, session), world.text(1, session));
@@ -65,12 +59,7 @@ fn a_choice_ends_a_conflict_and_no_version_names_two_contents() {
 fn an_erased_session_leaves_no_copy_and_no_conflict() {
     let (mut world, session, _) = with_a_conflict();
     for shard in &mut world.shards {
-        let tell = false;
-        let erase = Erase::Session {
-            session,
-            notify_regions: tell,
-        };
-        shard.apply(Command::Erase(TENANT, erase));
+        shard.erase(session);
         let of_session = |key: &&Key| {
             let own = matches!(key, Key::WrappedKey(_, it) | Key::Body(_, it) | Key::Conflict(_, it, _) if *it == session);
             own || matches!(key, Key::FeedEntry(_))
@@ -110,15 +99,14 @@ fn a_chosen_version_that_had_expired_can_be_renewed() {
         shard.state.put(key, codec::encode(&conflict));
         shard.now = START.plus(PURGE_AFTER * 2);
         let chosen = world.failover(1, choose(session, there));
-        assert_eq!(chosen, Outcome::Done { changed: 1 });
+        assert_done(&chosen, 1);
         let shard = &mut world.shards[1];
         shard.apply(Command::Sweep);
         let (_, live) = world.home(session).expect("it lives");
         assert_eq!(live.expires, Some(world.shards[1].now));
         assert_eq!(world.text(1, session), Some(2));
         let shard = &mut world.shards[1];
-        shard.now = shard.now.plus(PURGE_AFTER);
-        shard.apply(Command::Sweep);
+        shard.sweep_after(PURGE_AFTER);
         let purged = shard.record(session);
         let can_come_back =
             matches!(&purged, Some(Record::Tombstone(it)) if it.restorable.is_some());
@@ -136,18 +124,16 @@ fn a_purged_session_lives_in_the_region_that_chooses() {
     shard.state.put(key, Record::Live(live).encode());
     let due = Key::Due(START.plus(PURGE_AFTER), Due::Purge(TENANT, session));
     shard.state.put(due, Bytes::new());
-    shard.now = START.plus(PURGE_AFTER);
-    shard.apply(Command::Sweep);
+    shard.sweep_at(START.plus(PURGE_AFTER));
     let purged = shard.record(session);
     assert!(
         matches!(&purged, Some(Record::Tombstone(it)) if it.restorable.is_none()),
         "{purged:?}"
     );
     world.settle();
-    let found =
-        conflicts_of(&world.shards[1].state, SessionKey::new(TENANT, session)).expect("reads");
+    let found = world.shards[1].conflicts(session);
     let chosen = world.failover(1, choose(session, found[0].0));
-    assert_eq!(chosen, Outcome::Done { changed: 1 });
+    assert_done(&chosen, 1);
     let (at, live) = world.home(session).expect("it lives");
     assert_eq!((at, live.home), (1, region(1)));
     assert_eq!(world.text(1, session), Some(2));
@@ -155,8 +141,7 @@ fn a_purged_session_lives_in_the_region_that_chooses() {
 
 #[test]
 fn there_is_a_week_to_choose_also_when_the_session_was_deleted_long_ago() {
-    let (mut world, session) = (World::new(), World::session(0, 1));
-    world.create(0, 1);
+    let (mut world, session) = World::with_session();
     (1..3).for_each(|to| world.stream_all(0, to));
     world.write(session);
     world.lose(0);
@@ -167,8 +152,7 @@ fn there_is_a_week_to_choose_also_when_the_session_was_deleted_long_ago() {
         matches!(record, Some(Record::Tombstone(_)))
     };
     for shard in &mut world.shards {
-        shard.now = START.plus(TOMBSTONE_TTL * 2);
-        shard.apply(Command::Sweep);
+        shard.sweep_at(START.plus(TOMBSTONE_TTL * 2));
     }
     assert!(is_ended(&world, 1), "the lost region needs the tombstone");
     assert!(
@@ -176,8 +160,7 @@ fn there_is_a_week_to_choose_also_when_the_session_was_deleted_long_ago() {
         "the tombstone refuses older updates of the lost region"
     );
     world.bring_back();
-    let there =
-        conflicts_of(&world.shards[0].state, SessionKey::new(TENANT, session)).expect("reads")[0].0;
+    let there = world.shards[0].conflicts(session)[0].0;
     // The choice is made where the session was deleted, not where the conflict was found.
     let early = world.failover(0, choose(session, there));
     assert!(
@@ -190,8 +173,7 @@ fn there_is_a_week_to_choose_also_when_the_session_was_deleted_long_ago() {
     }
     let pass = |world: &mut World, days: u32| {
         for shard in &mut world.shards {
-            shard.now = shard.now.plus(Duration::from_hours(24) * days);
-            shard.apply(Command::Sweep);
+            shard.sweep_after(Duration::from_hours(24) * days);
         }
     };
     pass(&mut world, 2);
@@ -227,22 +209,19 @@ fn a_lost_branch_gives_way_also_in_a_region_that_may_no_longer_have_copies() {
         panic!("{left:?}")
     };
     assert_eq!(away.home, region(1));
-    let found =
-        conflicts_of(&world.shards[0].state, SessionKey::new(TENANT, session)).expect("reads");
+    let found = world.shards[0].conflicts(session);
     assert_eq!(found.len(), 1, "the write that had not been sent");
     assert_consistent(&world.shards[0].state);
     // The home region has not received the conflict, so it stays.
     let lost = &mut world.shards[0];
-    lost.now = START.plus(TOMBSTONE_TTL * 2);
-    lost.apply(Command::Sweep);
-    let found = conflicts_of(&lost.state, SessionKey::new(TENANT, session)).expect("reads");
+    lost.sweep_at(START.plus(TOMBSTONE_TTL * 2));
+    let found = lost.conflicts(session);
     assert_eq!(found.len(), 1, "no other region has it");
 }
 
 #[test]
 fn a_deletion_after_an_aborted_move_survives_the_loss_of_the_region() {
-    let (mut world, session) = (World::new(), World::session(0, 1));
-    world.create(0, 1);
+    let (mut world, session) = World::with_session();
     world.stream_all(0, 1);
     let (epoch, _) = arrive(&mut world, session, 0, 2);
     world.shards[0].apply(Command::Move(TENANT, session, MoveStep::Abort(epoch)));
@@ -252,15 +231,13 @@ fn a_deletion_after_an_aborted_move_survives_the_loss_of_the_region() {
     assert_eq!(world.home(session), None);
     world.settle();
     assert_eq!(world.home(session), None);
-    let found =
-        conflicts_of(&world.shards[2].state, SessionKey::new(TENANT, session)).expect("reads");
+    let found = world.shards[2].conflicts(session);
     assert_eq!(found, []);
 }
 
 #[test]
 fn a_copy_with_a_lost_write_becomes_a_conflict_when_only_the_deletion_is_known() {
-    let (mut world, session) = (World::new(), World::session(0, 1));
-    world.create(0, 1);
+    let (mut world, session) = World::with_session();
     world.relocate(session, 1, 3);
     for (from, to) in [(1, 0), (1, 2), (0, 2)] {
         world.stream_all(from, to);
@@ -279,8 +256,7 @@ fn a_copy_with_a_lost_write_becomes_a_conflict_when_only_the_deletion_is_known()
         lost: ended.lost,
     };
     world.shards[0].apply(Command::Move(TENANT, session, point));
-    let found =
-        conflicts_of(&world.shards[0].state, SessionKey::new(TENANT, session)).expect("reads");
+    let found = world.shards[0].conflicts(session);
     assert_eq!(found.len(), 1, "no other region has it");
 }
 
@@ -320,12 +296,9 @@ fn arrive(world: &mut World, session: SessionId, from: usize, to: usize) -> (u32
 /// A restored session has a later epoch than the block of any loss, so the block does not keep the two regions apart.
 #[test]
 fn two_regions_that_take_over_a_restored_session_use_different_versions() {
-    let (mut world, session) = (World::new(), World::session(0, 1));
-    world.create(0, 1);
+    let (mut world, session) = World::with_session();
     let key = Key::Session(TENANT, session);
-    let Some(Record::Live(mut live)) = world.shards[0].record(session) else {
-        panic!("it lives there")
-    };
+    let mut live = world.shards[0].live(session);
     (live.version.epoch, live.highest_epoch) = (1 << 30, 1 << 30);
     world.shards[0].state.put(key, Record::Live(live).encode());
     arrive(&mut world, session, 0, 2);
@@ -341,7 +314,7 @@ fn two_regions_that_take_over_a_restored_session_use_different_versions() {
             sessions: vec![SessionKey::new(TENANT, session)],
         };
         let taken = world.failover(at, promote);
-        assert_eq!(taken, Outcome::Done { changed: 1 });
+        assert_done(&taken, 1);
         match world.shards[at].record(session) {
             Some(Record::Live(live)) => live.version,
             other => panic!("{other:?}"),
@@ -353,8 +326,7 @@ fn two_regions_that_take_over_a_restored_session_use_different_versions() {
 #[test]
 fn no_session_moves_to_a_region_that_still_has_its_lost_branch() {
     for is_deleted in [false, true] {
-        let (mut world, session) = (World::new(), World::session(0, 1));
-        world.create(0, 1);
+        let (mut world, session) = World::with_session();
         world.stream_all(0, 1);
         world.write(session);
         if is_deleted {
@@ -362,14 +334,11 @@ fn no_session_moves_to_a_region_that_still_has_its_lost_branch() {
         }
         world.lose(0);
         let (epoch, early) = arrive(&mut world, session, 1, 0);
-        assert_eq!(early, Outcome::Rejected(Rejection::Moving));
+        assert_rejected(&early, Rejection::Moving);
         world.shards[1].apply(Command::Move(TENANT, session, MoveStep::Abort(epoch)));
         world.settle();
         world.check(session);
-        assert_eq!(
-            arrive(&mut world, session, 1, 0).1,
-            Outcome::Done { changed: 0 }
-        );
+        assert_done(&arrive(&mut world, session, 1, 0).1, 0);
     }
 }
 
@@ -388,15 +357,14 @@ fn a_conflict_waits_until_its_session_is_activated_in_a_new_region() {
     };
     world.shards[1].apply(Command::Move(TENANT, session, MoveStep::Commit(epoch)));
     let early = world.failover(2, told.clone());
-    assert_eq!(early, Outcome::Rejected(Rejection::Moving));
+    assert_rejected(&early, Rejection::Moving);
     world.shards[2].apply(Command::Move(TENANT, session, MoveStep::Activate(epoch)));
-    assert_eq!(world.failover(2, told), Outcome::Done { changed: 1 });
+    assert_done(&world.failover(2, told), 1);
 }
 
 #[test]
 fn a_session_that_has_just_moved_is_taken_over_by_a_region_without_the_pointer() {
-    let (mut world, session) = (World::new(), World::session(0, 1));
-    world.create(0, 1);
+    let (mut world, session) = World::with_session();
     (1..3).for_each(|to| world.stream_all(0, to));
     world.relocate(session, 1, 3);
     world.stream_all(1, 0);
@@ -409,8 +377,7 @@ fn a_session_that_has_just_moved_is_taken_over_by_a_region_without_the_pointer()
 
 #[test]
 fn a_takeover_keeps_writes_that_an_earlier_successor_had_confirmed() {
-    let (mut world, session) = (World::new(), World::session(0, 1));
-    world.create(0, 1);
+    let (mut world, session) = World::with_session();
     world.stream_all(0, 2);
     world.write(session);
     // The write is acknowledged only after the successor has it.
@@ -439,8 +406,7 @@ fn a_choice_is_refused_if_the_client_has_not_seen_the_current_version() {
 
 #[test]
 fn a_staged_session_that_another_region_took_over_is_not_activated() {
-    let (mut world, session) = (World::new(), World::session(0, 1));
-    world.create(0, 1);
+    let (mut world, session) = World::with_session();
     (1..3).for_each(|to| world.stream_all(0, to));
     let (epoch, _) = arrive(&mut world, session, 0, 2);
     world.shards[0].apply(Command::Move(TENANT, session, MoveStep::Commit(epoch)));

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::codec::Blob;
-use crate::id::SessionKey;
 use crate::shard::{RewrappedKey, wrapped_keys};
 
 #[test]
@@ -11,9 +10,9 @@ fn a_wrapped_key_is_replaced_only_if_it_is_the_expected_one() {
     let (first, second) = (session(1), session(2));
     for session in [first, second] {
         let (_, created) = shard.create(session, content("x"));
-        assert!(matches!(created, Outcome::Written { .. }), "{created:?}");
+        assert_written(&created);
     }
-    let from = SessionKey::new(TenantId(0), SessionId::from_bytes([0; 16]));
+    let from = FIRST_KEY;
     let all = wrapped_keys(&shard.state, from, 10).expect("memory does not fail");
     let ids: Vec<SessionId> = all.iter().map(|(_, session, _)| *session).collect();
     assert_eq!(ids, [first, second]);
@@ -32,7 +31,7 @@ fn a_wrapped_key_is_replaced_only_if_it_is_the_expected_one() {
     let gone = rewrap(session(3), b"", b"no");
     let commands = vec![new.clone(), new, stale, gone];
     let done = shard.apply(Command::RewrapKeys(commands));
-    assert_eq!(done, Outcome::Done { changed: 1 });
+    assert_done(&done, 1);
     let all = wrapped_keys(&shard.state, from, 10).expect("memory does not fail");
     let forms: Vec<&[u8]> = all.iter().map(|(.., form)| &form[..]).collect();
     assert_eq!(forms, [&b"new"[..], b"key"]);

@@ -2,32 +2,9 @@
 
 use super::*;
 use crate::shard::encryption_keys::count_erasure;
-use crate::shard::{Erase, SessionTransfer, TenantKeyStep, TenantKeys, backup_transfer, erasure};
+use crate::shard::{Erase, SessionTransfer, TenantKeyStep, TenantKeys, erasure};
 
 const DAY: Duration = Duration::from_hours(24);
-
-fn undelete(shard: &mut Shard, session: SessionId) -> Outcome {
-    shard.apply(Command::Undelete {
-        tenant: TENANT,
-        session,
-        policy: Policy::default(),
-    })
-}
-
-fn erase(shard: &mut Shard, session: SessionId) -> Outcome {
-    let what = Erase::Session {
-        session,
-        notify_regions: false,
-    };
-    shard.apply(Command::Erase(TENANT, what))
-}
-
-fn live(shard: &Shard, session: SessionId) -> Live {
-    match shard.record(session) {
-        Some(Record::Live(live)) => live,
-        other => panic!("it lives: {other:?}"),
-    }
-}
 
 fn rows_of(shard: &Shard, id: SessionId) -> usize {
     let is = |key: &&Key| {
@@ -43,60 +20,43 @@ fn a_deleted_session_can_be_restored_for_a_week_in_a_new_version() {
     let id = session(1);
     shard.put_chunk(1);
     shard.create(id, chunked(&[1]));
-    let before = live(&shard, id);
+    let before = shard.live(id);
     shard.delete(id);
     assert_eq!(live_sessions(&shard.state, TENANT).expect("reads"), 0);
-    shard.now = shard.now.plus(6 * DAY);
-    shard.apply(Command::Sweep);
-    let back = undelete(&mut shard, id);
-    assert!(matches!(
-        back,
-        Outcome::Written {
-            replayed: false,
-            ..
-        }
-    ));
-    let after = live(&shard, id);
+    shard.sweep_after(6 * DAY);
+    let back = shard.undelete(id);
+    assert_eq!(was_replayed(&back), Some(false));
+    let after = shard.live(id);
     assert!(after.version.epoch > before.version.epoch);
     assert!(after.version.revision > before.version.revision);
     assert_eq!((after.chunks, after.created), (1, before.created));
     assert_eq!(rows_of(&shard, id), 3, "its key, its body and its chunk");
     assert_eq!(live_sessions(&shard.state, TENANT).expect("reads"), 1);
     // The tombstone's time is over. The session must stay.
-    shard.now = shard.now.plus(2 * DAY);
-    shard.apply(Command::Sweep);
-    assert_eq!(live(&shard, id), after);
+    shard.sweep_after(2 * DAY);
+    assert_eq!(shard.live(id), after);
     shard.delete(id);
-    shard.now = shard.now.plus(TOMBSTONE_TTL);
-    shard.apply(Command::Sweep);
+    shard.sweep_after(TOMBSTONE_TTL);
     assert_eq!(rows_of(&shard, id), 0);
-    let late = undelete(&mut shard, id);
-    assert_eq!(late, Outcome::Rejected(Rejection::NotFound));
+    let late = shard.undelete(id);
+    assert_rejected(&late, Rejection::NotFound);
 }
 
 #[test]
 fn an_undeleted_session_that_had_expired_can_be_renewed_for_a_day() {
     let mut shard = shard();
     let id = session(1);
-    let expires = Some(START.plus(Duration::from_secs(60)));
-    let content = Content {
-        expires,
-        ..content("a")
-    };
-    shard.create(id, content);
+    shard.create(id, expiring(START.plus(Duration::from_secs(60))));
     shard.delete(id);
-    shard.now = START.plus(3 * DAY);
-    shard.apply(Command::Sweep);
-    undelete(&mut shard, id);
-    shard.now = shard.now.plus(DAY / 2);
-    shard.apply(Command::Sweep);
+    shard.sweep_at(START.plus(3 * DAY));
+    shard.undelete(id);
+    shard.sweep_after(DAY / 2);
     assert!(matches!(shard.record(id), Some(Record::Live(_))));
-    shard.now = shard.now.plus(DAY / 2);
-    shard.apply(Command::Sweep);
+    shard.sweep_after(DAY / 2);
     assert!(matches!(shard.record(id), Some(Record::Tombstone(_))));
     // The undeletion left the session expired, so it can be undeleted again.
-    let back = undelete(&mut shard, id);
-    assert!(matches!(back, Outcome::Written { .. }), "{back:?}");
+    let back = shard.undelete(id);
+    assert_written(&back);
 }
 
 #[test]
@@ -105,28 +65,26 @@ fn an_erased_session_is_destroyed_and_refused_from_every_source() {
     let id = session(1);
     shard.put_chunk(1);
     let (create, _) = shard.create(id, chunked(&[1]));
-    let record = live(&shard, id);
-    let kept = backup_transfer(&shard.state, SessionKey::new(TENANT, id), record).expect("reads");
+    let kept = shard.backup_of(id);
     assert_eq!(
         erasure(&shard.state, TENANT, Some(id)).expect("reads"),
         None
     );
-    assert_eq!(erase(&mut shard, id), Outcome::Done { changed: 1 });
-    assert_eq!(erase(&mut shard, id), Outcome::Done { changed: 0 });
+    assert_done(&shard.erase(id), 1);
+    assert_done(&shard.erase(id), 0);
     let number = erasure(&shard.state, TENANT, Some(id)).expect("reads");
     assert_eq!(number, Some(1));
     assert_eq!(rows_of(&shard, id), 0);
     assert_eq!(live_sessions(&shard.state, TENANT).expect("reads"), 0);
     let refused = |outcome| matches!(outcome, Outcome::Rejected(_) | Outcome::Done { changed: 0 });
-    assert!(refused(undelete(&mut shard, id)));
+    assert!(refused(shard.undelete(id)));
     assert!(refused(shard.apply(create)));
     let restore = Command::Restore(TENANT, id, id.birth_region(), Box::new(kept.clone()));
     assert!(refused(shard.apply(restore)));
     let arrive = Command::Move(TENANT, id, MoveStep::Stage(Box::new(kept)));
     shard.apply(arrive);
     shard.apply(Command::Move(TENANT, id, MoveStep::Activate(1)));
-    shard.now = shard.now.plus(100 * DAY);
-    shard.apply(Command::Sweep);
+    shard.sweep_after(100 * DAY);
     assert!(matches!(shard.record(id), Some(Record::Erased(_))));
     assert_eq!(rows_of(&shard, id), 0);
 }
@@ -138,7 +96,7 @@ fn a_deleted_session_can_be_erased_too() {
     shard.create(id, content("a"));
     shard.delete(id);
     assert_eq!(rows_of(&shard, id), 2);
-    erase(&mut shard, id);
+    shard.erase(id);
     assert_eq!(rows_of(&shard, id), 0);
 }
 
@@ -149,12 +107,8 @@ fn restored(
     now: UnixMillis,
 ) -> Outcome {
     kept.prepare_restore(now);
-    shard.apply(Command::Restore(
-        TENANT,
-        id,
-        id.birth_region(),
-        Box::new(kept),
-    ))
+    let restore = Command::Restore(TENANT, id, id.birth_region(), Box::new(kept));
+    shard.apply(restore)
 }
 
 #[test]
@@ -162,8 +116,7 @@ fn a_session_is_restored_from_a_backup_only_if_the_shard_does_not_know_it() {
     let mut old = shard();
     let id = session(1);
     old.create(id, content("a"));
-    let kept =
-        backup_transfer(&old.state, SessionKey::new(TENANT, id), live(&old, id)).expect("reads");
+    let kept = old.backup_of(id);
     let now = UnixMillis(1_800_000_000_000);
     let same = Outcome::Done { changed: 0 };
     assert_eq!(restored(&mut old, id, kept.clone(), now), same);
@@ -182,15 +135,14 @@ fn no_version_after_a_restore_was_shown_before_it() {
     let mut shard = shard();
     let id = session(1);
     shard.create(id, content("a"));
-    let kept = backup_transfer(&shard.state, SessionKey::new(TENANT, id), live(&shard, id))
-        .expect("reads");
+    let kept = shard.backup_of(id);
     let mut now = UnixMillis(1_800_000_000_000);
     let mut last = Version::FIRST;
     for _ in 0..3 {
         for _ in 0..5 {
             shard.delete(id);
-            undelete(&mut shard, id);
-            let version = live(&shard, id).version;
+            shard.undelete(id);
+            let version = shard.live(id).version;
             assert!(version > last, "{version} after {last}");
             last = version;
         }
@@ -201,7 +153,7 @@ fn no_version_after_a_restore_was_shown_before_it() {
         };
         now = now.plus(Duration::from_secs(60));
         restored(&mut shard, id, kept.clone(), now);
-        let version = live(&shard, id).version;
+        let version = shard.live(id).version;
         assert!(version > last, "{version} after {last}");
         last = version;
     }
@@ -211,22 +163,15 @@ fn no_version_after_a_restore_was_shown_before_it() {
 fn a_restored_session_that_has_expired_meanwhile_can_be_renewed_for_a_day() {
     let mut old = shard();
     let id = session(1);
-    let expires = Some(START.plus(DAY));
-    let content = Content {
-        expires,
-        ..content("a")
-    };
-    old.create(id, content);
-    let kept =
-        backup_transfer(&old.state, SessionKey::new(TENANT, id), live(&old, id)).expect("reads");
+    old.create(id, expiring(START.plus(DAY)));
+    let kept = old.backup_of(id);
     let mut new = shard();
     new.now = START.plus(30 * DAY);
     let now = new.now;
     restored(&mut new, id, kept, now);
     new.apply(Command::Sweep);
-    new.now = new.now.plus(DAY / 2);
-    new.apply(Command::Sweep);
-    assert_eq!(live(&new, id).expires, Some(now));
+    new.sweep_after(DAY / 2);
+    assert_eq!(new.live(id).expires, Some(now));
 }
 
 /// A wrapped key that names the tenant's key with this number.
@@ -260,10 +205,7 @@ fn a_session_is_taken_only_under_its_tenants_newest_key() {
     let first = || TenantKeyStep::Next(1, form(9));
     assert_eq!(step(&mut shard, first()), changed);
     assert_eq!(step(&mut shard, first()), same);
-    assert!(matches!(
-        create_under(&mut shard, session(1), 1),
-        Outcome::Written { .. }
-    ));
+    assert_written(&create_under(&mut shard, session(1), 1));
     step(&mut shard, TenantKeyStep::Next(2, form(9)));
     assert_eq!(create_under(&mut shard, session(2), 1), old);
     let before = ShardHead::load(&shard.state).expect("reads").erasures;
@@ -291,7 +233,7 @@ fn an_erased_tenant_is_removed_and_never_gets_a_key_again() {
         Outcome::Done { changed: 0 },
         "it lives"
     );
-    assert_eq!(rest(Erase::Tenant), Outcome::Done { changed: 1 });
+    assert_done(&rest(Erase::Tenant), 1);
     while rest(Erase::Remains) != (Outcome::Done { changed: 0 }) {}
     let left = |key: &&Key| matches!(key, Key::Session(..) | Key::WrappedKey(..) | Key::Body(..));
     assert_eq!(shard.state.0.keys().filter(left).count(), 0);

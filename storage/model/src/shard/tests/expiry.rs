@@ -1,7 +1,6 @@
 //! Tests sessions that a write leaves expired: they can still be renewed and undeleted.
 
 use super::*;
-use crate::tenant::Retention;
 
 const HOUR: Duration = Duration::from_hours(1);
 const NOW: UnixMillis = UnixMillis(1_000 * 24 * 3_600_000);
@@ -12,26 +11,6 @@ fn shard_in(format: Format) -> Shard {
         format,
         ..shard()
     }
-}
-
-fn expiring(expires: UnixMillis) -> Content {
-    Content {
-        expires: Some(expires),
-        ..content("a")
-    }
-}
-
-fn sweep_after(shard: &mut Shard, hours: u64) {
-    shard.now = shard.now.plus(Duration::from_hours(hours));
-    shard.apply(Command::Sweep);
-}
-
-fn undelete(shard: &mut Shard, session: SessionId) -> Outcome {
-    shard.apply(Command::Undelete {
-        tenant: TENANT,
-        session,
-        policy: Policy::default(),
-    })
 }
 
 fn live(shard: &Shard, session: SessionId) -> Option<Live> {
@@ -45,15 +24,15 @@ fn live(shard: &Shard, session: SessionId) -> Option<Live> {
 fn can_be_saved(shard: &mut Shard, id: SessionId) {
     let is_expired = |live: Live| live.expires.is_some_and(|at| at <= shard.now);
     assert!(live(shard, id).is_some_and(is_expired));
-    sweep_after(shard, 0);
-    sweep_after(shard, 23);
+    shard.sweep_after(Duration::ZERO);
+    shard.sweep_after(23 * HOUR);
     assert!(live(shard, id).is_some(), "it can be renewed for a day");
-    sweep_after(shard, 1);
+    shard.sweep_after(HOUR);
     assert!(live(shard, id).is_none(), "and then it is removed");
-    sweep_after(shard, 6 * 24);
-    let back = undelete(shard, id);
-    assert!(matches!(back, Outcome::Written { .. }), "{back:?}");
-    sweep_after(shard, 23);
+    shard.sweep_after(6 * 24 * HOUR);
+    let back = shard.undelete(id);
+    assert_written(&back);
+    shard.sweep_after(23 * HOUR);
     assert!(live(shard, id).is_some());
 }
 
@@ -82,25 +61,11 @@ fn a_session_older_than_its_tenants_new_retention_survives_a_write() {
     let mut shard = shard_in(Format::RENEWAL_AFTER_WRITE);
     let id = session(1);
     shard.create(id, content("a"));
-    sweep_after(&mut shard, 40 * 24);
-    let (request, content) = (shard.tag(), content("b"));
-    let written = shard.apply(Command::Update {
-        tenant: TENANT,
-        session: id,
-        request,
-        idempotency: None,
-        expected: Version::FIRST,
-        predecessor: None,
-        content,
-        policy: Policy {
-            retention: Retention {
-                days: Some(30),
-                ..Retention::NONE
-            },
-            ..Policy::default()
-        },
-    });
-    assert!(matches!(written, Outcome::Written { .. }));
+    shard.sweep_after(40 * 24 * HOUR);
+    let mut policy = Policy::default();
+    policy.retention.days = Some(30);
+    let written = shard.update_with(id, Version::FIRST, content("b"), policy);
+    assert_written(&written);
     can_be_saved(&mut shard, id);
 }
 
@@ -109,13 +74,10 @@ fn a_session_that_expires_by_itself_is_removed_for_good_a_day_later() {
     let mut shard = shard_in(Format::RENEWAL_AFTER_WRITE);
     let id = session(1);
     shard.create(id, expiring(NOW.plus(HOUR)));
-    sweep_after(&mut shard, 24);
+    shard.sweep_after(24 * HOUR);
     assert!(live(&shard, id).is_some());
-    sweep_after(&mut shard, 1);
-    assert_eq!(
-        undelete(&mut shard, id),
-        Outcome::Rejected(Rejection::NotFound)
-    );
+    shard.sweep_after(HOUR);
+    assert_rejected(&shard.undelete(id), Rejection::NotFound);
 }
 
 #[test]
@@ -133,10 +95,7 @@ fn entries_of_format_eight_purge_without_a_second_chance() {
     let mut shard = shard_in(Format(8));
     let id = session(1);
     shard.create(id, expiring(UnixMillis(NOW.0 - 36 * 3_600_000)));
-    sweep_after(&mut shard, 0);
+    shard.sweep_after(Duration::ZERO);
     assert!(live(&shard, id).is_none());
-    assert_eq!(
-        undelete(&mut shard, id),
-        Outcome::Rejected(Rejection::NotFound)
-    );
+    assert_rejected(&shard.undelete(id), Rejection::NotFound);
 }

@@ -48,8 +48,7 @@ impl Shard {
     }
 
     fn forget(&mut self) {
-        self.now = self.now.plus(KEY_RETENTION).plus(Duration::from_millis(1));
-        self.apply(Command::Sweep);
+        self.sweep_at(self.now.plus(KEY_RETENTION).plus(Duration::from_millis(1)));
     }
 }
 
@@ -124,12 +123,12 @@ fn a_revoked_key_stays_revoked_and_is_removed_later() {
         tenant: TENANT,
         key: KeyId([id; 8]),
     };
-    assert_eq!(shard.key(revoke(2)), Outcome::Rejected(Rejection::NotFound));
+    assert_rejected(&shard.key(revoke(2)), Rejection::NotFound);
     let foreign = KeyCommand::Revoke {
         tenant: TenantId(9),
         key: KeyId([1; 8]),
     };
-    assert_eq!(shard.key(foreign), Outcome::Rejected(Rejection::NotFound));
+    assert_rejected(&shard.key(foreign), Rejection::NotFound);
     assert!(shard.valid(1));
     assert_eq!(shard.key(revoke(1)), DONE);
     assert_eq!(shard.key(revoke(1)), DONE);
@@ -236,7 +235,7 @@ fn keys_for_single_sessions_have_their_own_limit_and_any_key_can_be_replaced() {
         assert_eq!(apply(Format(8), command), DONE);
     }
     let full = apply(Format(8), numbered(others + for_sessions, one));
-    assert_eq!(full, Outcome::Rejected(Rejection::TooManyKeys));
+    assert_rejected(&full, Rejection::TooManyKeys);
     let replace = KeyCommand::Replace {
         tenant: TENANT,
         old: KeyId(3_u64.to_be_bytes()),

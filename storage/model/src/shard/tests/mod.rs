@@ -28,7 +28,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::*;
-use crate::id::{RegionId, Slot};
+use crate::id::{RegionId, SessionKey, Slot};
 use crate::limits::{
     CHUNK_TTL, IDEMPOTENCY_TTL, MAX_REMEMBERED_REQUESTS, PURGE_AFTER, TOMBSTONE_TTL,
 };
@@ -36,6 +36,8 @@ use crate::testing::MemoryState;
 
 const TENANT: TenantId = TenantId::DEFAULT;
 const START: UnixMillis = UnixMillis(1_000_000);
+/// The key at which a scan of all sessions begins.
+const FIRST_KEY: SessionKey = SessionKey::new(TenantId(0), SessionId::from_bytes([0; 16]));
 
 /// A shard in memory. The test sets its log time.
 struct Shard {
@@ -48,10 +50,11 @@ struct Shard {
 }
 
 impl Shard {
-    /// The epoch of a session that lives here.
-    fn epoch(&self, session: SessionId) -> u32 {
+    /// The record of a session that lives here.
+    #[track_caller]
+    fn live(&self, session: SessionId) -> Live {
         match self.record(session) {
-            Some(Record::Live(live)) => live.version.epoch,
+            Some(Record::Live(live)) => live,
             other => panic!("it does not live here: {other:?}"),
         }
     }
@@ -137,33 +140,44 @@ impl Shard {
         self.bill(BillingStep::Book([(plan.to_owned(), rows)].into()));
     }
 
-    fn create(&mut self, session: SessionId, content: Content) -> (Command, Outcome) {
-        let request = self.tag();
-        let key = Blob(Bytes::from_static(b"key"));
-        let command = Command::Create {
+    fn create_command(&mut self, session: SessionId, content: Content, policy: Policy) -> Command {
+        Command::Create {
             tenant: TENANT,
             session,
-            request,
+            request: self.tag(),
             idempotency: None,
-            key,
+            key: Blob(Bytes::from_static(b"key")),
             content,
-            policy: Policy::default(),
-        };
+            policy,
+        }
+    }
+
+    fn create(&mut self, session: SessionId, content: Content) -> (Command, Outcome) {
+        let command = self.create_command(session, content, Policy::default());
         (command.clone(), self.apply(command))
     }
 
     fn update(&mut self, session: SessionId, expected: Version, content: Content) -> Outcome {
+        self.update_with(session, expected, content, Policy::default())
+    }
+
+    fn update_with(
+        &mut self,
+        session: SessionId,
+        expected: Version,
+        content: Content,
+        policy: Policy,
+    ) -> Outcome {
         let request = self.tag();
-        let idempotency = None;
         self.apply(Command::Update {
             tenant: TENANT,
             session,
             request,
-            idempotency,
+            idempotency: None,
             expected,
             predecessor: None,
             content,
-            policy: Policy::default(),
+            policy,
         })
     }
 
@@ -179,6 +193,32 @@ impl Shard {
         })
     }
 
+    fn undelete(&mut self, session: SessionId) -> Outcome {
+        self.apply(Command::Undelete {
+            tenant: TENANT,
+            session,
+            policy: Policy::default(),
+        })
+    }
+
+    /// Erases a session in this region only.
+    fn erase(&mut self, session: SessionId) -> Outcome {
+        let erase = Erase::Session {
+            session,
+            notify_regions: false,
+        };
+        self.apply(Command::Erase(TENANT, erase))
+    }
+
+    fn sweep_at(&mut self, now: UnixMillis) {
+        self.now = now;
+        self.apply(Command::Sweep);
+    }
+
+    fn sweep_after(&mut self, time: Duration) {
+        self.sweep_at(self.now.plus(time));
+    }
+
     fn put_chunk(&mut self, id: u8) -> Outcome {
         let data = Blob(Bytes::from_static(b"sealed"));
         self.apply(Command::PutChunk {
@@ -188,6 +228,15 @@ impl Shard {
         })
     }
 
+    fn backup_of(&self, session: SessionId) -> SessionTransfer {
+        let key = SessionKey::new(TENANT, session);
+        backup_transfer(&self.state, key, self.live(session)).expect("reads")
+    }
+
+    fn conflicts(&self, session: SessionId) -> Vec<(Version, Conflict)> {
+        conflicts_of(&self.state, SessionKey::new(TENANT, session)).expect("reads")
+    }
+
     fn record(&self, session: SessionId) -> Option<Record> {
         Record::load(&self.state, TENANT, session).expect("memory does not fail")
     }
@@ -195,6 +244,45 @@ impl Shard {
 
 fn version(revision: u64) -> Version {
     Version { epoch: 1, revision }
+}
+
+fn expiring(expires: UnixMillis) -> Content {
+    Content {
+        expires: Some(expires),
+        ..content("a")
+    }
+}
+
+/// The outcome of the creation of the first session.
+fn created(replayed: bool) -> Outcome {
+    Outcome::Written {
+        session: session(1),
+        version: Version::FIRST,
+        replayed,
+    }
+}
+
+/// Whether a write was a replay. `None` if it was not written.
+fn was_replayed(outcome: &Outcome) -> Option<bool> {
+    let Outcome::Written { replayed, .. } = outcome else {
+        return None;
+    };
+    Some(*replayed)
+}
+
+#[track_caller]
+fn assert_written(outcome: &Outcome) {
+    assert!(matches!(outcome, Outcome::Written { .. }), "{outcome:?}");
+}
+
+#[track_caller]
+fn assert_done(outcome: &Outcome, changed: u32) {
+    assert_eq!(*outcome, Outcome::Done { changed });
+}
+
+#[track_caller]
+fn assert_rejected(outcome: &Outcome, rejection: Rejection) {
+    assert_eq!(*outcome, Outcome::Rejected(rejection));
 }
 
 fn chunked(ids: &[u8]) -> Content {
@@ -212,24 +300,10 @@ fn chunked(ids: &[u8]) -> Content {
 fn a_retried_create_is_applied_once_and_answers_the_same() {
     let mut shard = shard();
     let (command, outcome) = shard.create(session(1), content("a"));
-    assert_eq!(
-        outcome,
-        Outcome::Written {
-            session: session(1),
-            version: Version::FIRST,
-            replayed: false
-        }
-    );
+    assert_eq!(outcome, created(false));
     let before = shard.state.clone();
     let again = shard.apply(command);
-    assert_eq!(
-        again,
-        Outcome::Written {
-            session: session(1),
-            version: Version::FIRST,
-            replayed: true
-        }
-    );
+    assert_eq!(again, created(true));
     assert_eq!(shard.state, before);
     assert_eq!(shard.events.len(), 1);
     assert_eq!(live_sessions(&shard.state, TENANT).expect("reads"), 1);
@@ -242,32 +316,17 @@ fn an_update_from_an_old_version_is_refused_and_names_the_current_one() {
     shard.update(session(1), version(1), content("b"));
     let outcome = shard.update(session(1), version(1), content("c"));
     let current = version(2);
-    assert_eq!(
-        outcome,
-        Outcome::Rejected(Rejection::VersionMismatch { current })
-    );
+    assert_rejected(&outcome, Rejection::VersionMismatch { current });
 }
 
 #[test]
 fn a_command_past_its_deadline_is_refused_unless_it_was_already_applied() {
     let mut shard = shard();
     let (first, _) = shard.create(session(1), content("a"));
-    let request = shard.tag();
-    let late = Command::Create {
-        tenant: TENANT,
-        session: session(2),
-        request,
-        idempotency: None,
-        key: Blob::default(),
-        content: content("b"),
-        policy: Policy::default(),
-    };
+    let late = shard.create_command(session(2), content("b"), Policy::default());
     shard.now = shard.now.plus(Duration::from_secs(11));
-    assert_eq!(shard.apply(late), Outcome::Rejected(Rejection::Late));
-    assert!(matches!(
-        shard.apply(first),
-        Outcome::Written { replayed: true, .. }
-    ));
+    assert_rejected(&shard.apply(late), Rejection::Late);
+    assert_eq!(was_replayed(&shard.apply(first)), Some(true));
 }
 
 #[test]
@@ -276,9 +335,7 @@ fn log_time_does_not_go_back() {
     shard.create(session(1), content("a"));
     shard.now = UnixMillis(5);
     shard.update(session(1), version(1), content("b"));
-    let Some(Record::Live(live)) = shard.record(session(1)) else {
-        panic!("is there")
-    };
+    let live = shard.live(session(1));
     assert_eq!(live.updated, START);
 }
 
@@ -304,24 +361,15 @@ fn a_session_remembers_its_last_requests_and_refuses_too_many_unexpired_ones() {
             content: content("b"),
             policy: Policy::default(),
         };
-        assert!(matches!(shard.apply(command), Outcome::Written { .. }));
+        assert_written(&shard.apply(command));
         revision += 1;
     }
     let full = shard.update(session(1), version(revision), content("c"));
-    assert_eq!(full, Outcome::Rejected(Rejection::TooManyRequests));
+    assert_rejected(&full, Rejection::TooManyRequests);
     shard.now = START.plus(Duration::from_secs(61));
-    assert!(matches!(
-        shard.update(session(1), version(revision), content("c")),
-        Outcome::Written { .. }
-    ));
-    assert_eq!(
-        shard
-            .record(session(1))
-            .expect("is there")
-            .remembered()
-            .len(),
-        16
-    );
+    assert_written(&shard.update(session(1), version(revision), content("c")));
+    let record = shard.record(session(1)).expect("is there");
+    assert_eq!(record.remembered().len(), 16);
 }
 
 #[test]
@@ -337,27 +385,15 @@ fn a_deleted_session_is_gone_and_a_retried_delete_gets_its_first_outcome() {
         idempotency,
         expected,
     };
-    assert_eq!(
-        shard.apply(command.clone()),
-        Outcome::Deleted {
-            session: session(1),
-            replayed: false
-        }
-    );
-    assert_eq!(
-        shard.apply(command),
-        Outcome::Deleted {
-            session: session(1),
-            replayed: true
-        }
-    );
-    assert_eq!(
-        shard.delete(session(1)),
-        Outcome::Rejected(Rejection::NotFound)
-    );
+    let deleted = |replayed| Outcome::Deleted {
+        session: session(1),
+        replayed,
+    };
+    assert_eq!(shard.apply(command.clone()), deleted(false));
+    assert_eq!(shard.apply(command), deleted(true));
+    assert_rejected(&shard.delete(session(1)), Rejection::NotFound);
     assert_eq!(live_sessions(&shard.state, TENANT).expect("reads"), 0);
-    shard.now = shard.now.plus(TOMBSTONE_TTL);
-    shard.apply(Command::Sweep);
+    shard.sweep_after(TOMBSTONE_TTL);
     assert_eq!(shard.record(session(1)), None);
     let secret = shard.state.get(&Key::WrappedKey(TENANT, session(1)));
     assert_eq!(secret.expect("reads"), None);
@@ -383,32 +419,11 @@ fn an_idempotency_key_answers_with_the_first_session_for_a_day_and_refuses_anoth
             policy: Policy::default(),
         })
     };
-    assert!(matches!(
-        keyed(&mut shard, 1, 1),
-        Outcome::Written {
-            replayed: false,
-            ..
-        }
-    ));
-    let replayed = Outcome::Written {
-        session: session(1),
-        version: Version::FIRST,
-        replayed: true,
-    };
-    assert_eq!(keyed(&mut shard, 2, 1), replayed);
-    assert_eq!(
-        keyed(&mut shard, 3, 2),
-        Outcome::Rejected(Rejection::KeyReused)
-    );
-    shard.now = START.plus(IDEMPOTENCY_TTL);
-    shard.apply(Command::Sweep);
-    assert!(matches!(
-        keyed(&mut shard, 4, 2),
-        Outcome::Written {
-            replayed: false,
-            ..
-        }
-    ));
+    assert_eq!(was_replayed(&keyed(&mut shard, 1, 1)), Some(false));
+    assert_eq!(keyed(&mut shard, 2, 1), created(true));
+    assert_rejected(&keyed(&mut shard, 3, 2), Rejection::KeyReused);
+    shard.sweep_at(START.plus(IDEMPOTENCY_TTL));
+    assert_eq!(was_replayed(&keyed(&mut shard, 4, 2)), Some(false));
 }
 
 #[test]

@@ -7,7 +7,6 @@
     reason = "a test that is wrong may panic"
 )]
 
-use crate::id::SessionKey;
 use proptest::prelude::*;
 
 use super::*;
@@ -137,19 +136,14 @@ impl World {
 
     fn pass(&mut self, millis: u64) {
         for shard in &mut self.shards {
-            shard.now = shard.now.plus(Duration::from_millis(millis));
-            shard.apply(Command::Sweep);
+            shard.sweep_after(Duration::from_millis(millis));
         }
     }
 
     /// Ends interrupted moves like a shard's leader.
     fn settle(&mut self, at: usize) {
-        for (_, _, arrival) in staged_sessions(
-            &self.shards[at].state,
-            SessionKey::new(TenantId(0), SessionId::from_bytes([0; 16])),
-            10,
-        )
-        .expect("reads")
+        for (_, _, arrival) in
+            staged_sessions(&self.shards[at].state, FIRST_KEY, 10).expect("reads")
         {
             let epoch = arrival.moving.epoch;
             let old = &self.shards[Self::index(arrival.from)].state;
@@ -162,12 +156,7 @@ impl World {
             };
             self.step(at, step);
         }
-        for (_, _, from) in pending_redirects(
-            &self.shards[at].state,
-            SessionKey::new(TenantId(0), SessionId::from_bytes([0; 16])),
-            10,
-        )
-        .expect("reads")
+        for (_, _, from) in pending_redirects(&self.shards[at].state, FIRST_KEY, 10).expect("reads")
         {
             let (home, epoch) = match self.shards[at].record(SESSION.session) {
                 Some(Record::Live(live)) => (Some(live.home), live.version.epoch),
@@ -305,7 +294,7 @@ fn everything_of_a_session_moves_with_it() {
         MoveStep::Stage(Box::new(world.drives[0].arrival.clone())),
     ));
     let missing = Rejection::ChunksMissing(vec![ChunkId([1; 16])]);
-    assert_eq!(refused, Outcome::Rejected(missing));
+    assert_rejected(&refused, missing);
     world.shards[to].put_chunk(1);
     (0..3).for_each(|_| world.drive(0));
     let (at, live) = world.home().expect("it lives");

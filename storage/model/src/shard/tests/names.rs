@@ -36,9 +36,9 @@ impl Shard {
 #[test]
 fn a_binding_changes_only_from_the_expected_one() {
     let mut shard = shard();
-    assert_eq!(shard.swap(None, binding(1)), Outcome::Done { changed: 1 });
-    assert_eq!(shard.swap(None, binding(2)), Outcome::Done { changed: 0 });
-    assert_eq!(shard.swap(binding(3), None), Outcome::Done { changed: 0 });
+    assert_done(&shard.swap(None, binding(1)), 1);
+    assert_done(&shard.swap(None, binding(2)), 0);
+    assert_done(&shard.swap(binding(3), None), 0);
     assert_eq!(shard.binding(), binding(1));
     shard.swap(binding(1), binding(2));
     assert_eq!(shard.binding(), binding(2));

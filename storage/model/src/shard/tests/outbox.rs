@@ -99,7 +99,7 @@ fn a_sink_that_refuses_everything_sets_a_bounded_number_aside() {
         shard.set_aside(SinkStream::Ledger, number);
     }
     let full = shard.set_aside(SinkStream::Ledger, MAX_REFUSED_EVENTS + 1);
-    assert_eq!(full, Outcome::Rejected(Rejection::TooManyRequests));
+    assert_rejected(&full, Rejection::TooManyRequests);
     assert_eq!(
         SinkStream::Ledger.progress(&shard.state, TENANT).unwrap(),
         (1000, 1024)

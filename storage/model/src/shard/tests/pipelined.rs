@@ -21,16 +21,13 @@ fn a_pipelined_update_is_applied_only_if_the_expected_request_made_its_base() {
         (request.id, outcome)
     };
     let (first, outcome) = pipelined(&mut shard, 1, None);
-    assert!(matches!(outcome, Outcome::Written { .. }));
+    assert_written(&outcome);
     let (second, outcome) = pipelined(&mut shard, 2, Some(first));
-    assert!(matches!(outcome, Outcome::Written { .. }));
+    assert_written(&outcome);
     // Version 3 exists, but another request than the expected one has made it.
     let (_, outcome) = pipelined(&mut shard, 3, Some(first));
     let current = version(3);
-    assert_eq!(
-        outcome,
-        Outcome::Rejected(Rejection::VersionMismatch { current })
-    );
+    assert_rejected(&outcome, Rejection::VersionMismatch { current });
     let (_, outcome) = pipelined(&mut shard, 3, Some(second));
-    assert!(matches!(outcome, Outcome::Written { .. }));
+    assert_written(&outcome);
 }

@@ -6,7 +6,6 @@
     reason = "a test that is wrong may panic"
 )]
 
-use crate::id::SessionKey;
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
@@ -261,7 +260,7 @@ fn a_region_that_was_away_for_long_starts_a_new_round_and_removes_old_copies() {
         .collect();
     let drop = ReplicationStep::RemoveReplicas(all.into_iter().collect(), stream.round);
     let dropped = world.shards[1].apply(Command::Replicate(drop));
-    assert_eq!(dropped, Outcome::Done { changed: 1 });
+    assert_done(&dropped, 1);
     let left = world.shards[1].record(World::session(0, 1));
     assert!(matches!(left, Some(Record::Moved(_))), "{left:?}");
     let copy = world.shards[1].record(World::session(0, 2));
@@ -274,11 +273,7 @@ fn a_key_of_an_erased_session_that_arrives_again_is_another_erasure() {
     world.create(0, 1);
     world.stream_all(0, 1);
     let session = World::session(0, 1);
-    let erase = Erase::Session {
-        session,
-        notify_regions: false,
-    };
-    world.shards[1].apply(Command::Erase(TENANT, erase));
+    world.shards[1].erase(session);
     let number = |world: &World| erasure(&world.shards[1].state, TENANT, Some(session));
     let first = number(&world).expect("reads").expect("it is erased");
     // The home region does not know of the erasure.
@@ -297,8 +292,7 @@ fn no_tombstone_with_copies_is_purged_while_others_may_have_taken_over() {
     shard.now = START.plus(TOMBSTONE_TTL * 2);
     shard.apply(Command::Replicate(ReplicationStep::SweepIsolated));
     assert!(matches!(shard.record(session), Some(Record::Tombstone(_))));
-    shard.now = shard.now.plus(TOMBSTONE_TTL);
-    shard.apply(Command::Sweep);
+    shard.sweep_after(TOMBSTONE_TTL);
     assert_eq!(shard.record(session), None);
 }
 
@@ -352,10 +346,8 @@ fn a_lost_branch_of_a_restored_session_shares_no_version_with_its_successor() {
             sessions: vec![SessionKey::new(TENANT, session)],
         };
         let taken = world.failover(1, promote);
-        assert_eq!(taken, Outcome::Done { changed: 1 });
-        let Some(Record::Live(live)) = world.shards[1].record(session) else {
-            panic!("it lives there")
-        };
+        assert_done(&taken, 1);
+        let live = world.shards[1].live(session);
         assert_eq!(live.version.epoch, Version::FIRST.epoch + unsent);
     }
 }
@@ -364,14 +356,10 @@ fn a_lost_branch_of_a_restored_session_shares_no_version_with_its_successor() {
 fn restored(world: &mut World, session: SessionId) -> u32 {
     let mut before = shard();
     before.create(session, content("a"));
-    let Some(Record::Live(live)) = before.record(session) else {
-        panic!("it was created")
-    };
-    let kept = backup_transfer(&before.state, SessionKey::new(TENANT, session), live);
-    let mut kept = kept.expect("reads");
+    let mut kept = before.backup_of(session);
     kept.prepare_restore(START);
     let restore = Command::Restore(TENANT, session, region(0), Box::new(kept));
-    assert_eq!(world.shards[0].apply(restore), Outcome::Done { changed: 1 });
+    assert_done(&world.shards[0].apply(restore), 1);
     let back = ReplicationStep::SetReplication {
         sessions: vec![SessionKey::new(TENANT, session)],
         replication_kind: ReplicationKind::Leased,
@@ -379,7 +367,7 @@ fn restored(world: &mut World, session: SessionId) -> u32 {
     };
     world.shards[0].apply(Command::Replicate(back));
     (1..3).for_each(|to| world.stream_all(0, to));
-    world.shards[0].epoch(session)
+    world.shards[0].live(session).version.epoch
 }
 
 #[test]
@@ -402,8 +390,8 @@ fn a_restored_session_has_later_epochs_after_each_loss_of_its_region() {
                 sessions: vec![SessionKey::new(TENANT, session)],
             };
             let taken = world.failover(at, promote);
-            assert_eq!(taken, Outcome::Done { changed: 1 });
-            world.shards[at].epoch(session) - epoch
+            assert_done(&taken, 1);
+            world.shards[at].live(session).version.epoch - epoch
         });
         assert_eq!(promoted, distances);
     }

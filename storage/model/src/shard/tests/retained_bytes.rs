@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::format::Format;
-use crate::tenant::Retention;
 
 const MINUTE: Duration = Duration::from_mins(1);
 
@@ -18,14 +17,6 @@ impl Shard {
 
     fn retains(&self) -> u64 {
         retained_bytes(&self.state, TENANT).expect("reads")
-    }
-
-    fn undelete(&mut self, session: SessionId) -> Outcome {
-        self.apply(Command::Undelete {
-            tenant: TENANT,
-            session,
-            policy: Policy::default(),
-        })
     }
 }
 
@@ -51,55 +42,34 @@ fn above_the_budget_the_sessions_that_were_deleted_first_are_removed() {
     assert_eq!((shard.trim(150), shard.retains()), (2, 100));
     for number in [1, 2] {
         let gone = shard.undelete(session(number));
-        assert_eq!(gone, Outcome::Rejected(Rejection::NotFound));
+        assert_rejected(&gone, Rejection::NotFound);
         let secret = shard.state.get(&Key::WrappedKey(TENANT, session(number)));
         assert_eq!(secret.expect("reads"), None);
     }
-    assert!(matches!(
-        shard.undelete(session(3)),
-        Outcome::Written { .. }
-    ));
+    assert_written(&shard.undelete(session(3)));
     assert_eq!((shard.retains(), shard.trim(0)), (0, 0));
     assert_eq!(live_sessions(&shard.state, TENANT).expect("reads"), 2);
     // The tombstones of the removed sessions end at their usual time.
-    shard.now = shard.now.plus(TOMBSTONE_TTL);
-    shard.apply(Command::Sweep);
+    shard.sweep_after(TOMBSTONE_TTL);
     assert_eq!(shard.record(session(1)), None);
 }
 
 #[test]
 fn older_versions_are_removed_before_newer_ones_and_never_the_session() {
     let mut shard = shard();
-    let policy = Policy {
-        retention: Retention {
-            revisions: Some(10),
-            ..Retention::NONE
-        },
-        ..Policy::default()
-    };
+    let mut policy = Policy::default();
+    policy.retention.revisions = Some(10);
     shard.create(session(1), of_bytes(10));
     for revision in 1..=4 {
         shard.now = shard.now.plus(MINUTE);
-        let request = shard.tag();
-        shard.apply(Command::Update {
-            tenant: TENANT,
-            session: session(1),
-            request,
-            idempotency: None,
-            expected: version(revision),
-            predecessor: None,
-            content: of_bytes(10),
-            policy,
-        });
+        shard.update_with(session(1), version(revision), of_bytes(10), policy);
     }
     assert_eq!(shard.retains(), 40);
     assert_eq!(shard.trim(25), 2);
     let left = revisions(&shard.state, SessionKey::new(TENANT, session(1)), 10).expect("reads");
     let left: Vec<u64> = left.iter().map(|(version, _)| version.revision).collect();
     assert_eq!(left, [3, 4]);
-    let Some(Record::Live(live)) = shard.record(session(1)) else {
-        panic!("it lives")
-    };
+    let live = shard.live(session(1));
     assert_eq!((live.revisions, live.version), (2, version(5)));
     // Older versions of a session that is prepared for a move stay.
     let to = RegionId::new(8).expect("in range");
@@ -127,12 +97,7 @@ fn sessions_deleted_in_an_older_format_are_not_counted() {
     apply(&mut shard.state, &entry).expect("memory does not fail");
     let counts = |key: &Key| matches!(key, Key::Retained(..) | Key::RetainedBytes(_));
     assert!(!shard.state.0.keys().any(counts));
-    let back = Command::Undelete {
-        tenant: TENANT,
-        session: session(1),
-        policy: Policy::default(),
-    };
-    assert!(matches!(shard.apply(back), Outcome::Written { .. }));
+    assert_written(&shard.undelete(session(1)));
     shard.delete(session(1));
     assert_eq!(shard.retains(), 10);
 }

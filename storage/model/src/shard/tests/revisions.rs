@@ -25,17 +25,7 @@ impl Shard {
         let Some(Record::Live(live)) = self.record(SESSION) else {
             return Outcome::Rejected(Rejection::NotFound);
         };
-        let request = self.tag();
-        self.apply(Command::Update {
-            tenant: TENANT,
-            session: SESSION,
-            request,
-            idempotency: None,
-            expected: live.version,
-            predecessor: None,
-            content,
-            policy,
-        })
+        self.update_with(SESSION, live.version, content, policy)
     }
 
     fn kept(&self) -> Vec<u64> {
@@ -68,8 +58,7 @@ fn the_newest_versions_are_kept_unchanged_until_their_session_ends() {
     );
     shard.delete(SESSION);
     assert_eq!(shard.kept(), [5], "it may be brought back");
-    shard.now = shard.now.plus(TOMBSTONE_TTL);
-    shard.apply(Command::Sweep);
+    shard.sweep_after(TOMBSTONE_TTL);
     assert_eq!(shard.kept(), [0_u64; 0]);
 }
 
@@ -105,9 +94,7 @@ fn a_write_finds_the_version_to_remove_without_a_scan() {
         shard.rewrite(content(text), policy);
     }
     assert_eq!(shard.kept(), [2, 3, 4]);
-    let Some(Record::Live(mut live)) = shard.record(SESSION) else {
-        panic!("the session is there");
-    };
+    let mut live = shard.live(SESSION);
     let mut state = OnlyByKey(shard.state);
     let kept = (policy.retention, shard.now);
     revision::archive_current(
@@ -131,8 +118,7 @@ fn the_oldest_version_is_removed_also_if_a_later_one_is_missing() {
     shard.rewrite(content("c"), policy);
     shard.rewrite(content("d"), keeping(Some(3), Some(1)));
     shard.rewrite(content("e"), policy);
-    shard.now = shard.now.plus(Duration::from_hours(24));
-    shard.apply(Command::Sweep);
+    shard.sweep_after(Duration::from_hours(24));
     assert_eq!(shard.kept(), [2, 4]);
     for (text, kept) in [("f", [2, 4, 5]), ("g", [4, 5, 6]), ("h", [5, 6, 7])] {
         shard.rewrite(content(text), policy);
@@ -149,13 +135,10 @@ fn an_older_version_is_removed_when_its_days_are_over() {
     shard.now = START.plus(DAY);
     shard.rewrite(content("c"), keeping(None, Some(2)));
     for (days, kept) in [(1, &[1, 2][..]), (2, &[2]), (3, &[])] {
-        shard.now = START.plus(DAY * days);
-        shard.apply(Command::Sweep);
+        shard.sweep_at(START.plus(DAY * days));
         assert_eq!(shard.kept(), kept, "after {days} days");
     }
-    let Some(Record::Live(live)) = shard.record(SESSION) else {
-        panic!("the session itself stays");
-    };
+    let live = shard.live(SESSION);
     assert_eq!((live.revisions, live.version), (0, version(3)));
 }
 
@@ -199,18 +182,13 @@ proptest! {
                     shard.rewrite(body, keeping(count, days));
                 }
                 Step::Pass(hours) => {
-                    shard.now = shard.now.plus(Duration::from_hours(hours));
-                    shard.apply(Command::Sweep);
+                    shard.sweep_after(Duration::from_hours(hours));
                 }
                 Step::Delete => {
                     shard.delete(SESSION);
                 }
                 Step::Undelete => {
-                    shard.apply(Command::Undelete {
-                        tenant: TENANT,
-                        session: SESSION,
-                        policy: Policy::default(),
-                    });
+                    shard.undelete(SESSION);
                 }
             }
             let kept = shard.kept();

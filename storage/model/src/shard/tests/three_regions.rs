@@ -7,7 +7,7 @@
 )]
 
 use super::*;
-use crate::id::{SessionKey, ShardId};
+use crate::id::ShardId;
 use crate::tenant::ReplicationKind;
 
 pub(super) const SHARD: ShardId = ShardId(0);
@@ -51,6 +51,13 @@ impl World {
             acknowledged: Vec::new(),
             next: 0,
         }
+    }
+
+    /// A world with one session, which lives in the first region.
+    pub(super) fn with_session() -> (Self, SessionId) {
+        let mut world = Self::new();
+        world.create(0, 1);
+        (world, Self::session(0, 1))
     }
 
     pub(super) fn session(at: usize, number: u8) -> SessionId {
@@ -98,17 +105,10 @@ impl World {
         }
         self.next += 1;
         let text = self.next;
-        let (content, request) = (self.content(at, text), self.shards[at].tag());
-        let created = self.shards[at].apply(Command::Create {
-            tenant: TENANT,
-            session,
-            request,
-            idempotency: None,
-            key: Blob(Bytes::from_static(b"key")),
-            content,
-            policy: policy(),
-        });
-        assert!(matches!(created, Outcome::Written { .. }), "{created:?}");
+        let content = self.content(at, text);
+        let create = self.shards[at].create_command(session, content, policy());
+        let created = self.shards[at].apply(create);
+        assert_written(&created);
         self.acknowledged
             .push((session, Version::FIRST, Some(text)));
     }
@@ -119,17 +119,8 @@ impl World {
         };
         self.next += 1;
         let text = self.next;
-        let (content, request) = (self.content(at, text), self.shards[at].tag());
-        let written = self.shards[at].apply(Command::Update {
-            tenant: TENANT,
-            session,
-            request,
-            idempotency: None,
-            expected: live.version,
-            predecessor: None,
-            content,
-            policy: policy(),
-        });
+        let content = self.content(at, text);
+        let written = self.shards[at].update_with(session, live.version, content, policy());
         let Outcome::Written { version, .. } = written else {
             panic!("{written:?}")
         };
@@ -257,69 +248,50 @@ impl World {
 
     /// Ends the moves of staged sessions, as their old region or its successor has decided.
     fn settle_arrivals(&mut self, at: usize) {
-        for (tenant, session, arrival) in staged_sessions(
-            &self.shards[at].state,
-            SessionKey::new(TenantId(0), SessionId::from_bytes([0; 16])),
-            100,
-        )
-        .expect("reads")
+        for (tenant, session, arrival) in
+            staged_sessions(&self.shards[at].state, FIRST_KEY, 100).expect("reads")
         {
             let (key, epoch) = (SessionKey { tenant, session }, arrival.moving.epoch);
+            let step = |step| Command::Move(tenant, session, step);
             let old = index(arrival.from);
             let is_lost = self.lost == Some(old);
             let asked = if is_lost { self.successor(old) } else { old };
             assert!(!is_lost || asked != at, "it was taken over");
             let seen = Location::of(&self.shards[asked].state, key).expect("reads");
-            let there = |epoch| Moved {
-                home: region(asked),
+            let abandon = |known_epoch| FailoverStep::AbandonMove {
+                session_key: key,
                 epoch,
-                since: START,
-                change: None,
+                location: Moved {
+                    home: region(asked),
+                    epoch: known_epoch,
+                    since: START,
+                    change: None,
+                },
             };
             match seen {
                 Location::Moved(away) if (away.home, away.epoch) == (region(at), epoch) => {
-                    self.shards[at].apply(Command::Move(
-                        tenant,
-                        session,
-                        MoveStep::Activate(epoch),
-                    ));
+                    self.shards[at].apply(step(MoveStep::Activate(epoch)));
                 }
                 Location::Here(_, Some(moving)) if !is_lost && moving.epoch == epoch => {}
                 Location::Here(lives, _) if is_lost => {
-                    let there = there(lives);
-                    self.failover(
-                        at,
-                        FailoverStep::AbandonMove {
-                            session_key: key,
-                            epoch,
-                            location: there,
-                        },
-                    );
+                    self.failover(at, abandon(lives));
                 }
                 Location::Deleted(Some(ended))
                     if is_lost && ended.epoch > arrival.live.version.epoch =>
                 {
-                    let there = there(ended.epoch);
-                    self.failover(
-                        at,
-                        FailoverStep::AbandonMove {
-                            session_key: key,
-                            epoch,
-                            location: there,
-                        },
-                    );
+                    self.failover(at, abandon(ended.epoch));
                 }
                 Location::Deleted(Some(ended))
                     if is_lost && ended.epoch == arrival.live.version.epoch =>
                 {
-                    self.shards[at].apply(Command::Move(tenant, session, MoveStep::Discard(epoch)));
+                    self.shards[at].apply(step(MoveStep::Discard(epoch)));
                 }
                 Location::Deleted(Some(_)) | Location::Unknown if is_lost => {
                     let promote = self.promote(old, at, vec![key]);
                     self.failover(at, promote);
                 }
                 _ => {
-                    self.shards[at].apply(Command::Move(tenant, session, MoveStep::Discard(epoch)));
+                    self.shards[at].apply(step(MoveStep::Discard(epoch)));
                 }
             }
         }
@@ -360,7 +332,7 @@ impl World {
             self.failover(at, FailoverStep::TakeoverCompleted(region(from), loss));
         }
         let late = self.failover(to, promote);
-        assert_eq!(late, Outcome::Done { changed: 0 });
+        assert_done(&late, 0);
     }
 
     /// The lost region receives all changes of the others before it serves anything.
@@ -394,15 +366,13 @@ impl World {
                 for chunk in body.iter().flat_map(Body::chunks) {
                     self.shards[home].put_chunk(chunk.0[0]);
                 }
-                let told = self.failover(
-                    home,
-                    FailoverStep::AddConflict {
-                        session_key,
-                        version,
-                        conflict: Box::new(conflict),
-                        key: Blob(Bytes::from_static(b"key")),
-                    },
-                );
+                let add = FailoverStep::AddConflict {
+                    session_key,
+                    version,
+                    conflict: Box::new(conflict),
+                    key: Blob(Bytes::from_static(b"key")),
+                };
+                let told = self.failover(home, add);
                 if matches!(told, Outcome::Rejected(Rejection::Moved(_))) {
                     // The session has moved again, and this region does not know it yet.
                     continue;
@@ -416,8 +386,7 @@ impl World {
     pub(super) fn settle(&mut self) {
         self.bring_back();
         for shard in &mut self.shards {
-            shard.now = shard.now.plus(crate::limits::PREPARE_TIMEOUT);
-            shard.apply(Command::Sweep);
+            shard.sweep_after(crate::limits::PREPARE_TIMEOUT);
         }
         (0..3).for_each(|at| self.settle_arrivals(at));
         for _ in 0..4 {
@@ -453,8 +422,7 @@ impl World {
             last.2,
             "the last text that was not lost"
         );
-        let conflicts =
-            conflicts_of(&self.shards[*at].state, SessionKey::new(TENANT, session)).expect("reads");
+        let conflicts = self.shards[*at].conflicts(session);
         for (_, version, text) in own.iter().filter(|it| is_lost(it.1)) {
             let later = conflicts.iter().find(|(known, _)| {
                 known.epoch >= version.epoch && known.revision >= version.revision
