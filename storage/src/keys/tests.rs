@@ -1,28 +1,18 @@
 //! Tests of the order of keys, and of round trips.
 
 use super::*;
-use model::id::SessionKey;
 use proptest::prelude::*;
 
-fn session_key() -> impl Strategy<Value = SessionKey> {
+fn session_key() -> impl Strategy<Value = (TenantId, SessionId)> {
     (any::<u32>(), any::<[u8; 16]>())
-        .prop_map(|(tenant, id)| SessionKey::new(TenantId(tenant), SessionId::from_bytes(id)))
+        .prop_map(|(tenant, id)| (TenantId(tenant), SessionId::from_bytes(id)))
 }
 
 fn versioned() -> impl Strategy<Value = (TenantId, SessionId, Version)> {
-    (session_key(), any::<u32>(), any::<u64>()).prop_map(
-        |(
-            SessionKey {
-                tenant,
-                session: id,
-            },
-            epoch,
-            revision,
-        )| {
-            let version = Version { epoch, revision };
-            (tenant, id, version)
-        },
-    )
+    (session_key(), any::<u32>(), any::<u64>()).prop_map(|((tenant, id), epoch, revision)| {
+        let version = Version { epoch, revision };
+        (tenant, id, version)
+    })
 }
 
 fn hashed() -> impl Strategy<Value = (TenantId, Slot, [u8; 32])> {
@@ -32,34 +22,14 @@ fn hashed() -> impl Strategy<Value = (TenantId, Slot, [u8; 32])> {
 
 fn any_due() -> impl Strategy<Value = Due> {
     prop_oneof![
-        session_key().prop_map(
-            |SessionKey {
-                 tenant: t,
-                 session: id,
-             }| Due::Expire(t, id)
-        ),
-        session_key().prop_map(
-            |SessionKey {
-                 tenant: t,
-                 session: id,
-             }| Due::Purge(t, id)
-        ),
-        session_key().prop_map(
-            |SessionKey {
-                 tenant: t,
-                 session: id,
-             }| Due::Tombstone(t, id)
-        ),
+        session_key().prop_map(|(t, id)| Due::Expire(t, id)),
+        session_key().prop_map(|(t, id)| Due::Purge(t, id)),
+        session_key().prop_map(|(t, id)| Due::Tombstone(t, id)),
         hashed().prop_map(|(t, s, h)| Due::Idempotency(t, s, h)),
         any::<[u8; 16]>().prop_map(|id| Due::Chunk(ChunkId(id))),
         any::<[u8; 32]>().prop_map(|hash| Due::Credential(KeyHash(hash))),
         versioned().prop_map(|(t, id, at)| Due::Revision(t, id, at)),
-        session_key().prop_map(
-            |SessionKey {
-                 tenant: t,
-                 session: id,
-             }| Due::AbortMove(t, id)
-        ),
+        session_key().prop_map(|(t, id)| Due::AbortMove(t, id)),
     ]
 }
 
@@ -72,26 +42,10 @@ fn any_tenant_key() -> impl Strategy<Value = Key> {
         Just(Key::Plans),
         any::<[u8; 32]>().prop_map(|hash| Key::ApiKey(KeyHash(hash))),
         (tenant(), any::<[u8; 8]>()).prop_map(|(t, key)| Key::ApiKeyHash(t, KeyId(key))),
-        (session_key(), month()).prop_map(
-            |(
-                SessionKey {
-                    tenant: t,
-                    session: id,
-                },
-                month,
-            )| Key::UnbookedActivation(t, id, month)
-        ),
+        (session_key(), month()).prop_map(|((t, id), month)| Key::UnbookedActivation(t, id, month)),
         (tenant(), any::<u32>()).prop_map(|(t, day)| Key::DailyFigures(t, Day(day))),
         (tenant(), any::<u64>()).prop_map(|(t, number)| Key::Ledger(t, number)),
-        (session_key(), month()).prop_map(
-            |(
-                SessionKey {
-                    tenant: t,
-                    session: id,
-                },
-                month,
-            )| Key::BookedActivation(t, month, id)
-        ),
+        (session_key(), month()).prop_map(|((t, id), month)| Key::BookedActivation(t, month, id)),
         (tenant(), any::<[u8; 16]>()).prop_map(|(t, id)| Key::Correction(t, id)),
         tenant().prop_map(Key::LedgerHead),
         (tenant(), month()).prop_map(|(t, month)| Key::MonthTotal(t, month)),
@@ -102,30 +56,13 @@ fn any_tenant_key() -> impl Strategy<Value = Key> {
         tenant().prop_map(Key::SinkPosition),
         versioned().prop_map(|(t, id, at)| Key::Revision(t, id, at)),
         versioned().prop_map(|(t, id, at)| Key::RevisionBody(t, id, at)),
-        session_key().prop_map(
-            |SessionKey {
-                 tenant: t,
-                 session: id,
-             }| Key::StagedSession(t, id)
-        ),
-        session_key().prop_map(
-            |SessionKey {
-                 tenant: t,
-                 session: id,
-             }| Key::PendingRedirect(t, id)
-        ),
+        session_key().prop_map(|(t, id)| Key::StagedSession(t, id)),
+        session_key().prop_map(|(t, id)| Key::PendingRedirect(t, id)),
         (tenant(), any::<u64>()).prop_map(|(t, number)| Key::Audit(t, number)),
         tenant().prop_map(Key::AuditHead),
         tenant().prop_map(Key::TenantKeys),
-        (session_key(), any::<[u8; 8]>()).prop_map(
-            |(
-                SessionKey {
-                    tenant: t,
-                    session: id,
-                },
-                token,
-            )| Key::IndexToken(t, token, id)
-        ),
+        (session_key(), any::<[u8; 8]>())
+            .prop_map(|((t, id), token)| Key::IndexToken(t, token, id)),
     ]
 }
 
@@ -138,16 +75,9 @@ fn any_replication_key() -> impl Strategy<Value = Key> {
             .prop_map(|(region, shard)| Key::FeedProgress(region, ShardId(shard))),
         versioned().prop_map(|(t, id, at)| Key::Conflict(t, id, at)),
         region().prop_map(Key::TakeoverState),
-        (session_key(), any::<u64>(), any::<[u8; 32]>()).prop_map(
-            |(
-                SessionKey {
-                    tenant: t,
-                    session: id,
-                },
-                until,
-                hash,
-            )| { Key::SessionIdempotency(t, id, Reverse(UnixMillis(until)), hash) }
-        ),
+        (session_key(), any::<u64>(), any::<[u8; 32]>()).prop_map(|((t, id), until, hash)| {
+            Key::SessionIdempotency(t, id, Reverse(UnixMillis(until)), hash)
+        }),
     ]
 }
 
@@ -164,12 +94,9 @@ fn any_counter_key() -> impl Strategy<Value = Key> {
         tenant().prop_map(Key::ApiKeyCounts),
         tenant().prop_map(Key::AuditTruncated),
         (tenant(), any::<[u8; 16]>()).prop_map(|(tenant, token)| Key::Name(tenant, token)),
-        (session_key(), any::<[u8; 16]>()).prop_map(|(key, token)| Key::NameOfSession(
-            key.tenant,
-            key.session,
-            token
-        )),
-        session_key().prop_map(|key| Key::NameErasure(key.tenant, key.session)),
+        (session_key(), any::<[u8; 16]>())
+            .prop_map(|((t, id), token)| Key::NameOfSession(t, id, token)),
+        session_key().prop_map(|(t, id)| Key::NameErasure(t, id)),
         any::<u32>().prop_map(|raw| Key::Target(GroupId::from_raw(raw).unwrap_or(GroupId::Meta))),
         any::<[u8; 32]>().prop_map(Key::TokenUses),
     ]
@@ -206,24 +133,9 @@ fn any_key() -> impl Strategy<Value = Key> {
         Just(Key::Head),
         Just(Key::Meta),
         Just(Key::Format),
-        session_key().prop_map(
-            |SessionKey {
-                 tenant: t,
-                 session: id,
-             }| Key::Session(t, id)
-        ),
-        session_key().prop_map(
-            |SessionKey {
-                 tenant: t,
-                 session: id,
-             }| Key::Body(t, id)
-        ),
-        session_key().prop_map(
-            |SessionKey {
-                 tenant: t,
-                 session: id,
-             }| Key::WrappedKey(t, id)
-        ),
+        session_key().prop_map(|(t, id)| Key::Session(t, id)),
+        session_key().prop_map(|(t, id)| Key::Body(t, id)),
+        session_key().prop_map(|(t, id)| Key::WrappedKey(t, id)),
         any::<[u8; 16]>().prop_map(|id| Key::ChunkInfo(ChunkId(id))),
         any::<[u8; 16]>().prop_map(|id| Key::Chunk(ChunkId(id))),
         hashed().prop_map(|(t, s, h)| Key::Idempotency(t, s, h)),

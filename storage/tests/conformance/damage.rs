@@ -8,7 +8,9 @@ use model::state::StateError;
 use storage::keys;
 use storage::state::verify;
 
-use crate::fixture::{Fixture, assert_holds, chunk, commit, copy, send, value};
+use crate::fixture::{
+    Fixture, assert_holds, chunk, commit, copy, missing_bytes, names, receive_all, send, value,
+};
 
 const VALUES: u32 = 40;
 
@@ -47,7 +49,7 @@ fn flip(path: &Path, at: usize) {
 
 /// Whether damage was found: at the open, by a read, or by a scrub. Panics when a wrong value was served.
 fn is_damage_detected(fixture: &Fixture) -> bool {
-    let store = match fixture.engine.open(&fixture.path(), crate::fixture::GROUP) {
+    let store = match fixture.try_open() {
         Ok(store) => store,
         Err(error) => {
             assert!(error.is_damage(), "{error}");
@@ -168,19 +170,14 @@ fn a_truncated_file_is_found() {
 fn a_missing_table_is_found() {
     let fixture = filled();
     fs::remove_file(tablet_files(&fixture, "sst").pop().unwrap()).unwrap();
-    assert!(
-        fixture
-            .engine
-            .open(&fixture.path(), crate::fixture::GROUP)
-            .is_err()
-    );
+    assert!(fixture.try_open().is_err());
 }
 
 #[test]
 fn a_missing_current_file_is_damage() {
     let fixture = filled();
     fs::remove_file(fixture.directory().join("tablet-1/CURRENT")).unwrap();
-    let opened = fixture.engine.open(&fixture.path(), crate::fixture::GROUP);
+    let opened = fixture.try_open();
     let error = opened.err().unwrap();
     assert!(error.is_damage(), "{error}");
 }
@@ -212,18 +209,13 @@ fn a_snapshot_with_a_corrupt_value_is_not_installed() {
     let fixture = Fixture::rocksdb();
     let target = fixture.open();
     commit(&target.current(), 0..3, 7);
-    let mut receiver = target.receive(snapshot.manifest().clone()).unwrap();
-    send(&snapshot, &mut receiver, usize::MAX);
+    let receiver = receive_all(&target, &snapshot);
     assert!(target.install(&receiver).unwrap_err().is_damage());
     assert_holds(&*target.current().view(), 3, 7);
     drop(receiver);
     // The received files are deleted, so the next transfer starts from the beginning.
     let receiver = target.receive(snapshot.manifest().clone()).unwrap();
-    let missing: u64 = receiver
-        .missing()
-        .iter()
-        .map(|missing| missing.length)
-        .sum();
+    let missing = missing_bytes(&receiver);
     assert!(missing > 0);
     let left = names(&fixture);
     assert!(
@@ -298,13 +290,6 @@ fn a_snapshot_file_that_changed_after_sealing_is_detected() {
     assert!(snapshot.check(table).unwrap_err().is_damage());
 }
 
-fn names(fixture: &Fixture) -> BTreeSet<String> {
-    fs::read_dir(fixture.directory())
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .collect()
-}
-
 fn set(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
@@ -340,8 +325,7 @@ fn an_install_named_in_current_survives_a_crash_and_the_old_tablet_is_removed() 
     target.current().flush().unwrap();
     // The old tablet is held, as if the crash came before it was removed.
     let old = target.current();
-    let mut receiver = target.receive(snapshot.manifest().clone()).unwrap();
-    send(&snapshot, &mut receiver, usize::MAX);
+    let receiver = receive_all(&target, &snapshot);
     target.install(&receiver).unwrap();
     assert!(names(&fixture).contains("tablet-1"));
     fixture.crash();
@@ -361,8 +345,7 @@ fn a_replaced_tablet_goes_when_its_last_view_has_gone() {
     let fixture = Fixture::rocksdb();
     let target = fixture.open();
     let view = target.current().view();
-    let mut receiver = target.receive(snapshot.manifest().clone()).unwrap();
-    send(&snapshot, &mut receiver, usize::MAX);
+    let receiver = receive_all(&target, &snapshot);
     target.install(&receiver).unwrap();
     assert!(names(&fixture).contains("tablet-1"));
     drop(view);
@@ -384,7 +367,7 @@ fn a_lost_or_damaged_pointer_is_damage_and_never_an_empty_group() {
             Some(text) => fs::write(&pointer, text).unwrap(),
             None => fs::remove_file(&pointer).unwrap(),
         }
-        let refused = fixture.engine.open(&fixture.path(), crate::fixture::GROUP);
+        let refused = fixture.try_open();
         assert!(refused.unwrap_err().is_damage(), "{content:?}");
         assert!(names(&fixture).contains("tablet-1"));
     }

@@ -1,7 +1,7 @@
 //! A store of either kind, its crash, and small helpers to fill and read a tablet.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use model::id::ChunkId;
 use model::state::{Key, StateRead, StateWrite};
 use storage::db::StateConfig;
+use storage::error::TabletError;
 use storage::snapshot::{Snapshot, SnapshotReceiver};
 use storage::state::{StateEngine, Tablet, TabletStore};
 use tempfile::TempDir;
@@ -57,7 +58,11 @@ impl Fixture {
     }
 
     pub(crate) fn open(&self) -> TabletStore {
-        self.engine.open(&self.path(), GROUP).unwrap()
+        self.try_open().unwrap()
+    }
+
+    pub(crate) fn try_open(&self) -> Result<TabletStore, TabletError> {
+        self.engine.open(&self.path(), GROUP)
     }
 
     /// What a kill of the process leaves on the disk, while the process that was killed is still looking on.
@@ -184,6 +189,25 @@ pub(crate) fn send(from: &Snapshot, to: &mut SnapshotReceiver, pieces: usize) ->
         }
     }
     sent
+}
+
+/// Receives a whole snapshot, without installing it.
+pub(crate) fn receive_all(target: &TabletStore, snapshot: &Snapshot) -> SnapshotReceiver {
+    let mut receiver = target.receive(snapshot.manifest().clone()).unwrap();
+    send(snapshot, &mut receiver, usize::MAX);
+    receiver
+}
+
+pub(crate) fn missing_bytes(receiver: &SnapshotReceiver) -> u64 {
+    receiver.missing().iter().map(|part| part.length).sum()
+}
+
+/// The names in the group's folder.
+pub(crate) fn names(fixture: &Fixture) -> BTreeSet<String> {
+    fs::read_dir(fixture.directory())
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect()
 }
 
 /// Makes each function a test of both stores.

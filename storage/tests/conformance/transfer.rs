@@ -4,7 +4,9 @@ use storage::error::TabletError;
 use storage::snapshot::SnapshotManifest;
 use storage::state::StateEngine;
 
-use crate::fixture::{Fixture, assert_holds, chunk, commit, for_both_stores, send};
+use crate::fixture::{
+    Fixture, assert_holds, chunk, commit, for_both_stores, missing_bytes, names, receive_all, send,
+};
 
 for_both_stores!(
     a_checkpoint_holds_its_commit_whatever_is_written_later,
@@ -37,8 +39,7 @@ fn a_checkpoint_holds_its_commit_whatever_is_written_later(fixture: &Fixture) {
 
     let other = fixture.another();
     let target = other.open();
-    let mut receiver = target.receive(snapshot.manifest().clone()).unwrap();
-    send(&snapshot, &mut receiver, usize::MAX);
+    let receiver = receive_all(&target, &snapshot);
     assert_holds(&*target.install(&receiver).unwrap().view(), 30, 3000);
     assert_holds(&*store.current().view(), 60, 10);
 }
@@ -82,11 +83,7 @@ fn an_interrupted_arrival_goes_on_with_what_is_missing(fixture: &Fixture) {
         let target = fixture.open();
         let mut receiver = target.receive(snapshot.manifest().clone()).unwrap();
         arrived += send(&snapshot, &mut receiver, 6);
-        let missing: u64 = receiver
-            .missing()
-            .iter()
-            .map(|missing| missing.length)
-            .sum();
+        let missing = missing_bytes(&receiver);
         assert!(missing <= total - arrived, "{missing} {total} {arrived}");
         assert!(matches!(
             target.install(&receiver),
@@ -188,8 +185,7 @@ fn an_install_leaves_old_views_valid_and_is_there_after_a_crash(fixture: &Fixtur
     let target = fixture.open();
     commit(&target.current(), 0..10, 4000);
     let old = target.current().view();
-    let mut receiver = target.receive(snapshot.manifest().clone()).unwrap();
-    send(&snapshot, &mut receiver, usize::MAX);
+    let receiver = receive_all(&target, &snapshot);
     target.install(&receiver).unwrap();
     assert_holds(&*old, 10, 4000);
     fixture.crash();
@@ -220,18 +216,9 @@ fn the_newest_snapshot_outlives_a_restart_and_a_held_one_its_successor(fixture: 
     let store = fixture.open();
     assert_eq!(store.snapshot().unwrap().manifest().id(), id);
     if matches!(fixture.engine, StateEngine::RocksDb(_)) {
-        let names = std::fs::read_dir(fixture.directory()).unwrap();
-        let snapshots = names
-            .filter(|entry| {
-                entry
-                    .as_ref()
-                    .unwrap()
-                    .file_name()
-                    .to_string_lossy()
-                    .starts_with("snapshot-")
-            })
-            .count();
-        assert_eq!(snapshots, 1);
+        let mut snapshots = names(fixture);
+        snapshots.retain(|name| name.starts_with("snapshot-"));
+        assert_eq!(snapshots.len(), 1);
     }
 }
 
@@ -241,8 +228,7 @@ fn an_empty_tablet_has_a_snapshot_too(fixture: &Fixture) {
     assert_eq!(snapshot.manifest().applied, None);
     let target = fixture.open();
     commit(&target.current(), 0..3, 10);
-    let mut receiver = target.receive(snapshot.manifest().clone()).unwrap();
-    send(&snapshot, &mut receiver, usize::MAX);
+    let receiver = receive_all(&target, &snapshot);
     let tablet = target.install(&receiver).unwrap();
     assert_holds(&*tablet.view(), 0, 10);
     assert_eq!(tablet.applied(), None);

@@ -6,6 +6,11 @@ use std::task::{Context, Poll, Waker};
 use super::*;
 use crate::log::{LogState, OpenError};
 
+fn state(last: LogId, purged: LogId) -> LogState {
+    let (last, purged) = (Some(last), Some(purged));
+    LogState { last, purged }
+}
+
 #[test]
 fn everything_survives_a_restart() {
     on_both(|open| {
@@ -25,13 +30,7 @@ fn everything_survives_a_restart() {
         assert!(!recovery.torn_tail);
         let (one, two) = (engine.group(1), engine.group(2));
         assert_eq!((one.state(), one.bytes(), read_all(&one)), before);
-        assert_eq!(
-            one.state(),
-            LogState {
-                last: Some(id(4, 44)),
-                purged: Some(id(4, 9))
-            }
-        );
+        assert_eq!(one.state(), state(id(4, 44), id(4, 9)));
         assert_eq!((one.vote(), two.vote()), (Some(vote(4)), None));
         assert_eq!((one.committed(), two.committed()), (Some(id(4, 40)), None));
         assert_eq!(read_all(&two), entries(1, 5..8, 10));
@@ -42,8 +41,7 @@ fn everything_survives_a_restart() {
 
 #[test]
 fn an_entry_is_read_before_it_is_durable() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (_disk, engine, mut writer) = open_new(1, small());
     let (log, calls) = (engine.group(1), Calls::default());
     log.append(entries(1, 1..4, 10), calls.note(1));
     assert_eq!(read_all(&log), entries(1, 1..4, 10));
@@ -83,16 +81,14 @@ fn callbacks_of_all_groups_come_in_order() {
 
 #[test]
 fn one_sync_serves_many_groups() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, with_late_watermark());
+    let (disk, engine, mut writer) = open_new(1, with_late_watermark());
     let calls = Calls::default();
     engine.group(0).save_vote(vote(1), ignore());
     writer.run_until_idle();
     let (syncs, writes) = (disk.syncs(), disk.writes());
     for group in 0..50 {
-        engine
-            .group(group)
-            .append(entries(1, 0..1, 100), calls.note(group.into()));
+        let log = engine.group(group);
+        log.append(entries(1, 0..1, 100), calls.note(group.into()));
     }
     writer.run_until_idle();
     assert_eq!(calls.all().len(), 50);
@@ -105,8 +101,7 @@ fn poll<T>(future: Pin<&mut impl Future<Output = T>>) -> Poll<T> {
 
 #[test]
 fn waiting_for_durability_waits_for_the_sync() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let (log, calls) = (engine.group(1), Calls::default());
     let at_first = poll(std::pin::pin!(log.wait_durable()));
     assert!(at_first.is_ready(), "nothing was queued yet");
@@ -138,8 +133,7 @@ fn waiting_for_durability_waits_for_the_sync() {
 
 #[test]
 fn entries_with_a_gap_are_refused() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (_disk, engine, mut writer) = open_new(1, small());
     let (log, calls) = (engine.group(1), Calls::default());
     log.append(entries(1, 1..4, 10), calls.note(1));
     log.append(entries(1, 5..6, 10), calls.note(2));
@@ -171,14 +165,10 @@ fn reads_are_limited_in_bytes_and_return_at_least_one_entry() {
     let disk = SimDisk::new(1);
     // Without entries in memory, every durable entry is read from a segment.
     for (number, tail) in [(1, 0), (2, 1 << 20)] {
-        let config = LogConfig {
-            tail_bytes_per_group: tail,
-            ..small()
-        };
+        let config = small_with(|config| config.tail_bytes_per_group = tail);
         let (engine, mut writer, _) = open(&disk, config);
         let log = engine.group(number);
-        log.append(entries(1, 10..30, 1000), ignore());
-        writer.run_until_idle();
+        write(&log, &mut writer, entries(1, 10..30, 1000));
         log.append(entries(1, 30..32, 1000), ignore());
         assert_eq!(log.read(12, 20, 3500).unwrap(), entries(1, 12..15, 1000));
         assert_eq!(log.read(12, 20, 0).unwrap(), entries(1, 12..13, 1000));
@@ -202,9 +192,8 @@ fn memory_is_limited_for_each_group_and_for_all() {
     let (engine, mut writer, _) = open(&disk, config);
     for round in 0..20 {
         for group in 0..5 {
-            engine
-                .group(group)
-                .append(entries(1, round * 4..round * 4 + 4, 1000), ignore());
+            let log = engine.group(group);
+            log.append(entries(1, round * 4..round * 4 + 4, 1000), ignore());
         }
         writer.run_until_idle();
         assert!(engine.stats().tail_bytes <= 50_000);
@@ -223,13 +212,7 @@ fn a_purge_beyond_the_end_leaves_an_empty_log() {
         let log = engine.group(1);
         append(&log, entries(1, 1..10, 10)).unwrap();
         log.purge(id(3, 20));
-        assert_eq!(
-            log.state(),
-            LogState {
-                last: Some(id(3, 20)),
-                purged: Some(id(3, 20))
-            }
-        );
+        assert_eq!(log.state(), state(id(3, 20), id(3, 20)));
         assert_eq!(
             (log.bytes(), log.id_at(20), log.id_at(9)),
             (0, Some(id(3, 20)), None)
@@ -240,13 +223,7 @@ fn a_purge_beyond_the_end_leaves_an_empty_log() {
         engine.close().unwrap();
         let (engine, _) = open();
         let log = engine.group(1);
-        assert_eq!(
-            log.state(),
-            LogState {
-                last: Some(id(3, 22)),
-                purged: Some(id(3, 20))
-            }
-        );
+        assert_eq!(log.state(), state(id(3, 22), id(3, 20)));
         assert_eq!(read_all(&log), entries(3, 21..23, 1));
     });
 }
@@ -278,8 +255,7 @@ fn an_open_log_cannot_be_opened_again() {
         drop(engine);
         open();
     });
-    let disk = SimDisk::new(1);
-    let (engine, writer, _) = open(&disk, small());
+    let (disk, engine, writer) = open_new(1, small());
     let again = LogEngine::open(Arc::new(disk.clone()), small());
     assert!(matches!(again, Err(OpenError::Locked)));
     drop((engine, writer));
@@ -303,22 +279,10 @@ fn a_closed_log_can_still_be_read() {
 #[test]
 fn an_invalid_configuration_is_reported() {
     for config in [
-        LogConfig {
-            segment_bytes: 5000,
-            ..small()
-        },
-        LogConfig {
-            spare_segments: 0,
-            ..small()
-        },
-        LogConfig {
-            max_segments: 1,
-            ..small()
-        },
-        LogConfig {
-            queue_ops: 0,
-            ..small()
-        },
+        small_with(|config| config.segment_bytes = 5000),
+        small_with(|config| config.spare_segments = 0),
+        small_with(|config| config.max_segments = 1),
+        small_with(|config| config.queue_ops = 0),
     ] {
         let opened = LogEngine::open(Arc::new(SimDisk::new(1)), config);
         assert!(matches!(opened, Err(OpenError::Config(_))));
@@ -344,12 +308,7 @@ async fn apply_waits_for_a_truncate() {
 
 #[test]
 fn the_debug_output_of_an_entry_has_no_payload() {
-    let text = format!(
-        "{:?}",
-        Entry {
-            id: id(1, 2),
-            payload: Bytes::from_static(b"secret")
-        }
-    );
+    let (id, payload) = (id(1, 2), Bytes::from_static(b"secret"));
+    let text = format!("{:?}", Entry { id, payload });
     assert_eq!(text, "Entry(1-7-2, 6 bytes)");
 }

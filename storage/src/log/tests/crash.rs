@@ -1,7 +1,6 @@
 //! Power failures and failing disks: acknowledged operations survive, others survive as a prefix.
 
 use super::*;
-use crate::disk::CrashKeeps;
 use crate::log::StepResult;
 
 const KEEPS: [CrashKeeps; 3] = [
@@ -13,8 +12,7 @@ const KEEPS: [CrashKeeps; 3] = [
 #[test]
 fn a_crash_between_append_and_sync_loses_only_what_was_not_acknowledged() {
     for keeps in KEEPS {
-        let disk = SimDisk::new(5);
-        let (engine, mut writer, _) = open(&disk, small());
+        let (disk, engine, mut writer) = open_new(5, small());
         let (log, calls) = (engine.group(1), Calls::default());
         log.append(entries(1, 1..5, 2000), calls.note(1));
         writer.run_until_idle();
@@ -37,12 +35,10 @@ fn a_crash_between_append_and_sync_loses_only_what_was_not_acknowledged() {
 #[test]
 fn a_batch_that_a_killed_process_left_in_the_page_cache_is_synced_first() {
     for segments in [1, 30] {
-        let disk = SimDisk::new(5);
-        let (engine, mut writer, _) = open(&disk, small());
+        let (disk, engine, mut writer) = open_new(5, small());
         let log = engine.group(1);
         for number in 0..segments {
-            log.append(entries(1, number..number + 1, 9000), ignore());
-            writer.run_until_idle();
+            write(&log, &mut writer, entries(1, number..number + 1, 9000));
         }
         log.append(entries(1, segments..segments + 1, 9000), ignore());
         disk.interrupt_sync(0);
@@ -51,17 +47,14 @@ fn a_batch_that_a_killed_process_left_in_the_page_cache_is_synced_first() {
         let (engine, _writer, _) = open(&disk, small());
         let found = read_all(&engine.group(1));
         assert_eq!(found, entries(1, 0..segments + 1, 9000));
-        let disk = disk.crash(CrashKeeps::Nothing);
-        let (engine, _writer, _) = open(&disk, small());
-        assert_eq!(read_all(&engine.group(1)), found);
+        assert_eq!(read_after_crash(&disk, CrashKeeps::Nothing), found);
     }
 }
 
 #[test]
 fn a_batch_that_a_failed_sync_left_in_the_page_cache_is_written_again() {
     // The system treats the pages of a failed sync as written, so a later sync alone would not write them.
-    let disk = SimDisk::new(5);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(5, small());
     engine.group(1).append(entries(1, 0..2, 9000), ignore());
     writer.run_until_idle();
     engine.group(1).append(entries(1, 2..4, 9000), ignore());
@@ -70,19 +63,16 @@ fn a_batch_that_a_failed_sync_left_in_the_page_cache_is_written_again() {
     let disk = disk.kill();
     let (engine, _writer, _) = open(&disk, small());
     assert_eq!(read_all(&engine.group(1)), entries(1, 0..4, 9000));
-    let disk = disk.crash(CrashKeeps::Nothing);
-    let (engine, _writer, _) = open(&disk, small());
-    assert_eq!(read_all(&engine.group(1)), entries(1, 0..4, 9000));
+    assert_eq!(
+        read_after_crash(&disk, CrashKeeps::Nothing),
+        entries(1, 0..4, 9000)
+    );
 }
 
 #[test]
 fn the_writer_is_idle_when_everything_and_the_watermark_are_durable() {
-    let disk = SimDisk::new(5);
-    let config = LogConfig {
-        watermark_every: Duration::from_millis(500),
-        ..small()
-    };
-    let (engine, mut writer, _) = open(&disk, config);
+    let config = small_with(|config| config.watermark_every = Duration::from_millis(500));
+    let (disk, engine, mut writer) = open_new(5, config);
     let log = engine.group(1);
     // The watermark follows the first batch of a segment at once, and later ones after its interval.
     log.save_vote(vote(1), ignore());
@@ -126,8 +116,7 @@ fn a_log_with_a_torn_tail_opens_and_overwrites_it() {
             let last = log.state().last.map_or(0, |last| last.index);
             assert!(last + 1 >= kept, "seed {seed} round {round}");
             assert_eq!(read_all(&log), entries(1, 1..last + 1, 900));
-            log.append(entries(1, last + 1..last + 3, 900), ignore());
-            writer.run_until_idle();
+            write(&log, &mut writer, entries(1, last + 1..last + 3, 900));
             kept = last + 3;
             log.append(entries(1, kept..kept + 8, 900), ignore());
             disk.interrupt_sync(0);
@@ -142,8 +131,7 @@ fn a_log_with_a_torn_tail_opens_and_overwrites_it() {
 fn votes_and_appends_survive_only_with_the_operations_before_them() {
     for seed in 0..100 {
         for vote_first in [true, false] {
-            let disk = SimDisk::new(seed);
-            let (engine, mut writer, _) = open(&disk, with_batches_of(1));
+            let (disk, engine, mut writer) = open_new(seed, with_batches_of(1));
             let log = engine.group(1);
             log.save_vote(vote(1), ignore());
             writer.run_until_idle();
@@ -176,19 +164,15 @@ fn votes_and_appends_survive_only_with_the_operations_before_them() {
 #[test]
 fn a_truncation_with_an_append_after_it_never_leaves_a_mix() {
     for seed in 0..100 {
-        let disk = SimDisk::new(seed);
-        let (engine, mut writer, _) = open(&disk, with_batches_of(1));
+        let (disk, engine, mut writer) = open_new(seed, with_batches_of(1));
         let log = engine.group(1);
-        log.append(entries(1, 1..6, 700), ignore());
-        writer.run_until_idle();
+        write(&log, &mut writer, entries(1, 1..6, 700));
         log.truncate_after(Some(2), ignore());
         log.append(entries(2, 3..5, 700), ignore());
         log.append(entries(2, 5..9, 700), ignore());
         disk.interrupt_sync(seed % 4);
         writer.run_until_idle();
-        let disk = disk.crash(CrashKeeps::Random);
-        let (engine, _writer, _) = open(&disk, small());
-        let found = read_all(&engine.group(1));
+        let found = read_after_crash(&disk, CrashKeeps::Random);
         let old = entries(1, 1..6, 700);
         let new: Vec<_> = entries(1, 1..3, 700)
             .into_iter()
@@ -202,8 +186,7 @@ fn a_truncation_with_an_append_after_it_never_leaves_a_mix() {
 #[test]
 fn a_disk_error_fails_all_waiting_and_all_later_operations() {
     for write in [true, false] {
-        let disk = SimDisk::new(1);
-        let (engine, mut writer, _) = open(&disk, with_batches_of(3000));
+        let (disk, engine, mut writer) = open_new(1, with_batches_of(3000));
         let (one, two, calls) = (engine.group(1), engine.group(2), Calls::default());
         one.append(entries(1, 1..3, 10), calls.note(1));
         writer.run_until_idle();
@@ -233,8 +216,7 @@ fn a_disk_error_fails_all_waiting_and_all_later_operations() {
 
 #[tokio::test]
 async fn waiting_for_a_truncation_ends_with_the_failure() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let log = engine.group(1);
     log.append(entries(1, 1..9, 10), ignore());
     log.truncate_after(Some(1), ignore());
@@ -246,8 +228,7 @@ async fn waiting_for_a_truncation_ends_with_the_failure() {
 
 #[test]
 fn a_dropped_writer_fails_waiting_operations() {
-    let disk = SimDisk::new(1);
-    let (engine, writer, _) = open(&disk, small());
+    let (_disk, engine, writer) = open_new(1, small());
     let calls = Calls::default();
     engine.group(1).append(entries(1, 1..9, 10), calls.note(1));
     drop(writer);
@@ -257,11 +238,9 @@ fn a_dropped_writer_fails_waiting_operations() {
 #[test]
 fn the_committed_log_id_always_names_an_entry_of_the_log() {
     for seed in 0..60 {
-        let disk = SimDisk::new(seed);
-        let (engine, mut writer, _) = open(&disk, with_batches_of(1));
+        let (disk, engine, mut writer) = open_new(seed, with_batches_of(1));
         let log = engine.group(1);
-        log.append(entries(1, 1..6, 100), ignore());
-        writer.run_until_idle();
+        write(&log, &mut writer, entries(1, 1..6, 100));
         // A new leader replaces the last entries, and commits the new ones before this node has them on disk.
         engine.group(2).save_vote(vote(1), ignore());
         log.truncate_after(Some(3), ignore());
@@ -280,14 +259,11 @@ fn the_committed_log_id_always_names_an_entry_of_the_log() {
 
 #[test]
 fn a_disk_that_ignores_syncs_causes_no_wrong_entries() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let log = engine.group(1);
-    log.append(entries(1, 1..5, 100), ignore());
-    writer.run_until_idle();
+    write(&log, &mut writer, entries(1, 1..5, 100));
     disk.set_ignore_syncs(true);
-    log.append(entries(1, 5..9, 100), ignore());
-    writer.run_until_idle();
+    write(&log, &mut writer, entries(1, 5..9, 100));
     let disk = disk.crash(CrashKeeps::Nothing);
     // Only other nodes can detect this loss. The remaining entries are correct.
     let (engine, _writer, _) = open(&disk, small());
@@ -296,15 +272,16 @@ fn a_disk_that_ignores_syncs_causes_no_wrong_entries() {
 
 #[test]
 fn an_old_image_opens_with_its_old_content() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let log = engine.group(1);
-    log.append(entries(1, 1..5, 1000), ignore());
-    writer.run_until_idle();
+    write(&log, &mut writer, entries(1, 1..5, 1000));
     let image = disk.image();
     for round in 0..40 {
-        log.append(entries(1, 5 + 4 * round..9 + 4 * round, 3000), ignore());
-        writer.run_until_idle();
+        write(
+            &log,
+            &mut writer,
+            entries(1, 5 + 4 * round..9 + 4 * round, 3000),
+        );
         log.purge(id(1, 4 * round));
     }
     let disk = disk.restore(&image);

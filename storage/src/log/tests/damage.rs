@@ -1,7 +1,6 @@
 //! Decayed, lost and mixed-up files: a damaged log does not open, and a damaged entry is not served.
 
 use super::*;
-use crate::disk::CrashKeeps;
 use crate::log::{Damage, OpenError};
 
 /// Writes a log with this many appends, and closes it.
@@ -9,8 +8,11 @@ fn written(disk: &SimDisk, appends: u64) {
     let (engine, mut writer, _) = open(disk, small());
     let log = engine.group(1);
     for number in 0..appends {
-        log.append(entries(1, 2 * number..2 * number + 2, 3000), ignore());
-        writer.run_until_idle();
+        write(
+            &log,
+            &mut writer,
+            entries(1, 2 * number..2 * number + 2, 3000),
+        );
     }
     drop(engine);
     writer.run_until_idle();
@@ -66,12 +68,10 @@ fn a_flipped_byte_in_the_last_batch_is_damage_if_the_watermark_covers_it() {
 
 #[test]
 fn a_log_with_an_invalid_last_batch_beyond_the_watermark_opens() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, with_late_watermark());
+    let (disk, engine, mut writer) = open_new(1, with_late_watermark());
     let log = engine.group(1);
     for number in 0..4 {
-        log.append(entries(1, number..number + 1, 3000), ignore());
-        writer.run_until_idle();
+        write(&log, &mut writer, entries(1, number..number + 1, 3000));
     }
     let disk = disk.crash(CrashKeeps::Nothing);
     let name = segment(&disk, true);
@@ -113,13 +113,8 @@ fn a_lost_segment_is_damage() {
     }
     let disk = SimDisk::new(1);
     written(&disk, 40);
-    for name in disk
-        .list()
-        .unwrap()
-        .iter()
-        .filter(|name| name.starts_with("segment-"))
-    {
-        disk.lose_file(name);
+    for name in segments(&disk) {
+        disk.lose_file(&name);
     }
     assert!(matches!(
         damage(&disk),
@@ -132,13 +127,8 @@ fn a_lost_segment_in_the_middle_is_reported() {
     let disk = SimDisk::new(1);
     written(&disk, 60);
     let oldest = segment(&disk, false);
-    let third: Vec<_> = disk
-        .list()
-        .unwrap()
-        .into_iter()
-        .filter(|name| name.starts_with("segment-"))
-        .collect();
-    let middle = third
+    let names = segments(&disk);
+    let middle = names
         .iter()
         .find(|name| **name != oldest && **name != segment(&disk, true))
         .unwrap();
@@ -160,12 +150,14 @@ fn a_lost_or_damaged_watermark_is_damage() {
 #[test]
 fn a_lost_first_batch_of_the_newest_segment_is_detected() {
     // The watermark does not cover the segment, but the batches after its first one reveal the loss.
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, with_late_watermark());
+    let (disk, engine, mut writer) = open_new(1, with_late_watermark());
     let log = engine.group(1);
     for number in 0..20 {
-        log.append(entries(1, 2 * number..2 * number + 2, 3000), ignore());
-        writer.run_until_idle();
+        write(
+            &log,
+            &mut writer,
+            entries(1, 2 * number..2 * number + 2, 3000),
+        );
     }
     let disk = disk.crash(CrashKeeps::Nothing);
     let name = segment(&disk, true);
@@ -184,32 +176,23 @@ fn a_segment_that_cannot_be_read_is_damage() {
 
 #[test]
 fn a_misdirected_write_is_detected() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let log = engine.group(1);
     for number in 0..4 {
         if number == 2 {
             disk.misdirect_write(8192);
         }
-        log.append(entries(1, number..number + 1, 3000), ignore());
-        writer.run_until_idle();
+        write(&log, &mut writer, entries(1, number..number + 1, 3000));
     }
     assert!(damage(&disk.crash(CrashKeeps::Nothing)).is_some());
 }
 
 #[test]
 fn reading_a_damaged_entry_is_an_error() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(
-        &disk,
-        LogConfig {
-            tail_bytes_per_group: 0,
-            ..small()
-        },
-    );
+    let config = small_with(|config| config.tail_bytes_per_group = 0);
+    let (disk, engine, mut writer) = open_new(1, config);
     let log = engine.group(1);
-    log.append(entries(1, 1..4, 3000), ignore());
-    writer.run_until_idle();
+    write(&log, &mut writer, entries(1, 1..4, 3000));
     let name = segment(&disk, true);
     for offset in [64, 70, 74, 82, 90, 98, 64 + 40 + 9] {
         disk.flip_bits(&name, offset, 1).unwrap();

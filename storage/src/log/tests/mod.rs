@@ -15,8 +15,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 
+use super::format::BatchHeader;
 use super::{Callback, Entry, GroupLog, LogConfig, LogEngine, LogId, ManualWriter, Recovery, Vote};
-use crate::disk::{Disk, RealDisk, SimDisk};
+use crate::disk::{CrashKeeps, Disk, RealDisk, SimDisk};
 
 /// A configuration with small segments, so that a test fills many.
 fn small() -> LogConfig {
@@ -27,18 +28,18 @@ fn small() -> LogConfig {
     }
 }
 
+fn small_with(change: impl FnOnce(&mut LogConfig)) -> LogConfig {
+    let mut config = small();
+    change(&mut config);
+    config
+}
+
 fn with_batches_of(batch_bytes: u32) -> LogConfig {
-    LogConfig {
-        batch_bytes,
-        ..small()
-    }
+    small_with(|config| config.batch_bytes = batch_bytes)
 }
 
 fn with_late_watermark() -> LogConfig {
-    LogConfig {
-        watermark_every: Duration::from_secs(60),
-        ..small()
-    }
+    small_with(|config| config.watermark_every = Duration::from_secs(60))
 }
 
 fn id(term: u64, index: u64) -> LogId {
@@ -95,14 +96,8 @@ impl Calls {
     fn wait(&self, count: usize) -> Vec<(u64, bool)> {
         let mut calls = self.0.0.lock();
         while calls.len() < count {
-            assert!(
-                !self
-                    .0
-                    .1
-                    .wait_for(&mut calls, Duration::from_secs(20))
-                    .timed_out(),
-                "calls: {calls:?}"
-            );
+            let waited = self.0.1.wait_for(&mut calls, Duration::from_secs(20));
+            assert!(!waited.timed_out(), "calls: {calls:?}");
         }
         calls.clone()
     }
@@ -129,6 +124,25 @@ fn open(disk: &SimDisk, config: LogConfig) -> (LogEngine, ManualWriter, Recovery
     LogEngine::open_manual(Arc::new(disk.clone()), config).unwrap()
 }
 
+/// Opens a log on a new simulated disk.
+fn open_new(seed: u64, config: LogConfig) -> (SimDisk, LogEngine, ManualWriter) {
+    let disk = SimDisk::new(seed);
+    let (engine, writer, _) = open(&disk, config);
+    (disk, engine, writer)
+}
+
+/// Appends entries, and lets the writer do all that waits.
+fn write(log: &GroupLog, writer: &mut ManualWriter, entries: Vec<Entry>) {
+    log.append(entries, ignore());
+    writer.run_until_idle();
+}
+
+/// The entries of group 1 in the log that opens after a crash.
+fn read_after_crash(disk: &SimDisk, keeps: CrashKeeps) -> Vec<Entry> {
+    let (engine, _writer, _) = open(&disk.crash(keeps), small());
+    read_all(&engine.group(1))
+}
+
 fn ignore() -> Callback {
     Box::new(|_| ())
 }
@@ -147,21 +161,19 @@ fn on_both(check: impl Fn(Open<'_>)) {
     check(&|| LogEngine::open(Arc::new(disk.clone()), small()).unwrap());
 }
 
+fn segments(disk: &SimDisk) -> Vec<String> {
+    let mut names = disk.list().unwrap();
+    names.retain(|name| name.starts_with("segment-"));
+    names
+}
+
 /// Returns the segment file with the highest generation, or with the lowest.
 fn segment(disk: &SimDisk, newest: bool) -> String {
-    let names = disk.list().unwrap();
-    let mut found: Vec<_> = names
-        .into_iter()
-        .filter(|name| name.starts_with("segment-"))
-        .filter_map(|name| {
-            Some((
-                super::format::BatchHeader::decode(&disk.content(&name).unwrap())?
-                    .0
-                    .generation,
-                name,
-            ))
-        })
-        .collect();
+    let generation = |name: String| {
+        let (header, _) = BatchHeader::decode(&disk.content(&name).unwrap())?;
+        Some((header.generation, name))
+    };
+    let mut found: Vec<_> = segments(disk).into_iter().filter_map(generation).collect();
     found.sort();
     let place = if newest { found.len() - 1 } else { 0 };
     found.swap_remove(place).1
@@ -170,9 +182,9 @@ fn segment(disk: &SimDisk, newest: bool) -> String {
 /// Returns the offsets of all batches of a segment.
 fn batches(disk: &SimDisk, name: &str) -> Vec<usize> {
     let bytes = disk.content(name).unwrap();
-    let first = super::format::BatchHeader::decode(&bytes).unwrap().0;
+    let first = BatchHeader::decode(&bytes).unwrap().0;
     let (mut at, mut offsets) = (0, Vec::new());
-    while let Some((header, _)) = super::format::BatchHeader::decode(&bytes[at..]) {
+    while let Some((header, _)) = BatchHeader::decode(&bytes[at..]) {
         if header.generation != first.generation {
             break;
         }

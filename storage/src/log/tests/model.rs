@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
-use crate::disk::CrashKeeps;
 use crate::log::StepResult;
 
 /// Splitmix64. Separate from the disk's generator, so that neither influences the other.

@@ -1,7 +1,6 @@
 //! Reuse of segments: generations, checkpoints, slow groups, and retired files.
 
 use super::*;
-use crate::disk::CrashKeeps;
 
 /// In each round, appends two entries of 3,000 bytes and purges all but the newest few.
 fn churn(log: &GroupLog, writer: &mut ManualWriter, rounds: u64) {
@@ -17,19 +16,13 @@ fn churn(log: &GroupLog, writer: &mut ManualWriter, rounds: u64) {
 
 #[test]
 fn segments_are_used_again_under_new_generations() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let log = engine.group(1);
     engine.group(2).save_vote(vote(9), ignore());
     churn(&log, &mut writer, 200);
     let stats = engine.stats();
     assert!(stats.segments <= 3, "{stats:?}");
-    let files = disk
-        .list()
-        .unwrap()
-        .iter()
-        .filter(|name| name.starts_with("segment-"))
-        .count();
+    let files = segments(&disk).len();
     assert!(files <= 6, "{files} files for 200 rounds");
     let before = read_all(&log);
     let disk = disk.crash(CrashKeeps::Nothing);
@@ -45,12 +38,8 @@ fn segments_are_used_again_under_new_generations() {
 
 #[test]
 fn segments_are_filled_with_zeros_once_and_not_again_when_reused() {
-    let config = LogConfig {
-        segment_bytes: 1 << 20,
-        ..small()
-    };
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, config);
+    let config = small_with(|config| config.segment_bytes = 1 << 20);
+    let (disk, engine, mut writer) = open_new(1, config);
     let log = engine.group(1);
     // Each round writes a batch, sometimes a watermark, and seldom zeros: four times 256 KiB for each segment.
     let mut writes = |rounds| {
@@ -70,8 +59,7 @@ fn segments_are_filled_with_zeros_once_and_not_again_when_reused() {
 #[test]
 fn the_log_opens_after_a_crash_at_any_sync_while_segments_are_reused() {
     for skip in 0..120 {
-        let disk = SimDisk::new(skip);
-        let (engine, mut writer, _) = open(&disk, small());
+        let (disk, engine, mut writer) = open_new(skip, small());
         let log = engine.group(1);
         churn(&log, &mut writer, 30);
         disk.interrupt_sync(skip);
@@ -100,8 +88,7 @@ fn the_log_opens_after_a_crash_at_any_sync_while_segments_are_reused() {
 
 #[test]
 fn a_slow_group_is_reported_and_keeps_its_entries() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let (slow, fast) = (engine.group(1), engine.group(2));
     slow.append(entries(1, 1..3, 100), ignore());
     churn(&fast, &mut writer, 100);
@@ -118,8 +105,7 @@ fn a_slow_group_is_reported_and_keeps_its_entries() {
 
 #[test]
 fn a_truncated_or_removed_group_keeps_no_segment() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let (one, two, fast) = (engine.group(1), engine.group(2), engine.group(3));
     one.append(entries(1, 1..3, 100), ignore());
     two.append(entries(1, 1..3, 100), ignore());
@@ -137,10 +123,7 @@ fn a_truncated_or_removed_group_keeps_no_segment() {
 fn a_reader_of_purged_entries_never_reads_reused_bytes() {
     let folder = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(folder.path()).unwrap());
-    let config = LogConfig {
-        tail_bytes_per_group: 0,
-        ..small()
-    };
+    let config = small_with(|config| config.tail_bytes_per_group = 0);
     let (engine, _) = LogEngine::open(disk, config).unwrap();
     let log = engine.group(1);
     append(&log, entries(1, 0..8, 3000)).unwrap();
@@ -168,8 +151,7 @@ fn a_reader_of_purged_entries_never_reads_reused_bytes() {
 
 #[test]
 fn many_groups_fit_in_a_checkpoint() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     for group in 0..200 {
         engine.group(group).save_vote(vote(group.into()), ignore());
         engine.group(group).append(entries(1, 0..3, 500), ignore());
@@ -186,19 +168,13 @@ fn many_groups_fit_in_a_checkpoint() {
 
 #[test]
 fn another_segment_size_takes_effect_with_new_segments() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     churn(&engine.group(1), &mut writer, 20);
     let before = read_all(&engine.group(1));
     let disk = disk.crash(CrashKeeps::Nothing);
     for segment_bytes in [128 << 10, 32 << 10] {
-        let (engine, mut writer, _) = open(
-            &disk,
-            LogConfig {
-                segment_bytes,
-                ..small()
-            },
-        );
+        let config = small_with(|config| config.segment_bytes = segment_bytes);
+        let (engine, mut writer, _) = open(&disk, config);
         let log = engine.group(1);
         assert!(read_all(&log).ends_with(&before[before.len() - 1..]) || segment_bytes == 32 << 10);
         churn(&log, &mut writer, 60);
@@ -219,8 +195,7 @@ fn has(disk: &SimDisk, bytes: &[u8]) -> bool {
 
 #[test]
 fn purged_entries_leave_the_disk_when_their_segments_are_retired() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let (log, quiet) = (engine.group(1), engine.group(2));
     let secret = Entry {
         id: id(1, 1),
@@ -250,8 +225,7 @@ fn purged_entries_leave_the_disk_when_their_segments_are_retired() {
 
 #[test]
 fn segments_of_an_idle_log_are_retired_too() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let log = engine.group(1);
     churn(&log, &mut writer, 3);
     let last = log.state().last.unwrap();
@@ -267,8 +241,7 @@ fn segments_of_an_idle_log_are_retired_too() {
 
 #[test]
 fn purges_of_an_idle_log_are_written_on_request() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (_disk, engine, mut writer) = open_new(1, small());
     let log = engine.group(1);
     churn(&log, &mut writer, 3);
     engine.retire_segments();
@@ -286,8 +259,7 @@ fn purges_of_an_idle_log_are_written_on_request() {
 
 #[test]
 fn segments_are_not_retired_before_the_next_batch_is_durable() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (_disk, engine, mut writer) = open_new(1, small());
     let log = engine.group(1);
     churn(&log, &mut writer, 60);
     writer.pause_before_sync();

@@ -8,8 +8,11 @@ fn filled(disk: &SimDisk) -> (LogEngine, ManualWriter) {
     let (engine, mut writer, _) = open(disk, small());
     let log = engine.group(1);
     for round in 0..60 {
-        log.append(entries(1, round * 2..round * 2 + 2, 3000), ignore());
-        writer.run_until_idle();
+        write(
+            &log,
+            &mut writer,
+            entries(1, round * 2..round * 2 + 2, 3000),
+        );
     }
     assert!(engine.stats().segments > 4);
     (engine, writer)
@@ -63,8 +66,7 @@ fn segments_that_are_purged_during_a_scrub_are_skipped() {
     let first = engine.sealed_segments().scrub(LogCursor::default(), 1);
     let log = engine.group(1);
     log.purge(id(1, 100));
-    log.append(entries(1, 120..122, 3000), ignore());
-    writer.run_until_idle();
+    write(&log, &mut writer, entries(1, 120..122, 3000));
     let oldest = engine.stats().oldest_generation;
     assert!(oldest > 1, "segments were released");
     let mut cursor = first.next.unwrap();

@@ -1,13 +1,11 @@
 //! A full disk, a full log, or a long queue: the log pauses and resumes by itself.
 
 use super::*;
-use crate::disk::CrashKeeps;
 use crate::log::StepResult;
 
 #[test]
 fn writes_pause_on_a_full_disk_and_resume() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let (log, calls) = (engine.group(1), Calls::default());
     log.append(entries(1, 1..3, 3000), calls.note(1));
     writer.run_until_idle();
@@ -23,40 +21,35 @@ fn writes_pause_on_a_full_disk_and_resume() {
     assert!(matches!(writer.run_until_idle(), StepResult::Idle(_)));
     assert_eq!(calls.all(), [(1, true), (2, true), (3, true)]);
     assert!(!log.is_full());
-    let disk = disk.crash(CrashKeeps::Nothing);
-    let (engine, _writer, _) = open(&disk, small());
-    assert_eq!(read_all(&engine.group(1)), entries(1, 1..5, 3000));
+    assert_eq!(
+        read_after_crash(&disk, CrashKeeps::Nothing),
+        entries(1, 1..5, 3000)
+    );
 }
 
 #[test]
 fn a_batch_is_written_again_when_its_sync_finds_the_disk_full() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let (log, calls) = (engine.group(1), Calls::default());
-    log.append(entries(1, 1..3, 3000), ignore());
-    writer.run_until_idle();
+    write(&log, &mut writer, entries(1, 1..3, 3000));
     log.append(entries(1, 3..5, 3000), calls.note(1));
     disk.fail_sync(0, io::ErrorKind::StorageFull);
     assert_eq!(writer.run_until_idle(), StepResult::Full);
     writer.run_until_idle();
     assert_eq!(calls.all(), [(1, true)]);
-    let disk = disk.crash(CrashKeeps::Nothing);
-    let (engine, _writer, _) = open(&disk, small());
-    assert_eq!(read_all(&engine.group(1)), entries(1, 1..5, 3000));
+    assert_eq!(
+        read_after_crash(&disk, CrashKeeps::Nothing),
+        entries(1, 1..5, 3000)
+    );
 }
 
 #[test]
 fn the_watermark_is_written_while_the_disk_is_full() {
-    let disk = SimDisk::new(1);
-    let config = LogConfig {
-        watermark_every: Duration::from_millis(20),
-        ..small()
-    };
-    let (engine, mut writer, _) = open(&disk, config);
+    let config = small_with(|config| config.watermark_every = Duration::from_millis(20));
+    let (disk, engine, mut writer) = open_new(1, config);
     let log = engine.group(1);
     for index in 1..4 {
-        log.append(entries(1, index..index + 1, 3000), ignore());
-        writer.run_until_idle();
+        write(&log, &mut writer, entries(1, index..index + 1, 3000));
     }
     let before = engine.stats().watermarks;
     log.append(entries(1, 4..5, 3000), ignore());
@@ -69,8 +62,7 @@ fn the_watermark_is_written_while_the_disk_is_full() {
     assert!(matches!(writer.run_until_idle(), StepResult::Idle(_)));
     assert_eq!(read_all(&log), entries(1, 1..5, 3000));
     // Without space for the watermark, the writer waits between its attempts.
-    log.append(entries(1, 5..6, 3000), ignore());
-    writer.run_until_idle();
+    write(&log, &mut writer, entries(1, 5..6, 3000));
     log.save_vote(vote(2), ignore());
     disk.set_full(true);
     assert_eq!(writer.run_until_idle(), StepResult::Full);
@@ -86,10 +78,7 @@ fn the_watermark_is_written_while_the_disk_is_full() {
 #[test]
 fn the_thread_resumes_by_itself() {
     let disk = SimDisk::new(1);
-    let config = LogConfig {
-        retry_every: Duration::from_millis(2),
-        ..small()
-    };
+    let config = small_with(|config| config.retry_every = Duration::from_millis(2));
     let (engine, _) = LogEngine::open(Arc::new(disk.clone()), config).unwrap();
     let (log, calls) = (engine.group(1), Calls::default());
     disk.set_full(true);
@@ -106,11 +95,9 @@ fn the_thread_resumes_by_itself() {
 
 #[test]
 fn the_spare_segment_is_used_while_the_disk_is_full() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(&disk, small());
+    let (disk, engine, mut writer) = open_new(1, small());
     let (log, calls) = (engine.group(1), Calls::default());
-    log.append(entries(1, 0..2, 3000), ignore());
-    writer.run_until_idle();
+    write(&log, &mut writer, entries(1, 0..2, 3000));
     disk.set_capacity(Some(0));
     let mut next = 2;
     while !matches!(writer.run_until_idle(), StepResult::Full) {
@@ -128,21 +115,13 @@ fn the_spare_segment_is_used_while_the_disk_is_full() {
     );
     assert_eq!(calls.all().len(), acknowledged + 1);
     let before = read_all(&log);
-    let disk = disk.crash(CrashKeeps::Nothing);
-    let (engine, _writer, _) = open(&disk, small());
-    assert_eq!(read_all(&engine.group(1)), before);
+    assert_eq!(read_after_crash(&disk, CrashKeeps::Nothing), before);
 }
 
 #[test]
 fn a_log_at_its_limit_of_segments_waits_for_a_purge() {
-    let disk = SimDisk::new(1);
-    let (engine, mut writer, _) = open(
-        &disk,
-        LogConfig {
-            max_segments: 4,
-            ..small()
-        },
-    );
+    let config = small_with(|config| config.max_segments = 4);
+    let (disk, engine, mut writer) = open_new(1, config);
     let (slow, log, calls) = (engine.group(1), engine.group(2), Calls::default());
     slow.append(entries(1, 1..2, 100), ignore());
     let mut next = 0;
@@ -170,12 +149,8 @@ fn a_log_at_its_limit_of_segments_waits_for_a_purge() {
 
 #[test]
 fn entries_that_a_nearly_full_log_admits_never_wait() {
-    let disk = SimDisk::new(1);
-    let config = LogConfig {
-        max_segments: 3,
-        ..small()
-    };
-    let (engine, mut writer, _) = open(&disk, config);
+    let config = small_with(|config| config.max_segments = 3);
+    let (_disk, engine, mut writer) = open_new(1, config);
     let (log, other, calls) = (engine.group(1), engine.group(2), Calls::default());
     let mut next = 0;
     loop {
@@ -212,12 +187,8 @@ fn entries_that_a_nearly_full_log_admits_never_wait() {
 
 #[test]
 fn a_refused_admission_writes_the_waiting_purges() {
-    let disk = SimDisk::new(1);
-    let config = LogConfig {
-        max_segments: 4,
-        ..small()
-    };
-    let (engine, mut writer, _) = open(&disk, config);
+    let config = small_with(|config| config.max_segments = 4);
+    let (_disk, engine, mut writer) = open_new(1, config);
     let log = engine.group(1);
     let mut next = 0;
     while log.admit(12_000).is_some() {
@@ -239,12 +210,8 @@ fn a_refused_admission_writes_the_waiting_purges() {
 
 #[test]
 fn reserved_space_counts_until_the_admission_is_dropped() {
-    let disk = SimDisk::new(1);
-    let config = LogConfig {
-        max_segments: 8,
-        ..small()
-    };
-    let (engine, _writer, _) = open(&disk, config);
+    let config = small_with(|config| config.max_segments = 8);
+    let (_disk, engine, _writer) = open_new(1, config);
     let log = engine.group(1);
     let admissions: Vec<_> = std::iter::from_fn(|| log.admit(4096)).take(1000).collect();
     assert!(
@@ -259,12 +226,8 @@ fn reserved_space_counts_until_the_admission_is_dropped() {
 
 #[tokio::test]
 async fn a_long_queue_is_reported_and_finally_rejects_appends() {
-    let disk = SimDisk::new(1);
-    let config = LogConfig {
-        queue_bytes: 20_000,
-        ..small()
-    };
-    let (engine, mut writer, _) = open(&disk, config);
+    let config = small_with(|config| config.queue_bytes = 20_000);
+    let (_disk, engine, mut writer) = open_new(1, config);
     let (log, calls) = (engine.group(1), Calls::default());
     log.wait_for_queue().await.unwrap();
     for index in 0..10 {
@@ -289,9 +252,8 @@ fn closing_on_a_full_disk_fails_waiting_operations() {
     let (engine, _) = LogEngine::open(Arc::new(disk.clone()), small()).unwrap();
     let calls = Calls::default();
     disk.set_full(true);
-    engine
-        .group(1)
-        .append(entries(1, 1..3, 3000), calls.note(1));
+    let log = engine.group(1);
+    log.append(entries(1, 1..3, 3000), calls.note(1));
     assert!(engine.close().is_err());
     assert_eq!(calls.all(), [(1, false)]);
 }
