@@ -176,3 +176,11 @@ pub(crate) fn assert_raw_error(answer: &str, status: u16, code: &str) {
 pub(crate) async fn in_time<T>(future: impl Future<Output = T>) -> T {
     timeout(LIMIT, future).await.expect("in time")
 }
+
+/// Asserts that an object has these members. It may have more.
+#[track_caller]
+pub(crate) fn assert_members(object: &Value, members: &Value) {
+    for (name, value) in members.as_object().expect("an object") {
+        assert_eq!(&object[name], value, "{name} in {object}");
+    }
+}

@@ -17,7 +17,9 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-use crate::client::{LIMIT, assert_raw_error, get, in_time, post, request, send, send_http1};
+use crate::client::{
+    LIMIT, assert_members, assert_raw_error, get, in_time, post, request, send, send_http1,
+};
 use crate::setup::{KEY, Setup};
 use crate::tenants;
 
@@ -116,14 +118,8 @@ async fn a_socket_delivers_each_change_with_its_version() {
     renamed(&setup, &one, "changed").await;
     let received = socket.receive().await;
     assert_eq!(received["type"], "session.updated");
-    assert_eq!(
-        (&received["sessionId"], &received["version"]),
-        (&json!(one), &json!("1.2"))
-    );
-    assert_eq!(
-        (&received["session"]["id"], &received["session"]["name"]),
-        (&json!(one), &json!("changed"))
-    );
+    assert_members(&received, &json!({"sessionId": one, "version": "1.2"}));
+    assert_members(&received["session"], &json!({"id": one, "name": "changed"}));
     let expired = WatchEvent::Expired {
         version: Version::FIRST.next(),
     };
@@ -159,10 +155,7 @@ async fn a_socket_resumes_from_a_version() {
     let mut socket = Socket::open(&setup).await;
     socket.subscribe_from(&id, "1.1").await;
     let received = socket.receive().await;
-    assert_eq!(
-        (&received["version"], &received["resync"]),
-        (&json!("1.3"), &json!(true))
-    );
+    assert_members(&received, &json!({"version": "1.3", "resync": true}));
     socket.subscribe_from(&id, "1.3").await;
     assert_eq!(
         socket.ask(json!({"type": "ping"})).await,
@@ -228,10 +221,7 @@ async fn a_watch_ends_when_the_session_loses_the_keys_tag() {
     assert_eq!(socket.receive().await["session"]["name"], "seen");
     change(json!({"name": "unseen", "tags": []})).await;
     let ended = socket.receive().await;
-    assert_eq!(
-        (&ended["type"], &ended["reason"]),
-        (&json!("unsubscribed"), &json!("ended"))
-    );
+    assert_members(&ended, &json!({"type": "unsubscribed", "reason": "ended"}));
     let mut refused = 0;
     for _ in 0..24 {
         let reply = socket.ask(subscribe.clone()).await;

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use tokio::task::{JoinSet, block_in_place};
 use tokio_util::sync::CancellationToken;
 
-use crate::support::clients::Clients;
-use crate::support::{start, start_beside, start_regions};
+use crate::support::clients::{Clients, ok};
+use crate::support::{assert_members, start, start_beside, start_regions};
 
 fn create(cluster: &Cluster, to: &str) -> Value {
     cluster.json(&format!("backup create --to {to} -o json"))
@@ -25,8 +25,7 @@ fn large() -> Value {
 
 async fn put(clients: &Clients, key: &str, id: &str, body: Value) {
     let path = format!("sessions/{id}");
-    let (status, said) = clients.ask(0, key, Method::PUT, &path, body).await;
-    assert_eq!(status, StatusCode::OK, "{said}");
+    ok(clients.ask(0, key, Method::PUT, &path, body).await);
 }
 
 /// Flips a bit in the middle of the newest pack. `backup verify` must name that pack.
@@ -111,10 +110,7 @@ async fn a_backup_is_restored_whole_except_for_what_was_erased_since() {
     let new = start_beside(&old).await;
     let there = Clients::of(&new);
     let restored = new.json(&format!("backup restore --from {to}"));
-    assert_eq!(
-        (&restored["restored"], &restored["erased"]),
-        (&json!(50), &json!(1))
-    );
+    assert_members(&restored, &json!({"restored": 50, "erased": 1}));
     for id in &ids {
         let (status, said) = there.read(0, key, id).await;
         let expected = match *id == ids[2] {
@@ -246,10 +242,7 @@ async fn a_backup_gives_no_tenant_the_sessions_or_keys_of_another_one() {
     assert_eq!((status, &said["total"]), (StatusCode::OK, &json!(0)));
     let foreign = there.read(0, &zeta, &id).await;
     assert_eq!(foreign.0, StatusCode::NOT_FOUND);
-    assert_eq!(
-        there.get(0, &acme, "sessions").await.0,
-        StatusCode::UNAUTHORIZED
-    );
+    assert!(there.is_refused(0, &acme).await);
     assert_eq!(there.get(0, &kept, "sessions").await.1["total"], 1);
     // A tenant that is created later inherits nothing.
     let later = owner(&new, "later");
@@ -262,10 +255,7 @@ async fn a_backup_gives_no_tenant_the_sessions_or_keys_of_another_one() {
     let (code, said) = restore("--default");
     assert_eq!((code, &said["restored"]), (Some(7), &json!(1)), "{said}");
     assert_eq!(said["leftOut"], json!(["acme"]));
-    assert_eq!(
-        there.get(0, &kept, "sessions").await.0,
-        StatusCode::UNAUTHORIZED
-    );
+    assert!(there.is_refused(0, &kept).await);
     a_changed_list_of_tenants_is_refused(&new, folder.path());
 }
 

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use environment::clock::SystemClock;
 use kit::{Cluster, until};
 use model::time::Clock as _;
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::clients::Clients;
+use crate::support::clients::{Clients, ok};
 use crate::support::start;
 
 /// Reads and writes through all nodes until it is stopped. Every request must succeed.
@@ -33,8 +33,7 @@ async fn use_sessions(
             0 => (Method::PATCH, json!({"tags": [number.to_string()]})),
             _ => (Method::GET, serde_json::Value::Null),
         };
-        let (status, said) = clients.ask(number, &key, method, &path, body).await;
-        assert_eq!(status, StatusCode::OK, "{said}");
+        ok(clients.ask(number, &key, method, &path, body).await);
         used.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -106,10 +105,6 @@ async fn certificates_are_replaced_while_requests_run_and_a_foreign_one_is_refus
     for node in [1, 2] {
         cluster.dev_node("kill", node);
         cluster.dev_node("start", node);
-        until("the node is back", async || {
-            let (status, _) = clients.read(node, clients.key("payg"), &id).await;
-            (status == StatusCode::OK).then_some(())
-        })
-        .await;
+        clients.until_read(node, clients.key("payg"), &id).await;
     }
 }

@@ -50,6 +50,15 @@ fn document(number: usize, length: usize) -> String {
     )
 }
 
+/// Creates sessions of [`document`], through three nodes in turn.
+async fn create_noisy(cluster: &Cluster, count: usize, length: usize) -> Vec<String> {
+    let mut ids = Vec::new();
+    for number in 0..count {
+        ids.push(cluster.create(number % 3, &document(number, length)).await);
+    }
+    ids
+}
+
 #[tokio::test]
 async fn a_node_whose_log_is_damaged_comes_back_under_a_new_id_with_everything() {
     let mut cluster = start().await;
@@ -95,10 +104,7 @@ async fn a_node_whose_log_is_damaged_comes_back_under_a_new_id_with_everything()
 #[tokio::test]
 async fn nodes_that_all_find_their_map_damaged_start_again_as_they_were() {
     let mut cluster = start().await;
-    let mut ids = Vec::new();
-    for number in 0..3 {
-        ids.push(cluster.create(number, &document(number, 2000)).await);
-    }
+    let ids = create_noisy(&cluster, 3, 2000).await;
     cluster.stop().await;
     for node in 0..3 {
         let own = cluster.folder().join(format!("node-{node}/data/node"));
@@ -172,16 +178,12 @@ async fn a_compaction_gives_back_what_was_overwritten_and_changes_nothing_else()
     for number in 0..12 {
         ids.push(cluster.create(number % 3, &document(number, 300_000)).await);
     }
-    let url = |id: &str| format!("/{id}");
+
     for round in 1..4 {
         for (number, id) in ids.iter().enumerate() {
             let body = document(number + 100 * round, 300_000);
-            let answer = cluster
-                .request(reqwest::Method::PUT, number % 3, &url(id))
-                .body(body)
-                .send()
-                .await
-                .unwrap();
+            let request = cluster.request(reqwest::Method::PUT, number % 3, &format!("/{id}"));
+            let answer = request.body(body).send().await.unwrap();
             assert!(answer.status().is_success(), "{answer:?}");
         }
     }

@@ -7,7 +7,7 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 use service::testing::KeyScanner;
 
-use crate::support::clients::Clients;
+use crate::support::clients::{Clients, ok};
 use crate::support::{disks, start};
 
 /// An attacker with the cluster's master keys, and with all tenants' keys on the disks of these nodes.
@@ -88,8 +88,7 @@ async fn an_erased_session_opens_nowhere_once_its_receipt_is_complete() {
         .await;
     }
     for id in &ids[2..] {
-        let (status, said) = clients.read(2, &key, id).await;
-        assert_eq!(status, StatusCode::OK, "{said}");
+        ok(clients.read(2, &key, id).await);
     }
     cluster.stop().await;
     let all = [0, 1, 2];
@@ -108,15 +107,10 @@ async fn an_erased_tenant_opens_nowhere_once_its_receipt_is_complete() {
     cluster.dev_node("kill", 1);
     let said = cluster.json("tenant erase payg");
     assert_eq!(said["status"], "pending", "{said}");
-    until("its keys are refused", async || {
-        let (status, _) = clients.get(0, own, "sessions").await;
-        (status == StatusCode::UNAUTHORIZED).then_some(())
-    })
-    .await;
+    clients.until_refused(0, own).await;
     cluster.dev_node("start", 1);
     cluster.run("tenant erase payg --wait");
-    let (status, said) = clients.read(1, other, &kept).await;
-    assert_eq!(status, StatusCode::OK, "{said}");
+    ok(clients.read(1, other, &kept).await);
     cluster.stop().await;
     let all = [0, 1, 2];
     for id in ids.iter().take(3) {

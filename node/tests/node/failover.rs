@@ -13,7 +13,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use crate::failover_operator::{
     back_up_a_part, elections, meta_leader, until_conflict_is_shown, until_standing,
 };
-use crate::support::clients::Clients;
+use crate::support::clients::{Clients, ok};
 use crate::support::{AP, EU, FAR, US, dev, region_status, start_regions};
 
 /// Sessions that are written while a region is lost.
@@ -81,11 +81,7 @@ async fn a_region_that_is_gone_loses_nothing_that_its_successor_had() {
         assert_eq!(copy["name"], last.to_string(), "{copy}");
     }
     let written = ids.iter().map(async |id| {
-        until("it is written elsewhere", async || {
-            let (status, _) = clients.write(US, id, 1_000_000).await;
-            (status == StatusCode::OK).then_some(())
-        })
-        .await;
+        clients.until_written(US, id, 1_000_000).await;
     });
     futures::future::join_all(written).await;
     let took = cut.elapsed();
@@ -212,8 +208,7 @@ async fn choose(clients: &Clients, ids: &[String]) {
     let own = json!([{"id": ids[0], "conflicts": 1}]);
     assert_eq!(all, json!({"count": 1, "sessions": own}));
     let there = format!("sessions/{}/revisions/{version}", ids[0]);
-    let (status, theirs) = clients.get(US, key, &there).await;
-    assert_eq!(status, StatusCode::OK, "{theirs}");
+    let theirs = ok(clients.get(US, key, &there).await);
     let theirs = theirs["name"].clone();
     let number: u64 = theirs.as_str().expect("a name").parse().expect("a number");
     assert!(number > 1 && number < 1_000_000, "{theirs}");
@@ -271,8 +266,7 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
             let late = began > Duration::from_millis(9100);
             assert!(!late || status != StatusCode::OK, "{began:?}");
             let near = format!("sessions/{leased}?consistency=local");
-            let (status, said) = clients.get(*node, clients.key("payg"), &near).await;
-            assert_eq!(status, StatusCode::OK, "{said}");
+            ok(clients.get(*node, clients.key("payg"), &near).await);
             // The rate of writes to one session is limited.
             ticks.tick().await;
         }
@@ -283,10 +277,7 @@ async fn without_a_meta_group_each_region_serves_what_no_other_may_take_over() {
         cluster.run(&format!("dev link heal {pair}"));
     }
     for (node, _, leased) in &pairs {
-        until("it is written again", async || {
-            (clients.write(*node, leased, 2).await.0 == StatusCode::OK).then_some(())
-        })
-        .await;
+        clients.until_written(*node, leased, 2).await;
     }
 }
 
@@ -298,10 +289,7 @@ async fn a_region_waits_for_the_one_that_took_over_from_it() {
     cluster.run("tenant set payg --regions eu,us");
     let (clients, ids) = prepare(&cluster, "geo-sync", "automatic").await;
     cluster.dev_node("kill", EU);
-    until("the successor has taken over", async || {
-        (clients.write(US, &ids[0], 2).await.0 == StatusCode::OK).then_some(())
-    })
-    .await;
+    clients.until_written(US, &ids[0], 2).await;
     cluster.dev_node("kill", US);
     cluster.dev_node("start", EU);
     until("the successor is lost, too", async || {
@@ -365,10 +353,7 @@ async fn an_operator_has_a_region_emptied_and_filled_and_says_when_it_is_lost() 
         assert!(status.is_server_error(), "no region takes over: {said}");
     }
     cluster.run("region failover eu");
-    until("the successor has taken over", async || {
-        (clients.write(US, last, 4).await.0 == StatusCode::OK).then_some(())
-    })
-    .await;
+    clients.until_written(US, last, 4).await;
     cluster.dev_node("start", EU);
     until_standing(&cluster, "well").await;
     for id in &all {
@@ -404,8 +389,7 @@ async fn two_regions_that_do_not_reach_each_other_continue_through_the_third() {
         }
         number += 1;
         for (node, other, id) in &sides {
-            let (status, said) = clients.write(*node, id, number).await;
-            assert_eq!(status, StatusCode::OK, "{said}");
+            ok(clients.write(*node, id, number).await);
             if !settles {
                 let asked = Instant::now();
                 let read = name(&clients, *other, id).await;

@@ -3,7 +3,7 @@
 use kit::{Cluster, until};
 use serde_json::json;
 
-use crate::support::{AP, EU, US, region_status};
+use crate::support::{AP, EU, US, assert_contains, region_status};
 
 pub(crate) async fn until_standing(cluster: &Cluster, wanted: &str) {
     until("the region has this status", async || {
@@ -25,8 +25,7 @@ pub(crate) async fn until_conflict_is_shown(cluster: &Cluster) {
 pub(crate) fn back_up_a_part(cluster: &Cluster, gone: &str) {
     let to = cluster.folder().join("backups");
     let create = format!("backup create --to {}", to.display());
-    let said = cluster.fails(&create);
-    assert!(said.contains(gone), "{said}");
+    assert_contains(&cluster.fails(&create), &[gone]);
     cluster.run(&format!("{create} --partial"));
 }
 

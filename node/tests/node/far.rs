@@ -181,12 +181,9 @@ async fn a_hundred_thousand_reads_with_a_token_and_none_is_stale() {
         cluster.run("dev link heal eu-us");
         until_count(&counters.reads, 13_000).await;
         EU.for_each(|node| cluster.dev_node("kill", node));
-        until("the successor serves", async || {
-            let path = format!("sessions/{}", sessions[0].id);
-            let (status, _) = clients.get(US, clients.key("payg"), &path).await;
-            (status == StatusCode::OK).then_some(())
-        })
-        .await;
+        clients
+            .until_read(US, clients.key("payg"), &sessions[0].id)
+            .await;
         until_count(&counters.reads, 40_000).await;
         EU.for_each(|node| cluster.dev_node("start", node));
         until_well(&cluster, Duration::from_mins(1)).await;
@@ -252,12 +249,8 @@ async fn a_region_is_killed_under_load_and_returns_after_many_writes() {
     let (last, cut) = tokio::join!(join_all(writers), killer);
     // The last write that the successor has of each session.
     let taken = sessions.iter().map(async |session| {
-        let path = format!("sessions/{}", session.id);
-        until("the successor serves it", async || {
-            let (status, body) = clients.get(US, clients.key(session.plan), &path).await;
-            (status == StatusCode::OK).then(|| number(&body))
-        })
-        .await
+        let key = clients.key(session.plan);
+        number(&clients.until_read(US, key, &session.id).await)
     });
     let base = join_all(taken).await;
     let took = cut.elapsed();

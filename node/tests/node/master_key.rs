@@ -13,8 +13,8 @@ use service::testing::KeyScanner;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::clients::Clients;
-use crate::support::{disks, start};
+use crate::support::clients::{Clients, ok};
+use crate::support::{assert_members, disks, start};
 
 const SESSIONS: usize = 200;
 
@@ -54,18 +54,23 @@ async fn use_sessions(
     }
 }
 
+/// Waits until each node has exactly these master keys from its file.
+async fn until_all_know(cluster: &Cluster, keys: &[u32]) {
+    for node in 0..3 {
+        until(&format!("the node knows the keys {keys:?}"), async || {
+            (cluster.admin(node, "master-key").await?["known"] == json!(keys)).then_some(())
+        })
+        .await;
+    }
+}
+
 /// Adds a master key to the file of all nodes. Returns the path of the file.
 pub(crate) async fn add_master_key(cluster: &Cluster) -> std::path::PathBuf {
     // There is no other key yet.
     cluster.run("key rotate-master -o json");
     let file = cluster.folder().join("secrets/master-key");
     cluster.run(&format!("key new-master {}", file.display()));
-    for node in 0..3 {
-        until("the node has read its file", async || {
-            (cluster.admin(node, "master-key").await?["known"] == json!([1, 2])).then_some(())
-        })
-        .await;
-    }
+    until_all_know(cluster, &[1, 2]).await;
     file
 }
 
@@ -114,7 +119,7 @@ async fn both_keys_are_rotated_under_load_while_nodes_are_killed() {
         })
     };
     let done = killing("key rotate-master -o json");
-    assert_eq!((&done["key"], &done["tenantKeys"]), (&json!(2), &json!(6)));
+    assert_members(&done, &json!({"key": 2, "tenantKeys": 6}));
     let done = killing("key rotate-sealing payg");
     assert_eq!(done, json!({"shards": 6, "pending": 0}));
     stop.cancel();
@@ -129,16 +134,10 @@ async fn both_keys_are_rotated_under_load_while_nodes_are_killed() {
     fs::write(&file, newest).expect("written");
     cluster.dev_node("stop", 1);
     cluster.dev_node("start", 1);
-    for node in 0..3 {
-        until("the node no longer has the old key", async || {
-            (cluster.admin(node, "master-key").await?["known"] == json!([2])).then_some(())
-        })
-        .await;
-    }
+    until_all_know(&cluster, &[2]).await;
     for (number, id) in ids.iter().enumerate() {
         let path = format!("sessions/{id}");
-        let (status, said) = clients.get(number, clients.key("payg"), &path).await;
-        assert_eq!(status, StatusCode::OK, "{said}");
+        ok(clients.get(number, clients.key("payg"), &path).await);
     }
     the_old_key_opens_nothing(&mut cluster, &keys).await;
 }

@@ -113,10 +113,7 @@ async fn no_acknowledged_write_is_lost_while_sessions_move_and_nodes_die() {
     for (id, acknowledged) in writers.join_all().await {
         let mut seen = BTreeSet::new();
         for node in 0..3 {
-            let read = until("the session is served", async || {
-                let (status, read) = clients.read(node, clients.key("payg"), &id).await;
-                (status == StatusCode::OK).then_some(read)
-            });
+            let read = clients.until_read(node, clients.key("payg"), &id);
             let marks = read.await["marks"].as_object().cloned().unwrap_or_default();
             let lost: Vec<_> = acknowledged
                 .iter()

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::support::clients::Clients;
+use crate::support::clients::{Clients, ok};
 use crate::support::{FAR, dev, disks, start, start_beside};
 
 /// An answer of the API.
@@ -61,13 +61,8 @@ async fn ask(cluster: &Cluster, line: &str) -> Answer {
 }
 
 async fn save(cluster: &Cluster, name: &str, headers: &[(&str, &str)]) -> Answer {
-    send(
-        cluster,
-        &format!("PUT /@{name}"),
-        headers,
-        json!({"tags": ["t"]}),
-    )
-    .await
+    let line = format!("PUT /@{name}");
+    send(cluster, &line, headers, json!({"tags": ["t"]})).await
 }
 
 async fn a_name_stands_wherever_an_id_may(cluster: &Cluster) {
@@ -124,27 +119,16 @@ async fn conditions_hold_for_one_session_only(cluster: &Cluster) -> Answer {
     assert_eq!(old.status, 201);
     assert_eq!(save(cluster, "a", &create).await.refusal(), mismatch);
     let unchanged = [("if-none-match", old.header("etag"))];
-    assert_eq!(
-        send(cluster, "GET /@a", &unchanged, Value::Null)
-            .await
-            .status,
-        304
-    );
+    let read_if_changed = async || send(cluster, "GET /@a", &unchanged, Value::Null).await;
+    assert_eq!(read_if_changed().await.status, 304);
     assert_eq!(ask(cluster, "DELETE /@a").await.status, 200);
     let new = save(cluster, "a", &create).await;
     assert_eq!(new.status, 201);
-    assert_eq!(
-        send(cluster, "GET /@a", &unchanged, Value::Null).await.id(),
-        new.id()
-    );
+    assert_eq!(read_if_changed().await.id(), new.id());
     let outdated = save(cluster, "a", &[("if-match", old.header("etag"))]).await;
     assert_eq!(outdated.refusal(), mismatch);
-    assert_eq!(
-        save(cluster, "a", &[("if-match", new.header("etag"))])
-            .await
-            .status,
-        200
-    );
+    let current = save(cluster, "a", &[("if-match", new.header("etag"))]).await;
+    assert_eq!(current.status, 200);
     old
 }
 
@@ -166,11 +150,8 @@ async fn keys_and_caps_hold_for_names(clients: &Clients) {
     let owner = clients.key("payg");
     let put = async |key: &str, name: &str| {
         let path = format!("sessions/@{name}");
-        clients
-            .ask(0, key, Method::PUT, &path, json!({}))
-            .await
-            .0
-            .as_u16()
+        let (status, _) = clients.ask(0, key, Method::PUT, &path, json!({})).await;
+        status.as_u16()
     };
     assert_eq!(
         (put(owner, "own").await, put(owner, "other").await),
@@ -179,17 +160,11 @@ async fn keys_and_caps_hold_for_names(clients: &Clients) {
     let request = json!({"name": "agent", "session": "%40own"});
     let (_, made) = clients.post(0, owner, "keys", request).await;
     let key = made["key"].as_str().expect("a key");
-    assert_eq!(
-        [
-            put(key, "own").await,
-            put(key, "other").await,
-            put(key, "new").await
-        ],
-        [200, 404, 404]
-    );
+    for (name, status) in [("own", 200), ("other", 404), ("new", 404)] {
+        assert_eq!(put(key, name).await, status, "{name}");
+    }
     let cap = json!({"spendingCapMicroDollars": 1});
-    let (status, said) = clients.patch(0, owner, "tenant", cap).await;
-    assert_eq!(status, StatusCode::OK, "{said}");
+    ok(clients.patch(0, owner, "tenant", cap).await);
     let mut number = 0;
     until("the cap refuses new names", async || {
         number += 1;

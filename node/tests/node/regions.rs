@@ -8,8 +8,8 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::support::clients::Clients;
-use crate::support::{AP, EU, FAR, US, start_regions};
+use crate::support::clients::{Clients, ok};
+use crate::support::{AP, EU, FAR, US, assert_members, start_regions};
 
 /// The shortest time of a few reads. It shows the network delay, and not the load of the machine.
 async fn shortest(clients: &Clients, node: usize, id: &str) -> Duration {
@@ -18,8 +18,7 @@ async fn shortest(clients: &Clients, node: usize, id: &str) -> Duration {
     // Only a few reads, so that the session does not move to this region.
     for _ in 0..5 {
         let began = Instant::now();
-        let (status, said) = clients.get(node, key, &path).await;
-        assert_eq!(status, StatusCode::OK, "{said}");
+        ok(clients.get(node, key, &path).await);
         shortest = shortest.min(began.elapsed());
     }
     shortest
@@ -110,11 +109,7 @@ async fn without_the_first_region(cluster: &Cluster, clients: &Clients, ids: &[S
         lost.1
     );
     cluster.dev_node("start", EU);
-    until("the session is there again", async || {
-        let path = format!("sessions/{}", ids[EU]);
-        (clients.get(AP, key, &path).await.0 == StatusCode::OK).then_some(())
-    })
-    .await;
+    clients.until_read(AP, key, &ids[EU]).await;
 }
 
 /// Writes a session through a gateway, one request after another. Returns how long each took.
@@ -135,9 +130,7 @@ async fn writes(clients: &Clients, node: usize, id: &str, count: u64) -> Vec<Dur
 async fn relocate(clients: &Clients, node: usize, id: &str, region: &str) -> Value {
     let (key, path) = (clients.key("payg"), format!("sessions/{id}/move"));
     let body = json!({"region": region});
-    let (status, said) = clients.post(node, key, &path, body).await;
-    assert_eq!(status, StatusCode::OK, "{said}");
-    said
+    ok(clients.post(node, key, &path, body).await)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -177,11 +170,7 @@ async fn a_session_moves_to_its_user_while_it_is_written_and_outlives_its_birth_
         let (_, read) = clients.read(node, key, &moved).await;
         assert_eq!(read["name"], "20", "{read}");
         let (_, listed) = clients.get(node, key, "sessions").await;
-        assert_eq!(
-            (&listed["total"], &listed["count"]),
-            (&json!(2), &json!(2)),
-            "{listed}"
-        );
+        assert_members(&listed, &json!({"total": 2, "count": 2}));
     }
     // The node in us has no cached home of this session.
     relocate(&clients, AP, &unseen, "ap").await;

@@ -7,7 +7,7 @@ use model::tenant::KeyHash;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use crate::support::clients::Clients;
+use crate::support::clients::{Clients, ok};
 use crate::support::{AP, EU, US, disks, start_regions};
 
 const ROUND_TRIPS: &str = "eu-us=20,us-ap=30,eu-ap=40";
@@ -117,8 +117,7 @@ async fn a_pinned_tenant_is_served_everywhere_and_stored_in_its_region_only() {
     let path = format!("sessions/{}", ids[0]);
     for number in 0..30 {
         let body = json!({"name": "Numbered Account", "tags": [format!("ledger-{number}")]});
-        let (status, said) = clients.patch(AP, &owner, &path, body).await;
-        assert_eq!(status, StatusCode::OK, "{said}");
+        ok(clients.patch(AP, &owner, &path, body).await);
     }
     let body = json!({"region": "eu"});
     let to = format!("{path}/move");
@@ -176,11 +175,7 @@ async fn a_tenant_that_is_pinned_later_is_moved_and_its_keys_are_removed_elsewhe
     assert_eq!(pinned["regions"], json!(["eu"]));
     let after = key_of(&cluster.json("key make shop --name new --role owner"));
     for node in [US, AP] {
-        until("the older key is removed elsewhere", async || {
-            let (status, _) = clients.get(node, &before, "sessions").await;
-            (status == StatusCode::UNAUTHORIZED).then_some(())
-        })
-        .await;
+        clients.until_refused(node, &before).await;
     }
     // All sessions must be in eu before the other regions are killed.
     for (number, id) in ids.iter().enumerate() {
@@ -198,8 +193,7 @@ async fn a_tenant_that_is_pinned_later_is_moved_and_its_keys_are_removed_elsewhe
     cluster.dev_node("kill", US);
     cluster.dev_node("kill", AP);
     for id in &ids {
-        let (status, said) = clients.read(EU, &after, id).await;
-        assert_eq!(status, StatusCode::OK, "{said}");
+        ok(clients.read(EU, &after, id).await);
     }
 }
 
@@ -258,8 +252,7 @@ async fn a_region_that_is_allowed_later_lists_replaces_and_revokes_older_keys() 
     let old = cluster.json("key make bank --name agent --role member");
     for regions in ["eu,us", "all"] {
         cluster.json(&format!("tenant set bank --regions {regions}"));
-        let (status, keys) = clients.get(US, &owner, "keys").await;
-        assert_eq!(status, StatusCode::OK, "{keys}");
+        let keys = ok(clients.get(US, &owner, "keys").await);
         let names = keys["keys"].as_array().expect("keys").iter();
         assert!(names.clone().any(|key| key["id"] == old["id"]), "{keys}");
     }

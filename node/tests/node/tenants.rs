@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::support::clients::Clients;
-use crate::support::{start, start_with};
+use crate::support::{assert_contains, start, start_with};
 
 impl Clients {
     async fn status(&self, node: usize, key: &str) -> u16 {
@@ -140,8 +140,7 @@ async fn an_invoice_is_what_was_used_through_kills_of_nodes_and_an_export_is_who
     assert!(said.contains("whole: 40 records of payg"), "{said}");
     let cut = export.lines().skip(1).collect::<Vec<_>>().join("\n");
     std::fs::write(&file, cut).unwrap();
-    let said = cluster.fails(&verify);
-    assert!(said.contains("line 1 has the record 2"), "{said}");
+    assert_contains(&cluster.fails(&verify), &["line 1 has the record 2"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

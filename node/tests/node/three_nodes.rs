@@ -6,7 +6,7 @@ use model::date::parse_date;
 use model::time::Clock as _;
 use serde_json::Value;
 
-use crate::support::{create_numbered, read_numbered, start};
+use crate::support::{assert_contains, create_numbered, read_numbered, start};
 
 /// The position of the node that leads the most shards. If no node has joined later, ids are positions plus one.
 fn busiest(status: &Value) -> Option<usize> {
@@ -91,20 +91,14 @@ async fn the_client_commands_do_what_they_say() {
     let document = cluster.json(&format!("session get {id}"));
     assert_eq!(document["name"], "from a file");
     let listed = cluster.run("session ls --tag x");
-    assert!(
-        listed.contains(id) && listed.contains("from a file"),
-        "{listed}"
-    );
+    assert_contains(&listed, &[id, "from a file"]);
 
     cluster.run(&format!("session rm {id}"));
     let gone = cluster.pspd(&format!("session get {id}"));
     assert_eq!(gone.status.code(), Some(6), "{gone:?}");
 
     let table = cluster.run("cluster status");
-    assert!(
-        table.contains("LEADER") && table.contains("r0-s5") && table.contains("meta"),
-        "{table}"
-    );
+    assert_contains(&table, &["LEADER", "r0-s5", "meta"]);
     cluster.stop().await;
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{
     SESSIONS, acme, create, create_key, delete, get, operator, post, put, set_limits, text,
 };
-use crate::client::Reply;
+use crate::client::{Reply, assert_members};
 use crate::setup::Setup;
 
 /// Checks the status, that the body has these members (`null`: lacks it), and that the text has these parts.
@@ -17,9 +17,7 @@ use crate::setup::Setup;
 fn check(reply: &Reply, status: u16, members: &Value, parts: &[&str]) {
     let body = reply.json();
     assert_eq!(reply.status.as_u16(), status, "{body}");
-    for (name, value) in members.as_object().expect("an object") {
-        assert_eq!(&body[name], value, "{name} in {body}");
-    }
+    assert_members(&body, members);
     for part in parts {
         assert!(text(&body["error"]).contains(part), "{part} in {body}");
     }

@@ -54,10 +54,7 @@ fn wrong_arguments_end_with_2_before_a_server_is_asked() {
         let said = user.ends(&format!("{line} --endpoint http://127.0.0.1:0"), 2);
         assert!(said.contains(cause), "{line}: {said}");
     }
-    assert!(
-        user.ends("session ls --endpoint localhost:0", 2)
-            .contains("http://")
-    );
+    user.complains("session ls --endpoint localhost:0", 2, "http://");
 }
 
 #[test]
@@ -76,14 +73,14 @@ fn profiles_are_set_chosen_and_removed_and_hold_no_key() {
             .unwrap()
             .contains(KEY)
     );
-    assert!(user.ends("profile use test", 6).contains("prod"));
+    user.complains("profile use test", 6, "prod");
     user.ends("session ls --profile test", 3);
     assert_eq!(
         user.json("profile rm prod -o json")["profiles"],
         serde_json::json!([])
     );
     // No default is left behind.
-    assert!(user.ends("session ls", 2).contains("no API key"));
+    user.complains("session ls", 2, "no API key");
     user.write(file, format!("[profiles.prod]\nkey = \"{KEY}\"\n"));
     let said = user.ends("session ls", 3);
     assert!(said.contains("line 2") && !said.contains(KEY), "{said}");
@@ -95,8 +92,7 @@ fn the_key_of_the_default_profile_goes_to_no_other_cluster() {
     user.write("key", KEY);
     user.text("profile set prod --endpoint http://127.0.0.1:0 --key-file key");
     user.text("profile use prod");
-    let said = user.ends("session ls --endpoint http://127.0.0.1:0", 2);
-    assert!(said.contains("no API key"), "{said}");
+    user.complains("session ls --endpoint http://127.0.0.1:0", 2, "no API key");
 }
 
 #[test]
@@ -104,6 +100,5 @@ fn a_named_folder_is_not_overruled_by_a_profile_in_a_variable() {
     let user = User::new().with("PSP_PROFILE", "prod");
     user.write("key", KEY);
     user.text("profile set prod --endpoint http://127.0.0.1:0 --key-file key");
-    let said = user.ends("session ls --data elsewhere", 2);
-    assert!(said.contains("no API key"), "{said}");
+    user.complains("session ls --data elsewhere", 2, "no API key");
 }

@@ -1,16 +1,13 @@
 //! `pspd key new-master` and `rotate-master`, run as the manual's steps are, but without a pause.
 
 use super::user::User;
-use crate::support::start;
+use crate::support::{assert_contains, start};
 
 #[test]
 fn a_master_key_is_added_to_a_file_in_the_current_folder() {
     let user = User::new();
     user.write("master-key", "ab".repeat(32));
-    assert!(
-        user.text("key new-master master-key")
-            .contains("master key 2")
-    );
+    user.prints("key new-master master-key", "master key 2");
     assert_eq!(user.json("key new-master master-key -o json")["key"], 3);
     let keys = std::fs::read_to_string(user.path("master-key")).unwrap();
     assert_eq!(keys.lines().count(), 3);
@@ -34,11 +31,7 @@ async fn a_rotation_waits_for_the_new_key_and_never_offers_the_key_in_use_for_re
     let file = cluster.folder().join("secrets/master-key");
     user.text(&format!("key new-master {}", file.display()));
     let said = user.text("key rotate-master");
-    assert!(
-        said.contains("key 2 is in use") && said.contains("from them: 1."),
-        "{said}"
-    );
+    assert_contains(&said, &["key 2 is in use", "from them: 1."]);
     assert_eq!(user.json("key rotate-master --key 2 -o json")["key"], 2);
-    let said = user.ends("key rotate-master --key 3 --timeout 5", 4);
-    assert!(said.contains("is 2, not 3"), "{said}");
+    user.complains("key rotate-master --key 3 --timeout 5", 4, "is 2, not 3");
 }

@@ -19,11 +19,12 @@ fn silent_server() -> (TcpListener, User) {
 #[test]
 fn a_timeout_ends_a_read_with_4_and_a_write_with_5() {
     let (_listener, user) = silent_server();
-    assert!(user.ends("session ls --timeout 200ms", 4).contains("200ms"));
+    user.complains("session ls --timeout 200ms", 4, "200ms");
     user.ends("session watch @shop --timeout 0.2", 4);
-    assert!(
-        user.ends("session save shop state.json --timeout 1", 5)
-            .contains("may have been")
+    user.complains(
+        "session save shop state.json --timeout 1",
+        5,
+        "may have been",
     );
 }
 

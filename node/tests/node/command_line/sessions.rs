@@ -9,7 +9,7 @@ use model::id::SessionId;
 use serde_json::{Value, json};
 
 use super::user::User;
-use crate::support::{start, start_regions};
+use crate::support::{assert_members, start, start_regions};
 
 const COOKIES_TXT: &str =
     "# Netscape HTTP Cookie File\r\nshop.example\tFALSE\t/\tTRUE\t4102444800\tsid\tsecret\r\n";
@@ -34,15 +34,9 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
     );
     let id = user.text("session save shop cookies.txt --name Shop --tag a --tag b");
     let again = user.json("session save @shop cookies.txt --tag a --format NETSCAPE -o json");
-    assert_eq!(
-        (&again["id"], &again["status"]),
-        (&json!(id), &json!("updated"))
-    );
+    assert_members(&again, &json!({"id": id, "status": "updated"}));
     let stored = user.json("session get @shop");
-    assert_eq!(
-        (&stored["name"], &stored["tags"]),
-        (&json!("Shop"), &json!(["a", "b"]))
-    );
+    assert_members(&stored, &json!({"name": "Shop", "tags": ["a", "b"]}));
     for format in [
         "psp",
         "playwright",
@@ -77,17 +71,14 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
     user.ends("session load Shop out", 6);
     assert_eq!(std::fs::read(user.path("out")).unwrap(), b"before");
     user.write("odd.json", r#"{"name": "odd", "cokies": []}"#);
-    assert!(user.ends("session put odd.json", 0).contains("warning"));
+    user.complains("session put odd.json", 0, "warning");
 
     user.write(
         "homeless.json",
         r#"{"cookies": [{"name": "a", "value": "1"}]}"#,
     );
     user.text("session save homeless homeless.json");
-    assert!(
-        user.ends("session load homeless out --format cdp", 0)
-            .contains("warning")
-    );
+    user.complains("session load homeless out --format cdp", 0, "warning");
     let save = |tag| {
         user.command(&format!("session save team cookies.txt --tag t{tag}"))
             .spawn()
@@ -104,7 +95,7 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
         6
     );
 
-    assert!(user.ends("session rm shop", 6).contains("@shop"));
+    user.complains("session rm shop", 6, "@shop");
     assert_eq!(user.text("session rm @shop"), id);
     user.text(&format!("session undelete {id}"));
     assert_eq!(
@@ -161,8 +152,8 @@ async fn a_watch_prints_each_change_and_outlives_its_node() {
     // The status has the number that starts the node again.
     let status = user.json("cluster status -o json");
     let first = &status["nodes"][0];
-    assert_eq!((&first["id"], &first["devNode"]), (&json!(1), &json!(0)));
-    assert!(user.text("cluster status").contains("NODE  DEV NODE"));
+    assert_members(&first, &json!({"id": 1, "devNode": 0}));
+    user.prints("cluster status", "NODE  DEV NODE");
 }
 
 #[tokio::test]

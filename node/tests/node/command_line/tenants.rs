@@ -18,14 +18,8 @@ async fn a_tenant_manages_keys_members_and_bills_with_its_own_key() {
     user.text("profile use mine");
 
     assert_eq!(user.json("tenant show")["name"], "payg");
-    assert!(
-        user.text("tenant show payg -o table")
-            .contains("limits.burst")
-    );
-    assert!(
-        user.ends("key ls free", 2)
-            .contains("belongs to the tenant `payg`")
-    );
+    user.prints("tenant show payg -o table", "limits.burst");
+    user.complains("key ls free", 2, "belongs to the tenant `payg`");
     user.ends("tenant ls", 2);
 
     // The command is for another cluster than the `pspd dev` that happens to run.
@@ -36,11 +30,7 @@ async fn a_tenant_manages_keys_members_and_bills_with_its_own_key() {
 
     let added = user.json("member add ada+x@example.com --role reader -o json");
     assert_eq!(added["members"][0]["name"], "ada+x@example.com");
-    assert!(
-        User::of(&cluster)
-            .text("member ls payg")
-            .contains("ada+x@example.com")
-    );
+    User::of(&cluster).prints("member ls payg", "ada+x@example.com");
     assert_eq!(
         user.json("member rm ada+x@example.com -o json")["members"],
         json!([])
@@ -52,21 +42,16 @@ async fn a_tenant_manages_keys_members_and_bills_with_its_own_key() {
         made["id"].as_str().unwrap()
     ));
     let id = rotated["id"].as_str().unwrap();
-    assert!(user.text("key ls").contains(id));
+    user.prints("key ls", id);
     user.write("reader", rotated["key"].as_str().unwrap());
     user.ends("key ls --key-file reader", 7);
     assert_eq!(user.json(&format!("key revoke {id}"))["status"], "revoked");
 
     assert!(user.json("usage show -o json")["days"].is_array());
     let invoice = user.json("usage invoice -o json");
-    assert!(
-        user.text(&format!(
-            "usage invoice {}",
-            invoice["month"].as_str().unwrap()
-        ))
-        .contains("total")
-    );
-    assert!(user.text("audit ls").contains("key.make"));
+    let month = invoice["month"].as_str().unwrap();
+    user.prints(&format!("usage invoice {month}"), "total");
+    user.prints("audit ls", "key.make");
     for log in ["usage", "audit"] {
         user.write("export", user.text(&format!("{log} export")));
         assert_eq!(

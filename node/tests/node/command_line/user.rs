@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use kit::Cluster;
 use serde_json::Value;
 
-use crate::support::PSPD;
+use crate::support::{PSPD, assert_contains};
 
 pub(super) struct User {
     home: tempfile::TempDir,
@@ -83,6 +83,18 @@ impl User {
             .unwrap()
             .trim_end()
             .to_owned()
+    }
+
+    /// Runs a command that must succeed and print this text among others.
+    #[track_caller]
+    pub(super) fn prints(&self, line: &str, part: &str) {
+        assert_contains(&self.text(line), &[part]);
+    }
+
+    /// Runs a command that must end with this code and have this text on standard error.
+    #[track_caller]
+    pub(super) fn complains(&self, line: &str, code: i32, part: &str) {
+        assert_contains(&self.ends(line, code), &[part]);
     }
 
     pub(super) fn json(&self, line: &str) -> Value {

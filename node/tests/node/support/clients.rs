@@ -1,6 +1,6 @@
 //! Clients of a cluster. They send requests to its nodes with a tenant's key, and do not depend on its processes.
 
-use kit::{Cluster, DevFile};
+use kit::{Cluster, DevFile, until};
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 
@@ -87,6 +87,28 @@ impl Clients {
         self.patch(node, self.key("payg"), &path, body).await
     }
 
+    /// Repeats [`Self::write`] until it succeeds.
+    pub(crate) async fn until_written(&self, node: usize, id: &str, number: u64) {
+        let write = async || (self.write(node, id, number).await.0 == StatusCode::OK).then_some(());
+        until(&format!("node {node} writes {id}"), write).await;
+    }
+
+    /// Repeats [`Self::read`] until it succeeds, and returns the session.
+    pub(crate) async fn until_read(&self, node: usize, key: &str, id: &str) -> Value {
+        let read =
+            async || Some(self.read(node, key, id).await).filter(|it| it.0 == StatusCode::OK);
+        until(&format!("node {node} serves {id}"), read).await.1
+    }
+
+    pub(crate) async fn is_refused(&self, node: usize, key: &str) -> bool {
+        self.get(node, key, "sessions").await.0 == StatusCode::UNAUTHORIZED
+    }
+
+    pub(crate) async fn until_refused(&self, node: usize, key: &str) {
+        let is_refused = async || self.is_refused(node, key).await.then_some(());
+        until("the key is refused", is_refused).await;
+    }
+
     /// Creates an empty session. Returns its id.
     pub(crate) async fn create(&self, node: usize, key: &str) -> String {
         let (status, made) = self.post(node, key, "sessions", json!({})).await;
@@ -107,8 +129,14 @@ impl Clients {
     pub(crate) async fn invoice(&self, node: usize, key: &str) -> Value {
         let (_, usage) = self.get(node, key, "usage").await;
         let month = usage["months"][0]["month"].as_str().expect("a month");
-        let (status, invoice) = self.get(node, key, &format!("invoices/{month}")).await;
-        assert_eq!(status, StatusCode::OK, "{invoice}");
-        invoice
+        ok(self.get(node, key, &format!("invoices/{month}")).await)
     }
+}
+
+/// The body of an answer, which must have the status 200.
+#[track_caller]
+pub(crate) fn ok(reply: Reply) -> Value {
+    let (status, body) = reply;
+    assert_eq!(status, StatusCode::OK, "{body}");
+    body
 }

@@ -77,3 +77,18 @@ pub(crate) async fn read_numbered(cluster: &Cluster, node: usize, ids: &[String]
         assert_eq!(session["name"], format!("session {number}"));
     }
 }
+
+/// Asserts that an object has these members. It may have more.
+#[track_caller]
+pub(crate) fn assert_members(object: &Value, members: &Value) {
+    for (name, value) in members.as_object().expect("an object") {
+        assert_eq!(&object[name], value, "{name} in {object}");
+    }
+}
+
+#[track_caller]
+pub(crate) fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "`{part}` is not in: {text}");
+    }
+}
