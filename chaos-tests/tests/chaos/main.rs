@@ -19,6 +19,7 @@ mod simulation;
 mod wiped_disk;
 
 use chaos_tests::run::{start, until_balanced};
+use chaos_tests::workload::Mix;
 use kit::Cluster;
 
 /// The program of the nodes: `pspd`, as this package builds it.
@@ -39,4 +40,20 @@ async fn start_balanced(cluster: Cluster) -> Cluster {
     let cluster = start(cluster).await;
     until_balanced(&cluster).await;
     cluster
+}
+
+/// The usual load, with this many requests a second.
+const fn mix_at(seed: u64, rate: u32) -> Mix {
+    Mix {
+        rate,
+        ..Mix::new(seed)
+    }
+}
+
+/// The same without large documents.
+const fn small_mix_at(seed: u64, rate: u32) -> Mix {
+    Mix {
+        large_percent: 0,
+        ..mix_at(seed, rate)
+    }
 }

@@ -84,6 +84,14 @@ fn audit_from(first: u64, count: u64) -> String {
     text + &ExportFormat::JsonLines.head("acme", &head, &RecordSources::default())
 }
 
+fn unexpected(line: usize, found: u64, expected: u64) -> VerifyError {
+    VerifyError::UnexpectedNumber {
+        line,
+        found,
+        expected,
+    }
+}
+
 #[test]
 fn an_audit_log_without_its_oldest_records_is_verified_from_the_first_remaining_one() {
     let text = audit_from(4, 9);
@@ -91,14 +99,7 @@ fn an_audit_log_without_its_oldest_records_is_verified_from_the_first_remaining_
     assert_eq!(verified, Ok((4, 9)));
     let lines: Vec<&str> = text.lines().collect();
     let cut = verify(&lines[1..].join("\n"), None);
-    assert!(matches!(
-        cut,
-        Err(VerifyError::UnexpectedNumber {
-            line: 1,
-            found: 5,
-            ..
-        })
-    ));
+    assert_eq!(cut, Err(unexpected(1, 5, 4)));
     let changed = text.replace("key 4\"", "key 7\"");
     assert_eq!(verify(&changed, None), Err(VerifyError::Changed(4)));
     // A forged beginning is found, too.
@@ -117,10 +118,7 @@ fn a_fault_in_an_audit_log_is_found_and_its_place_named() {
     let mut swapped = lines.clone();
     swapped.swap(5, 6);
     let found = verify(&swapped.join("\n"), None);
-    assert!(matches!(
-        found,
-        Err(VerifyError::UnexpectedNumber { line: 6, .. })
-    ));
+    assert_eq!(found, Err(unexpected(6, 7, 6)));
     assert_eq!(
         verify(&lines[..9].join("\n"), None),
         Err(VerifyError::NoHead)
@@ -155,32 +153,11 @@ fn the_place_of_a_fault_is_named() {
     let month = with(&|it| it[2] = it[2].replace("2026-11", "2026-10"));
     assert_eq!(month, Err(VerifyError::Changed(3)));
     let dropped = with(&|it| drop(it.remove(4)));
-    assert!(matches!(
-        dropped,
-        Err(VerifyError::UnexpectedNumber {
-            line: 5,
-            found: 6,
-            expected: 5
-        })
-    ));
+    assert_eq!(dropped, Err(unexpected(5, 6, 5)));
     let doubled = with(&|it| it.insert(4, it[3].clone()));
-    assert!(matches!(
-        doubled,
-        Err(VerifyError::UnexpectedNumber {
-            found: 4,
-            expected: 5,
-            ..
-        })
-    ));
+    assert_eq!(doubled, Err(unexpected(5, 4, 5)));
     let swapped = with(&|it| it.swap(1, 2));
-    assert!(matches!(
-        swapped,
-        Err(VerifyError::UnexpectedNumber {
-            found: 3,
-            expected: 2,
-            ..
-        })
-    ));
+    assert_eq!(swapped, Err(unexpected(2, 3, 2)));
     assert_eq!(with(&|it| drop(it.pop())), Err(VerifyError::NoHead));
     let cut = with(&|it| drop(it.remove(11)));
     assert_eq!(cut, Err(VerifyError::WrongCount { head: 12, file: 11 }));
@@ -230,11 +207,7 @@ fn a_fault_between_blank_lines_is_found_at_its_line_of_the_file() {
     let more = format!("{text}\n\n{}", lines[0]);
     assert_eq!(verify(&more, None), Err(VerifyError::AfterHead(16)));
     lines.remove(4);
-    let dropped = VerifyError::UnexpectedNumber {
-        line: 9,
-        found: 6,
-        expected: 5,
-    };
+    let dropped = unexpected(9, 6, 5);
     assert_eq!(verify(&lines.join("\n\n"), None), Err(dropped));
     let cut = format!("{}\n\n", lines[..4].join("\n"));
     assert_eq!(verify(&cut, None), Err(VerifyError::NoHead));

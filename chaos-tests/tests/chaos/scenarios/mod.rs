@@ -31,3 +31,11 @@ fn rig_config(seed: u64) -> RigConfig {
     let program = kit::variable("PSPD").unwrap_or_else(|| crate::PSPD.to_owned());
     RigConfig::new(&program, seed)
 }
+
+/// The same, with a setting for every node.
+fn rig_config_with(seed: u64, setting: &str) -> RigConfig {
+    RigConfig {
+        settings: vec![setting.to_owned()],
+        ..rig_config(seed)
+    }
+}

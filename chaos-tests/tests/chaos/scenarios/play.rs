@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chaos_tests::faults::Fault;
+use chaos_tests::faults::process::Killed;
 use chaos_tests::rig::{Rig, RigConfig};
 use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::workload::Mix;
@@ -44,6 +45,25 @@ impl Play {
         }
     }
 
+    /// Begins with the usual rig, rules and load, and a new seed.
+    pub(crate) async fn with_defaults(name: &str) -> Self {
+        let seed = kit::seed();
+        let config = super::rig_config(seed);
+        Self::begin(name, config, Rules::default(), Mix::new(seed)).await
+    }
+
+    /// Records whether the run reached a state that it is meant to cover.
+    pub(crate) fn reached(&self, what: impl Into<String>, is_reached: bool) {
+        self.scenario.record_coverage(what, is_reached);
+    }
+
+    /// Kills a node, and returns the fault to heal.
+    pub(crate) fn kill(&self, node: usize) -> Killed {
+        let mut killed = Killed(vec![node]);
+        self.inject(&mut killed);
+        killed
+    }
+
     /// Injects a fault, and puts it on the timeline.
     pub(crate) fn inject(&self, fault: &mut dyn Fault) {
         let label = fault.label();
@@ -56,11 +76,9 @@ impl Play {
     pub(crate) fn heal(&self, fault: &mut dyn Fault) {
         let label = fault.label();
         let effect = fault.took_effect(&self.rig);
-        self.scenario
-            .record_coverage(format!("{label}: it had an effect"), effect.is_installed());
+        self.reached(format!("{label}: it had an effect"), effect.is_installed());
         let healed = fault.heal(&self.rig);
-        self.scenario
-            .record_coverage(format!("{label}: healed"), healed.is_installed());
+        self.reached(format!("{label}: healed"), healed.is_installed());
         self.scenario.healed(&label);
         println!("{label}: effect {effect:?}, healed {healed:?}");
     }

@@ -15,9 +15,9 @@ use chaos_tests::rig::link::LinkSpec;
 use chaos_tests::rig::reservation::Reservation;
 use chaos_tests::rig::{Rig, RigConfig};
 use chaos_tests::scenario::Rules;
-use chaos_tests::workload::Mix;
 use tokio::time::Instant;
 
+use crate::mix_at;
 use crate::scenarios::play::Play;
 
 #[test]
@@ -98,10 +98,7 @@ async fn every_fault_has_an_effect_under_load_and_can_be_healed() {
         clocks: true,
         ..super::rig_config(seed)
     };
-    let mix = Mix {
-        rate: 60,
-        ..Mix::new(seed)
-    };
+    let mix = mix_at(seed, 60);
     let play = Play::begin("rig", config, Rules::default(), mix).await;
     let lossy = LinkSpec {
         loss: 0.05,
@@ -133,8 +130,7 @@ async fn every_fault_has_an_effect_under_load_and_can_be_healed() {
     ];
     for fault in &mut faults {
         play.scenario.note(&fault.label());
-        play.scenario
-            .record_coverage(format!("{} was tried", fault.label()), true);
+        play.reached(format!("{} was tried", fault.label()), true);
         check_fault(&play.rig, fault.as_mut()).await;
     }
     play.finish().await;

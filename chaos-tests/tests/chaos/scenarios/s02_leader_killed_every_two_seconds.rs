@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use chaos_tests::faults::process::Killed;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
 use kit::variable;
@@ -34,10 +33,8 @@ async fn no_client_sees_a_failed_request_while_leaders_are_killed() {
         let from = Instant::now();
         let victim = play.leader().await;
         let led = play.leads(victim).await;
-        play.scenario
-            .record_coverage("the victim led a shard", led > 0);
-        let mut kill = Killed(vec![victim]);
-        play.inject(&mut kill);
+        play.reached("the victim led a shard", led > 0);
+        let mut kill = play.kill(victim);
         play.scenario.until_passed(RESTART_DELAY).await;
         play.heal(&mut kill);
         play.until_serves().await;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use chaos_tests::faults::process::Paused;
 use chaos_tests::history::Action;
-use chaos_tests::scenario::Rules;
-use chaos_tests::workload::{Client, ClientRequest, Mix};
+use chaos_tests::workload::{Client, ClientRequest};
 use kit::variable;
 use rand::Rng as _;
 use tokio::task::JoinSet;
@@ -26,9 +25,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_leader_paused_beyond_its_lease_serves_no_stale_data() {
-    let seed = kit::seed();
-    let config = super::rig_config(seed);
-    let mut play = Play::begin("3", config, Rules::default(), Mix::new(seed)).await;
+    let mut play = Play::with_defaults("3").await;
     for round in 0..variable("PAUSES").unwrap_or(3) {
         play.rig.until_balanced(Duration::from_secs(30)).await;
         let victim = play.leader().await;
@@ -42,16 +39,14 @@ async fn a_leader_paused_beyond_its_lease_serves_no_stale_data() {
         let moved = |(group, node): (&String, &usize)| {
             *node == victim && now.get(group).is_some_and(|leader| leader != node)
         };
-        play.scenario
-            .record_coverage("other nodes lead its shards", before.iter().any(moved));
+        play.reached("other nodes lead its shards", before.iter().any(moved));
         play.heal(&mut pause);
         let mut answered = 0;
         while let Some(ended) = probes.join_next().await {
             answered += usize::from(ended.expect("a probe ends"));
         }
         println!("{answered} of {PROBES} requests were answered after the pause");
-        play.scenario
-            .record_coverage("requests sent during the pause were answered", answered > 0);
+        play.reached("requests sent during the pause were answered", answered > 0);
         play.until_serves().await;
     }
     play.finish().await;

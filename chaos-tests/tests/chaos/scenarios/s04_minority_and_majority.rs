@@ -10,8 +10,8 @@ use chaos_tests::faults::network::Links;
 use chaos_tests::history::{Action, Operation, OperationOutcome};
 use chaos_tests::rig::RigConfig;
 use chaos_tests::scenario::Rules;
-use chaos_tests::workload::Mix;
 
+use crate::mix_at;
 use crate::scenarios::play::Play;
 use crate::scenarios::scenario_client::ScenarioClient;
 
@@ -33,10 +33,7 @@ async fn a_minority_serves_no_request_and_a_majority_serves_all() {
         nodes: NODES,
         ..super::rig_config(seed)
     };
-    let mix = Mix {
-        rate: 100,
-        ..Mix::new(seed)
-    };
+    let mix = mix_at(seed, 100);
     let play = Play::begin("4", config, Rules::default(), mix).await;
     let client = ScenarioClient::new(&play);
     let mut sessions = Vec::new();

@@ -11,6 +11,7 @@ use chaos_tests::rig::RigConfig;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
 
+use crate::mix_at;
 use crate::scenarios::play::Play;
 
 /// How long each fault lasts.
@@ -69,10 +70,7 @@ async fn five_nodes_in_a_ring_serve() {
         nodes: 5,
         ..super::rig_config(seed)
     };
-    let mix = Mix {
-        rate: 100,
-        ..Mix::new(seed)
-    };
+    let mix = mix_at(seed, 100);
     let play = Play::begin("5 ring", config, rules(), mix).await;
     check_terms_during(&play, Links::ring(5)).await;
     play.finish().await;

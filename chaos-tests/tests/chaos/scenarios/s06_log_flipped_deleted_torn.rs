@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use chaos_tests::faults::Fault as _;
 use chaos_tests::faults::log::{DamagedLog, LogDamage, batches};
-use chaos_tests::faults::process::{Killed, PowerCut};
+use chaos_tests::faults::process::PowerCut;
 use chaos_tests::history::{Action, OperationOutcome};
-use chaos_tests::rig::{DATA_FOLDER, RigConfig};
+use chaos_tests::rig::DATA_FOLDER;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
 use rand::Rng as _;
 
 use crate::scenarios::play::Play;
-use crate::scenarios::scenario_client::ScenarioClient;
+use crate::scenarios::scenario_client::{SMALL_BYTES, ScenarioClient};
 
 /// How long the load runs before a fault, and while one node is down.
 const LOAD_TIME: Duration = Duration::from_secs(1);
@@ -35,10 +35,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 #[ignore = "needs root: make chaos"]
 async fn a_node_with_a_damaged_log_neither_votes_nor_acknowledges_until_it_is_rebuilt() {
     let seed = kit::seed();
-    let config = RigConfig {
-        settings: vec!["cluster.rebuild=auto".to_owned()],
-        ..super::rig_config(seed)
-    };
+    let config = super::rig_config_with(seed, "cluster.rebuild=auto");
     // Without a quorum, the outcome of each write is unknown. Each session gets few of them, because the
     // linearizability check tries all their orders.
     let mix = Mix {
@@ -66,8 +63,7 @@ async fn damage_log_and_kill_another_node(play: &Play, mut damage: DamagedLog) {
     play.inject(&mut damage);
     // The other two nodes acknowledge writes that the damaged one will not have.
     play.scenario.until_passed(LOAD_TIME).await;
-    let mut killed = Killed(vec![other]);
-    play.inject(&mut killed);
+    let mut killed = play.kill(other);
     play.rig.start_node(node);
     play.scenario.until_passed(LEASE_END_TIME).await;
     let from = play.scenario.history().now();
@@ -75,11 +71,9 @@ async fn damage_log_and_kill_another_node(play: &Play, mut damage: DamagedLog) {
     let until = play.scenario.history().now();
     let log = play.rig.log(node);
     let reported = log.contains("this node's disk cannot be trusted");
-    play.scenario
-        .record_coverage(format!("node {node} found its log damaged"), reported);
+    play.reached(format!("node {node} found its log damaged"), reported);
     let marker = play.rig.disk(node).path().join(DATA_FOLDER).join("rebuild");
-    play.scenario
-        .record_coverage("it was not rebuilt without a quorum", marker.exists());
+    play.reached("it was not rebuilt without a quorum", marker.exists());
     play.heal(&mut killed);
     let rebuilt = || async { is_replaced(play, node, before).await };
     let what = "the damaged node has joined under a new id";
@@ -120,15 +114,13 @@ fn nothing_was_acknowledged(play: &Play, from: u64, until: u64) {
         .find(|it| it.outcome == OperationOutcome::Ok && it.end <= until);
     assert!(answered.is_none(), "{answered:?}");
     let label = format!("{} requests were sent without a quorum", requests.len());
-    play.scenario.record_coverage(label, requests.len() > 50);
+    play.reached(label, requests.len() > 50);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_node_with_a_torn_log_end_starts_votes_and_acknowledges() {
-    let seed = kit::seed();
-    let config = super::rig_config(seed);
-    let play = Play::begin("6 torn", config, Rules::default(), Mix::new(seed)).await;
+    let play = Play::with_defaults("6 torn").await;
     let client = ScenarioClient::new(&play);
     let sessions = client.create_in_each_shard(None).await;
     let target = play.rig.target();
@@ -143,7 +135,7 @@ async fn a_node_with_a_torn_log_end_starts_votes_and_acknowledges() {
         };
         play.inject(&mut torn);
         let torn_batches = batches(play.rig.disk(node)).len() - complete;
-        play.scenario.record_coverage(
+        play.reached(
             format!("node {node}'s log ends with half a batch"),
             torn_batches == 1,
         );
@@ -156,16 +148,9 @@ async fn a_node_with_a_torn_log_end_starts_votes_and_acknowledges() {
         assert_eq!(id, Some(u64::try_from(node).unwrap() + 1), "its id");
         play.until_serves().await;
         // With one of the other nodes down, nothing is acknowledged without this one.
-        let mut killed = Killed(vec![(node + 1) % 3]);
-        play.inject(&mut killed);
+        let mut killed = play.kill((node + 1) % 3);
         for session in sessions.values() {
-            let put = client
-                .ask(
-                    Action::Put,
-                    session,
-                    crate::scenarios::scenario_client::SMALL_BYTES,
-                )
-                .await;
+            let put = client.ask(Action::Put, session, SMALL_BYTES).await;
             assert!(put.is_acknowledged(), "{put:?}");
         }
         play.heal(&mut killed);

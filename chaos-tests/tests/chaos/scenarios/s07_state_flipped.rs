@@ -9,10 +9,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chaos_tests::faults::Injected;
-use chaos_tests::faults::process::Killed;
 use chaos_tests::history::{Action, Operation, OperationOutcome};
+use chaos_tests::rig::DATA_FOLDER;
 use chaos_tests::rig::image::flip;
-use chaos_tests::rig::{DATA_FOLDER, RigConfig};
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
 use futures::future::join_all;
@@ -44,10 +43,7 @@ const COLD_FLIP_INTERVAL: u64 = 512 << 10;
 #[ignore = "needs root: make chaos"]
 async fn damaged_state_is_never_served_and_is_rebuilt_from_another_node() {
     let seed = kit::seed();
-    let config = RigConfig {
-        settings: vec!["storage.shard_log=1MiB".to_owned()],
-        ..super::rig_config(seed)
-    };
+    let config = super::rig_config_with(seed, "storage.shard_log=1MiB");
     let mut play = Play::begin("7", config, Rules::default(), Mix::new(seed)).await;
     let client = ScenarioClient::new(&play);
     let cold = store_cold(&play, &client).await;
@@ -79,8 +75,7 @@ async fn check_damage_that_is_read(
 ) {
     let reports = |play: &Play| play.rig.log(node).matches("a replica is damaged").count();
     let before = reports(play);
-    let mut killed = Killed(vec![node]);
-    play.inject(&mut killed);
+    let mut killed = play.kill(node);
     let files = files_of_largest_group(play, node, kind);
     flip_some(play, node, &files, HOT_FLIP_INTERVAL);
     play.heal(&mut killed);
@@ -106,12 +101,11 @@ async fn check_damage_that_is_read(
         from.elapsed()
     );
     until_no_replica_in_repair(play, node).await;
-    play.scenario.record_coverage(
+    play.reached(
         format!("damage in {kind} files was found"),
         reports(play) > before,
     );
-    play.scenario
-        .record_coverage("a damaged node was read", correct + errors >= cold.len());
+    play.reached("a damaged node was read", correct + errors >= cold.len());
 }
 
 /// Flips bytes of values that a node has in memory, so that reads do not meet the damage. A scrub must find it.
@@ -126,15 +120,13 @@ async fn check_damage_that_is_scrubbed(
         .iter()
         .filter(|read| read.outcome == OperationOutcome::Ok)
         .count();
-    play.scenario
-        .record_coverage("values are in memory", correct == cold.len());
+    play.reached("values are in memory", correct == cold.len());
     let before = play.metric(node, "psp_replica_repairs_total").await;
     let values = files_of_largest_group(play, node, ".blob");
     flip_some(play, node, &values, COLD_FLIP_INTERVAL);
     let found = scrub(play, node).await;
     println!("node {node}: a scrub found {found} damaged places");
-    play.scenario
-        .record_coverage("a scrub found cold damage", found > 0.0);
+    play.reached("a scrub found cold damage", found > 0.0);
     let repaired = || async { play.metric(node, "psp_replica_repairs_total").await > before };
     let what = "the replica is rebuilt";
     let took = play.rig.until(what, REPAIR_TIMEOUT, repaired).await;

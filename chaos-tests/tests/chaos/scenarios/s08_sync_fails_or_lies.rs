@@ -10,8 +10,6 @@ use std::time::Duration;
 use chaos_tests::faults::Fault as _;
 use chaos_tests::faults::disk::{BadSync, SyncFault};
 use chaos_tests::faults::process::PowerCut;
-use chaos_tests::scenario::Rules;
-use chaos_tests::workload::Mix;
 
 use crate::scenarios::play::Play;
 
@@ -25,9 +23,7 @@ const LYING_TIME: Duration = Duration::from_secs(4);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_failed_sync_acknowledges_nothing_and_moves_the_leaders() {
-    let seed = kit::seed();
-    let config = super::rig_config(seed);
-    let play = Play::begin("8 fails", config, Rules::default(), Mix::new(seed)).await;
+    let play = Play::with_defaults("8 fails").await;
     for what in [SyncFault::FailsOnce, SyncFault::Fails] {
         play.rig.until_balanced(Duration::from_secs(30)).await;
         let victim = play.leader().await;
@@ -61,9 +57,7 @@ async fn a_failed_sync_acknowledges_nothing_and_moves_the_leaders() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_node_whose_syncs_did_nothing_loses_no_acknowledged_write() {
-    let seed = kit::seed();
-    let config = super::rig_config(seed);
-    let play = Play::begin("8 lies", config, Rules::default(), Mix::new(seed)).await;
+    let play = Play::with_defaults("8 lies").await;
     let victim = play.leader().await;
     let mut lie = BadSync::new(victim, SyncFault::Lies);
     play.inject(&mut lie);

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use chaos_tests::faults::disk::FullDisk;
 use chaos_tests::history::{Action, Operation, OperationOutcome, Shown};
-use chaos_tests::rig::RigConfig;
 use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
 
@@ -60,10 +59,7 @@ impl Sessions {
 async fn a_full_disk_refuses_writes_clearly_serves_the_rest_and_recovers_by_itself() {
     let seed = kit::seed();
     // Small logs, so that states are flushed and snapshots are taken while the disk has no space for them.
-    let config = RigConfig {
-        settings: vec!["storage.shard_log=1MiB".to_owned()],
-        ..super::rig_config(seed)
-    };
+    let config = super::rig_config_with(seed, "storage.shard_log=1MiB");
     let mix = Mix {
         large_percent: 10,
         ending_percent: 30,
@@ -175,8 +171,7 @@ async fn check_without_space(play: &Play, client: &ScenarioClient, node: usize) 
     play.scenario.until_passed(NO_SPACE_TIME).await;
     let missed = play.rig.log(node).matches("disk full").count();
     println!("node {node} had no space for a write or a snapshot {missed} times");
-    play.scenario
-        .record_coverage("the node tried to write without free space", missed > 0);
+    play.reached("the node tried to write without free space", missed > 0);
     let until = play.scenario.history().now();
     for fault in &mut faults {
         play.heal(fault);

@@ -13,6 +13,7 @@ use chaos_tests::scenario::Rules;
 use chaos_tests::workload::Mix;
 
 use crate::scenarios::play::Play;
+use crate::small_mix_at;
 
 /// Time limit until a slow node leads no shard.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -77,11 +78,7 @@ async fn a_sick_follower_costs_next_to_nothing() {
     let seed = kit::seed();
     let begin = async |name: &str, seed: u64| {
         let config = super::rig_config(seed);
-        let mix = Mix {
-            rate: 270,
-            large_percent: 0,
-            ..Mix::new(seed)
-        };
+        let mix = small_mix_at(seed, 270);
         Play::begin(name, config, Rules::default(), mix).await
     };
     let plays = [

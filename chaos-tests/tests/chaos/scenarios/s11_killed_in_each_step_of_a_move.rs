@@ -14,11 +14,9 @@ use std::time::Duration;
 
 use chaos_tests::checker::placement::{self, Demand};
 use chaos_tests::faults::network::Links;
-use chaos_tests::faults::process::Killed;
 use chaos_tests::rig::RigConfig;
 use chaos_tests::rig::link::LinkSpec;
 use chaos_tests::scenario::Rules;
-use chaos_tests::workload::Mix;
 use futures::future::join_all;
 use reqwest::Method;
 use rustix::process::Signal;
@@ -27,6 +25,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use crate::scenarios::move_steps::{Moment, Move, MoveWatch, Step, deletions, folder, shards};
 use crate::scenarios::play::{Play, SERVES_WITHIN};
 use crate::scenarios::scenario_client::ScenarioClient;
+use crate::small_mix_at;
 
 const NODES: usize = 4;
 /// The round trip between nodes. It makes the joint change long enough for a kill, and is short enough for elections.
@@ -74,11 +73,7 @@ async fn a_move_ends_with_one_set_of_voters_whichever_node_dies_in_whichever_ste
         settings: settings.map(str::to_owned).to_vec(),
         ..super::rig_config(seed)
     };
-    let mix = Mix {
-        rate: 60,
-        large_percent: 0,
-        ..Mix::new(seed)
-    };
+    let mix = small_mix_at(seed, 60);
     let mut play = Play::begin("11", config, Rules::default(), mix).await;
     let client = ScenarioClient::new(&play);
     for _ in 0..BALLAST / CONCURRENCY {
@@ -171,8 +166,7 @@ async fn kill_in_each_step(play: &Play, ids: [u64; NODES]) {
     );
     for (step, role) in all {
         let held = !kills.missing.contains(&(step, role));
-        play.scenario
-            .record_coverage(format!("a kill of the {role:?} fell into {step:?}"), held);
+        play.reached(format!("a kill of the {role:?} fell into {step:?}"), held);
     }
 }
 
@@ -275,8 +269,7 @@ impl Kills<'_> {
 
     /// Starts a killed node again, and waits until it answers and every shard has a leader.
     async fn restart(&self, victim: usize) {
-        let mut killed = Killed(vec![victim]);
-        self.play.inject(&mut killed);
+        let mut killed = self.play.kill(victim);
         self.play.heal(&mut killed);
         let target = self.play.rig.target();
         let is_back = || async {

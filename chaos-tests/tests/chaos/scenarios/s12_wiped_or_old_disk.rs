@@ -6,8 +6,6 @@
 use std::time::Duration;
 
 use chaos_tests::faults::disk::{OldDisk, WipedDisk};
-use chaos_tests::scenario::Rules;
-use chaos_tests::workload::Mix;
 
 use crate::scenarios::play::Play;
 
@@ -17,9 +15,7 @@ const DISK_AGE: Duration = Duration::from_secs(5);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root: make chaos"]
 async fn a_node_with_an_empty_or_old_disk_neither_votes_nor_acknowledges() {
-    let seed = kit::seed();
-    let config = super::rig_config(seed);
-    let play = Play::begin("12", config, Rules::default(), Mix::new(seed)).await;
+    let play = Play::with_defaults("12").await;
     let victim = play.leader().await;
     let mut wiped = WipedDisk(victim);
     play.inject(&mut wiped);

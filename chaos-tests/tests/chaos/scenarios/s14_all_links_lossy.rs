@@ -7,11 +7,11 @@ use std::time::Duration;
 use chaos_tests::faults::network::Links;
 use chaos_tests::rig::link::LinkSpec;
 use chaos_tests::scenario::Rules;
-use chaos_tests::workload::Mix;
 use kit::resources::{MIB, memory};
 use kit::variable;
 
 use crate::scenarios::play::Play;
+use crate::small_mix_at;
 
 /// The most memory that a node may use, in bytes.
 const MAX_MEMORY: u64 = 700 * MIB;
@@ -22,11 +22,7 @@ async fn lossy_links_only_slow_the_cluster_down() {
     let seed = kit::seed();
     let config = super::rig_config(seed);
     // As much load as such links can carry.
-    let mix = Mix {
-        rate: 25,
-        large_percent: 0,
-        ..Mix::new(seed)
-    };
+    let mix = small_mix_at(seed, 25);
     let rules = Rules {
         budget: Duration::from_secs(10),
         attempt: Duration::from_secs(5),
@@ -56,8 +52,7 @@ async fn lossy_links_only_slow_the_cluster_down() {
         ("duplicated", counts.duplicated),
         ("corrupted", counts.corrupted),
     ] {
-        play.scenario
-            .record_coverage(format!("packets were {what}"), count > 5);
+        play.reached(format!("packets were {what}"), count > 5);
     }
     for node in 0..play.rig.count() {
         let highest = memory(play.rig.pid(node), "VmHWM");

@@ -18,10 +18,9 @@ use std::time::Duration;
 use chaos_tests::faults::disk::FlippedByte;
 use chaos_tests::faults::network::Links;
 use chaos_tests::faults::process::Killed;
+use chaos_tests::rig::DATA_FOLDER;
 use chaos_tests::rig::link::LinkSpec;
-use chaos_tests::rig::{DATA_FOLDER, RigConfig};
 use chaos_tests::scenario::Rules;
-use chaos_tests::workload::Mix;
 use futures::future::join_all;
 use model::id::GroupId;
 use model::limits::DEFAULT_SHARDS;
@@ -29,6 +28,7 @@ use rand::Rng as _;
 
 use crate::scenarios::play::Play;
 use crate::scenarios::scenario_client::ScenarioClient;
+use crate::small_mix_at;
 
 /// Size in bytes of a session that is created while the node is down.
 const SESSION_BYTES: usize = 16_000;
@@ -72,16 +72,9 @@ struct Behind {
 #[ignore = "needs root: make chaos"]
 async fn an_interrupted_snapshot_changes_nothing_and_its_transfer_continues() {
     let seed = kit::seed();
-    let config = RigConfig {
-        settings: vec!["storage.shard_log=1MiB".to_owned()],
-        ..super::rig_config(seed)
-    };
+    let config = super::rig_config_with(seed, "storage.shard_log=1MiB");
     // Few writes, so that the snapshots that are sent stay the newest ones.
-    let mix = Mix {
-        rate: 40,
-        large_percent: 0,
-        ..Mix::new(seed)
-    };
+    let mix = small_mix_at(seed, 40);
     let mut play = Play::begin("15", config, Rules::default(), mix).await;
     let client = ScenarioClient::new(&play);
     let node = play.random.random_range(0..3);
@@ -187,10 +180,7 @@ async fn flip_at_sender(play: &mut Play, sender: usize) {
     // The shard with the smallest log is purged last, so its snapshot stays the newest.
     let chosen = led.min_by_key(|it| it.log_bytes);
     let group = chosen.expect("each of the two nodes leads a shard").group;
-    let mut files = play
-        .rig
-        .disk(sender)
-        .files(&format!("{DATA_FOLDER}/groups"), "");
+    let mut files = group_files(play, sender);
     files.retain(|path| {
         let text = path.to_string_lossy();
         is_of(path, &group) && text.contains("/snapshot-") && text.contains("/MANIFEST-")
@@ -216,8 +206,7 @@ async fn kill_during_transfer(play: &mut Play, behind: &Behind) -> BTreeMap<Path
     play.rig
         .until("a part of the snapshots has arrived", STEP_TIMEOUT, some)
         .await;
-    let mut killed = Killed(vec![node]);
-    play.inject(&mut killed);
+    let mut killed = play.kill(node);
     let mut received = staged(play, node);
     println!(
         "{} bytes in {} files had arrived",
@@ -265,7 +254,7 @@ async fn check_transfer_continues(play: &Play, behind: &Behind, before: &BTreeMa
         "{kept} of {} bytes that had arrived were kept",
         total(before)
     );
-    play.scenario.record_coverage(
+    play.reached(
         "bytes had arrived before the node was killed",
         total(before) > MORE_BYTES,
     );
@@ -276,10 +265,8 @@ async fn check_transfer_continues(play: &Play, behind: &Behind, before: &BTreeMa
 /// Kills a sender during the transfer, and restarts it.
 async fn kill_sender(play: &Play, behind: &Behind, sender: usize) {
     let unfinished = total(&staged(play, behind.node)) > 0;
-    play.scenario
-        .record_coverage("a sender was killed during the transfer", unfinished);
-    let mut killed = Killed(vec![sender]);
-    play.inject(&mut killed);
+    play.reached("a sender was killed during the transfer", unfinished);
+    let mut killed = play.kill(sender);
     play.scenario.until_passed(DOWN_TIME).await;
     check_all_or_nothing(play, behind).await;
     play.heal(&mut killed);
@@ -293,9 +280,8 @@ async fn kill_during_installation(play: &Play, behind: &Behind) {
     play.rig
         .until("the node installs a snapshot", STEP_TIMEOUT, installs)
         .await;
-    let mut killed = Killed(vec![node]);
-    play.inject(&mut killed);
-    play.scenario.record_coverage(
+    let mut killed = play.kill(node);
+    play.reached(
         "the node was killed while it installed",
         is_installing(&groups),
     );
@@ -316,7 +302,7 @@ async fn check_all_installed(play: &Play, behind: &Behind, sender: usize) {
     let log = play.rig.log(behind.node);
     let count = log.matches("snapshot installed").count();
     println!("{count} snapshots were installed");
-    play.scenario.record_coverage(
+    play.reached(
         "each shard was installed from a snapshot",
         count >= behind.had.len(),
     );
@@ -355,12 +341,14 @@ async fn installed(play: &Play, behind: &Behind) -> Vec<String> {
         .collect()
 }
 
+fn group_files(play: &Play, node: usize) -> Vec<PathBuf> {
+    let folder = format!("{DATA_FOLDER}/groups");
+    play.rig.disk(node).files(&folder, "")
+}
+
 /// The received snapshot files on a node that are not installed yet, with their sizes.
 fn staged(play: &Play, node: usize) -> BTreeMap<PathBuf, u64> {
-    let files = play
-        .rig
-        .disk(node)
-        .files(&format!("{DATA_FOLDER}/groups"), "");
+    let files = group_files(play, node);
     let staged = files
         .into_iter()
         .filter(|path| path.to_string_lossy().contains("/staging/"));

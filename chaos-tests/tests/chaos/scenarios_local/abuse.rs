@@ -21,7 +21,7 @@ use std::time::Duration;
 use chaos_tests::faults::Injected;
 use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::target::Target;
-use chaos_tests::workload::{Mix, client};
+use chaos_tests::workload::client;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use kit::resources::{MIB, memory};
@@ -35,6 +35,7 @@ use tokio::time::{interval, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{cluster, conclude, signal_took_effect};
+use crate::small_mix_at;
 
 /// Operations per second of the other clients.
 const RATE: u32 = 60;
@@ -107,11 +108,7 @@ async fn latency_under_abuse(phase: Duration) -> (Duration, Duration) {
         ..Rules::default()
     };
     let mut scenario = Scenario::begin_with("abuse", seed, &target, rules);
-    let mix = Mix {
-        rate: RATE,
-        large_percent: 0,
-        ..Mix::new(seed)
-    };
+    let mix = small_mix_at(seed, RATE);
     scenario.load(mix).await;
     scenario.until_progress(100).await;
     let before = scenario.history().now();

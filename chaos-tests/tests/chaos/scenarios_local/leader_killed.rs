@@ -9,7 +9,7 @@ use kit::{seed, variable};
 use rustix::process::Signal;
 use tokio::time::Instant;
 
-use super::{cluster, conclude, leaderships, signal, until_caught_up};
+use super::{busiest, cluster, conclude, leaderships, signal, until_caught_up};
 
 /// Time between two kills.
 const PERIOD: Duration = Duration::from_secs(2);
@@ -29,11 +29,7 @@ async fn leaders_are_killed_every_two_seconds_and_clients_that_retry_see_no_fail
     scenario.until_progress(500).await;
     for _ in 0..variable("ROUNDS").unwrap_or(4) {
         let begun = Instant::now();
-        let led = leaderships(&target).await;
-        let (victim, count) = led
-            .into_iter()
-            .max_by_key(|(_, count)| *count)
-            .expect("a shard has a leader");
+        let (victim, count) = busiest(&target).await;
         let label = format!("node {victim} killed");
         let injected = signal(&cluster, &scenario, victim, Signal::KILL).await;
         scenario.fault(&label, &injected);

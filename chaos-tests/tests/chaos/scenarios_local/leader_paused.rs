@@ -12,7 +12,7 @@ use chaos_tests::workload::Mix;
 use kit::{seed, variable};
 use rustix::process::Signal;
 
-use super::{cluster, conclude, leaderships, signal, until_caught_up};
+use super::{busiest, cluster, conclude, leaderships, signal, until_caught_up};
 
 /// Longer than the lease and any election.
 const PAUSE: Duration = Duration::from_millis(2500);
@@ -53,11 +53,7 @@ async fn a_leader_paused_beyond_its_lease_gives_no_stale_answer() {
     scenario.load(Mix::new(seed)).await;
     scenario.until_progress(500).await;
     for _ in 0..variable("ROUNDS").unwrap_or(2) {
-        let led = leaderships(&target).await;
-        let (victim, count) = led
-            .into_iter()
-            .max_by_key(|(_, count)| *count)
-            .expect("a shard has a leader");
+        let (victim, count) = busiest(&target).await;
         let label = format!("node {victim} paused");
         let injected = signal(&cluster, &scenario, victim, Signal::STOP).await;
         scenario.fault(&label, &injected);

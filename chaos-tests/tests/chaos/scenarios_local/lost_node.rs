@@ -7,14 +7,13 @@ use chaos_tests::checker::placement::{self, Demand};
 use chaos_tests::run::start;
 use chaos_tests::scenario::Scenario;
 use chaos_tests::target::Target;
-use chaos_tests::workload::Mix;
 use kit::{Cluster, seed};
 use model::status::ClusterStatus;
 use reqwest::Method;
 use rustix::process::Signal;
 
 use super::{conclude, signal};
-use crate::dev;
+use crate::{dev, mix_at};
 
 /// Time limit for each stage.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -26,10 +25,7 @@ async fn a_lost_node_is_replaced_while_another_restarts_and_deletes_its_replicas
     cluster.run("dev node add");
     let all = Target::of(&cluster);
     let mut scenario = Scenario::begin("lost node", seed, &all);
-    let mix = Mix {
-        rate: 100,
-        ..Mix::new(seed)
-    };
+    let mix = mix_at(seed, 100);
     scenario.load(mix).await;
     until(&all, Demand::Tidy, "four nodes are even").await;
 

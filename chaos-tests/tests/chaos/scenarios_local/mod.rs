@@ -75,6 +75,13 @@ async fn leaderships(target: &Target) -> BTreeMap<usize, usize> {
     count
 }
 
+/// The node that leads the most shards, and their number.
+async fn busiest(target: &Target) -> (usize, usize) {
+    let led = leaderships(target).await.into_iter();
+    let busiest = led.max_by_key(|(_, count)| *count);
+    busiest.expect("a shard has a leader")
+}
+
 /// Waits until all nodes are ready and no replica is more than 200 log entries behind its leader.
 async fn until_caught_up(scenario: &Scenario, target: &Target) {
     let limit = Duration::from_secs(30);

@@ -9,11 +9,10 @@ use chaos_tests::faults::Injected;
 use chaos_tests::scenario::{Rules, Scenario};
 use chaos_tests::target::Target;
 use chaos_tests::upgrade::{MixedCluster, Programs};
-use chaos_tests::workload::Mix;
 use kit::seed;
 
 use super::until_caught_up;
-use crate::PSPD;
+use crate::{PSPD, mix_at};
 
 /// Operations per second. Half of them are writes.
 const RATE: u32 = 104;
@@ -44,10 +43,7 @@ async fn play(nodes: usize) {
     let mut scenario = Scenario::begin_with(&name, seed, &target, rules);
     cluster.keep_logs_in(scenario.folder());
     until_caught_up(&scenario, &target).await;
-    let mix = Mix {
-        rate: RATE,
-        ..Mix::new(seed)
-    };
+    let mix = mix_at(seed, RATE);
     scenario.load(mix).await;
     scenario.until_progress(50).await;
     for node in 0..nodes {

@@ -28,7 +28,7 @@ use rand_chacha::ChaCha8Rng;
 use tokio::time::Instant;
 
 use super::until_caught_up;
-use crate::{PSPD, far_apart};
+use crate::{PSPD, far_apart, mix_at};
 
 /// Time limit for the answer to a client that retries at other nodes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,10 +62,7 @@ async fn a_region_is_upgraded_node_by_node_and_back_while_it_serves() {
         let cluster = MixedCluster::start(programs, |dev| dev).await;
         until_balanced(cluster.cluster()).await;
         let target = Target::of(cluster.cluster());
-        let mix = Mix {
-            rate: 104,
-            ..Mix::new(seed)
-        };
+        let mix = mix_at(seed, 104);
         let upgrade = Upgrade::new(name, cluster, target, rules(), mix);
         upgrade.await.play().await;
     }
@@ -90,10 +87,7 @@ async fn three_regions_are_upgraded_node_by_node_and_back_while_they_serve() {
             min_writes_under_fault: 1,
             ..rules()
         };
-        let mix = Mix {
-            rate: 10,
-            ..Mix::new(seed)
-        };
+        let mix = mix_at(seed, 10);
         let upgrade = Upgrade::new(name, cluster, target, rules, mix);
         upgrade.await.play().await;
     }

@@ -52,28 +52,17 @@ async fn an_erased_session_leaves_the_keys_of_every_shard_that_ever_had_it() {
         let file = KeyFile::read(&place, group).await.expect("read");
         file.replace(&change).await.expect("stored");
     }
+    let erase = |key| cluster.world.lock().sessions.insert(key, State::Erased);
     let left = async |group: &str| {
         let keys = KeyFile::read(&place, group).await.expect("read");
         [0, 1, 2].map(|number| keys.find(session(number)).is_some())
     };
-    cluster
-        .world
-        .lock()
-        .sessions
-        .insert(session(1), State::Erased);
-    assert_eq!(
-        purge_erased(&cluster.http, &place)
-            .await
-            .expect("forgotten"),
-        2
-    );
+    erase(session(1));
+    let purged = purge_erased(&cluster.http, &place).await;
+    assert_eq!(purged.expect("forgotten"), 2);
     assert_eq!(left("r0-s7").await, [true, false, true]);
     assert_eq!(left("r5-s0").await, [true, false, true]);
-    cluster
-        .world
-        .lock()
-        .sessions
-        .insert(session(2), State::Erased);
+    erase(session(2));
     cluster.back_up(&place).await;
     assert_eq!(left("r0-s7").await, [true, false, false]);
 }

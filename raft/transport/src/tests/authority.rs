@@ -80,10 +80,7 @@ async fn saved_certificates_work_after_loading_and_only_their_owner_can_read_the
     assert_eq!(first.authority_fingerprint(), made.fingerprint());
     let one = start(Config::new((Ipv4Addr::LOCALHOST, 0).into(), first));
     let two = start(config(&loaded, 2));
-    one.meet(&two)
-        .call(call(Lane::Data, ECHO, ""))
-        .await
-        .unwrap();
+    one.meet(&two).echo(Lane::Data, "").await.unwrap();
 }
 
 #[test]
@@ -122,10 +119,7 @@ fn files_that_do_not_belong_together_are_refused() {
 #[test]
 fn a_joiner_gets_the_authoritys_names_for_its_own_key() {
     let authority = authority();
-    let validity = Validity {
-        now: wall(),
-        days: 30,
-    };
+    let validity = thirty_days();
     let key = NodeKey::generate().unwrap();
     let certificate = authority
         .issue(&key.signing_request().unwrap(), NodeId(5), validity)

@@ -1,7 +1,6 @@
 //! Everything that can grow is limited, and invalid bytes end the connection that they came from.
 
 use super::*;
-use crate::CallError;
 use crate::queue::LaneLimits;
 
 #[tokio::test]
@@ -26,9 +25,9 @@ async fn a_lane_rejects_calls_past_its_limit_at_once() {
             peer.send_call(call(lane, ECHO, "")).unwrap_err(),
             CallError::TooBusy
         );
-        let control = peer.call(call(Lane::Control, ECHO, "still")).await.unwrap();
+        let control = peer.echo(Lane::Control, "still").await.unwrap();
         assert_eq!(control, "still");
-        until("all are held", || two.handlers.held.lock().len() == bound).await;
+        two.until_holds(bound).await;
         for reply in two.handlers.held.lock().drain(..) {
             reply.send(Ok(Bytes::new()));
         }
@@ -36,7 +35,7 @@ async fn a_lane_rejects_calls_past_its_limit_at_once() {
             reply.await.unwrap();
         }
         until("there is room again", || peer.stats().in_flight == 0).await;
-        peer.call(call(lane, ECHO, "")).await.unwrap();
+        peer.echo(lane, "").await.unwrap();
     }
     assert_eq!(peer.stats().too_busy, 2);
 }
@@ -63,8 +62,8 @@ async fn an_acceptor_reads_no_more_calls_than_its_limit() {
     let calls: Vec<_> = (0..10)
         .map(|_| peer.send_call(call(Lane::Data, HOLD, "")).unwrap())
         .collect();
-    until("four are held", || two.handlers.held.lock().len() == 4).await;
-    peer.call(call(Lane::Control, ECHO, "")).await.unwrap();
+    two.until_holds(4).await;
+    peer.echo(Lane::Control, "").await.unwrap();
     assert_eq!(two.handlers.held.lock().len(), 4);
     let mut answered = 0;
     while answered < 10 {
@@ -159,10 +158,10 @@ async fn a_nodes_newer_main_connection_replaces_its_older_one() {
     let two = start(config(&authority, 2));
     let (first, second) = (start(config(&authority, 1)), start(config(&authority, 1)));
     let (old, new) = (first.meet(&two), second.meet(&two));
-    old.call(call(Lane::Data, ECHO, "")).await.unwrap();
+    old.echo(Lane::Data, "").await.unwrap();
     let held = old.send_call(call(Lane::Data, HOLD, "")).unwrap();
-    until("the call arrived", || two.handlers.held.lock().len() == 1).await;
-    new.call(call(Lane::Data, ECHO, "")).await.unwrap();
+    two.until_holds(1).await;
+    new.echo(Lane::Data, "").await.unwrap();
     assert_eq!(held.await.unwrap_err(), CallError::Closed);
 }
 
@@ -178,12 +177,9 @@ async fn connections_are_limited_and_dialers_prove_their_address_near_the_limit(
     let peers: Vec<_> = dialers.iter().map(|dialer| dialer.meet(&node)).collect();
     // The first two dialers use all connections. The third must prove its address, and is refused.
     for peer in &peers[..2] {
-        peer.call(call(Lane::Control, ECHO, "")).await.unwrap();
+        peer.echo(Lane::Control, "").await.unwrap();
     }
-    let error = peers[2]
-        .call(call(Lane::Control, ECHO, ""))
-        .await
-        .unwrap_err();
+    let error = peers[2].echo(Lane::Control, "").await.unwrap_err();
     assert!(matches!(error, CallError::Unreachable(_)), "{error}");
     dialers[0].transport.close().await;
     until_answered(&peers[2], || call(Lane::Control, ECHO, "")).await;

@@ -1,15 +1,14 @@
 //! Calls and replies arrive unchanged, in order and once.
 
 use super::*;
-use crate::CallError;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_on_every_lane_are_answered() {
     let (one, two, peer) = pair();
     for lane in [Lane::Control, Lane::Data, Lane::Bulk] {
-        let reply = peer.call(call(lane, ECHO, "a body")).await.unwrap();
+        let reply = peer.echo(lane, "a body").await.unwrap();
         assert_eq!(reply, "a body");
-        let empty = peer.call(call(lane, ECHO, "")).await.unwrap();
+        let empty = peer.echo(lane, "").await.unwrap();
         assert!(empty.is_empty());
     }
     let seen = two.handlers.seen.lock();
@@ -83,12 +82,12 @@ async fn a_call_without_an_answer_times_out_with_an_unknown_outcome() {
         let mut held = call(lane, HOLD, "");
         held.timeout = Duration::from_millis(50);
         // The first call of a lane also dials.
-        peer.call(call(lane, ECHO, "")).await.unwrap();
+        peer.echo(lane, "").await.unwrap();
         let error = peer.call(held).await.unwrap_err();
         assert_eq!(error, CallError::Timeout);
         assert!(error.outcome_unknown());
     }
-    until("both calls arrived", || two.handlers.held.lock().len() == 2).await;
+    two.until_holds(2).await;
     until("the large call no longer counts", || {
         peer.stats().in_flight == 0
     })
@@ -100,20 +99,14 @@ async fn calls_to_a_dead_address_fail_as_not_sent_and_then_at_once() {
     let authority = authority();
     let one = start(config(&authority, 1));
     let peer = one.transport.peer(NodeId(9));
-    let error = peer.call(call(Lane::Data, ECHO, "")).await.unwrap_err();
+    let error = peer.echo(Lane::Data, "").await.unwrap_err();
     assert!(matches!(error, CallError::Unreachable(_)) && !error.outcome_unknown());
 
     let silent = std::net::UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     one.transport
         .set_address(NodeId(9), silent.local_addr().unwrap());
-    until("calls fail without waiting", || {
-        matches!(
-            peer.send_call(call(Lane::Data, ECHO, "")),
-            Err(CallError::Unreachable(_))
-        )
-    })
-    .await;
-    let error = peer.call(call(Lane::Bulk, ECHO, "")).await.unwrap_err();
+    until_unreachable(&peer).await;
+    let error = peer.echo(Lane::Bulk, "").await.unwrap_err();
     assert!(matches!(error, CallError::Unreachable(_)));
 }
 
@@ -122,9 +115,9 @@ async fn a_restarted_peer_is_dialed_again_and_sent_calls_end_with_unknown_outcom
     let authority = authority();
     let (one, two) = (start(config(&authority, 1)), start(config(&authority, 2)));
     let peer = one.meet(&two);
-    peer.call(call(Lane::Data, ECHO, "")).await.unwrap();
+    peer.echo(Lane::Data, "").await.unwrap();
     let held = peer.send_call(call(Lane::Data, HOLD, "")).unwrap();
-    until("the call arrived", || two.handlers.held.lock().len() == 1).await;
+    two.until_holds(1).await;
 
     let mut again = config(&authority, 2);
     again.listen = two.address();
@@ -155,7 +148,7 @@ fn a_peer_that_died_without_closing_its_connections_is_dialed_again_at_once() {
     let one = ours.block_on(async { start(config(&authority, 1)) });
     let peer = one.meet(&two);
     ours.block_on(async {
-        peer.call(call(Lane::Data, ECHO, "")).await.unwrap();
+        peer.echo(Lane::Data, "").await.unwrap();
     });
     // The peer's runtime has stopped, so it cannot announce its end. Its socket closes as that of a killed process.
     theirs.shutdown_timeout(TIME_LIMIT);
@@ -187,12 +180,7 @@ async fn three_nodes_talk_in_all_directions() {
             if from.transport.node() != to.transport.node() {
                 let peer = from.meet(to);
                 let body = format!("{}>{}", from.transport.node(), to.transport.node());
-                assert_eq!(
-                    peer.call(call(Lane::Control, ECHO, body.clone()))
-                        .await
-                        .unwrap(),
-                    body
-                );
+                assert_eq!(peer.echo(Lane::Control, body.clone()).await.unwrap(), body);
             }
         }
     }
@@ -207,9 +195,9 @@ async fn three_nodes_talk_in_all_directions() {
 #[tokio::test]
 async fn calls_to_a_removed_peer_fail() {
     let (one, two, peer) = pair();
-    peer.call(call(Lane::Data, ECHO, "")).await.unwrap();
+    peer.echo(Lane::Data, "").await.unwrap();
     let held = peer.send_call(call(Lane::Data, HOLD, "")).unwrap();
-    until("the call arrived", || two.handlers.held.lock().len() == 1).await;
+    two.until_holds(1).await;
     one.transport.remove_peer(NodeId(2));
     assert_eq!(held.await.unwrap_err(), CallError::Closed);
     assert!(matches!(

@@ -12,8 +12,8 @@ fn pattern(length: usize) -> Bytes {
 async fn a_large_body_leaves_control_calls_quick() {
     let _alone = EXCLUSIVE.lock().await;
     let (_one, _two, peer) = pair();
-    peer.call(call(Lane::Control, ECHO, "")).await.unwrap();
-    peer.call(call(Lane::Bulk, ECHO, "")).await.unwrap();
+    peer.echo(Lane::Control, "").await.unwrap();
+    peer.echo(Lane::Bulk, "").await.unwrap();
     let body = pattern(50 << 20);
     let mut measured = Vec::new();
     // A busy machine may spoil one measurement, but not three.
@@ -29,18 +29,14 @@ async fn a_large_body_leaves_control_calls_quick() {
 
 /// The 99th percentile of the duration of control calls while a large body is sent there and back.
 async fn control_beside(peer: &Peer, body: &Bytes) -> Duration {
-    let transfer = async {
-        peer.call(call(Lane::Bulk, ECHO, body.clone()))
-            .await
-            .unwrap()
-    };
+    let transfer = async { peer.echo(Lane::Bulk, body.clone()).await.unwrap() };
     let control = async {
         let mut times = Vec::new();
         let mut interval = tokio::time::interval(Duration::from_millis(1));
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let begin = tokio::time::Instant::now();
-            peer.call(call(Lane::Control, ECHO, "beat")).await.unwrap();
+            peer.echo(Lane::Control, "beat").await.unwrap();
             times.push(begin.elapsed());
             interval.tick().await;
             if peer.stats().in_flight == 0 {
@@ -66,7 +62,7 @@ async fn control_beside(peer: &Peer, body: &Bytes) -> Duration {
 async fn a_full_data_lane_leaves_control_calls_quick() {
     let _alone = EXCLUSIVE.lock().await;
     let (_one, _two, peer) = pair();
-    peer.call(call(Lane::Data, ECHO, "")).await.unwrap();
+    peer.echo(Lane::Data, "").await.unwrap();
     let body = pattern(1 << 20);
     let mut replies = Vec::new();
     for _ in 0..24 {
@@ -76,7 +72,7 @@ async fn a_full_data_lane_leaves_control_calls_quick() {
         );
     }
     // The control call was queued last, and is answered long before the data calls.
-    peer.call(call(Lane::Control, ECHO, "beat")).await.unwrap();
+    peer.echo(Lane::Control, "beat").await.unwrap();
     let waiting = peer.stats().in_flight;
     assert!(waiting > 12, "{waiting} data calls wait");
     for reply in replies {
@@ -87,11 +83,7 @@ async fn a_full_data_lane_leaves_control_calls_quick() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_carries_bytes_both_ways_and_ends_cleanly() {
     let (_one, _two, peer) = pair();
-    let open = StreamOpen {
-        kind: Kind(3),
-        group: GroupId::Meta,
-        header: Bytes::from_static(b"header"),
-    };
+    let open = stream_open(3, "header");
     let ByteStream {
         mut writer,
         mut reader,
@@ -140,9 +132,7 @@ async fn loopback_finds_its_large_datagrams() {
     while peer.stats().mtu < 60_000 {
         calls += 1;
         assert!(calls < 1000, "{:?}", peer.stats());
-        peer.call(call(Lane::Data, ECHO, body.clone()))
-            .await
-            .unwrap();
+        peer.echo(Lane::Data, body.clone()).await.unwrap();
     }
     println!("{calls} calls of 1 MiB, {:?}", peer.stats());
 }

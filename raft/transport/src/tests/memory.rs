@@ -1,7 +1,6 @@
 //! The in-process network behaves like the real one, with faults on demand. Time is paused.
 
 use super::*;
-use crate::CallError;
 use crate::testing::{Link, Net};
 
 const A: NodeId = NodeId(1);
@@ -28,17 +27,10 @@ async fn calls_streams_and_greetings_work_as_over_quic() {
     let (_net, nodes) = net(2);
     let peer = nodes[0].transport.peer(B);
     for lane in [Lane::Control, Lane::Data, Lane::Bulk] {
-        assert_eq!(
-            peer.call(call(lane, ECHO, "a body")).await.unwrap(),
-            "a body"
-        );
+        assert_eq!(peer.echo(lane, "a body").await.unwrap(), "a body");
     }
     assert_eq!(nodes[1].handlers.greeted.lock().len(), 2);
-    let open = StreamOpen {
-        kind: Kind(3),
-        group: GroupId::Meta,
-        header: Bytes::from_static(b"header"),
-    };
+    let open = stream_open(3, "header");
     let mut stream = peer.open_stream(open).await.unwrap();
     stream.writer.finish().await.unwrap();
     assert_eq!(stream.reader.next().await.unwrap().unwrap(), "header");
@@ -65,7 +57,7 @@ async fn delay_and_loss_cost_time_and_keep_the_order() {
         reply.await.unwrap();
     }
     for number in 0..20_u32 {
-        peer.call(call(Lane::Data, ECHO, number.to_be_bytes().to_vec()))
+        peer.echo(Lane::Data, number.to_be_bytes().to_vec())
             .await
             .unwrap();
     }
@@ -77,7 +69,7 @@ async fn delay_and_loss_cost_time_and_keep_the_order() {
 async fn a_short_cut_delays_and_a_long_one_breaks() {
     let (net, nodes) = net(2);
     let peer = nodes[0].transport.peer(B);
-    peer.call(call(Lane::Data, ECHO, "")).await.unwrap();
+    peer.echo(Lane::Data, "").await.unwrap();
 
     net.cut(B, A);
     let late = peer.send_call(call(Lane::Data, ECHO, "late")).unwrap();
@@ -90,16 +82,10 @@ async fn a_short_cut_delays_and_a_long_one_breaks() {
 
     net.cut(A, B);
     assert_eq!(
-        peer.call(call(Lane::Data, ECHO, "lost")).await.unwrap_err(),
+        peer.echo(Lane::Data, "lost").await.unwrap_err(),
         CallError::Closed
     );
-    until("calls fail at once", || {
-        matches!(
-            peer.send_call(call(Lane::Data, ECHO, "")),
-            Err(CallError::Unreachable(_))
-        )
-    })
-    .await;
+    until_unreachable(&peer).await;
     net.heal_all();
     until_answered(&peer, || call(Lane::Data, ECHO, "back")).await;
     let seen = nodes[1].handlers.bodies(Lane::Data);
@@ -113,12 +99,9 @@ async fn a_short_cut_delays_and_a_long_one_breaks() {
 async fn a_crashed_node_is_silent_and_its_return_is_noticed_at_once() {
     let (net, mut nodes) = net(2);
     let peer = nodes[0].transport.peer(B);
-    peer.call(call(Lane::Data, ECHO, "")).await.unwrap();
+    peer.echo(Lane::Data, "").await.unwrap();
     let held = peer.send_call(call(Lane::Data, HOLD, "")).unwrap();
-    until("the call arrived", || {
-        nodes[1].handlers.held.lock().len() == 1
-    })
-    .await;
+    nodes[1].until_holds(1).await;
     let begin = tokio::time::Instant::now();
     net.crash(B);
     nodes.truncate(1);
@@ -132,16 +115,13 @@ async fn a_crashed_node_is_silent_and_its_return_is_noticed_at_once() {
 #[tokio::test(start_paused = true)]
 async fn callers_learn_of_a_refusal_and_of_a_stopped_node() {
     let (_net, nodes) = net(2);
-    let refusal = Refusal {
-        code: 3,
-        reason: "old disk".to_owned(),
-    };
+    let refusal = refusal(3, "old disk");
     *nodes[1].handlers.refusing.lock() = Some(refusal.clone());
     let peer = nodes[0].transport.peer(B);
-    let error = peer.call(call(Lane::Control, ECHO, "")).await.unwrap_err();
+    let error = peer.echo(Lane::Control, "").await.unwrap_err();
     assert_eq!(error, CallError::Refused(refusal));
     nodes[1].transport.close().await;
-    let error = peer.call(call(Lane::Bulk, ECHO, "")).await.unwrap_err();
+    let error = peer.echo(Lane::Bulk, "").await.unwrap_err();
     assert!(matches!(error, CallError::Unreachable(_)), "{error}");
 }
 

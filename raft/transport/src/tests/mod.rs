@@ -27,7 +27,7 @@ use super::ca::{Authority, Identity, Validity};
 use super::config::Config;
 use super::reply::Reply;
 use super::stream::ByteStream;
-use super::{Peer, Transport};
+use super::{CallError, Peer, Transport};
 
 /// The handler replies with the body of the call.
 const ECHO: Kind = Kind(100);
@@ -140,6 +140,12 @@ impl Node {
         self.transport.local_addr().unwrap()
     }
 
+    /// Waits until the handler holds this many calls.
+    async fn until_holds(&self, count: usize) {
+        let holds = || self.handlers.held.lock().len() == count;
+        until(&format!("{count} calls are held"), holds).await;
+    }
+
     /// Sets the address of `other`, and returns the handle for calls to it.
     fn meet(&self, other: &Self) -> Peer {
         self.transport
@@ -157,16 +163,15 @@ fn wall() -> u64 {
     rustls_pki_types::UnixTime::now().as_secs()
 }
 
+fn thirty_days() -> Validity {
+    Validity {
+        now: wall(),
+        days: 30,
+    }
+}
+
 fn identity(authority: &Authority, node: u64) -> Identity {
-    authority
-        .identity(
-            NodeId(node),
-            Validity {
-                now: wall(),
-                days: 30,
-            },
-        )
-        .unwrap()
+    authority.identity(NodeId(node), thirty_days()).unwrap()
 }
 
 fn config(authority: &Authority, node: u64) -> Config {
@@ -199,6 +204,25 @@ fn call(lane: Lane, kind: Kind, body: impl Into<Bytes>) -> Call {
     }
 }
 
+impl Peer {
+    async fn echo(&self, lane: Lane, body: impl Into<Bytes>) -> Result<Bytes, CallError> {
+        self.call(call(lane, ECHO, body)).await
+    }
+}
+
+fn refusal(code: u16, reason: &str) -> Refusal {
+    let reason = reason.to_owned();
+    Refusal { code, reason }
+}
+
+fn stream_open(kind: u16, header: &'static str) -> StreamOpen {
+    StreamOpen {
+        kind: Kind(kind),
+        group: GroupId::Meta,
+        header: header.into(),
+    }
+}
+
 /// Waits until a condition holds, for at most [`TIME_LIMIT`].
 async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let waiting = async {
@@ -218,6 +242,13 @@ async fn until_answered(peer: &Peer, make: impl Fn() -> Call) {
         assert!(begin.elapsed() < TIME_LIMIT);
         until_next_check().await;
     }
+}
+
+/// Waits until calls fail without being sent.
+async fn until_unreachable(peer: &Peer) {
+    let send = || peer.send_call(call(Lane::Data, ECHO, ""));
+    let fails = || matches!(send(), Err(CallError::Unreachable(_)));
+    until("calls fail at once", fails).await;
 }
 
 /// Waits for the interval between two checks of a condition.

@@ -1,7 +1,7 @@
 //! Which nodes and processes may connect.
 
 use super::*;
-use crate::{CallError, join};
+use crate::join;
 
 fn unreachable(error: &CallError) -> bool {
     matches!(error, CallError::Unreachable(_))
@@ -12,12 +12,8 @@ async fn another_node_at_the_address_gets_no_calls() {
     let authority = authority();
     let (one, two) = (start(config(&authority, 1)), start(config(&authority, 2)));
     one.transport.set_address(NodeId(3), two.address());
-    let error = one
-        .transport
-        .peer(NodeId(3))
-        .call(call(Lane::Data, ECHO, ""))
-        .await
-        .unwrap_err();
+    let peer = one.transport.peer(NodeId(3));
+    let error = peer.echo(Lane::Data, "").await.unwrap_err();
     assert!(unreachable(&error), "{error}");
     assert!(two.handlers.seen.lock().is_empty() && two.handlers.greeted.lock().is_empty());
 }
@@ -27,7 +23,7 @@ async fn nodes_of_different_clusters_do_not_connect() {
     let (ours, theirs) = (authority(), authority());
     let (one, two) = (start(config(&ours, 1)), start(config(&theirs, 2)));
     for (peer, victim) in [(one.meet(&two), &two), (two.meet(&one), &one)] {
-        let error = peer.call(call(Lane::Data, ECHO, "")).await.unwrap_err();
+        let error = peer.echo(Lane::Data, "").await.unwrap_err();
         assert!(unreachable(&error), "{error}");
         assert!(victim.handlers.greeted.lock().is_empty());
     }
@@ -73,16 +69,14 @@ async fn an_expired_certificate_is_not_accepted() {
     let one = start(Config::new((Ipv4Addr::LOCALHOST, 0).into(), expired));
     let two = start(config(&authority, 2));
     for peer in [one.meet(&two), two.meet(&one)] {
-        assert!(unreachable(
-            &peer.call(call(Lane::Data, ECHO, "")).await.unwrap_err()
-        ));
+        assert!(unreachable(&peer.echo(Lane::Data, "").await.unwrap_err()));
     }
 }
 
 #[tokio::test]
 async fn greetings_reach_the_other_side_both_ways() {
     let (one, two, peer) = pair();
-    peer.call(call(Lane::Control, ECHO, "")).await.unwrap();
+    peer.echo(Lane::Control, "").await.unwrap();
     assert_eq!(*two.handlers.greeted.lock(), ["hello 2"]);
     assert_eq!(*one.handlers.greeted.lock(), ["welcome 1"]);
 }
@@ -90,21 +84,14 @@ async fn greetings_reach_the_other_side_both_ways() {
 #[tokio::test]
 async fn a_refused_node_learns_the_reason_on_every_lane() {
     let (one, two, peer) = pair();
-    let refusal = Refusal {
-        code: 7,
-        reason: "an old disk".to_owned(),
-    };
+    let refusal = refusal(7, "an old disk");
     *two.handlers.refusing.lock() = Some(refusal.clone());
     for lane in [Lane::Control, Lane::Data, Lane::Bulk] {
-        let error = peer.call(call(lane, ECHO, "")).await.unwrap_err();
+        let error = peer.echo(lane, "").await.unwrap_err();
         assert_eq!(error, CallError::Refused(refusal.clone()));
         assert!(!error.outcome_unknown());
     }
-    let open = StreamOpen {
-        kind: Kind(1),
-        group: GroupId::Meta,
-        header: Bytes::new(),
-    };
+    let open = stream_open(1, "");
     assert_eq!(
         peer.open_stream(open).await.unwrap_err(),
         CallError::Refused(refusal)
@@ -117,12 +104,9 @@ async fn a_refused_node_learns_the_reason_on_every_lane() {
 #[tokio::test]
 async fn a_dialer_can_refuse_a_peer_for_its_greeting() {
     let (one, two, peer) = pair();
-    let refusal = Refusal {
-        code: 8,
-        reason: "you have lost your log".to_owned(),
-    };
+    let refusal = refusal(8, "you have lost your log");
     *one.handlers.unwelcome.lock() = Some(refusal.clone());
-    let error = peer.call(call(Lane::Data, ECHO, "")).await.unwrap_err();
+    let error = peer.echo(Lane::Data, "").await.unwrap_err();
     assert_eq!(error, CallError::Refused(refusal.clone()));
     assert!(two.handlers.seen.lock().is_empty());
     // The dialed node learns of it, too, although it has sent no call.
@@ -135,11 +119,8 @@ async fn a_dialer_can_refuse_a_peer_for_its_greeting() {
 #[tokio::test]
 async fn a_node_refused_later_loses_its_connections() {
     let (_one, two, peer) = pair();
-    peer.call(call(Lane::Data, ECHO, "")).await.unwrap();
-    let refusal = Refusal {
-        code: 9,
-        reason: "removed".to_owned(),
-    };
+    peer.echo(Lane::Data, "").await.unwrap();
+    let refusal = refusal(9, "removed");
     *two.handlers.refusing.lock() = Some(refusal.clone());
     two.transport.refuse(NodeId(1), &refusal);
     until("calls are refused", || {
@@ -156,7 +137,7 @@ async fn a_new_certificate_is_used_without_a_restart() {
     let authority = authority();
     let (one, two) = (start(config(&authority, 1)), start(config(&authority, 2)));
     let peer = one.meet(&two);
-    peer.call(call(Lane::Data, ECHO, "")).await.unwrap();
+    peer.echo(Lane::Data, "").await.unwrap();
     assert!(
         two.transport
             .set_identity(&identity(&authority, 3))
@@ -168,12 +149,10 @@ async fn a_new_certificate_is_used_without_a_restart() {
     one.transport
         .set_identity(&identity(&authority, 1))
         .unwrap();
-    peer.call(call(Lane::Data, ECHO, "the old connection stays"))
+    peer.echo(Lane::Data, "the old connection stays")
         .await
         .unwrap();
-    peer.call(call(Lane::Bulk, ECHO, "a new one is made"))
-        .await
-        .unwrap();
+    peer.echo(Lane::Bulk, "a new one is made").await.unwrap();
 }
 
 #[tokio::test]

@@ -16,15 +16,13 @@ fn meta(active: &[u64], leaving: &[u64], recorded: &[u64]) -> MetaState {
                 zone: format!("z{number}"),
                 ..NodeAddress::default()
             };
-            meta.nodes.insert(
-                NodeId(number),
-                NodeRecord {
-                    region,
-                    address,
-                    phase,
-                    role: NodeRole::Store,
-                },
-            );
+            let record = NodeRecord {
+                region,
+                address,
+                phase,
+                role: NodeRole::Store,
+            };
+            meta.nodes.insert(NodeId(number), record);
         }
     }
     let replicas = recorded.iter().map(|&number| NodeId(number)).collect();
@@ -44,35 +42,27 @@ fn view(voters: &[u64], learners: &[u64], caught_up: &[u64]) -> GroupView {
     }
 }
 
+fn add(node: u64) -> PlacementStep {
+    let (group, node) = (GroupId::Meta, NodeId(node));
+    PlacementStep::AddLearner { group, node }
+}
+
+fn change_to(voters: &[u64]) -> PlacementStep {
+    let (group, voters) = (GroupId::Meta, ids(voters));
+    PlacementStep::ChangeVoters { group, voters }
+}
+
 #[test]
 fn a_lost_node_is_replaced_step_by_step_and_then_removed() {
-    let group = GroupId::Meta;
     let wanted = meta(&[1, 2, 4], &[3], &[1, 2, 3]);
     let steps = next_steps(&wanted, &[view(&[1, 2, 3], &[], &[1, 2])]);
-    assert_eq!(
-        steps,
-        [PlacementStep::AddLearner {
-            group,
-            node: NodeId(4)
-        }]
-    );
+    assert_eq!(steps, [add(4)]);
     assert_eq!(next_steps(&wanted, &[view(&[1, 2, 3], &[4], &[1, 2])]), []);
     let steps = next_steps(&wanted, &[view(&[1, 2, 3], &[4], &[1, 2, 4])]);
-    assert_eq!(
-        steps,
-        [PlacementStep::ChangeVoters {
-            group,
-            voters: ids(&[1, 2, 4])
-        }]
-    );
+    assert_eq!(steps, [change_to(&[1, 2, 4])]);
     let steps = next_steps(&wanted, &[view(&[1, 2, 4], &[], &[1, 2, 4])]);
-    assert_eq!(
-        steps,
-        [PlacementStep::RecordReplicas {
-            group,
-            replicas: vec![NodeId(1), NodeId(2), NodeId(4)]
-        }]
-    );
+    let (group, replicas) = (GroupId::Meta, vec![NodeId(1), NodeId(2), NodeId(4)]);
+    assert_eq!(steps, [PlacementStep::RecordReplicas { group, replicas }]);
     let recorded = meta(&[1, 2, 4], &[3], &[1, 2, 4]);
     let steps = next_steps(&recorded, &[view(&[1, 2, 4], &[], &[1, 2, 4])]);
     assert_eq!(steps, [PlacementStep::Remove { node: NodeId(3) }]);
@@ -88,10 +78,7 @@ fn no_step_is_made_while_another_is_under_way_or_without_a_live_quorum() {
     assert_eq!(next_steps(&wanted, std::slice::from_ref(&moving)), []);
     // The leader failed after the first half of the change: the next leader completes it.
     moving.unfinished = Some(ids(&[1, 2, 4]));
-    let step = PlacementStep::ChangeVoters {
-        group: GroupId::Meta,
-        voters: ids(&[1, 2, 4]),
-    };
+    let step = change_to(&[1, 2, 4]);
     assert_eq!(next_steps(&wanted, &[moving]), [step]);
     assert_eq!(next_steps(&wanted, &[view(&[1, 2, 3], &[4], &[4])]), []);
 }
@@ -114,10 +101,7 @@ fn a_node_is_not_removed_while_a_group_has_not_reported() {
 fn one_of_four_good_voters_is_removed() {
     let wanted = meta(&[1, 2, 3, 4], &[5], &[1, 2, 3, 4, 5]);
     let step = |view: &GroupView| next_steps(&wanted, std::slice::from_ref(view));
-    let to = |voters: &[u64]| {
-        let (group, voters) = (GroupId::Meta, ids(voters));
-        vec![PlacementStep::ChangeVoters { group, voters }]
-    };
+    let to = |voters: &[u64]| [change_to(voters)];
     let all = &[1, 2, 3, 4, 5];
     assert_eq!(step(&view(all, &[], all)), to(&[1, 2, 3]));
     assert_eq!(step(&view(all, &[], &[1, 3, 4])), to(&[1, 3, 4]));
@@ -134,8 +118,7 @@ fn a_gateway_without_storage_is_never_a_voter() {
     edge.role = NodeRole::Edge;
     let lost = view(&[1, 2, 3], &[], &[1, 2]);
     // The two remaining nodes continue alone.
-    let (group, voters) = (GroupId::Meta, ids(&[1, 2]));
-    let step = PlacementStep::ChangeVoters { group, voters };
+    let step = change_to(&[1, 2]);
     assert_eq!(next_steps(&wanted, &[lost]), [step]);
 }
 
@@ -149,8 +132,7 @@ fn a_lost_voter_of_the_meta_group_is_replaced_where_it_was() {
     }
     let all = &[1, 2, 3, 4, 5, 6, 8, 9];
     let lost = view(&[1, 4, 7], &[2, 3, 5, 6, 8, 9], all);
-    let (group, voters) = (GroupId::Meta, ids(&[1, 4, 8]));
-    let step = PlacementStep::ChangeVoters { group, voters };
+    let step = change_to(&[1, 4, 8]);
     assert_eq!(next_steps(&wanted, &[lost]), [step]);
 }
 
@@ -232,19 +214,14 @@ fn a_voter_that_the_quorum_needs_stays_until_the_dead_node_is_back() {
     let wanted = meta(&[1, 3], &[2], &[1, 2, 3]);
     let all = &[1, 2, 3];
     assert_eq!(next_steps(&wanted, &[view(all, &[], &[1, 2])]), []);
-    let (group, voters) = (GroupId::Meta, ids(&[1, 3]));
-    let step = PlacementStep::ChangeVoters { group, voters };
+    let step = change_to(&[1, 3]);
     assert_eq!(next_steps(&wanted, &[view(all, &[], all)]), [step]);
 }
 
 #[test]
 fn a_replica_goes_to_a_node_that_answers_also_when_the_first_choice_dies() {
-    let group = GroupId::Meta;
     let wanted = meta(&[1, 2, 4, 5], &[3], &[1, 2, 3]);
-    let add = |node| PlacementStep::AddLearner {
-        group,
-        node: NodeId(node),
-    };
+
     let mut asked = view(&[1, 2, 3], &[], &[1, 2, 3]);
     assert_eq!(next_steps(&wanted, std::slice::from_ref(&asked)), [add(4)]);
     asked.answering = ids(&[1, 2, 3, 5]);

@@ -275,6 +275,19 @@ impl Served {
         }
     }
 
+    /// Starts with an empty bucket that has a fault, and a client that retries so often.
+    async fn with(retries: usize, fault: impl FnOnce(&mut Bucket)) -> Self {
+        let mut bucket = Bucket::default();
+        fault(&mut bucket);
+        Self::start(bucket, &limits(retries)).await
+    }
+
+    /// Stores one KiB under a name, on the condition that the name is new.
+    async fn create(&self, name: &str) -> Result<bool, Problem> {
+        let missing = &ObjectVersion::Missing;
+        self.place.replace(name, content(1), missing).await
+    }
+
     /// The number of requests with this text in their first line.
     fn count(&self, piece: &str) -> usize {
         let bucket = self.bucket.lock();
@@ -328,11 +341,7 @@ async fn a_large_object_goes_in_parts_and_comes_back_whole() {
 /// The whole object takes longer than the timeout of a request without content.
 #[tokio::test]
 async fn a_slow_line_causes_no_error() {
-    let bucket = Bucket {
-        time_for_kib: Duration::from_millis(2),
-        ..Bucket::default()
-    };
-    let served = Served::start(bucket, &limits(5)).await;
+    let served = Served::with(5, |bucket| bucket.time_for_kib = Duration::from_millis(2)).await;
     let (place, content) = (&served.place, content(100));
     let object = place.put("large", content.clone()).await.expect("stored");
     assert_eq!(place.get(&object).await.expect("read"), content);
@@ -344,11 +353,8 @@ async fn a_slow_line_causes_no_error() {
 
 #[tokio::test]
 async fn a_part_that_fails_is_sent_again() {
-    let bucket = Bucket {
-        failures: vec![("partNumber=2", "503 Service Unavailable")],
-        ..Bucket::default()
-    };
-    let served = Served::start(bucket, &limits(5)).await;
+    let failures = vec![("partNumber=2", "503 Service Unavailable")];
+    let served = Served::with(5, |bucket| bucket.failures = failures).await;
     let content = content(100);
     let object = served.place.put("large", content.clone()).await;
     object.expect("stored");
@@ -358,11 +364,8 @@ async fn a_part_that_fails_is_sent_again() {
 
 #[tokio::test]
 async fn an_upload_that_is_refused_is_aborted() {
-    let bucket = Bucket {
-        failures: vec![("partNumber=2", "403 Forbidden")],
-        ..Bucket::default()
-    };
-    let served = Served::start(bucket, &limits(5)).await;
+    let failures = vec![("partNumber=2", "403 Forbidden")];
+    let served = Served::with(5, |bucket| bucket.failures = failures).await;
     let object = served.place.put("large", content(100)).await;
     assert!(object.is_err());
     assert!(served.bucket.lock().objects.is_empty());
@@ -386,11 +389,7 @@ async fn an_object_that_is_replaced_meanwhile_is_read_anew() {
 
 #[tokio::test]
 async fn a_store_that_does_not_answer_is_noticed() {
-    let bucket = Bucket {
-        time_for_kib: Duration::from_hours(1),
-        ..Bucket::default()
-    };
-    let served = Served::start(bucket, &limits(1)).await;
+    let served = Served::with(1, |bucket| bucket.time_for_kib = Duration::from_hours(1)).await;
     let stored = timeout(
         Duration::from_secs(10),
         served.place.put("large", content(1)),
@@ -402,11 +401,7 @@ async fn a_store_that_does_not_answer_is_noticed() {
 
 #[tokio::test]
 async fn a_store_without_conditional_writes_is_warned_of_and_used() {
-    let bucket = Bucket {
-        has_no_conditions: true,
-        ..Bucket::default()
-    };
-    let served = Served::start(bucket, &limits(5)).await;
+    let served = Served::with(5, |bucket| bucket.has_no_conditions = true).await;
     let place = &served.place;
     assert!(place.reserve("tenants/now").await.expect("stored"));
     assert!(place.has_warned.load(Ordering::Relaxed));

@@ -19,14 +19,8 @@ fn half_a_minute_without_the_store_is_survived() {
 #[tokio::test]
 async fn a_conditional_write_whose_answer_is_lost_counts_as_stored() {
     for retries in [0, 5] {
-        let bucket = Bucket {
-            lost: vec![PUT_KEYS],
-            ..Bucket::default()
-        };
-        let served = Served::start(bucket, &limits(retries)).await;
-        let replaced = served
-            .place
-            .replace("keys", content(1), &ObjectVersion::Missing);
+        let served = Served::with(retries, |bucket| bucket.lost = vec![PUT_KEYS]).await;
+        let replaced = served.create("keys");
         assert!(replaced.await.expect("stored"), "{retries} retries");
         assert_eq!(served.bucket.lock().objects[KEYS], content(1));
     }
@@ -55,25 +49,17 @@ async fn a_conditional_write_that_fails_is_repeated_unless_another_one_was_faste
 
 #[tokio::test]
 async fn a_conditional_write_that_always_fails_ends() {
-    let bucket = Bucket {
-        failures: vec![(PUT_KEYS, UNAVAILABLE); 2 * MAX_WRITE_ATTEMPTS],
-        ..Bucket::default()
-    };
-    let served = Served::start(bucket, &limits(0)).await;
-    let replaced = served
-        .place
-        .replace("keys", content(1), &ObjectVersion::Missing);
+    let failures = vec![(PUT_KEYS, UNAVAILABLE); 2 * MAX_WRITE_ATTEMPTS];
+    let served = Served::with(0, |bucket| bucket.failures = failures).await;
+    let replaced = served.create("keys");
     assert!(replaced.await.is_err());
     assert_eq!(served.count(PUT_KEYS), MAX_WRITE_ATTEMPTS);
 }
 
 #[tokio::test]
 async fn an_upload_that_was_completed_without_an_answer_is_not_repeated() {
-    let bucket = Bucket {
-        lost: vec!["POST /backups/psp/large?uploadId"],
-        ..Bucket::default()
-    };
-    let served = Served::start(bucket, &limits(5)).await;
+    let lost = vec!["POST /backups/psp/large?uploadId"];
+    let served = Served::with(5, |bucket| bucket.lost = lost).await;
     let object = served.place.put("large", content(100)).await;
     object.expect("stored");
     assert_eq!(served.bucket.lock().objects[LARGE], content(100));
@@ -101,18 +87,12 @@ async fn an_upload_that_the_store_has_dropped_is_repeated() {
 async fn a_store_that_ignores_conditions_is_warned_of() {
     for ignored in ["", "if-match", "if-none-match"] {
         for creates in [true, false] {
-            let bucket = Bucket {
-                ignored,
-                ..Bucket::default()
-            };
-            let served = Served::start(bucket, &limits(0)).await;
+            let served = Served::with(0, |bucket| bucket.ignored = ignored).await;
             let place = &served.place;
             let stored = if creates {
                 place.reserve("tenants/now").await
             } else {
-                place
-                    .replace("keys", content(1), &ObjectVersion::Missing)
-                    .await
+                served.create("keys").await
             };
             assert!(stored.expect("stored"));
             let has_warned = place.has_warned.load(Ordering::Relaxed);
@@ -120,9 +100,7 @@ async fn a_store_that_ignores_conditions_is_warned_of() {
             assert_eq!(served.bucket.lock().objects.len(), 1, "nothing is left");
             // The store is tested only once.
             let before = served.count("PUT");
-            let next = place
-                .replace("next", content(1), &ObjectVersion::Missing)
-                .await;
+            let next = served.create("next").await;
             assert!(next.expect("stored"));
             assert_eq!(served.count("PUT"), before + 1);
         }

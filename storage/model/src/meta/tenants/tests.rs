@@ -23,20 +23,16 @@ fn entry(state: &mut MemoryState, now: UnixMillis, command: MetaCommand) -> Meta
 
 fn cluster(now: UnixMillis) -> MemoryState {
     let mut state = MemoryState::default();
-    let made = entry(
-        &mut state,
-        now,
-        MetaCommand::Bootstrap {
-            cluster: [1; 16],
-            region: RegionId::new(1).expect("in range"),
-            record: RegionRecord {
-                name: "eu".to_owned(),
-                shards: 6,
-            },
-            nodes: vec![(NodeId(1), NodeAddress::default())],
+    let bootstrap = MetaCommand::Bootstrap {
+        cluster: [1; 16],
+        region: RegionId::new(1).expect("in range"),
+        record: RegionRecord {
+            name: "eu".to_owned(),
+            shards: 6,
         },
-    );
-    assert_eq!(made, MetaOutcome::Done);
+        nodes: vec![(NodeId(1), NodeAddress::default())],
+    };
+    assert_eq!(entry(&mut state, now, bootstrap), MetaOutcome::Done);
     state
 }
 
@@ -73,14 +69,10 @@ fn a_new_cluster_has_plans_and_its_own_tenant_and_can_get_others() {
     let second = MetaOutcome::Tenant(TenantId(2));
     assert_eq!(make(&mut state, now, 1, "acme"), second);
     assert_eq!(make(&mut state, now, 1, "acme"), second, "a retry");
-    assert!(matches!(
-        make(&mut state, now, 2, "acme"),
-        MetaOutcome::Refused(_)
-    ));
-    assert!(matches!(
-        make(&mut state, now, 3, "Acme"),
-        MetaOutcome::Refused(_)
-    ));
+    for (request, name) in [(2, "acme"), (3, "Acme")] {
+        let refused = make(&mut state, now, request, name);
+        assert!(matches!(refused, MetaOutcome::Refused(_)), "{name}");
+    }
     assert_eq!(
         make(&mut state, now, 4, "other"),
         MetaOutcome::Tenant(TenantId(3))
@@ -100,41 +92,22 @@ fn new_terms_never_change_past_months() {
     let mut state = cluster(november);
     make(&mut state, november, 1, "acme");
     let id = TenantId(2);
-    change(
-        &mut state,
-        december,
-        id,
-        TenantChange::Plan("payg".to_owned()),
-    );
-    change(&mut state, december, id, TenantChange::Teams(4));
+    let in_december = |state: &mut _, new| change(state, december, id, new);
+    in_december(&mut state, TenantChange::Plan("payg".to_owned()));
+    in_december(&mut state, TenantChange::Teams(4));
     for name in ["ann", "bob", "eve"] {
         let member = TenantChange::SetMember(name.to_owned(), Role::Member);
-        change(&mut state, december, id, member);
+        in_december(&mut state, member);
     }
-    change(
-        &mut state,
-        december,
-        id,
-        TenantChange::SetMember("eve".to_owned(), Role::Reader),
-    );
+    let reader = TenantChange::SetMember("eve".to_owned(), Role::Reader);
+    in_december(&mut state, reader);
     let tenant = load(&state, id).expect("reads").expect("is there");
     let term = |now| tenant.term(Month::of(now)).expect("is there");
     assert_eq!(term(november).plan, "free");
-    assert_eq!(
-        (
-            term(december).plan.as_str(),
-            term(december).teams,
-            term(december).developers
-        ),
-        ("payg", 4, 2)
-    );
+    let new = term(december);
+    assert_eq!((&*new.plan, new.teams, new.developers), ("payg", 4, 2));
     assert_eq!(tenant.terms.len(), 2);
-    change(
-        &mut state,
-        december,
-        id,
-        TenantChange::RemoveMember("ann".to_owned()),
-    );
+    in_december(&mut state, TenantChange::RemoveMember("ann".to_owned()));
     let tenant = load(&state, id).expect("reads").expect("is there");
     assert_eq!(tenant.current().expect("is there").developers, 1);
     assert!(tenant.member("ann").is_none());
@@ -238,12 +211,8 @@ fn limits_are_the_tenants_own_or_its_plans() {
         MetaOutcome::Done
     );
     assert_eq!(limits(&state).live_sessions, Some(12));
-    change(
-        &mut state,
-        now,
-        TenantId(2),
-        TenantChange::Limits(Some(Limits::NONE)),
-    );
+    let unlimited = TenantChange::Limits(Some(Limits::NONE));
+    change(&mut state, now, TenantId(2), unlimited);
     assert_eq!(limits(&state).live_sessions, None);
 }
 

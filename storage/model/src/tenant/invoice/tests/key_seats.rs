@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::tenant::service::NewKey;
-use crate::tenant::{KeyHash, KeyId, Plan};
+use crate::tenant::{KeyHash, KeyId};
 
 impl Account {
     /// A tenant whose plan `keys` costs $31 for each developer, and for each two keys.
@@ -15,21 +15,9 @@ impl Account {
             per: Per::Developer,
             keys_per_seat: Some(2),
         };
-        let plan = account
-            .store
-            .plans()
-            .unwrap()
-            .newest("professional")
-            .cloned()
-            .unwrap();
-        done(account.store.put_plan(
-            "keys".to_owned(),
-            Plan {
-                fee: Some(fee),
-                ..plan
-            },
-        ))
-        .unwrap();
+        let mut plan = account.plan("professional");
+        plan.fee = Some(fee);
+        account.put_plan("keys", plan);
         account.move_to("keys");
         account
     }
@@ -56,16 +44,9 @@ impl Account {
     }
 
     fn rotate(&self, old: u8, new: u8, hours: u64) {
-        let (id, hash, grace) = (
-            KeyId([new; 8]),
-            KeyHash([new; 32]),
-            Duration::from_hours(hours),
-        );
-        done(
-            self.store
-                .replace_key(self.tenant, KeyId([old; 8]), id, hash, grace),
-        )
-        .unwrap();
+        let (old, id, hash) = (KeyId([old; 8]), KeyId([new; 8]), KeyHash([new; 32]));
+        let grace = Duration::from_hours(hours);
+        done(self.store.replace_key(self.tenant, old, id, hash, grace)).unwrap();
     }
 
     /// The keys that a month's invoice shows. Keys that ended a day ago are removed first.

@@ -15,7 +15,7 @@ use crate::meta::TenantChange;
 use crate::service::{Failure, Refused};
 use crate::shard::{CallCounts, Report};
 use crate::tenant::service::Tenancy as _;
-use crate::tenant::{Fee, Role};
+use crate::tenant::{Fee, Plan, Role};
 use crate::testing::MemoryTenancy;
 use crate::time::{Clock, UnixMillis};
 
@@ -71,6 +71,14 @@ impl Account {
     fn change(&self, change: TenantChange) {
         self.clock.0.fetch_add(1, Ordering::Relaxed);
         done(self.store.change_tenant(self.tenant, change)).unwrap();
+    }
+
+    fn plan(&self, name: &str) -> Plan {
+        self.store.plans().unwrap().newest(name).unwrap().clone()
+    }
+
+    fn put_plan(&self, name: &str, plan: Plan) {
+        done(self.store.put_plan(name.to_owned(), plan)).unwrap();
     }
 
     fn move_to(&self, plan: &str) {
@@ -200,25 +208,13 @@ fn an_erased_tenant_owes_its_days_and_no_more() {
 #[test]
 fn new_prices_begin_with_the_next_month_and_new_limits_at_once() {
     let account = Account::new("professional");
-    let mut plan = account
-        .store
-        .plans()
-        .unwrap()
-        .newest("professional")
-        .unwrap()
-        .clone();
+    let mut plan = account.plan("professional");
     plan.fee = plan.fee.map(|fee| Fee {
         micro_dollars: 40 * DOLLAR,
         ..fee
     });
     plan.limits.calls_per_day = Some(7);
-    done(
-        account
-            .on("2026-10-20")
-            .store
-            .put_plan("professional".to_owned(), plan),
-    )
-    .unwrap();
+    account.on("2026-10-20").put_plan("professional", plan);
     let plans = account.store.plans().unwrap();
     let running = plans
         .at("professional", "2026-10".parse().unwrap())
