@@ -37,21 +37,15 @@ async fn each_form_of_the_right_key_is_accepted() {
         ("x-api-key", KEY.to_owned()),
     ];
     for (name, value) in &forms {
-        assert_eq!(
-            ask(&setup, list, Some((name, value))).await.status,
-            StatusCode::OK,
-            "{name}"
-        );
+        let reply = ask(&setup, list, Some((name, value))).await;
+        assert_eq!(reply.status, StatusCode::OK, "{name}");
     }
     for path in [
         "/k/psp_Test-Key%2F1/api/v2/sessions",
         "/K/psp_Test-Key%2f1/API/v2/Sessions/?limit=1",
     ] {
-        assert_eq!(
-            ask(&setup, path, None).await.status,
-            StatusCode::OK,
-            "{path}"
-        );
+        let reply = ask(&setup, path, None).await;
+        assert_eq!(reply.status, StatusCode::OK, "{path}");
     }
 }
 

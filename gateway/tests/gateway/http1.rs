@@ -14,7 +14,7 @@ use crate::setup::{KEY, Setup};
 
 const SESSIONS: &str = "/api/v2/sessions";
 
-async fn still_serves(address: SocketAddr) {
+pub(crate) async fn still_serves(address: SocketAddr) {
     let reply = post(address, SESSIONS, "{\"name\":\"after\"}").await;
     assert_eq!(reply.status, StatusCode::CREATED);
 }
@@ -335,11 +335,8 @@ async fn compressed_bodies_are_accepted_also_with_two_codings() {
         ("gzip", b"\x1f\x8b".to_vec()),
     ] {
         let reply = post_encoded(setup.http(), coding, body).await;
-        assert_eq!(
-            (reply.status.as_u16(), reply.code().as_str()),
-            (400, "invalid_content_coding"),
-            "{coding}"
-        );
+        assert_eq!(reply.status, 400, "{coding}");
+        assert_eq!(reply.code(), "invalid_content_coding", "{coding}");
     }
     let ask = request(Method::POST, setup.http(), SESSIONS)
         .header("content-encoding", "gzip, gzip, gzip");

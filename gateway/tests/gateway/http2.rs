@@ -124,14 +124,10 @@ async fn alpn_chooses_the_protocol_and_a_new_certificate_is_loaded() {
     let folder = tempfile::tempdir().expect("made");
     let (config, old) = certificate(folder.path());
     let setup = Setup::with(LimitsConfig::default(), Some(config.clone())).await;
-    assert_eq!(
-        health(&setup, &old, b"h2").await.expect("trusted").0,
-        Version::HTTP_2
-    );
-    assert_eq!(
-        health(&setup, &old, b"http/1.1").await.expect("trusted").0,
-        Version::HTTP_11
-    );
+    for (alpn, version) in [("h2", Version::HTTP_2), ("http/1.1", Version::HTTP_11)] {
+        let answer = health(&setup, &old, alpn.as_bytes()).await;
+        assert_eq!(answer.expect("trusted").0, version);
+    }
     // An invalid certificate changes nothing.
     std::fs::write(&config.certificate, "nonsense").expect("written");
     assert!(health(&setup, &old, b"h2").await.is_ok());

@@ -9,6 +9,7 @@ use gateway::LimitsConfig;
 use http::{Method, Request, StatusCode};
 use http_body_util::Full;
 use model::limits::MAX_DOCUMENT_BYTES;
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -18,6 +19,7 @@ use tokio::time::timeout;
 use crate::client::{
     LIMIT, Protocol, assert_raw_error, get, post, post_encoded, raw, request, send, send_http1,
 };
+use crate::http1::still_serves;
 use crate::setup::{KEY, Setup};
 
 const SESSIONS: &str = "/api/v2/sessions";
@@ -65,10 +67,7 @@ async fn decompression_bombs_are_413() {
     let zeros = vec![b' '; MAX_DOCUMENT_BYTES + 1];
     let zeros = zstd::encode_all(zeros.as_slice(), 3).expect("zstd");
     assert_eq!(packed(&setup, "zstd", zeros).await, too_large);
-    assert_eq!(
-        post(setup.http(), SESSIONS, "{}").await.status,
-        StatusCode::CREATED
-    );
+    still_serves(setup.http()).await;
 }
 
 #[tokio::test]
@@ -115,10 +114,7 @@ async fn bodies_above_the_memory_limit_are_503_at_once() {
     reply.assert_error(503, "overloaded");
     assert_eq!(reply.header("retry-after"), "1");
     assert!(setup.fake.writes().is_empty());
-    assert_eq!(
-        post(setup.http(), SESSIONS, "{}").await.status,
-        StatusCode::CREATED
-    );
+    still_serves(setup.http()).await;
 }
 
 #[tokio::test]
@@ -230,18 +226,18 @@ async fn the_admin_listener_shows_the_state_of_the_node() {
     let get = async |path| admin(&setup, Method::GET, path).await;
     assert_eq!(
         get("/livez").await.json(),
-        serde_json::json!({"live": true, "reasons": []})
+        json!({"live": true, "reasons": []})
     );
     let ready = get("/readyz").await;
     assert_eq!(ready.status, StatusCode::OK);
     assert_eq!(
         ready.json(),
-        serde_json::json!({"ready": true, "reasons": [], "leaderless": ["meta"], "meta_stale": false})
+        json!({"ready": true, "reasons": [], "leaderless": ["meta"], "meta_stale": false})
     );
     setup.hooks.unready.lock().push("disk sick".to_owned());
     let unready = get("/readyz").await;
     assert_eq!(unready.status, StatusCode::SERVICE_UNAVAILABLE);
-    assert_eq!(unready.json()["reasons"], serde_json::json!(["disk sick"]));
+    assert_eq!(unready.json()["reasons"], json!(["disk sick"]));
     let metrics = get("/metrics").await;
     assert_eq!(metrics.body, "psp_up 1\n");
     assert!(
@@ -249,10 +245,7 @@ async fn the_admin_listener_shows_the_state_of_the_node() {
             .header("content-type")
             .starts_with("text/plain; version=0.0.4")
     );
-    assert_eq!(
-        get("/admin/v1/cluster").await.json(),
-        serde_json::json!({"nodes": []})
-    );
+    assert_eq!(get("/admin/v1/cluster").await.json(), json!({"nodes": []}));
     assert_eq!(get("/admin/v1/nothing").await.status, StatusCode::NOT_FOUND);
     assert_eq!(get("/api/v2/sessions").await.status, StatusCode::NOT_FOUND);
     let wrong = get("/admin/v1/upgrade").await;
@@ -262,16 +255,11 @@ async fn the_admin_listener_shows_the_state_of_the_node() {
     );
     let foreign = admin(&setup, Method::POST, "/admin/v1/upgrade").await;
     assert_eq!(foreign.status, StatusCode::FORBIDDEN);
-    assert_eq!(
-        admin(&setup, Method::POST, "/metrics").await.status,
-        StatusCode::METHOD_NOT_ALLOWED
-    );
+    let reply = admin(&setup, Method::POST, "/metrics").await;
+    assert_eq!(reply.status, StatusCode::METHOD_NOT_ALLOWED);
     for path in ["/livez", "/metrics", "/admin/v1/cluster"] {
-        assert_eq!(
-            crate::client::get(setup.http(), path).await.status,
-            StatusCode::NOT_FOUND,
-            "{path} is not public"
-        );
+        let reply = crate::client::get(setup.http(), path).await;
+        assert_eq!(reply.status, StatusCode::NOT_FOUND, "{path} is not public");
     }
 }
 

@@ -133,10 +133,9 @@ async fn a_socket_delivers_each_change_with_its_version() {
         socket.receive().await,
         json!({"type": "session.deleted", "sessionId": two, "version": "1.2"})
     );
+    let unsubscribe = json!({"type": "unsubscribe", "sessionId": one});
     assert_eq!(
-        socket
-            .ask(json!({"type": "unsubscribe", "sessionId": one}))
-            .await,
+        socket.ask(unsubscribe).await,
         json!({"type": "unsubscribed", "sessionId": one})
     );
     renamed(&setup, &one, "unseen").await;
@@ -169,24 +168,15 @@ async fn a_socket_stays_open_after_a_refused_message() {
     let (one, two) = (made(&setup, "one").await, made(&setup, "two").await);
     let mut socket = Socket::open(&setup).await;
     socket.subscribe(&one).await;
+    let subscribe = |id: &str| json!({"type": "subscribe", "sessionId": id});
+    let unknown = "00000000-0000-8000-8000-000000000000";
+    let bad_version = json!({"type": "subscribe", "sessionId": one, "from": "seven"});
     let rows = [
-        (
-            json!({"type": "subscribe", "sessionId": two}),
-            "too_many_requests",
-        ),
-        (
-            json!({"type": "subscribe", "sessionId": "nonsense"}),
-            "session_not_found",
-        ),
-        (
-            json!({"type": "subscribe", "sessionId": "00000000-0000-8000-8000-000000000000"}),
-            "too_many_requests",
-        ),
+        (subscribe(&two), "too_many_requests"),
+        (subscribe("nonsense"), "session_not_found"),
+        (subscribe(unknown), "too_many_requests"),
         (json!({"type": "dance"}), "invalid_request"),
-        (
-            json!({"type": "subscribe", "sessionId": one, "from": "seven"}),
-            "invalid_request",
-        ),
+        (bad_version, "invalid_request"),
         (json!(7), "invalid_request"),
     ];
     for (message, code) in rows {

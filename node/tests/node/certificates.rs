@@ -80,10 +80,8 @@ async fn certificates_are_replaced_while_requests_run_and_a_foreign_one_is_refus
     for node in 0..3 {
         assert!(days_left(&cluster, node).await > Some(31));
         replace(&cluster, node, &authority, "30");
-        until("the node uses the new one", async || {
-            (days_left(&cluster, node).await? < 31).then_some(())
-        })
-        .await;
+        let is_new = async || (days_left(&cluster, node).await? < 31).then_some(());
+        until("the node uses the new one", is_new).await;
     }
     let foreign = tempfile::tempdir().expect("a folder");
     let folder = foreign.path().join("ca");

@@ -63,11 +63,8 @@ async fn an_erased_session_opens_nowhere_once_its_receipt_is_complete() {
     }
     for id in [erased, deleted] {
         let path = format!("sessions/{id}/erase");
-        let (status, said) = clients.post(1, &key, &path, Value::Null).await;
-        assert_eq!(
-            (status, &said["status"]),
-            (StatusCode::OK, &json!("pending"))
-        );
+        let said = ok(clients.post(1, &key, &path, Value::Null).await);
+        assert_eq!(said["status"], "pending");
         let (status, _) = clients.read(0, &key, id).await;
         assert_eq!(status, StatusCode::NOT_FOUND);
     }

@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::failover_operator::{
-    back_up_a_part, elections, meta_leader, until_conflict_is_shown, until_standing,
+    back_up_a_part, elections, meta_leader, until_conflict_is_shown, until_region_has,
+    until_standing,
 };
 use crate::support::clients::{Clients, ok};
 use crate::support::{AP, EU, FAR, US, dev, region_status, start_regions};
@@ -22,6 +23,13 @@ const SESSIONS: usize = 20;
 async fn name(clients: &Clients, node: usize, id: &str) -> Option<String> {
     let (status, body) = clients.read(node, clients.key("payg"), id).await;
     (status == StatusCode::OK).then(|| body["name"].as_str().unwrap_or_default().to_owned())
+}
+
+/// `Some` if a local read in `us` shows a session with this name.
+async fn has_copy(clients: &Clients, id: &str, name: &str) -> Option<()> {
+    let path = format!("sessions/{id}?consistency=local");
+    let (_, near) = clients.get(US, clients.key("payg"), &path).await;
+    (near["name"] == name).then_some(())
 }
 
 /// Creates sessions whose tenant has copies: `mode` is `geo` or `geo-sync`, `failover` is `automatic` or `manual`.
@@ -118,9 +126,7 @@ async fn a_cut_off_region_stops_before_its_successor_starts_and_its_last_writes_
     let (clients, ids) = prepare(&cluster, "geo", "automatic").await;
     until("the successor has them", async || {
         for id in &ids {
-            let path = format!("sessions/{id}?consistency=local");
-            let (_, near) = clients.get(US, clients.key("payg"), &path).await;
-            (near["name"] == "1").then_some(())?;
+            has_copy(&clients, id, "1").await?;
         }
         Some(())
     })
@@ -185,10 +191,8 @@ async fn command(cluster: &Cluster) {
     // Without `eu`, a backup would wait for the operator's audit log.
     cluster.dev_node("kill", US);
     back_up_a_part(cluster, "us");
-    until("its node does not answer", async || {
-        fails_over().then_some(())
-    })
-    .await;
+    let is_declared = async || fails_over().then_some(());
+    until("its node does not answer", is_declared).await;
 }
 
 /// A version that only the old home had is listed with its content, and replaces the session's if a client chooses it.
@@ -292,10 +296,7 @@ async fn a_region_waits_for_the_one_that_took_over_from_it() {
     clients.until_written(US, &ids[0], 2).await;
     cluster.dev_node("kill", US);
     cluster.dev_node("start", EU);
-    until("the successor is lost, too", async || {
-        (region_status(&cluster, US)["standing"] == "lost").then_some(())
-    })
-    .await;
+    until_region_has(&cluster, US, "standing", json!("lost")).await;
     let lost = Instant::now();
     while lost.elapsed() < Duration::from_secs(8) {
         let (status, said) = clients.write(EU, &ids[0], 3).await;
@@ -318,10 +319,7 @@ async fn an_operator_has_a_region_emptied_and_filled_and_says_when_it_is_lost() 
         json!({"eu": SESSIONS})
     );
     cluster.run("region evacuate eu");
-    until("no session lives there", async || {
-        (region_status(&cluster, EU)["sessions"] == json!({})).then_some(())
-    })
-    .await;
+    until_region_has(&cluster, EU, "sessions", json!({})).await;
     let mut all = ids.clone();
     all.push(clients.create(EU, clients.key("payg")).await);
     let living = &region_status(&cluster, EU)["sessions"];
@@ -337,12 +335,8 @@ async fn an_operator_has_a_region_emptied_and_filled_and_says_when_it_is_lost() 
         assert_eq!(clients.write(EU, id, 2).await.0, StatusCode::OK);
     }
     let last = all.last().expect("one lives there");
-    until("the successor has it", async || {
-        let path = format!("sessions/{last}?consistency=local");
-        let (_, near) = clients.get(US, clients.key("payg"), &path).await;
-        (near["name"] == "2").then_some(())
-    })
-    .await;
+    let is_copied = async || has_copy(&clients, last, "2").await;
+    until("the successor has it", is_copied).await;
     // The region still answers.
     cluster.fails("region failover eu");
     cluster.dev_node("kill", EU);

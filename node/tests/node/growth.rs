@@ -122,10 +122,8 @@ async fn three_nodes_become_five_and_three_again_and_keep_every_session() {
         let through = cluster.node(asked).admin;
         let line = format!("node remove {id} --wait --timeout 60s --admin {through}");
         assert_eq!(cluster.run(&line).trim(), id);
-        until("the node leaves dev.json", async || {
-            (!positions(&cluster).contains(&position)).then_some(())
-        })
-        .await;
+        let has_left = async || (!positions(&cluster).contains(&position)).then_some(());
+        until("the node leaves dev.json", has_left).await;
     }
     until_even(&cluster, 3).await;
     read_everywhere(&cluster, &ids).await;

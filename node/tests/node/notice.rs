@@ -25,10 +25,8 @@ async fn a_node_serves_during_its_notice_until_a_second_signal() {
     assert_eq!(answer.status(), StatusCode::OK);
     assert_eq!(answer.headers()["connection"], "close");
     cluster.signal(0, Signal::TERM);
-    until("the node ends", async || {
-        cluster.readiness(0).await.is_none().then_some(())
-    })
-    .await;
+    let has_ended = async || cluster.readiness(0).await.is_none().then_some(());
+    until("the node ends", has_ended).await;
     // When all nodes stop, there is no notice.
     cluster.stop().await;
 }

@@ -217,12 +217,8 @@ async fn a_region_that_was_cut_off_learns_of_a_revoked_key_when_it_is_back() {
         cluster.run(&format!("dev link cut {between}"));
     }
     let path = format!("keys/{}", made["id"].as_str().expect("an id"));
-    let revoked = clients.delete(EU, &owner, &path);
-    let (status, said) = revoked.await;
-    assert_eq!(
-        (status, &said["committed"]),
-        (StatusCode::OK, &json!(false))
-    );
+    let said = ok(clients.delete(EU, &owner, &path).await);
+    assert_eq!(said["committed"], false);
     assert_eq!(said["missing"].as_array().map(Vec::len), Some(1), "{said}");
     for node in [EU, AP] {
         let status = status_at(&clients, node, &leaked).await;

@@ -39,10 +39,8 @@ async fn nodes_end_when_their_supervisor_is_killed() {
     let mut supervisor = cluster.supervisor.take().unwrap();
     supervisor.kill().unwrap();
     supervisor.wait().unwrap();
-    until("all nodes ended", async || {
-        (!nodes.iter().any(|pid| is_running(*pid))).then_some(())
-    })
-    .await;
+    let have_ended = async || (!nodes.iter().any(|pid| is_running(*pid))).then_some(());
+    until("all nodes ended", have_ended).await;
 }
 
 #[tokio::test]

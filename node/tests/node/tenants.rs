@@ -10,7 +10,7 @@ use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::support::clients::Clients;
+use crate::support::clients::{Clients, ok};
 use crate::support::{assert_contains, start, start_with};
 
 impl Clients {
@@ -209,18 +209,20 @@ async fn a_revoked_key_is_refused_within_a_second_on_every_node_also_without_a_l
             "usable everywhere at once"
         );
     }
-    let (status, said) = clients.revoke(2, owner, &id).await;
-    assert_eq!(
-        (status, &said["committed"]),
-        (StatusCode::OK, &json!(true)),
-        "{said}"
-    );
+    let said = ok(clients.revoke(2, owner, &id).await);
+    assert_eq!(said["committed"], true, "{said}");
     assert_eq!(said["missing"], json!([]));
     for node in 0..3 {
         assert_eq!(clients.status(node, &key).await, 401);
     }
 
     revoked_without_a_leader(&cluster, &clients).await;
+}
+
+/// Waits until the first node says that its copy of the keys is stale, or that it is not.
+async fn until_stale(cluster: &Cluster, is_stale: bool) {
+    let says = async || (cluster.readiness(0).await?.1["meta_stale"] == is_stale).then_some(());
+    until(&format!("meta_stale is {is_stale}"), says).await;
 }
 
 /// Two of three nodes are stopped: no group has a leader, and no log accepts anything.
@@ -231,12 +233,8 @@ async fn revoked_without_a_leader(cluster: &Cluster, clients: &Clients) {
         cluster.signal(node, Signal::STOP);
     }
     let began = Instant::now();
-    let (status, said) = clients.revoke(0, owner, &id).await;
-    assert_eq!(
-        (status, &said["committed"]),
-        (StatusCode::OK, &json!(false)),
-        "{said}"
-    );
+    let said = ok(clients.revoke(0, owner, &id).await);
+    assert_eq!(said["committed"], false, "{said}");
     assert_eq!(
         said["missing"],
         json!([2, 3]),
@@ -248,11 +246,7 @@ async fn revoked_without_a_leader(cluster: &Cluster, clients: &Clients) {
         "{:?}",
         began.elapsed()
     );
-    until("the node says that its copy is stale", async || {
-        let (_, ready) = cluster.readiness(0).await?;
-        (ready["meta_stale"] == true).then_some(())
-    })
-    .await;
+    until_stale(cluster, true).await;
     for node in [1, 2] {
         cluster.signal(node, Signal::CONT);
     }
@@ -262,10 +256,7 @@ async fn revoked_without_a_leader(cluster: &Cluster, clients: &Clients) {
         (refused == [401, 401]).then_some(())
     })
     .await;
-    until("the copy is fresh again", async || {
-        (cluster.readiness(0).await?.1["meta_stale"] == false).then_some(())
-    })
-    .await;
+    until_stale(cluster, false).await;
     assert_eq!(
         clients.status(1, owner).await,
         200,

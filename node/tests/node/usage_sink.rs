@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use kit::until;
 use parking_lot::Mutex;
-use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -15,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::clients::Clients;
+use crate::support::clients::{Clients, ok};
 use crate::support::start_with;
 
 /// What a sink has received.
@@ -102,6 +101,11 @@ impl Sink {
         }
     }
 
+    async fn until_has(&self, count: usize) {
+        let has_all = async || (self.taken.lock().order.len() == count).then_some(());
+        until(&format!("the sink has {count} events"), has_all).await;
+    }
+
     fn take(&self, head: &str, body: &[u8]) {
         let batch: Vec<Value> = serde_json::from_slice(body).expect("a batch is a list");
         let mut taken = self.taken.lock();
@@ -129,10 +133,8 @@ async fn a_failing_sink_gets_every_record_in_order_and_delays_no_request() {
     let mut sessions = Vec::new();
     let mut slowest = Duration::ZERO;
     sessions.push(clients.create(0, payg).await);
-    until("the sink hangs", async || {
-        (sink.requests.load(Ordering::Relaxed) == 2).then_some(())
-    })
-    .await;
+    let hangs = async || (sink.requests.load(Ordering::Relaxed) == 2).then_some(());
+    until("the sink hangs", hangs).await;
     for number in 0..20 {
         let began = Instant::now();
         sessions.push(clients.create(number, payg).await);
@@ -141,20 +143,15 @@ async fn a_failing_sink_gets_every_record_in_order_and_delays_no_request() {
     assert_eq!(sink.requests.load(Ordering::Relaxed), 2, "it still hangs");
     assert!(slowest < Duration::from_secs(2), "{slowest:?}");
     sink.released.cancel();
-    let has = async |count: usize| {
-        until("the sink has all of them", async || {
-            (sink.taken.lock().order.len() == count).then_some(())
-        })
-        .await;
-    };
-    has(sessions.len()).await;
+
+    sink.until_has(sessions.len()).await;
     // The leader of the ledger is killed, and another one continues.
     for node in 0..3 {
         cluster.dev_node("kill", node);
         for number in 0..4 {
             sessions.push(clients.create(node + 1 + number % 2, payg).await);
         }
-        has(sessions.len()).await;
+        sink.until_has(sessions.len()).await;
         cluster.dev_node("start", node);
     }
     let taken = sink.taken.lock();
@@ -220,20 +217,12 @@ async fn a_refused_event_is_set_aside_and_holds_up_no_other() {
     let cluster = start_with(&[&setting, &signed]).await;
     let clients = Clients::of(&cluster);
     let (payg, alerts) = (clients.key("payg"), json!({"alertsMicroDollars": [50_000]}));
-    assert_eq!(
-        clients.patch(0, payg, "tenant", alerts).await.0,
-        StatusCode::OK
-    );
+    ok(clients.patch(0, payg, "tenant", alerts).await);
     for node in 0..6 {
         clients.create(node, payg).await;
     }
-    let has = async |count| {
-        until("the sink has the events", async || {
-            (sink.taken.lock().order.len() == count).then_some(())
-        })
-        .await;
-    };
-    has(6).await;
+
+    sink.until_has(6).await;
     let refused = |more: &str| cluster.json(&format!("usage refused payg -o json {more}"));
     let list = refused("");
     let [only] = list["refused"].as_array().unwrap().as_slice() else {
@@ -246,7 +235,7 @@ async fn a_refused_event_is_set_aside_and_holds_up_no_other() {
     assert!(cluster.logs().contains("is set aside") && !cluster.logs().contains(&SECRET[6..]));
     is_mended.store(true, Ordering::Relaxed);
     assert_eq!(refused("--resend"), json!({"events": 1}));
-    has(7).await;
+    sink.until_has(7).await;
     assert_eq!(refused(""), json!({"refused": []}));
     let taken = sink.taken.lock();
     assert_eq!(taken.events["payg/3"], only["event"]);

@@ -24,6 +24,11 @@ struct Builder {
     rocksdb: bool,
 }
 
+const IN_MEMORY: Builder = Builder {
+    real: false,
+    rocksdb: false,
+};
+
 /// What must outlive a store.
 struct Guard {
     _log: LogEngine,
@@ -81,10 +86,7 @@ fn suite(builder: Builder) {
 
 #[test]
 fn the_suite_passes_in_memory() {
-    suite(Builder {
-        real: false,
-        rocksdb: false,
-    });
+    suite(IN_MEMORY);
 }
 
 #[test]
@@ -127,11 +129,7 @@ pub(super) async fn apply(
 /// As after a crash that the state has survived and the end of the log has not.
 #[tokio::test]
 async fn a_state_ahead_of_its_log_gets_a_snapshot_that_reaches_to_the_log() {
-    let builder = Builder {
-        real: false,
-        rocksdb: false,
-    };
-    let (_guard, mut log, machine) = builder.build().await.unwrap();
+    let (_guard, mut log, machine) = IN_MEMORY.build().await.unwrap();
     let mut machine = apply(machine, 0..=5).await;
     let mut older = machine.get_snapshot_builder().await;
     older.build_snapshot().await.unwrap();
@@ -149,11 +147,7 @@ async fn a_state_ahead_of_its_log_gets_a_snapshot_that_reaches_to_the_log() {
 
 #[tokio::test]
 async fn a_snapshot_that_lacks_what_is_applied_is_not_installed() {
-    let builder = Builder {
-        real: false,
-        rocksdb: false,
-    };
-    let (_guard, _log, machine) = builder.build().await.unwrap();
+    let (_guard, _log, machine) = IN_MEMORY.build().await.unwrap();
     let mut machine = apply(machine, 0..=5).await;
     let older = machine.get_snapshot_builder().await.build_snapshot().await;
     let older = older.unwrap();

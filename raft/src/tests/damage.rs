@@ -128,19 +128,14 @@ async fn a_replica_that_was_closed_to_be_rebuilt_applies_nothing_to_the_new_stat
 async fn a_leader_that_is_damaged_hands_over_and_is_rebuilt_although_its_log_is_purged() {
     let mut cluster = filled(41, Some(16 << 10)).await;
     let leader = cluster.wait_for_leader(shard(0)).await;
-    cluster
-        .until("logs are purged", |cluster| {
-            (1..=3).all(|node| is_purged(cluster, NodeId(node), 80))
-        })
-        .await;
+    let are_purged = |cluster: &Cluster| (1..=3).all(|node| is_purged(cluster, NodeId(node), 80));
+    cluster.until("logs are purged", are_purged).await;
     damage(&cluster, leader, &Key::Chunk(chunk(3)));
     assert_eq!(held(&cluster, leader, 3), None, "it is not served");
     let began = Instant::now();
-    cluster
-        .until("another leads", |cluster| {
-            cluster.leader(shard(0)).is_some_and(|now| now != leader)
-        })
-        .await;
+    let has_handed_over =
+        |cluster: &Cluster| cluster.leader(shard(0)).is_some_and(|now| now != leader);
+    cluster.until("another leads", has_handed_over).await;
     assert!(began.elapsed() < Duration::from_secs(4));
     write_one_more(&cluster).await;
     cluster.stop_all().await;
@@ -329,11 +324,8 @@ async fn a_damaged_segment_of_the_log_is_purged_before_a_restart_finds_it() {
     cluster.fill(0..400, &[9; BYTES]).await;
     let rotten = others(cluster.wait_for_leader(shard(0)).await)[0];
     let stats = |cluster: &Cluster| cluster.host(rotten).log_stats().unwrap();
-    cluster
-        .until("it has several segments", |cluster| {
-            stats(cluster).segments > 3
-        })
-        .await;
+    let has_several = |cluster: &Cluster| stats(cluster).segments > 3;
+    cluster.until("it has several segments", has_several).await;
     assert_eq!(stats(&cluster).oldest_generation, 1);
     // Damages the bytes of an entry in the middle of the oldest segment. A scrub does not check the padding of blocks.
     let disk = cluster.log_disk(rotten);

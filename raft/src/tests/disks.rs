@@ -274,11 +274,8 @@ async fn nodes_that_are_all_slow_keep_their_leaderships() {
         assert_eq!(cluster.wait_for_leader(shard(0)).await, leader);
     }
     cluster.host(others(leader)[0]).simulate_slow_disk(false);
-    cluster
-        .until("the one that is well leads", |cluster| {
-            cluster.leader(shard(0)) == Some(others(leader)[0])
-        })
-        .await;
+    let has_moved = |cluster: &Cluster| cluster.leader(shard(0)) == Some(others(leader)[0]);
+    cluster.until("the one that is well leads", has_moved).await;
     assert_eq!(cluster.host(leader).unfit_reasons(), ["slow-disk"]);
     cluster.stop_all().await;
 }

@@ -44,11 +44,8 @@ async fn a_write_is_read_on_the_leader_and_on_followers() {
             "on node {node}"
         );
     }
-    cluster
-        .until("the cluster is created", |cluster| {
-            cluster.host(NodeId(2)).map().borrow().is_bootstrapped()
-        })
-        .await;
+    let is_created = |cluster: &Cluster| cluster.host(NodeId(2)).map().borrow().is_bootstrapped();
+    cluster.until("the cluster is created", is_created).await;
     assert_eq!(cluster.host(NodeId(3)).status().groups.len(), 4);
     cluster.stop_all().await;
 }
@@ -194,11 +191,8 @@ async fn a_leader_does_not_hide_what_a_follower_has_shown() {
         proposed.spawn(async move { write(&*leads, 2, b"new").await });
     }
     let followers = others(leader).map(|node| cluster.group(node, group));
-    cluster
-        .until("a follower shows it", |_| {
-            read(&*followers[0], 2).as_deref() == Some(&b"new"[..])
-        })
-        .await;
+    let is_shown = |_: &Cluster| read(&*followers[0], 2).as_deref() == Some(&b"new"[..]);
+    cluster.until("a follower shows it", is_shown).await;
     let early = leads.barrier(Duration::from_millis(300)).await;
     assert!(early.is_err(), "it has not applied what was read there");
     for follower in followers {
@@ -233,11 +227,8 @@ async fn a_replica_far_behind_gets_a_snapshot() {
         .await;
     cluster.start(behind).await.unwrap();
     let replica = cluster.group(behind, group);
-    cluster
-        .until("the replica has it all", |_| {
-            (0..150).all(|id| read(&*replica, id).is_some())
-        })
-        .await;
+    let has_all = |_: &Cluster| (0..150).all(|id| read(&*replica, id).is_some());
+    cluster.until("the replica has it all", has_all).await;
     cluster.stop_all().await;
 }
 

@@ -56,11 +56,8 @@ async fn a_leader_that_does_not_reach_a_voter_gives_way_to_one_that_does() {
     cluster.net.isolate(ONE, &[TWO]);
     cluster.until("the third node leads", leads(THREE)).await;
     cluster.write(shard(0), 1, b"one").await;
-    cluster
-        .group(TWO, shard(0))
-        .barrier(Duration::from_secs(3))
-        .await
-        .unwrap();
+    let replica = cluster.group(TWO, shard(0));
+    replica.barrier(Duration::from_secs(3)).await.unwrap();
     cluster.net.heal_all();
     cluster
         .until("the first node leads again", leads(ONE))

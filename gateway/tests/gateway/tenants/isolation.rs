@@ -78,11 +78,8 @@ async fn one_tenant_never_sees_anything_of_another_on_any_route() {
         }
     }
     let path = format!("{SESSIONS}/{session}");
-    assert_eq!(
-        get(&setup, &mine, &path).await.status,
-        StatusCode::OK,
-        "it was not changed"
-    );
+    let reply = get(&setup, &mine, &path).await;
+    assert_eq!(reply.status, StatusCode::OK, "it was not changed");
     let kept = get(&setup, &mine, "/api/v2/keys").await.json().to_string();
     assert!(kept.contains("hush-key"));
 }

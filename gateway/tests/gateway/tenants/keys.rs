@@ -252,10 +252,8 @@ async fn only_the_operators_key_permits_managing_tenants() {
             assert!(!refused.header("www-authenticate").is_empty(), "{path}");
         }
     }
-    assert_eq!(
-        get(&setup, OPERATOR, SESSIONS).await.status,
-        StatusCode::UNAUTHORIZED
-    );
+    let reply = get(&setup, OPERATOR, SESSIONS).await;
+    assert_eq!(reply.status, StatusCode::UNAUTHORIZED);
     let rows = [
         (Method::GET, "tenants", 200),
         (Method::GET, "tenants/none", 404),
@@ -277,10 +275,8 @@ async fn only_the_operators_key_permits_managing_tenants() {
     }
     let suspended = json!({"suspended": true});
     operator(&setup, Method::PATCH, "tenants/acme", suspended).await;
-    assert_eq!(
-        get(&setup, &owner, SESSIONS).await.status,
-        StatusCode::UNAUTHORIZED
-    );
+    let reply = get(&setup, &owner, SESSIONS).await;
+    assert_eq!(reply.status, StatusCode::UNAUTHORIZED);
 }
 
 #[tokio::test]

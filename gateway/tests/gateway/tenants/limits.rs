@@ -181,11 +181,8 @@ async fn a_node_that_is_cut_off_for_long_cannot_check_keys() {
     let reply = get(&setup, &owner, SESSIONS).await;
     reply.assert_error(503, "auth_stale");
     assert_eq!(reply.header("retry-after"), "1");
-    assert_eq!(
-        get(&setup, KEY, SESSIONS).await.status,
-        StatusCode::OK,
-        "the configured key"
-    );
+    let reply = get(&setup, KEY, SESSIONS).await;
+    assert_eq!(reply.status, StatusCode::OK, "the configured key");
     setup.tenancy.set_stale(false);
     assert_eq!(get(&setup, &owner, SESSIONS).await.status, StatusCode::OK);
 }

@@ -86,11 +86,8 @@ async fn an_export_is_complete_and_signed_and_the_invoice_is_its_sum() {
     assert_eq!([of("soon").await, of("2026-1").await], [400, 400]);
     for wrong in ["format=xml", "after=-1", "after=x"] {
         let path = format!("/api/v2/usage/export?{wrong}");
-        assert_eq!(
-            get(&setup, &owner, &path).await.status,
-            StatusCode::BAD_REQUEST,
-            "{wrong}"
-        );
+        let reply = get(&setup, &owner, &path).await;
+        assert_eq!(reply.status, StatusCode::BAD_REQUEST, "{wrong}");
     }
 }
 

@@ -111,6 +111,10 @@ async fn read(
     }
 }
 
+async fn version_at(region: &FakeRegion, node: u64, session: SessionId) -> Version {
+    read(region, node, session).await.unwrap().version
+}
+
 fn text(stored: &StoredSession) -> String {
     let served = Served {
         id: stored.session,

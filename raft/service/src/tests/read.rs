@@ -72,10 +72,7 @@ async fn an_expired_session_is_gone_at_every_node_until_it_is_renewed() {
     let renewed = put(&region, session, &expiring(&region, 60)).await.unwrap();
     assert_eq!(renewed.version, version(2));
     for node in 1..=3 {
-        assert_eq!(
-            read(&region, node, session).await.unwrap().version,
-            version(2)
-        );
+        assert_eq!(version_at(&region, node, session).await, version(2));
     }
 }
 
@@ -86,7 +83,7 @@ async fn a_replica_that_lags_is_not_asked_for_fresh_data() {
     let group = region.group(session);
     group.lag(NodeId(2), true);
     put(&region, session, "{}").await.unwrap();
-    assert_eq!(read(&region, 2, session).await.unwrap().version, version(2));
+    assert_eq!(version_at(&region, 2, session).await, version(2));
 }
 
 #[tokio::test]

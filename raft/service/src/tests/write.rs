@@ -106,10 +106,7 @@ async fn a_try_that_is_too_late_does_not_turn_an_unknown_outcome_into_a_refusal(
     };
     let (end, ()) = tokio::join!(service.write(request, &NoPermit), late);
     assert_eq!(end.map(|_| ()), Err(Failure::Unknown));
-    assert_eq!(
-        read(&region, 1, session).await.unwrap().version,
-        Version::FIRST
-    );
+    assert_eq!(version_at(&region, 1, session).await, Version::FIRST);
 }
 
 #[tokio::test]
@@ -174,10 +171,8 @@ async fn a_condition_holds_for_the_version_or_the_write_is_refused() {
     assert_eq!(ends.iter().filter(|end| end.is_ok()).count(), 1);
     let mut delete = write(&region, session, WriteOp::Delete);
     delete.if_match = Some(vec![Version::FIRST, version(2)]);
-    assert_eq!(
-        service.write(delete, &NoPermit).await.unwrap().version,
-        version(2)
-    );
+    let reply = region.write(1, delete).await.unwrap();
+    assert_eq!(reply.version, version(2));
 }
 
 #[tokio::test]
@@ -207,10 +202,8 @@ async fn an_idempotency_key_gives_the_first_answer_again_also_where_it_would_be_
     let mut put = write(&region, first.session, WriteOp::Put(blob("{}")));
     put.idempotency = tag(2, 1);
     put.if_match = Some(vec![Version::FIRST]);
-    assert_eq!(
-        service.write(put.clone(), &NoPermit).await.unwrap().version,
-        version(2)
-    );
+    let reply = region.write(1, put.clone()).await.unwrap();
+    assert_eq!(reply.version, version(2));
     put.request = RequestId(secret::random());
     let again = service.write(put, &NoPermit).await.unwrap();
     assert_eq!((again.version, again.replayed), (version(2), true));
@@ -258,7 +251,7 @@ async fn a_write_at_another_node_reaches_the_leader_whatever_happens_to_its_call
     let reply = region.write(3, request).await.unwrap();
     assert_eq!(reply.version, version(2));
     assert_eq!(reply.stored.unwrap().sections.summary().name, "far");
-    assert_eq!(read(&region, 3, session).await.unwrap().version, version(2));
+    assert_eq!(version_at(&region, 3, session).await, version(2));
 }
 
 #[tokio::test]

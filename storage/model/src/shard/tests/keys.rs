@@ -27,6 +27,11 @@ fn key(id: u8) -> ApiKey {
     }
 }
 
+fn revoke(tenant: TenantId, id: u8) -> KeyCommand {
+    let key = KeyId([id; 8]);
+    KeyCommand::Revoke { tenant, key }
+}
+
 impl Shard {
     fn key(&mut self, command: KeyCommand) -> Outcome {
         self.apply(Command::ApiKey(command))
@@ -70,13 +75,8 @@ fn a_key_is_made_once_and_belongs_to_its_tenant_alone() {
     assert!(matches!(stolen, Outcome::Rejected(Rejection::Invalid(_))));
     let twice = shard.make(2, key(1));
     assert!(matches!(twice, Outcome::Rejected(Rejection::Invalid(_))));
-    let nameless = shard.make(
-        3,
-        ApiKey {
-            name: String::new(),
-            ..key(3)
-        },
-    );
+    let name = String::new();
+    let nameless = shard.make(3, ApiKey { name, ..key(3) });
     assert!(matches!(nameless, Outcome::Rejected(Rejection::Invalid(_))));
 }
 
@@ -105,10 +105,7 @@ fn keys_that_expire_soon_without_a_replacement_are_counted() {
         expiring_keys(&shard.state, now, soon, most).expect("memory does not fail")
     };
     assert_eq!(counted(&shard, 100), 3);
-    shard.key(KeyCommand::Revoke {
-        tenant: TENANT,
-        key: KeyId([2; 8]),
-    });
+    shard.key(revoke(TENANT, 2));
     assert_eq!(counted(&shard, 100), 2);
     // Two other keys are examined first.
     assert_eq!(counted(&shard, 2), 0);
@@ -119,19 +116,13 @@ fn keys_that_expire_soon_without_a_replacement_are_counted() {
 fn a_revoked_key_stays_revoked_and_is_removed_later() {
     let mut shard = shard();
     shard.make(1, key(1));
-    let revoke = |id| KeyCommand::Revoke {
-        tenant: TENANT,
-        key: KeyId([id; 8]),
-    };
-    assert_rejected(&shard.key(revoke(2)), Rejection::NotFound);
-    let foreign = KeyCommand::Revoke {
-        tenant: TenantId(9),
-        key: KeyId([1; 8]),
-    };
+
+    assert_rejected(&shard.key(revoke(TENANT, 2)), Rejection::NotFound);
+    let foreign = revoke(TenantId(9), 1);
     assert_rejected(&shard.key(foreign), Rejection::NotFound);
     assert!(shard.valid(1));
-    assert_eq!(shard.key(revoke(1)), DONE);
-    assert_eq!(shard.key(revoke(1)), DONE);
+    assert_eq!(shard.key(revoke(TENANT, 1)), DONE);
+    assert_eq!(shard.key(revoke(TENANT, 1)), DONE);
     assert!(!shard.valid(1));
     assert_eq!(shard.make(1, key(1)), DONE, "a late retry of the creation");
     assert!(!shard.valid(1));

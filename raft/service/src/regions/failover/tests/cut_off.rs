@@ -53,10 +53,8 @@ async fn no_two_regions_serve_a_session_whenever_one_of_them_is_cut_off() {
         // Leases are renewed every two seconds.
         let moment = Duration::from_millis(chance.random_range(0..2000));
         let began = Instant::now();
-        until("the moment has come", async || {
-            (began.elapsed() >= moment).then_some(())
-        })
-        .await;
+        let is_due = async || (began.elapsed() >= moment).then_some(());
+        until("the moment has come", is_due).await;
         users.cut_off(EU);
         let cut = Instant::now();
         let last = last_answer(&users, ids[0], cut);

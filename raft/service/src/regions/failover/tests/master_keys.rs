@@ -101,10 +101,8 @@ async fn no_list_shows_a_write_that_the_successor_cannot_take() {
     let (users, ids) = Clients::new(STRICT, &[]).await;
     users.restart_with_master_keys(US, &[2]).await;
     // The write is applied, and not acknowledged.
-    until("a write is not acknowledged", async || {
-        users.write(EU, ids[0], 2).await.err()
-    })
-    .await;
+    let fails = async || users.write(EU, ids[0], 2).await.err();
+    until("a write is not acknowledged", fails).await;
     assert_eq!(users.local_name(EU, ids[0]).await.as_deref(), Some("2"));
     let mut ticks = interval(Duration::from_millis(500));
     for _ in 0..20 {

@@ -53,10 +53,8 @@ impl Clients {
         for region in [EU, US, AP] {
             self.regions.write_master_keys(region, &[1, 2]);
         }
-        until("the cluster has a master key", async || {
-            self.regions.service(EU).use_master_key(2).await.ok()
-        })
-        .await;
+        let is_used = async || self.regions.service(EU).use_master_key(2).await.ok();
+        until("the cluster has a master key", is_used).await;
     }
 
     /// Waits until no key is under the first master key.
@@ -145,10 +143,8 @@ async fn a_region_that_was_away_learns_of_an_erasure_that_followed_a_deletion() 
     }
     users.regions.start(AP).await;
     for id in ids {
-        until("the copy is gone, too", async || {
-            users.local_name(AP, id).await.is_none().then_some(())
-        })
-        .await;
+        let is_gone = async || users.local_name(AP, id).await.is_none().then_some(());
+        until("the copy is gone, too", is_gone).await;
     }
 }
 
@@ -157,10 +153,8 @@ async fn a_write_whose_answer_was_lost_is_not_refused_after_its_session_has_move
     let (users, _) = Clients::new(NO_COPIES, &[]).await;
     let session = users.create(EU).await;
     let meanwhile = async {
-        until("the write has arrived", async || {
-            (users.name(EU, session).await? == "7").then_some(())
-        })
-        .await;
+        let has_arrived = async || (users.name(EU, session).await? == "7").then_some(());
+        until("the write has arrived", has_arrived).await;
         users.cut_off(AP);
         users.relocate(EU, session, US).await;
         users.delete(US, session).await;

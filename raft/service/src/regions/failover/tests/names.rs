@@ -113,10 +113,8 @@ async fn a_save_whose_answer_was_lost_does_not_bring_back_a_session_that_has_mov
     users.until_saved(AP, "github").await;
     users.write(EU, session, 1).await.unwrap();
     let meanwhile = async {
-        until("the save has arrived", async || {
-            (users.name(EU, session).await? == "github").then_some(())
-        })
-        .await;
+        let has_arrived = async || (users.name(EU, session).await? == "github").then_some(());
+        until("the save has arrived", has_arrived).await;
         users.cut_off(AP);
         users.relocate(EU, session, US).await;
         users.delete(US, session).await;

@@ -16,10 +16,8 @@ async fn an_operator_has_a_region_emptied_and_filled_and_says_when_it_is_lost() 
     assert_eq!(users.sessions_living_in(EU).await, all_there);
     let evacuated = users.act(EU, "eu", RegionAction::Evacuate).await;
     assert_eq!(evacuated, Ok(()));
-    until("no session lives there", async || {
-        users.sessions_living_in(EU).await.is_empty().then_some(())
-    })
-    .await;
+    let is_empty = async || users.sessions_living_in(EU).await.is_empty().then_some(());
+    until("no session lives there", is_empty).await;
     let mut all = ids;
     all.push(users.create(EU).await);
     assert_eq!(

@@ -39,10 +39,8 @@ async fn a_copy_expires_also_while_its_region_is_silent() {
     users.until_copied(US, ids[0], "brief").await;
     users.regions.kill(EU);
     assert_eq!(users.local_name(US, ids[0]).await.as_deref(), Some("brief"));
-    until("the copy has expired", async || {
-        users.local_name(US, ids[0]).await.is_none().then_some(())
-    })
-    .await;
+    let has_expired = async || users.local_name(US, ids[0]).await.is_none().then_some(());
+    until("the copy has expired", has_expired).await;
     assert!(users.regions.clock.now() >= expires);
 }
 

@@ -155,10 +155,8 @@ async fn the_sessions_of_a_lost_region_still_count() {
     let (users, _) = Clients::downgraded(12).await;
     assert!(!fits(users.create_limited(EU).await));
     users.regions.kill(AP);
-    until("the region is declared lost", async || {
-        users.act(EU, "ap", RegionAction::Failover).await.ok()
-    })
-    .await;
+    let declare = async || users.act(EU, "ap", RegionAction::Failover).await.ok();
+    until("the region is declared lost", declare).await;
     users.until_region_state(AP, "lost").await;
     assert!(!fits(users.create_limited(EU).await));
 }

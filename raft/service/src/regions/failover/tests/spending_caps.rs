@@ -155,8 +155,6 @@ async fn local_reads_are_billed_again_once_the_cap_is_removed() {
     users.next_month();
     users.set(TenantChange::SpendingCap(None)).await;
     users.read(EU, session, Consistency::Local).await.unwrap();
-    until("the read is billed", async || {
-        (users.total().await == PRICE).then_some(())
-    })
-    .await;
+    let is_billed = async || (users.total().await == PRICE).then_some(());
+    until("the read is billed", is_billed).await;
 }
