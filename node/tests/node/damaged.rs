@@ -62,10 +62,7 @@ async fn create_noisy(cluster: &Cluster, count: usize, length: usize) -> Vec<Str
 #[tokio::test]
 async fn a_node_whose_log_is_damaged_comes_back_under_a_new_id_with_everything() {
     let mut cluster = start().await;
-    let mut ids = Vec::new();
-    for number in 0..12 {
-        ids.push(cluster.create(number % 3, &document(number, 2000)).await);
-    }
+    let mut ids = create_noisy(&cluster, 12, 2000).await;
     let old = cluster.node(2).pid;
     cluster.dev_node("kill", 2);
     let data = cluster.folder().join("node-2/data");
@@ -127,10 +124,7 @@ async fn nodes_that_all_find_their_map_damaged_start_again_as_they_were() {
 #[tokio::test]
 async fn damage_in_unread_data_is_found_by_a_scrub_and_repaired_from_another_node() {
     let mut cluster = start_with(&["storage.shard_log=1MiB"]).await;
-    let mut ids = Vec::new();
-    for number in 0..30 {
-        ids.push(cluster.create(number % 3, &document(number, 500_000)).await);
-    }
+    let ids = create_noisy(&cluster, 30, 500_000).await;
     let groups = cluster.folder().join("node-1/data/groups");
     let tables = || -> Vec<PathBuf> {
         let mut found = files(&groups, ".blob");
@@ -174,11 +168,7 @@ async fn damage_in_unread_data_is_found_by_a_scrub_and_repaired_from_another_nod
 #[tokio::test]
 async fn a_compaction_gives_back_what_was_overwritten_and_changes_nothing_else() {
     let mut cluster = start_with(&["storage.shard_log=1MiB"]).await;
-    let mut ids = Vec::new();
-    for number in 0..12 {
-        ids.push(cluster.create(number % 3, &document(number, 300_000)).await);
-    }
-
+    let ids = create_noisy(&cluster, 12, 300_000).await;
     for round in 1..4 {
         for (number, id) in ids.iter().enumerate() {
             let body = document(number + 100 * round, 300_000);

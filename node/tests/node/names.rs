@@ -87,34 +87,25 @@ async fn a_name_stands_wherever_an_id_may(cluster: &Cluster) {
     ];
     for line in lines {
         let answer = ask(cluster, line).await;
-        assert_eq!(
-            (answer.status, answer.header("psp-name")),
-            (200, "GitHub"),
-            "{line}: {answer:?}"
-        );
+        let found = (answer.status, answer.header("psp-name"));
+        assert_eq!(found, (200, "GitHub"), "{line}: {answer:?}");
     }
     let listed = ask(cluster, "GET ?tag=t").await;
     assert_eq!(listed.body["sessions"][0]["pspName"], "GitHub");
     for line in ["GET /@github", "DELETE /@github", "GET /@github/stats"] {
-        assert_eq!(
-            ask(cluster, line).await.refusal(),
-            (404, "session_not_found")
-        );
+        let answer = ask(cluster, line).await;
+        assert_eq!(answer.refusal(), (404, "session_not_found"));
     }
     for name in ["", "a%20b", "a@b", &"x".repeat(129)] {
-        assert_eq!(
-            save(cluster, name, &[]).await.refusal(),
-            (400, "invalid_name")
-        );
+        let answer = save(cluster, name, &[]).await;
+        assert_eq!(answer.refusal(), (400, "invalid_name"));
     }
 }
 
 async fn conditions_hold_for_one_session_only(cluster: &Cluster) -> Answer {
     let (create, mismatch) = ([("if-none-match", "*")], (412, "version_mismatch"));
-    assert_eq!(
-        save(cluster, "a", &[("if-match", "*")]).await.refusal(),
-        mismatch
-    );
+    let absent = save(cluster, "a", &[("if-match", "*")]).await;
+    assert_eq!(absent.refusal(), mismatch);
     let old = save(cluster, "a", &create).await;
     assert_eq!(old.status, 201);
     assert_eq!(save(cluster, "a", &create).await.refusal(), mismatch);

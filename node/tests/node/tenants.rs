@@ -97,11 +97,8 @@ async fn twelve_thousand_calls_of_a_professional_tenant_are_ten_thousand() {
     let refused: u32 = ends.iter().map(|(_, refused)| refused).sum();
     assert_eq!(served + refused, 12_000);
     assert!((10_000..=10_100).contains(&served), "{served}");
-    assert_eq!(
-        clients.status(0, clients.key("payg")).await,
-        200,
-        "others go on"
-    );
+    let status = clients.status(0, clients.key("payg")).await;
+    assert_eq!(status, 200, "others go on");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -203,11 +200,8 @@ async fn a_revoked_key_is_refused_within_a_second_on_every_node_also_without_a_l
     let owner = clients.key("payg");
     let (id, key) = clients.make_key(owner, "one").await;
     for node in 0..3 {
-        assert_eq!(
-            clients.status(node, &key).await,
-            200,
-            "usable everywhere at once"
-        );
+        let status = clients.status(node, &key).await;
+        assert_eq!(status, 200, "usable everywhere at once");
     }
     let said = ok(clients.revoke(2, owner, &id).await);
     assert_eq!(said["committed"], true, "{said}");
@@ -241,11 +235,8 @@ async fn revoked_without_a_leader(cluster: &Cluster, clients: &Clients) {
         "it names those that did not confirm"
     );
     assert_eq!(clients.status(0, &key).await, 401);
-    assert!(
-        began.elapsed() < Duration::from_secs(10),
-        "{:?}",
-        began.elapsed()
-    );
+    let took = began.elapsed();
+    assert!(took < Duration::from_secs(10), "{took:?}");
     until_stale(cluster, true).await;
     for node in [1, 2] {
         cluster.signal(node, Signal::CONT);
@@ -257,9 +248,6 @@ async fn revoked_without_a_leader(cluster: &Cluster, clients: &Clients) {
     })
     .await;
     until_stale(cluster, false).await;
-    assert_eq!(
-        clients.status(1, owner).await,
-        200,
-        "other keys are as they were"
-    );
+    let status = clients.status(1, owner).await;
+    assert_eq!(status, 200, "other keys are as they were");
 }

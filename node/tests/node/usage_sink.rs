@@ -143,7 +143,6 @@ async fn a_failing_sink_gets_every_record_in_order_and_delays_no_request() {
     assert_eq!(sink.requests.load(Ordering::Relaxed), 2, "it still hangs");
     assert!(slowest < Duration::from_secs(2), "{slowest:?}");
     sink.released.cancel();
-
     sink.until_has(sessions.len()).await;
     // The leader of the ledger is killed, and another one continues.
     for node in 0..3 {
@@ -221,7 +220,6 @@ async fn a_refused_event_is_set_aside_and_holds_up_no_other() {
     for node in 0..6 {
         clients.create(node, payg).await;
     }
-
     sink.until_has(6).await;
     let refused = |more: &str| cluster.json(&format!("usage refused payg -o json {more}"));
     let list = refused("");

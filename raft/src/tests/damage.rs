@@ -35,14 +35,13 @@ fn held(cluster: &Cluster, node: NodeId, id: u64) -> Option<usize> {
 
 /// Waits until every node has all chunks up to `count`, and none is being rebuilt.
 async fn until_whole(cluster: &Cluster, count: u64) {
-    cluster
-        .until("every replica is whole", |cluster| {
-            cluster.running().into_iter().all(|node| {
-                cluster.host(node).repairs().is_empty()
-                    && (0..count).all(|id| held(cluster, node, id) == Some(BYTES))
-            })
+    let are_whole = |cluster: &Cluster| {
+        cluster.running().into_iter().all(|node| {
+            cluster.host(node).repairs().is_empty()
+                && (0..count).all(|id| held(cluster, node, id) == Some(BYTES))
         })
-        .await;
+    };
+    cluster.until("every replica is whole", are_whole).await;
     for node in cluster.running() {
         assert_eq!(cluster.host(node).fatal().borrow().clone(), None, "{node}");
     }

@@ -94,12 +94,11 @@ async fn a_node_whose_wall_clock_is_hours_off_keeps_the_time_of_the_cluster() {
         wall.set_ahead(ahead);
         let time = ClusterClock::new(&*wall);
         cluster.host(NodeId(node)).sync_clock(&time);
-        cluster
-            .until("it knows the time", |cluster| {
-                let right = cluster.clock(NodeId(1)).now().0;
-                time.now().0.abs_diff(right) < 1000
-            })
-            .await;
+        let is_right = |cluster: &Cluster| {
+            let right = cluster.clock(NodeId(1)).now().0;
+            time.now().0.abs_diff(right) < 1000
+        };
+        cluster.until("it knows the time", is_right).await;
         assert!(cluster.host(NodeId(node)).has_wrong_clock());
         wall.set_ahead(0);
     }
@@ -125,14 +124,13 @@ async fn a_drained_node_leads_nothing_and_the_others_take_over_fast() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaderships_are_spread_over_the_nodes() {
     let mut cluster = Cluster::started(4, 3, 6).await;
-    cluster
-        .until("two shards for each node", |cluster| {
-            (1..=3).map(NodeId).all(|node| {
-                let led = (0..6).filter(|number| cluster.group(node, shard(*number)).is_leader());
-                led.count() == 2
-            })
+    let are_spread = |cluster: &Cluster| {
+        (1..=3).map(NodeId).all(|node| {
+            let led = (0..6).filter(|number| cluster.group(node, shard(*number)).is_leader());
+            led.count() == 2
         })
-        .await;
+    };
+    cluster.until("two shards for each node", are_spread).await;
     cluster.stop_all().await;
 }
 
@@ -337,11 +335,8 @@ async fn no_space_for_snapshots_ends_no_node_and_they_are_taken_when_there_is_sp
     }
     cluster.write(shard(0), 20, b"goes on").await;
     nodes().for_each(|node| cluster.state_disk(node).set_full(false));
-    cluster
-        .until("each node has a snapshot", |cluster| {
-            nodes().all(|node| cluster.state_disk(node).has_snapshot(group))
-        })
-        .await;
+    let have_one = |_: &Cluster| nodes().all(|node| cluster.state_disk(node).has_snapshot(group));
+    cluster.until("each node has a snapshot", have_one).await;
     cluster.write(shard(0), 21, b"goes on").await;
     cluster.stop_all().await;
 }

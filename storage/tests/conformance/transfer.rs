@@ -27,15 +27,10 @@ fn a_checkpoint_holds_its_commit_whatever_is_written_later(fixture: &Fixture) {
     let mut checkpoint = store.checkpoint().unwrap();
     commit(&store.current(), 0..60, 10);
     store.current().flush().unwrap();
-    assert_eq!(
-        checkpoint.applied().unwrap(),
-        29_u32.to_be_bytes().as_slice()
-    );
+    let last = 29_u32.to_be_bytes();
+    assert_eq!(checkpoint.applied().unwrap(), last.as_slice());
     let snapshot = checkpoint.seal().unwrap();
-    assert_eq!(
-        snapshot.manifest().applied.as_deref(),
-        Some(29_u32.to_be_bytes().as_slice())
-    );
+    assert_eq!(snapshot.manifest().applied.as_deref(), Some(&last[..]));
 
     let other = fixture.another();
     let target = other.open();
@@ -56,9 +51,8 @@ fn a_snapshot_makes_the_same_state_on_another_node(fixture: &Fixture) {
     let other = fixture.another();
     let target = other.open();
     commit(&target.current(), 1000..1010, 50);
-    let mut receiver = target
-        .receive(SnapshotManifest::decode(&bytes).unwrap())
-        .unwrap();
+    let manifest = SnapshotManifest::decode(&bytes).unwrap();
+    let mut receiver = target.receive(manifest).unwrap();
     let sent = send(&snapshot, &mut receiver, usize::MAX);
     assert!(sent <= snapshot.manifest().total_bytes());
     let tablet = target.install(&receiver).unwrap();
@@ -203,15 +197,12 @@ fn the_newest_snapshot_outlives_a_restart_and_a_held_one_its_successor(fixture: 
     commit(&store.current(), 10..20, 3000);
     drop(store.checkpoint().unwrap());
     let second = store.checkpoint().unwrap().seal().unwrap();
-    assert_eq!(
-        store.snapshot().unwrap().manifest().id(),
-        second.manifest().id()
-    );
+    let id = second.manifest().id();
+    assert_eq!(store.snapshot().unwrap().manifest().id(), id);
     let files = first.manifest().files.len();
     for file in 0..files {
         first.read_at(file, 0, 10).unwrap();
     }
-    let id = second.manifest().id();
     drop((first, second, store));
     let store = fixture.open();
     assert_eq!(store.snapshot().unwrap().manifest().id(), id);

@@ -21,11 +21,8 @@ fn a_timeout_ends_a_read_with_4_and_a_write_with_5() {
     let (_listener, user) = silent_server();
     user.complains("session ls --timeout 200ms", 4, "200ms");
     user.ends("session watch @shop --timeout 0.2", 4);
-    user.complains(
-        "session save shop state.json --timeout 1",
-        5,
-        "may have been",
-    );
+    let save = "session save shop state.json --timeout 1";
+    user.complains(save, 5, "may have been");
 }
 
 #[test]

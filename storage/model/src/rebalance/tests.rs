@@ -221,7 +221,6 @@ fn a_voter_that_the_quorum_needs_stays_until_the_dead_node_is_back() {
 #[test]
 fn a_replica_goes_to_a_node_that_answers_also_when_the_first_choice_dies() {
     let wanted = meta(&[1, 2, 4, 5], &[3], &[1, 2, 3]);
-
     let mut asked = view(&[1, 2, 3], &[], &[1, 2, 3]);
     assert_eq!(next_steps(&wanted, std::slice::from_ref(&asked)), [add(4)]);
     asked.answering = ids(&[1, 2, 3, 5]);

@@ -196,7 +196,6 @@ async fn a_read_in_a_new_month_is_billed_once_and_a_local_one_later() {
     let local = read_current(tenant, two, Consistency::Local);
     region.read(2, local).await.unwrap();
     assert_eq!(total(&region, 1, tenant, month).await, 1);
-
     until(region.service(2), || is_active(&region, tenant, two, month)).await;
     assert_eq!(total(&region, 3, tenant, month).await, 2);
 }

@@ -404,8 +404,7 @@ fn the_position_of_a_sink_only_rises_and_stays_within_the_ledger() {
         shard.create_within(session(random), 10);
     }
     shard.deliver();
-    let progress = |shard: &Shard| SinkStream::Ledger.progress(&shard.state, TENANT).unwrap();
-    assert_eq!(progress(&shard), (0, 5));
+    assert_eq!(shard.sink_progress(), (0, 5));
     assert_eq!(
         tenants_with_events(&shard.state, None, 10).unwrap(),
         [TENANT]
@@ -420,7 +419,7 @@ fn the_position_of_a_sink_only_rises_and_stays_within_the_ledger() {
             shard.apply(Command::SinkAcknowledged { tenant, number }),
             done
         );
-        progress(&shard)
+        shard.sink_progress()
     };
     assert_eq!(sent(3), (3, 5));
     assert_eq!(sent(2), (3, 5), "an answer that came late");

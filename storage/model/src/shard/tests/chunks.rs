@@ -22,10 +22,8 @@ fn an_expired_session_can_be_renewed_for_a_day_and_is_purged_with_its_chunks_aft
     shard.sweep_at(START.plus(PURGE_AFTER).plus(Duration::from_secs(59)));
     assert!(matches!(shard.record(session(1)), Some(Record::Live(_))));
     shard.sweep_at(START.plus(PURGE_AFTER).plus(Duration::from_secs(60)));
-    assert!(matches!(
-        shard.record(session(1)),
-        Some(Record::Tombstone(_))
-    ));
+    let record = shard.record(session(1));
+    assert!(matches!(record, Some(Record::Tombstone(_))));
     assert!(!shard.state.0.contains_key(&Key::Chunk(ChunkId([1; 16]))));
     assert!(matches!(shard.record(session(2)), Some(Record::Live(_))));
 }

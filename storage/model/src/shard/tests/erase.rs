@@ -241,10 +241,7 @@ fn an_erased_tenant_is_removed_and_never_gets_a_key_again() {
     assert_eq!(create_under(&mut shard, session(1), 1), erased);
     let next = Command::TenantKey(TENANT, TenantKeyStep::Next(1, form(9)));
     assert_eq!(shard.apply(next), erased);
-    assert!(
-        erasure(&shard.state, TENANT, None)
-            .expect("reads")
-            .is_some()
-    );
+    let recorded = erasure(&shard.state, TENANT, None).expect("reads");
+    assert!(recorded.is_some());
     assert!(count_erasure(&mut shard.state).expect("counts") > 1);
 }

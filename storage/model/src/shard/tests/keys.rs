@@ -116,7 +116,6 @@ fn keys_that_expire_soon_without_a_replacement_are_counted() {
 fn a_revoked_key_stays_revoked_and_is_removed_later() {
     let mut shard = shard();
     shard.make(1, key(1));
-
     assert_rejected(&shard.key(revoke(TENANT, 2)), Rejection::NotFound);
     let foreign = revoke(TenantId(9), 1);
     assert_rejected(&shard.key(foreign), Rejection::NotFound);

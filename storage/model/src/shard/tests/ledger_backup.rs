@@ -98,10 +98,7 @@ fn a_restored_ledger_has_the_same_invoice_and_bills_nothing_again() {
         (new.records(), new.month_usage()),
         (old.records(), old.month_usage())
     );
-    assert_eq!(
-        SinkStream::Ledger.progress(&new.state, TENANT).unwrap(),
-        (3, 5)
-    );
+    assert_eq!(new.sink_progress(), (3, 5));
 }
 
 #[test]
@@ -156,10 +153,8 @@ fn only_marks_that_were_delivered_count_as_announced_after_a_restore() {
         old.bill(BillingStep::Outbox(TENANT, step));
     }
     new.restore_ledger(&old.back_up(OLD), true);
-    assert_eq!(
-        Outbox::load(&new.state, TENANT).unwrap().announced.marks,
-        [mark(1)].into()
-    );
+    let outbox = Outbox::load(&new.state, TENANT).unwrap();
+    assert_eq!(outbox.announced.marks, [mark(1)].into());
 }
 
 #[test]

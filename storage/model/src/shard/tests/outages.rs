@@ -47,14 +47,8 @@ impl Shard {
             to: second(740),
         };
         let missed = MissedCalls::load(&self.state, TENANT, Month(0), &[outage]).unwrap();
-        assert_eq!(
-            missed.total,
-            missed
-                .minutes
-                .values()
-                .map(|minute| minute.missed)
-                .sum::<u64>()
-        );
+        let by_minute = missed.minutes.values().map(|minute| minute.missed);
+        assert_eq!(missed.total, by_minute.sum::<u64>());
         missed
             .minutes
             .into_iter()

@@ -14,6 +14,10 @@ impl Shard {
             .unwrap()
     }
 
+    pub(super) fn sink_progress(&self) -> (u64, u64) {
+        SinkStream::Ledger.progress(&self.state, TENANT).unwrap()
+    }
+
     fn set_aside(&mut self, stream: SinkStream, number: u64) -> Outcome {
         self.change_outbox(OutboxStep::SetAside {
             stream,
@@ -47,13 +51,8 @@ fn a_mark_enters_once_also_after_it_was_sent() {
         shard.change_outbox(OutboxStep::AddMarks(vec![alert(2)]));
         assert_eq!(shard.in_outbox(), []);
     }
-    assert!(
-        Outbox::load(&shard.state, TENANT)
-            .unwrap()
-            .announced
-            .marks
-            .is_empty()
-    );
+    let outbox = Outbox::load(&shard.state, TENANT).unwrap();
+    assert!(outbox.announced.marks.is_empty());
 }
 
 #[test]
@@ -72,10 +71,7 @@ fn only_the_next_event_is_set_aside_and_it_can_be_sent_again() {
         shard.set_aside(SinkStream::Ledger, number);
     }
     shard.set_aside(SinkStream::Outbox, 1);
-    assert_eq!(
-        SinkStream::Ledger.progress(&shard.state, TENANT).unwrap(),
-        (1, 3)
-    );
+    assert_eq!(shard.sink_progress(), (1, 3));
     let refused = refused_events(&shard.state, TENANT).unwrap();
     let first = refused.first().unwrap().event.clone();
     assert!(matches!(&first, SinkEvent::Record(record) if record.number == 1));
@@ -100,10 +96,7 @@ fn a_sink_that_refuses_everything_sets_a_bounded_number_aside() {
     }
     let full = shard.set_aside(SinkStream::Ledger, MAX_REFUSED_EVENTS + 1);
     assert_rejected(&full, Rejection::TooManyRequests);
-    assert_eq!(
-        SinkStream::Ledger.progress(&shard.state, TENANT).unwrap(),
-        (1000, 1024)
-    );
+    assert_eq!(shard.sink_progress(), (1000, 1024));
 }
 
 #[test]
