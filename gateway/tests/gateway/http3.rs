@@ -172,7 +172,7 @@ async fn only_running_requests_are_answered_when_the_gateway_drains() {
     };
     let asked = client.send(ask(Method::POST, to, "/api/v2/sessions"), b"{}");
     let both = async { tokio::join!(asked, opens) };
-    let (made, ()) = in_time(both).await;
+    let (made, ()) = in_time(Box::pin(both)).await;
     assert_eq!(made.status, StatusCode::CREATED);
     let ended = in_time(client.driver.join_next()).await;
     let ended = ended.expect("there is a driver").expect("no panic");

@@ -18,7 +18,7 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
 use crate::client::{
-    LIMIT, assert_members, assert_raw_error, get, in_time, post, request, send, send_http1,
+    LIMIT, assert_members, assert_raw_error, get, in_time, post, request, send_http1,
 };
 use crate::setup::{KEY, Setup};
 use crate::tenants;

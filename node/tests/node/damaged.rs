@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kit::until;
+use kit::{Cluster, until};
 
 use crate::support::{read_numbered, start, start_with};
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use model::id::{GroupId, NodeId};
 use model::state::Key;
-use model::status::ScrubReport;
 use storage::disk::CrashKeeps;
 use tokio::time::Instant;
 
 use super::others;
+use crate::host::ScrubReport;
 use crate::testing::{Cluster, chunk, read, shard, write};
 
 const BARRIER: Duration = Duration::from_secs(3);

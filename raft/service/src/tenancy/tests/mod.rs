@@ -6,7 +6,7 @@ mod keys;
 use std::sync::Arc;
 use std::time::Duration;
 
-use interface::{Consistency, Failure, ReadRequest, Refused, Sessions as _, WriteOp, WriteRequest};
+use interface::{Consistency, Failure, ReadRequest, Refused, WriteOp, WriteRequest};
 use model::calendar::Month;
 use model::id::{NodeId, SessionId, Slot, TenantId};
 use model::meta::TenantChange;

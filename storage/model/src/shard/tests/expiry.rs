@@ -25,14 +25,14 @@ fn can_be_saved(shard: &mut Shard, id: SessionId) {
     let is_expired = |live: Live| live.expires.is_some_and(|at| at <= shard.now);
     assert!(live(shard, id).is_some_and(is_expired));
     shard.sweep_after(Duration::ZERO);
-    shard.sweep_after(23 * HOUR);
+    shard.sweep_after(Duration::from_hours(23));
     assert!(live(shard, id).is_some(), "it can be renewed for a day");
     shard.sweep_after(HOUR);
     assert!(live(shard, id).is_none(), "and then it is removed");
-    shard.sweep_after(6 * 24 * HOUR);
+    shard.sweep_after(Duration::from_hours(6 * 24));
     let back = shard.undelete(id);
     assert_written(&back);
-    shard.sweep_after(23 * HOUR);
+    shard.sweep_after(Duration::from_hours(23));
     assert!(live(shard, id).is_some());
 }
 

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use interface::{Consistency, Failure, Refused, Sessions as _};
-use model::time::Clock as _;
+use interface::{Consistency, Failure, Refused};
 
 use super::{Clients, GEO_MANUAL, until};
 use crate::testing::{EU, US};

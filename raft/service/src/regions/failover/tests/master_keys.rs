@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use interface::Sessions as _;
 use model::id::{RegionId, SessionId, SessionKey};
 use model::shard::TenantKeys;
 use model::state::{Key, StateRead as _, StateWrite as _};

@@ -9,7 +9,6 @@ use model::id::{RegionId, SessionId};
 use model::meta::TenantChange;
 use model::state::Key;
 use model::tenant::replication::{FailoverMode, ReplicationMode};
-use model::tenant::service::Tenancy as _;
 
 use super::{
     Clients, GEO_AUTOMATIC, NO_COPIES, REQUEST, make_tenant, replication, until, until_passed,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use interface::{Failure, Sessions as _, WriteOp, WriteRequest};
+use interface::{Failure, WriteOp, WriteRequest};
 use model::codec::Blob;
 use model::id::{RegionId, TenantId};
 use model::status::RegionAction;

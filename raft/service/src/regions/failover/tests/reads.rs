@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use interface::{Consistency, Sessions as _};
+use interface::Consistency;
 use model::state::{Key, StateWrite as _};
 use model::time::Clock as _;
 
