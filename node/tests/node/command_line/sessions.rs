@@ -152,7 +152,7 @@ async fn a_watch_prints_each_change_and_outlives_its_node() {
     // The status has the number that starts the node again.
     let status = user.json("cluster status -o json");
     let first = &status["nodes"][0];
-    assert_members(&first, &json!({"id": 1, "devNode": 0}));
+    assert_members(first, &json!({"id": 1, "devNode": 0}));
     user.prints("cluster status", "NODE  DEV NODE");
 }
 
