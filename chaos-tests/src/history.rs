@@ -301,10 +301,7 @@ mod tests {
         let history = History::default();
         let operation = Operation {
             session: "s".to_owned(),
-            version: Some(Version {
-                epoch: 1,
-                revision: 7,
-            }),
+            version: Some(Version::new(1, 7)),
             wrote: Content {
                 body: Some("0-1".to_owned()),
                 tag: None,

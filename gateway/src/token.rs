@@ -114,10 +114,7 @@ impl Tokens {
             let (session, version) = bytes.split_first_chunk::<16>().ok_or(BadToken)?;
             let (epoch, revision) = version.split_first_chunk::<4>().ok_or(BadToken)?;
             let revision = revision.first_chunk::<8>().ok_or(BadToken)?;
-            let version = Version {
-                epoch: u32::from_be_bytes(*epoch),
-                revision: u64::from_be_bytes(*revision),
-            };
+            let version = Version::new(u32::from_be_bytes(*epoch), u64::from_be_bytes(*revision));
             Ok((SessionId::from_bytes(*session), version))
         };
         Ok(SeenVersions(

@@ -172,10 +172,7 @@ mod tests {
     #[test]
     fn only_valid_messages_are_accepted() {
         let id = session();
-        let from = Some(Version {
-            epoch: 1,
-            revision: 7,
-        });
+        let from = Some(Version::new(1, 7));
         let read = |text: &str| parse(&text.replace("ID", &id.to_string()));
         assert_eq!(
             read(r#"{"type":"subscribe","sessionId":"ID"}"#),

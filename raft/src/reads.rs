@@ -16,7 +16,7 @@ use crate::coalesce::Coalesce;
 use crate::kinds;
 use crate::message::{BadMessage, Reader, Writer};
 use crate::replica::{ReadIndexError, Replica};
-use crate::transport::{Call, Lane, Transport};
+use crate::transport::{Call, Transport};
 
 /// Timeout of a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -56,13 +56,7 @@ impl ReadIndexClient {
             let peer = peer.clone();
             async move {
                 let sent = Instant::now();
-                let call = Call {
-                    lane: Lane::Control,
-                    kind: kinds::READ_INDEX,
-                    group: GroupId::Meta,
-                    body: encode_groups(&groups),
-                    timeout: CALL_TIMEOUT,
-                };
+                let call = Call::control(kinds::READ_INDEX, encode_groups(&groups), CALL_TIMEOUT);
                 let answer = peer.call(call).await.ok();
                 let known = answer
                     .and_then(|body| decode_indices(body).ok())

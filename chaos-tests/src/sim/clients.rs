@@ -266,18 +266,13 @@ impl Client {
             .filter(|_| local && self.dice.random_ratio(1, 3));
         let budget = Duration::from_millis(self.dice.random_range(200..=2500));
         let request = ReadRequest {
-            tenant: TENANT,
-            session: shared.session,
             consistency: if local {
                 Consistency::Local
             } else {
                 Consistency::Linearizable
             },
             at_least,
-            known_versions: Vec::new(),
-            timeout: budget,
-            tag: None,
-            revision: None,
+            ..ReadRequest::new(TENANT, shared.session, budget)
         };
         let began = self.lab.trace.now();
         let answer = timeout(budget + OVERTIME, endpoint.service.read(request, &NoPermit));

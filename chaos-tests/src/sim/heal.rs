@@ -9,9 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use interface::{
-    Consistency, NoPermit, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteRequest,
-};
+use interface::{NoPermit, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteRequest};
 use model::id::{GroupId, NodeId, RequestId, SessionId, TenantId, Version};
 use model::rebalance::REPLICAS;
 use model::tenant::Policy;
@@ -177,14 +175,8 @@ impl World {
             }
             for (node, endpoint) in &endpoints {
                 let read = ReadRequest {
-                    tenant: PROBE_TENANT,
-                    session,
-                    consistency: Consistency::Linearizable,
-                    at_least: None,
                     known_versions: vec![Version::FIRST],
-                    timeout: Duration::from_secs(1),
-                    tag: None,
-                    revision: None,
+                    ..ReadRequest::new(PROBE_TENANT, session, Duration::from_secs(1))
                 };
                 match endpoint.service.read(read, &NoPermit).await {
                     Ok(ReadReply::Unchanged { .. }) => {}
@@ -301,16 +293,7 @@ pub(super) async fn last_reads(lab: &Arc<Lab>) -> Result<(), Violation> {
     };
     for session in sessions {
         let began = lab.trace.now();
-        let request = ReadRequest {
-            tenant: TENANT,
-            session,
-            consistency: Consistency::Linearizable,
-            at_least: None,
-            known_versions: Vec::new(),
-            timeout: Duration::from_secs(3),
-            tag: None,
-            revision: None,
-        };
+        let request = ReadRequest::new(TENANT, session, Duration::from_secs(3));
         let end = super::clients::read_end(lab, endpoint.service.read(request, &NoPermit).await);
         let op = Op {
             client: 0,

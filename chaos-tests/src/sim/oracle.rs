@@ -239,10 +239,7 @@ impl SessionCheck<'_> {
                 }
                 continue;
             };
-            let before = Version {
-                epoch: version.epoch,
-                revision: version.revision - 1,
-            };
+            let before = Version::new(version.epoch, version.revision - 1);
             let before = contents.get(&before).map(|(content, _)| content);
             let Some(form) = form(by) else { continue };
             let fits = match (form, before) {

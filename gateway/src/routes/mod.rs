@@ -51,7 +51,7 @@ mod tenants;
 mod v1;
 mod watch;
 
-use interface::{Consistency, NoPermit, ReadRequest};
+use interface::{NoPermit, ReadRequest};
 use model::id::SessionId;
 
 use crate::app::App;
@@ -77,14 +77,8 @@ async fn check_exists(app: &App, caller: &Identity, session: SessionId) -> Resul
 /// Reads a session, which makes it active in this month.
 async fn read_latest(app: &App, caller: &Identity, session: SessionId) -> Result<(), ApiError> {
     let request = ReadRequest {
-        tenant: caller.tenant,
-        session,
-        consistency: Consistency::Linearizable,
-        at_least: None,
-        known_versions: Vec::new(),
-        timeout: app.limits.request_timeout,
         tag: caller.access.tag.clone(),
-        revision: None,
+        ..ReadRequest::new(caller.tenant, session, app.limits.request_timeout)
     };
     app.sessions.read(request, &NoPermit).await?;
     Ok(())

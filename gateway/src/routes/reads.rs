@@ -114,14 +114,10 @@ pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Resul
     let deadline = call.deadline(0);
     let own = known.iter().filter(|tag| call.is_own(tag));
     let mut request = ReadRequest {
-        tenant: call.caller.tenant,
-        session: SessionId::FIRST,
         consistency: call.consistency()?,
-        at_least: None,
         known_versions: own.map(|tag| tag.version).collect(),
-        timeout: deadline.time,
         tag: call.caller.access.tag.clone(),
-        revision: None,
+        ..ReadRequest::new(call.caller.tenant, SessionId::FIRST, deadline.time)
     };
     let (session, reply) = match address {
         Address::Id(session) => {

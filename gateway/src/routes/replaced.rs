@@ -55,14 +55,9 @@ pub(super) async fn with_earlier<T>(
 
 async fn read(call: &Call, address: Address, consistency: Consistency) -> Option<Earlier> {
     let mut request = ReadRequest {
-        tenant: call.caller.tenant,
-        session: SessionId::FIRST,
         consistency,
-        at_least: None,
-        known_versions: Vec::new(),
-        timeout: READ_TIMEOUT,
         tag: call.caller.access.tag.clone(),
-        revision: None,
+        ..ReadRequest::new(call.caller.tenant, SessionId::FIRST, READ_TIMEOUT)
     };
     let reply = match address {
         Address::Id(session) => {

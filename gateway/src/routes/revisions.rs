@@ -3,7 +3,7 @@
 use api::sessions::{Revision, Revisions};
 use axum::response::Response;
 use http::HeaderMap;
-use interface::{Consistency, ReadReply, ReadRequest};
+use interface::{ReadReply, ReadRequest};
 use model::date::format_date;
 use tokio::time::timeout_at;
 
@@ -47,14 +47,9 @@ pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     };
     let deadline = call.deadline(0);
     let request = ReadRequest {
-        tenant: call.caller.tenant,
-        session,
-        consistency: Consistency::Linearizable,
-        at_least: None,
-        known_versions: Vec::new(),
-        timeout: deadline.time,
         tag: call.caller.access.tag.clone(),
         revision: Some(version),
+        ..ReadRequest::new(call.caller.tenant, session, deadline.time)
     };
     let reply = timeout_at(deadline.at, call.app.sessions.read(request, call.permit())).await;
     let ReadReply::Found { stored, .. } = reply.map_err(|_late| timeout_error())?? else {

@@ -144,10 +144,7 @@ mod tests {
         };
         let mut rows = SessionList::new();
         for number in (0..100).step_by(2) {
-            let version = Version {
-                epoch: 1,
-                revision: u64::from(number),
-            };
+            let version = Version::new(1, u64::from(number));
             rows.push(key(number), &encode_entry(version, &[number; 32]));
         }
         let rows = SessionList::read(&rows.into_bytes()).expect("whole");

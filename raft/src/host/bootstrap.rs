@@ -26,7 +26,7 @@ use super::{first_plans, groups};
 use crate::error::Fatal;
 use crate::kinds;
 use crate::reads;
-use crate::transport::{Call, Lane};
+use crate::transport::Call;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -177,13 +177,7 @@ async fn initialize_groups(inner: &Arc<Inner>) -> bool {
 }
 
 async fn used_groups_of(inner: &Arc<Inner>, node: NodeId) -> Option<Vec<GroupId>> {
-    let call = Call {
-        lane: Lane::Control,
-        kind: kinds::USED_GROUPS,
-        group: GroupId::Meta,
-        body: bytes::Bytes::new(),
-        timeout: QUERY_TIMEOUT,
-    };
+    let call = Call::control(kinds::USED_GROUPS, bytes::Bytes::new(), QUERY_TIMEOUT);
     let answer = inner.transport().peer(node).call(call).await.ok()?;
     reads::decode_groups(answer).ok()
 }

@@ -22,14 +22,14 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 use futures::future::{Either, join_all, select};
 use model::codec;
-use model::id::{GroupId, NodeId};
+use model::id::NodeId;
 use tokio::time::Instant;
 
 use super::inner::Inner;
 use super::{hello, permission, probe};
 use crate::kinds;
 use crate::node_files;
-use crate::transport::{Call, Lane, Protocol, Refusal, RemoteError, Reply, Request};
+use crate::transport::{Call, Protocol, Refusal, RemoteError, Reply, Request};
 
 /// How long the process that was accepted last has to answer when another one greets as the same node. With
 /// [`QUERY_TIMEOUT`], this is less than opening a connection may take.
@@ -170,13 +170,7 @@ async fn ask(
         process_number,
     });
     let answers = asked.iter().map(|other| {
-        let call = Call {
-            lane: Lane::Control,
-            kind: kinds::PROCESS_AGE,
-            group: GroupId::Meta,
-            body: question.clone(),
-            timeout: QUERY_TIMEOUT,
-        };
+        let call = Call::control(kinds::PROCESS_AGE, question.clone(), QUERY_TIMEOUT);
         let peer = inner.transport().peer(*other);
         async move { peer.call(call).await }
     });

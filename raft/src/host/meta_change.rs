@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::codec;
-use model::id::{GroupId, NodeId};
+use model::id::NodeId;
 use model::meta::{MetaCommand, MetaOutcome};
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ use super::admit::ClusterChangeError;
 use super::inner::Inner;
 use super::{permission, relay};
 use crate::kinds;
-use crate::transport::{Call, Lane};
+use crate::transport::Call;
 
 /// For how long a change of the meta group is tried.
 pub(super) const META_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,13 +72,7 @@ async fn propose_once(
 
 /// Sends an encoded [`MetaCommand`] to a node. `None` if no outcome comes back, as from a node that does not lead.
 pub(super) async fn send_to(inner: &Arc<Inner>, node: NodeId, body: &Bytes) -> Option<MetaOutcome> {
-    let call = Call {
-        lane: Lane::Control,
-        kind: kinds::META,
-        group: GroupId::Meta,
-        body: body.clone(),
-        timeout: Duration::from_secs(5),
-    };
+    let call = Call::control(kinds::META, body.clone(), Duration::from_secs(5));
     let answer = relay::call(inner, node, call).await.ok()?;
     codec::decode(&answer).ok()
 }

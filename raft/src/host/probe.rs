@@ -18,7 +18,7 @@ use super::inner::Inner;
 use crate::error::Fatal;
 use crate::kinds;
 use crate::log_time::MAX_OFFSET;
-use crate::transport::{Call, Lane, RemoteError, Reply, Request};
+use crate::transport::{Call, RemoteError, Reply, Request};
 
 /// Between two probes of a peer.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -107,13 +107,7 @@ pub(crate) fn answer(inner: &Arc<Inner>, request: &Request, reply: Reply) {
 
 /// Whether a peer's process answers a probe in time.
 pub(crate) async fn is_answering(inner: &Arc<Inner>, peer: NodeId, limit: Duration) -> bool {
-    let probe = Call {
-        lane: Lane::Control,
-        kind: kinds::PROBE,
-        group: GroupId::Meta,
-        body: own_probe(inner),
-        timeout: limit,
-    };
+    let probe = Call::control(kinds::PROBE, own_probe(inner), limit);
     inner.transport().peer(peer).call(probe).await.is_ok()
 }
 
@@ -215,13 +209,7 @@ fn steer(inner: &Inner) {
 
 async fn probe_peer(inner: Arc<Inner>, peer: NodeId) {
     let sent = Instant::now();
-    let call = Call {
-        lane: Lane::Control,
-        kind: kinds::PROBE,
-        group: GroupId::Meta,
-        body: own_probe(&inner),
-        timeout: PROBE_INTERVAL,
-    };
+    let call = Call::control(kinds::PROBE, own_probe(&inner), PROBE_INTERVAL);
     let answer = inner.transport().peer(peer).call(call).await;
     {
         let round_trip = inner.transport().rtt(peer);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::codec;
 use model::format::Format;
-use model::id::{GroupId, NodeId};
+use model::id::NodeId;
 use model::meta::{MetaCommand, TenantCommand};
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ use super::inner::{Inner, PeerView};
 use super::permission;
 use crate::kinds;
 use crate::node_files;
-use crate::transport::{Call, CallError, Lane, RemoteError};
+use crate::transport::{Call, CallError, RemoteError};
 
 /// Between two checks of the nodes' programs.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -196,13 +196,11 @@ pub(crate) async fn upgrade(inner: &Inner) -> Result<Format, ClusterChangeError>
 }
 
 async fn ask(inner: &Inner, leader: NodeId) -> Result<Format, ClusterChangeError> {
-    let call = Call {
-        lane: Lane::Control,
-        kind: kinds::UPGRADE,
-        group: GroupId::Meta,
-        body: Bytes::new(),
-        timeout: SILENCE_TIMEOUT + RAISE_TIMEOUT,
-    };
+    let call = Call::control(
+        kinds::UPGRADE,
+        Bytes::new(),
+        SILENCE_TIMEOUT + RAISE_TIMEOUT,
+    );
     match inner.transport().peer(leader).call(call).await {
         Ok(format) => match codec::decode(&format).map(Format) {
             Ok(format) if format >= inner.tuning.newest_format => Ok(format),

@@ -64,6 +64,19 @@ pub struct Call {
     pub timeout: Duration,
 }
 
+impl Call {
+    /// A call on the control lane that concerns the node or the meta group.
+    pub const fn control(kind: Kind, body: Bytes, timeout: Duration) -> Self {
+        Self {
+            lane: Lane::Control,
+            kind,
+            group: GroupId::Meta,
+            body,
+            timeout,
+        }
+    }
+}
+
 impl fmt::Debug for Call {
     /// Omits the body, which must not be logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -137,6 +137,23 @@ pub struct ReadRequest {
     pub revision: Option<Version>,
 }
 
+impl ReadRequest {
+    /// A linearizable read of the current version, by a caller that can see all sessions of the tenant.
+    #[must_use]
+    pub const fn new(tenant: TenantId, session: SessionId, timeout: Duration) -> Self {
+        Self {
+            tenant,
+            session,
+            consistency: Consistency::Linearizable,
+            at_least: None,
+            known_versions: Vec::new(),
+            timeout,
+            tag: None,
+            revision: None,
+        }
+    }
+}
+
 /// An answer to a read.
 #[derive(Clone, Debug)]
 pub enum ReadReply {

@@ -357,19 +357,22 @@ pub struct Version {
 }
 
 impl Version {
+    /// Lower than every version of a session.
+    pub const ZERO: Self = Self::new(0, 0);
+
     /// The version of a session that was just created.
-    pub const FIRST: Self = Self {
-        epoch: 1,
-        revision: 1,
-    };
+    pub const FIRST: Self = Self::new(1, 1);
+
+    /// The version `epoch.revision`.
+    #[must_use]
+    pub const fn new(epoch: u32, revision: u64) -> Self {
+        Self { epoch, revision }
+    }
 
     /// The version after one more write.
     #[must_use]
     pub const fn next(self) -> Self {
-        Self {
-            epoch: self.epoch,
-            revision: self.revision.saturating_add(1),
-        }
+        Self::new(self.epoch, self.revision.saturating_add(1))
     }
 }
 

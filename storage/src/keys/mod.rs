@@ -331,10 +331,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 pub fn first_of_kinds() -> [Key; 68] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
-    let version = Version {
-        epoch: 0,
-        revision: 0,
-    };
+    let version = Version::ZERO;
     let region = RegionId::FIRST;
     [
         Key::Head,

@@ -64,13 +64,7 @@ fn the_bytes_of_keys_of_tenants_are_those_of_version_one() {
     let hash = [0xEF; 32];
     let session_hex = format!("01020304{}", "ab".repeat(16));
     let hash_hex = "ef".repeat(32);
-    let (version, at) = (
-        Version {
-            epoch: 258,
-            revision: 259,
-        },
-        "000001020000000000000103",
-    );
+    let (version, at) = (Version::new(258, 259), "000001020000000000000103");
     assert_encoded_as(&[
         (Key::Tenant(tenant), "0d01020304".to_owned()),
         (Key::TenantName(hash), format!("0e{hash_hex}")),
@@ -157,10 +151,7 @@ fn the_bytes_of_keys_of_audit_logs_are_those_of_version_one() {
 fn the_bytes_of_replication_keys_are_those_of_version_one() {
     let (tenant, id) = (TenantId(0x0102_0304), SessionId::from_bytes([0xAB; 16]));
     let region = RegionId::new(0x0102).expect("in range");
-    let version = Version {
-        epoch: 258,
-        revision: 259,
-    };
+    let version = Version::new(258, 259);
     let session_hex = format!("01020304{}", "ab".repeat(16));
     assert_encoded_as(&[
         (Key::FeedEntry(258), "250000000000000102".to_owned()),
@@ -185,10 +176,7 @@ fn the_bytes_of_replication_keys_are_those_of_version_one() {
 #[test]
 fn the_bytes_of_keys_of_format_eight_do_not_change() {
     let (tenant, id) = (TenantId(0x0102_0304), SessionId::from_bytes([0xAB; 16]));
-    let version = Version {
-        epoch: 258,
-        revision: 259,
-    };
+    let version = Version::new(258, 259);
     let retained = Key::Retained(tenant, UnixMillis(258), id, version);
     let id = "ab".repeat(16);
     assert_encoded_as(&[

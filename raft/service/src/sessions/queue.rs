@@ -257,10 +257,7 @@ mod tests {
             .unwrap()
             .sections;
         Pipelined {
-            version: Version {
-                epoch: Version::FIRST.epoch,
-                revision: u64::from(number),
-            },
+            version: Version::new(Version::FIRST.epoch, u64::from(number)),
             request: RequestId([number; 16]),
             plain: Arc::new(DecryptedDocument {
                 key: crate::encryption::keys::SealingKey::for_test(),

@@ -186,12 +186,12 @@ fn destroy(
             let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
             counters.deleted(live.plain_bytes);
             counters.put(state, tenant);
-            events.push(Event {
+            events.push(Event::new(
                 tenant,
                 session,
-                version: live.version.next(),
-                kind: EventKind::Deleted,
-            });
+                live.version.next(),
+                EventKind::Deleted,
+            ));
         }
         Some(Record::Tombstone(tombstone)) => {
             write::remove_deleted_content(state, SessionKey { tenant, session }, &tombstone)?;
@@ -288,10 +288,7 @@ pub(super) fn undelete(
         .max(tombstone.version.epoch)
         .saturating_add(1);
     let live = Live {
-        version: Version {
-            epoch,
-            revision: tombstone.version.revision.saturating_add(1),
-        },
+        version: Version::new(epoch, tombstone.version.revision.saturating_add(1)),
         updated: now,
         expires: sweep::renewable_expiry(kept.expires, now),
         highest_epoch: epoch,
@@ -330,12 +327,12 @@ pub(super) fn undelete(
         return Err(StateError::Damaged(what));
     };
     let version = live.version;
-    events.push(Event {
+    events.push(Event::new(
         tenant,
         session,
         version,
-        kind: EventKind::Updated(Box::new(live), body),
-    });
+        EventKind::Updated(Box::new(live), body),
+    ));
     Ok(Outcome::Written {
         session,
         version,

@@ -193,6 +193,17 @@ fn prepare(
 }
 
 impl Moved {
+    /// A pointer without a position in the feed.
+    #[must_use]
+    pub const fn new(home: RegionId, epoch: u32, since: UnixMillis) -> Self {
+        Self {
+            home,
+            epoch,
+            since,
+            change: None,
+        }
+    }
+
     pub(super) const fn rejection(self) -> Outcome {
         Outcome::Rejected(Rejection::Moved(self))
     }
@@ -244,12 +255,7 @@ fn commit(
         live.plain_bytes,
         SessionKey { tenant, session },
     );
-    let away = Moved {
-        home: moving.to,
-        epoch,
-        since: now,
-        change: None,
-    };
+    let away = Moved::new(moving.to, epoch, now);
     if live.feed_position.is_some() {
         // The last state stays as a copy: until the new region sends its own, no other region may have one.
         replication::keep_as_replica(state, key, live, away)?;
@@ -260,12 +266,7 @@ fn commit(
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.remove_session(bytes);
     counters.put(state, tenant);
-    events.push(Event {
-        tenant,
-        session,
-        version,
-        kind: EventKind::Moved,
-    });
+    events.push(Event::new(tenant, session, version, EventKind::Moved));
     Ok(DONE)
 }
 
@@ -387,10 +388,7 @@ pub(super) fn install(
         from,
         ..
     } = arrival;
-    let version = Version {
-        epoch,
-        revision: live.version.revision,
-    };
+    let version = Version::new(epoch, live.version.revision);
     debug_assert!(live.version < version, "a move has an epoch of its own");
     replication::replace_by_live(state, key, &live.lost_branches, now)?;
     live.feed_position = replication::enter_feed(state, key, live.feed_position)?;
@@ -418,11 +416,11 @@ pub(super) fn install(
         Key::Session(tenant, session),
         Record::Live(live.clone()).encode(),
     );
-    events.push(Event {
+    events.push(Event::new(
         tenant,
         session,
         version,
-        kind: EventKind::Updated(Box::new(live), body),
-    });
+        EventKind::Updated(Box::new(live), body),
+    ));
     Ok(())
 }

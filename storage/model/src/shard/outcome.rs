@@ -110,6 +110,22 @@ pub struct Event {
     pub kind: EventKind,
 }
 
+impl Event {
+    pub(super) const fn new(
+        tenant: TenantId,
+        session: SessionId,
+        version: Version,
+        kind: EventKind,
+    ) -> Self {
+        Self {
+            tenant,
+            session,
+            version,
+            kind,
+        }
+    }
+}
+
 /// What happened to a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EventKind {

@@ -82,12 +82,7 @@ pub(super) fn redirect(
     }
     replication::leave_feed(state, record.as_ref().and_then(Record::feed_position));
     let record = match home {
-        Some(home) => Record::Moved(Moved {
-            home,
-            epoch,
-            since: now,
-            change: None,
-        }),
+        Some(home) => Record::Moved(Moved::new(home, epoch, now)),
         None => Record::Tombstone(Tombstone {
             version: Version { epoch, revision: 0 },
             deleted: now,

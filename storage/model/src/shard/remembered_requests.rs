@@ -77,10 +77,7 @@ impl Run {
     fn starting_with(request: &RememberedRequest) -> Self {
         let from = match request.outcome {
             RequestOutcome::Written(version) => version,
-            RequestOutcome::Deleted => Version {
-                epoch: 0,
-                revision: 0,
-            },
+            RequestOutcome::Deleted => Version::ZERO,
         };
         Self {
             since: request.not_after,

@@ -98,10 +98,7 @@ pub(super) fn trim(
     tenant: TenantId,
     budget: u64,
 ) -> Result<Outcome, StateError> {
-    let none = Version {
-        epoch: 0,
-        revision: 0,
-    };
+    let none = Version::ZERO;
     let first = Key::Retained(tenant, UnixMillis(0), SessionId::from_bytes([0; 16]), none);
     let mut changed: u32 = 0;
     for (key, _) in state.scan(&first, MAX_TRIMMED)? {

@@ -67,10 +67,7 @@ pub fn revisions(
     SessionKey { tenant, session }: SessionKey,
     limit: usize,
 ) -> Result<Vec<(Version, Revision)>, StateError> {
-    let none = Version {
-        epoch: 0,
-        revision: 0,
-    };
+    let none = Version::ZERO;
     let mut found = Vec::new();
     for (key, value) in state.scan(&Key::Revision(tenant, session, none), limit)? {
         let Key::Revision(owner, of, version) = key else {

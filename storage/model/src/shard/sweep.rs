@@ -113,12 +113,7 @@ fn expire(
         && live.expires.is_some_and(|expires| expires <= now)
     {
         let version = live.version;
-        events.push(Event {
-            tenant,
-            session,
-            version,
-            kind: EventKind::Expired,
-        });
+        events.push(Event::new(tenant, session, version, EventKind::Expired));
     }
     Ok(())
 }

@@ -69,12 +69,7 @@ pub(super) fn write_tombstone(
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.deleted(bytes);
     counters.put(state, tenant);
-    events.push(Event {
-        tenant,
-        session,
-        version,
-        kind: EventKind::Deleted,
-    });
+    events.push(Event::new(tenant, session, version, EventKind::Deleted));
     Ok(())
 }
 

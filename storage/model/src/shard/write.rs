@@ -342,12 +342,7 @@ fn store(
     state.put(Key::Session(tenant, session), record.encode());
     if let Record::Live(live) = record {
         let kind = EventKind::Updated(Box::new(live), content.body.clone());
-        events.push(Event {
-            tenant,
-            session,
-            version,
-            kind,
-        });
+        events.push(Event::new(tenant, session, version, kind));
     }
     Ok(Outcome::Written {
         session,

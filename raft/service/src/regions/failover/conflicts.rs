@@ -55,10 +55,7 @@ const CONCURRENT_DELIVERIES: usize = 16;
 const MAX_HOPS: usize = 4;
 
 /// A version before all others, to begin a scan.
-const FIRST: Version = Version {
-    epoch: 0,
-    revision: 0,
-};
+const FIRST: Version = Version::ZERO;
 
 /// The region in which a session lives, or has ended, if that is another one.
 fn remote_home(record: Option<&Record>) -> Option<RegionId> {

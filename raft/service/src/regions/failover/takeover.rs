@@ -345,12 +345,7 @@ impl Failover {
             }
             Location::Moved(there) => return self.discard_staged(group, key, epoch, there).await,
             Location::Here(lives, _) => {
-                let there = Moved {
-                    home: successor,
-                    epoch: lives,
-                    since: arrival.live.updated,
-                    change: None,
-                };
+                let there = Moved::new(successor, lives, arrival.live.updated);
                 return self.discard_staged(group, key, epoch, there).await;
             }
             // The session did not leave its old region, and was deleted there.

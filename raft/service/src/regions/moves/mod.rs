@@ -245,10 +245,7 @@ impl Moves {
         {
             tracing::info!(%error, "a session has moved, and its new home will activate it a little later");
         }
-        Ok(Version {
-            epoch: moving.epoch,
-            revision,
-        })
+        Ok(Version::new(moving.epoch, revision))
     }
 
     /// Refuses a region that the tenant may not use, or that is lost. The successor of a lost region would not learn of

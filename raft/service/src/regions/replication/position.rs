@@ -20,14 +20,8 @@ pub(crate) fn feed_position(
         let version = match record {
             Record::Live(live) => live.version,
             Record::Tombstone(tombstone) => tombstone.version,
-            Record::Moved(pointer) => Version {
-                epoch: pointer.epoch,
-                revision: 0,
-            },
-            Record::Replica(replica) => Version {
-                epoch: replica.pointer.epoch,
-                revision: 0,
-            },
+            Record::Moved(pointer) => Version::new(pointer.epoch, 0),
+            Record::Replica(replica) => Version::new(replica.pointer.epoch, 0),
             Record::Erased(_) => Version::FIRST,
         };
         (position, version)

@@ -151,10 +151,7 @@ impl Watches {
             watches: Arc::clone(self),
             tenant,
             session,
-            last_version: from.unwrap_or(Version {
-                epoch: 0,
-                revision: 0,
-            }),
+            last_version: from.unwrap_or(Version::ZERO),
             _permit: place,
         };
         let deadline = Instant::now() + START_TIMEOUT;

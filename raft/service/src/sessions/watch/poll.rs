@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use interface::{Consistency, Failure, NoPermit, ReadReply, ReadRequest, Refused, WatchEvent};
+use interface::{Failure, NoPermit, ReadReply, ReadRequest, Refused, WatchEvent};
 use model::id::Version;
 use tokio::time::Instant;
 
@@ -95,14 +95,8 @@ async fn ask(
         .await
         .expect("the semaphore is never closed");
     let request = ReadRequest {
-        tenant: watched.tenant,
-        session: watched.session,
-        consistency: Consistency::Linearizable,
-        at_least: None,
         known_versions: known.into_iter().collect(),
-        timeout,
-        tag: None,
-        revision: None,
+        ..ReadRequest::new(watched.tenant, watched.session, timeout)
     };
     watches
         .reads

@@ -67,10 +67,7 @@ impl Conflict {
 }
 
 /// Smaller than every version: the start of a scan.
-const NO_VERSION: Version = Version {
-    epoch: 0,
-    revision: 0,
-};
+const NO_VERSION: Version = Version::ZERO;
 
 /// The shard's conflicts in the order of tenants, sessions and versions, from this one on, at most `limit`.
 ///

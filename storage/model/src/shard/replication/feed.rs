@@ -231,12 +231,7 @@ pub fn withheld_update(
     let record = record.filter(|it| it.feed_position().is_some_and(|it| it.number == number));
     Ok(match record {
         Some(Record::Live(live)) if !live.lost_branches.is_empty() => {
-            let away = Moved {
-                home: live.home,
-                epoch: live.version.epoch,
-                since: live.updated,
-                change: None,
-            };
+            let away = Moved::new(live.home, live.version.epoch, live.updated);
             Some(FeedUpdate::Withheld(away, live.lost_branches))
         }
         Some(Record::Tombstone(ended)) if !ended.lost.is_empty() => {

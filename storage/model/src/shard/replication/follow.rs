@@ -256,12 +256,7 @@ impl FeedBatch {
         }
         // The new references come first, because both versions may share a chunk.
         chunk::add_references(state, chunks)?;
-        let mut away = Moved {
-            home: live.home,
-            epoch: live.version.epoch,
-            since: now,
-            change: None,
-        };
+        let mut away = Moved::new(live.home, live.version.epoch, now);
         match &record {
             Some(Record::Replica(copied)) => {
                 keep_if_on_lost_branch(state, session_key, copied, &live.lost_branches, now)?;
@@ -410,10 +405,7 @@ fn replace_by_pointer(
     events: &mut Vec<Event>,
 ) -> Result<(), StateError> {
     let record = Record::load(state, key.tenant, key.session)?;
-    let since = Version {
-        epoch: away.epoch,
-        revision: 0,
-    };
+    let since = Version::new(away.epoch, 0);
     let is_known = |record: &Record| matches!(record, Record::Moved(it) if it.epoch == away.epoch && it.change.is_none());
     if record.as_ref().is_none_or(is_known) || !is_newer(record.as_ref(), since) {
         return Ok(());

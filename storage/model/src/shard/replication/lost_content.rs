@@ -46,10 +46,7 @@ pub(super) fn take_lost_content(
         .max(live.version.epoch);
     let epoch = epoch.saturating_add(1);
     let live = Live {
-        version: Version {
-            epoch,
-            revision: live.version.revision.saturating_add(1),
-        },
+        version: Version::new(epoch, live.version.revision.saturating_add(1)),
         highest_epoch: epoch,
         updated: now,
         expires: sweep::renewable_expiry(other.expires, now),
@@ -66,12 +63,12 @@ pub(super) fn take_lost_content(
         Key::Session(key.tenant, key.session),
         Record::Live(live.clone()).encode(),
     );
-    events.push(Event {
-        tenant: key.tenant,
-        session: key.session,
-        version: live.version,
-        kind: EventKind::Updated(Box::new(live), body.clone()),
-    });
+    events.push(Event::new(
+        key.tenant,
+        key.session,
+        live.version,
+        EventKind::Updated(Box::new(live), body.clone()),
+    ));
     Ok(())
 }
 
