@@ -92,7 +92,6 @@ fn shown(events: &[Event]) -> (HashSet<u64>, HashSet<u64>) {
 /// second. The second is the oldest version at which its value was read. The first is the newest acknowledged write of
 /// the same field up to there. Without such a write, the field may have had any value before, so there is no range.
 pub(super) fn version_ranges(events: &[Event]) -> Vec<Option<(Version, Version)>> {
-    const BEFORE_ALL: Version = Version::ZERO;
     // For each field: the versions that set it, the first version at which each value was read, and the number of
     // writes of each value.
     let mut set: [BTreeSet<Version>; FIELDS] = Default::default();
@@ -134,7 +133,7 @@ pub(super) fn version_ranges(events: &[Event]) -> Vec<Option<(Version, Version)>
             let Some(above) = set.range(..=*most).next_back().copied() else {
                 continue;
             };
-            let (low, high) = span.unwrap_or((BEFORE_ALL, *most));
+            let (low, high) = span.unwrap_or((Version::ZERO, *most));
             span = Some((low.max(above), high.min(*most)));
         }
         span

@@ -189,12 +189,6 @@ impl Link {
         self.spec = spec;
     }
 
-    /// What happens to packets.
-    #[must_use]
-    pub const fn spec(&self) -> &LinkSpec {
-        &self.spec
-    }
-
     /// The numbers of packets so far.
     #[must_use]
     pub const fn counts(&self) -> Counts {

@@ -127,12 +127,6 @@ impl Switch {
         })
     }
 
-    /// Number of ports.
-    #[must_use]
-    pub fn ports(&self) -> usize {
-        self.shared.ports
-    }
-
     /// Adds an effect to these directions, on top of the present ones.
     #[must_use]
     pub fn add(&self, links: &[(usize, usize)], spec: &LinkSpec) -> EffectId {

@@ -20,6 +20,7 @@ use storage::state::TabletStore;
 
 use super::Host;
 use super::inner::OpenReplica;
+use crate::log_store::storage_log_id;
 use crate::{node_files, types};
 
 /// More values of a kind than a simulated state has.
@@ -120,14 +121,6 @@ pub struct StateHash {
     pub sessions: Vec<SessionId>,
 }
 
-fn storage_id(id: types::LogId) -> LogId {
-    LogId {
-        term: id.leader_id.term,
-        node: id.leader_id.node_id,
-        index: id.index,
-    }
-}
-
 fn acknowledged(opened: &OpenReplica) -> Vec<(NodeId, u64)> {
     use openraft::async_runtime::watch::WatchReceiver as _;
     let metrics = opened.replica.parts.raft.metrics();
@@ -169,8 +162,18 @@ impl InspectedReplica {
             log: replica.parts.log.state(),
             acknowledged: acknowledged(opened),
             committed: replica.parts.log.committed(),
-            applied: replica.parts.progress.applied().map(storage_id),
-            installed: replica.parts.progress.installed_snapshot().map(storage_id),
+            applied: replica
+                .parts
+                .progress
+                .applied()
+                .as_ref()
+                .map(storage_log_id),
+            installed: replica
+                .parts
+                .progress
+                .installed_snapshot()
+                .as_ref()
+                .map(storage_log_id),
             log_time: replica.parts.progress.log_time(),
             voters: replica.voters(),
             is_membership_settled: settled(opened),

@@ -34,6 +34,7 @@ use super::inner::{Inner, OpenReplica};
 use crate::error::Fatal;
 use crate::fetch::{self, FetchRequest};
 use crate::kinds;
+use crate::log_store::storage_log_id;
 use crate::shard::EventSink;
 use crate::snapshot::blocking;
 use crate::transport::StreamOpen;
@@ -326,11 +327,7 @@ pub(super) async fn remove_quarantined(inner: &Inner, group: GroupId) -> io::Res
 /// this index, that entry and all after it are not committed. Earlier entries stay, because the state is not installed
 /// yet, and this replica may have acknowledged them.
 async fn truncate_contradicted(log: &GroupLog, last: LogId) -> io::Result<()> {
-    let theirs = storage::log::LogId {
-        term: last.leader_id.term,
-        node: last.leader_id.node_id,
-        index: last.index,
-    };
+    let theirs = storage_log_id(&last);
     let Some(ours) = log.id_at(theirs.index).filter(|ours| *ours != theirs) else {
         return Ok(());
     };

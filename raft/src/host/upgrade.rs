@@ -196,11 +196,8 @@ pub(crate) async fn upgrade(inner: &Inner) -> Result<Format, ClusterChangeError>
 }
 
 async fn ask(inner: &Inner, leader: NodeId) -> Result<Format, ClusterChangeError> {
-    let call = Call::control(
-        kinds::UPGRADE,
-        Bytes::new(),
-        SILENCE_TIMEOUT + RAISE_TIMEOUT,
-    );
+    let timeout = SILENCE_TIMEOUT + RAISE_TIMEOUT;
+    let call = Call::control(kinds::UPGRADE, Bytes::new(), timeout);
     match inner.transport().peer(leader).call(call).await {
         Ok(format) => match codec::decode(&format).map(Format) {
             Ok(format) if format >= inner.tuning.newest_format => Ok(format),

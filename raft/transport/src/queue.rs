@@ -36,6 +36,7 @@ struct Pending {
     reply: oneshot::Sender<Outcome>,
 }
 
+#[derive(Default)]
 struct State {
     /// The error with which new calls fail at once, while there is no connection.
     down: Option<CallError>,
@@ -81,16 +82,9 @@ pub(crate) struct CallQueue {
 
 impl CallQueue {
     pub(crate) fn new(limits: LaneLimits) -> Self {
-        let state = State {
-            down: None,
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
-            calls: HashMap::new(),
-            next: 0,
-        };
         Self {
             limits,
-            state: Mutex::new(state),
+            state: Mutex::default(),
             ready: Notify::new(),
             counts: CallCounters::default(),
         }

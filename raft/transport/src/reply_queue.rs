@@ -25,6 +25,7 @@ pub struct ReplyLimits {
     pub waiting_bytes: usize,
 }
 
+#[derive(Default)]
 struct State {
     /// Calls that were passed to the handlers and whose reply is not written yet.
     open: usize,
@@ -46,16 +47,10 @@ pub(crate) struct ReplyQueue {
 
 impl ReplyQueue {
     pub(crate) fn new(lane: Lane, limits: ReplyLimits) -> Arc<Self> {
-        let state = State {
-            open: 0,
-            waiting: VecDeque::new(),
-            waiting_bytes: 0,
-            closed: false,
-        };
         Arc::new(Self {
             lane,
             limits,
-            state: Mutex::new(state),
+            state: Mutex::default(),
             ready: Notify::new(),
             room: Notify::new(),
         })

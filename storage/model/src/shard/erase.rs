@@ -186,12 +186,8 @@ fn destroy(
             let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
             counters.deleted(live.plain_bytes);
             counters.put(state, tenant);
-            events.push(Event::new(
-                tenant,
-                session,
-                live.version.next(),
-                EventKind::Deleted,
-            ));
+            let version = live.version.next();
+            events.push(Event::new(tenant, session, version, EventKind::Deleted));
         }
         Some(Record::Tombstone(tombstone)) => {
             write::remove_deleted_content(state, SessionKey { tenant, session }, &tombstone)?;
@@ -327,12 +323,8 @@ pub(super) fn undelete(
         return Err(StateError::Damaged(what));
     };
     let version = live.version;
-    events.push(Event::new(
-        tenant,
-        session,
-        version,
-        EventKind::Updated(Box::new(live), body),
-    ));
+    let kind = EventKind::Updated(Box::new(live), body);
+    events.push(Event::new(tenant, session, version, kind));
     Ok(Outcome::Written {
         session,
         version,

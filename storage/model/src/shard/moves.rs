@@ -416,11 +416,7 @@ pub(super) fn install(
         Key::Session(tenant, session),
         Record::Live(live.clone()).encode(),
     );
-    events.push(Event::new(
-        tenant,
-        session,
-        version,
-        EventKind::Updated(Box::new(live), body),
-    ));
+    let kind = EventKind::Updated(Box::new(live), body);
+    events.push(Event::new(tenant, session, version, kind));
     Ok(())
 }

@@ -54,9 +54,6 @@ const CONCURRENT_DELIVERIES: usize = 16;
 /// How many regions are asked for a session, one after another.
 const MAX_HOPS: usize = 4;
 
-/// A version before all others, to begin a scan.
-const FIRST: Version = Version::ZERO;
-
 /// The region in which a session lives, or has ended, if that is another one.
 fn remote_home(record: Option<&Record>) -> Option<RegionId> {
     match record? {
@@ -127,7 +124,7 @@ impl Conflicts {
     ) -> Result<(BTreeMap<TenantId, u64>, Option<(SessionKey, TryError)>), TryError> {
         let (mut waiting, mut stuck) = (BTreeMap::new(), None);
         for group in self.node.led_shards()? {
-            let mut next = Some((TenantId(0), SessionId::FIRST, FIRST));
+            let mut next = Some((TenantId(0), SessionId::FIRST, Version::ZERO));
             while let Some(from) = next {
                 let view = View::of(&group)?;
                 let found = shard::conflicts(&view, from.0, from.1, from.2, PAGE_CONFLICTS)?;

@@ -66,9 +66,6 @@ impl Conflict {
     }
 }
 
-/// Smaller than every version: the start of a scan.
-const NO_VERSION: Version = Version::ZERO;
-
 /// The shard's conflicts in the order of tenants, sessions and versions, from this one on, at most `limit`.
 ///
 /// # Errors
@@ -102,7 +99,7 @@ pub fn conflicts_of(
     state: &impl StateRead,
     key: SessionKey,
 ) -> Result<Vec<(Version, Conflict)>, StateError> {
-    let found = conflicts(state, key.tenant, key.session, NO_VERSION, MAX_CONFLICTS)?;
+    let found = conflicts(state, key.tenant, key.session, Version::ZERO, MAX_CONFLICTS)?;
     let own = found.into_iter().take_while(|(of, ..)| *of == key);
     Ok(own.map(|(_, version, it)| (version, it)).collect())
 }
@@ -119,7 +116,7 @@ pub fn sessions_with_conflicts(
 ) -> Result<Vec<(SessionId, u32)>, StateError> {
     const PAGE: usize = 64;
     let mut found: Vec<(SessionId, u32)> = Vec::new();
-    let mut next = Some((SessionId::from_bytes([0; 16]), NO_VERSION));
+    let mut next = Some((SessionId::from_bytes([0; 16]), Version::ZERO));
     while let Some((session, version)) = next.take() {
         let page = state.scan(&Key::Conflict(tenant, session, version), PAGE)?;
         let is_full = page.len() == PAGE;
@@ -146,7 +143,7 @@ pub(in crate::shard) fn has_conflicts(
     session_key: SessionKey,
 ) -> Result<bool, StateError> {
     let first = state.scan(
-        &Key::Conflict(session_key.tenant, session_key.session, NO_VERSION),
+        &Key::Conflict(session_key.tenant, session_key.session, Version::ZERO),
         1,
     )?;
     let own =

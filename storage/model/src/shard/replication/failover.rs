@@ -166,12 +166,8 @@ pub(super) fn replace_by_remote(
             let mut counters = TenantCounters::today(state, key.tenant, Day::of(now))?;
             counters.remove_session(live.plain_bytes);
             counters.put(state, key.tenant);
-            events.push(Event::new(
-                key.tenant,
-                key.session,
-                live.version,
-                EventKind::Moved,
-            ));
+            let moved = Event::new(key.tenant, key.session, live.version, EventKind::Moved);
+            events.push(moved);
         }
         Some(Record::Tombstone(tombstone)) => {
             if is_lost(tombstone.version) {

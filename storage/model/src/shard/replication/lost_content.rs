@@ -63,12 +63,9 @@ pub(super) fn take_lost_content(
         Key::Session(key.tenant, key.session),
         Record::Live(live.clone()).encode(),
     );
-    events.push(Event::new(
-        key.tenant,
-        key.session,
-        live.version,
-        EventKind::Updated(Box::new(live), body.clone()),
-    ));
+    let version = live.version;
+    let kind = EventKind::Updated(Box::new(live), body.clone());
+    events.push(Event::new(key.tenant, key.session, version, kind));
     Ok(())
 }
 
