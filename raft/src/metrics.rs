@@ -2,9 +2,9 @@
 //! a node.
 
 use metrics::{Counter, Gauge, counter, gauge};
-use metrics::{Unit, describe_counter, describe_gauge};
 use model::format::Format;
 use openraft::async_runtime::watch::WatchReceiver;
+use raft_api::describe_metrics;
 use storage::db::EngineStats;
 use storage::log::LogStats;
 
@@ -35,6 +35,7 @@ fn lossy(count: usize) -> f64 {
 impl LogMetrics {
     pub(crate) fn new() -> Self {
         describe();
+        register_zeros();
         Self {
             batches: counter!("psp_log_batches_total"),
             entries: counter!("psp_log_entries_total"),
@@ -120,97 +121,6 @@ pub(crate) fn set_placement(moving: usize, lost: usize) {
     gauge!("psp_nodes_lost").set(number(lost));
 }
 
-fn describe_placement() {
-    describe_gauge!(
-        "psp_raft_votes",
-        "1 while this node is a voter of the group."
-    );
-    describe_gauge!(
-        "psp_groups_moving",
-        "Groups of the cluster with a replica that is still to be moved."
-    );
-    describe_gauge!(
-        "psp_nodes_lost",
-        "Nodes that have been silent for longer than cluster.replace_after."
-    );
-    describe_counter!(
-        "psp_replicas_deleted_total",
-        "Replicas that were deleted here after they had moved away."
-    );
-}
-
-fn describe() {
-    describe_repair();
-    describe_placement();
-    describe_counter!(
-        "psp_log_batches_total",
-        "Batches of log entries made durable."
-    );
-    describe_counter!("psp_log_entries_total", "Log entries made durable.");
-    describe_counter!(
-        "psp_log_bytes_total",
-        Unit::Bytes,
-        "Bytes written to the log, padding included."
-    );
-    describe_counter!(
-        "psp_log_full_total",
-        "Writes to the log that found the disk or the log full."
-    );
-    describe_counter!(
-        "psp_log_damaged_reads_total",
-        "Reads of the log that found damage."
-    );
-    describe_counter!(
-        "psp_log_sync_microseconds_total",
-        "Total time of all writes and syncs of the log."
-    );
-    describe_gauge!(
-        "psp_log_sync_max_seconds",
-        Unit::Seconds,
-        "The longest write and sync of the log since the start."
-    );
-    describe_gauge!("psp_log_segments", "Segment files of the log in use.");
-    describe_gauge!(
-        "psp_log_queued_bytes",
-        Unit::Bytes,
-        "Bytes that wait to be made durable in the log."
-    );
-    describe_gauge!(
-        "psp_log_tail_bytes",
-        Unit::Bytes,
-        "Log entries kept in memory."
-    );
-    describe_gauge!(
-        "psp_log_no_room",
-        "1 while the disk or the log is full: writes are refused."
-    );
-    describe_gauge!(
-        "psp_disk_short",
-        "1 while the disk has less free space than the reserve: other nodes lead where they can."
-    );
-    describe_gauge!(
-        "psp_state_cache_bytes",
-        Unit::Bytes,
-        "Memory of the cache of all groups' states, memtables included."
-    );
-    describe_gauge!(
-        "psp_state_memtable_bytes",
-        Unit::Bytes,
-        "Memory of the memtables of all groups' states."
-    );
-    describe_gauge!(
-        "psp_cluster_format",
-        "The format of stored data and of the log that the cluster writes."
-    );
-    describe_gauge!("psp_raft_leads", "1 for a group that this node leads.");
-    describe_counter!("psp_raft_term", "The term of a group, as known here.");
-    describe_counter!("psp_raft_last_index", "The last entry of a group's log.");
-    describe_counter!(
-        "psp_raft_applied_index",
-        "The last entry of a group that is applied here."
-    );
-}
-
 /// The gauge that says whether this node should not lead, for this reason.
 pub(crate) fn unhealthy(reason: &'static str) -> Gauge {
     gauge!("psp_node_sick", "reason" => reason)
@@ -238,74 +148,98 @@ pub(crate) fn call_relayed() {
 
 /// The counter of completed removals of erased data from the disk, and the gauge that says whether some is still there.
 pub(crate) fn erasures() -> (Counter, Gauge) {
-    describe_counter!(
-        "psp_erasure_passes_total",
-        "Completed removals of erased data from this node's disk."
-    );
-    describe_gauge!(
-        "psp_erasures_waiting",
-        "1 while erased data is still on this node's disk."
-    );
+    describe_metrics! {
+        /// Completed removals of erased data from this node's disk.
+        counter "psp_erasure_passes_total";
+        /// 1 while erased data is still on this node's disk.
+        gauge "psp_erasures_waiting";
+    }
     (
         counter!("psp_erasure_passes_total"),
         gauge!("psp_erasures_waiting"),
     )
 }
 
-fn describe_repair() {
+/// Registers the series that exist from the start, at zero: an alert on a missing metric never fires.
+fn register_zeros() {
     counter!("psp_votes_withheld_total").increment(0);
     counter!("psp_peers_refused_total").increment(0);
     counter!("psp_node_detours_total").increment(0);
-    describe_counter!(
-        "psp_node_detours_total",
-        "Calls relayed through another node, because the direct link is cut."
-    );
-    describe_counter!(
-        "psp_votes_withheld_total",
-        "Votes refused because this node started a moment ago."
-    );
-    describe_counter!(
-        "psp_peers_refused_total",
-        "Connections refused because the other node lost data, is a copy, was removed, or is too old."
-    );
-    describe_gauge!(
-        "psp_node_sick",
-        "1 while the node should not lead: its disk or processor is too slow, or it lacks the master key."
-    );
-    describe_gauge!(
-        "psp_node_late_ratio",
-        "The part of the last second by which a timer was late, because no processor was free."
-    );
-    // These exist from the start, at zero: an alert on a missing metric never fires.
     counter!("psp_scrub_bytes_total").increment(0);
     counter!("psp_scrub_damage_total").increment(0);
     counter!("psp_replica_repairs_total").increment(0);
     gauge!("psp_replicas_in_repair").set(0.0);
-    describe_counter!(
-        "psp_scrub_bytes_total",
-        Unit::Bytes,
-        "Stored data read to find damage."
-    );
-    describe_counter!(
-        "psp_scrub_damage_total",
-        "Damaged values, snapshot files and log segments that scrubs found."
-    );
-    describe_gauge!(
-        "psp_scrub_last_pass_seconds",
-        Unit::Seconds,
-        "When the last complete scrub ended, in Unix time."
-    );
-    describe_counter!(
-        "psp_replica_repairs_total",
-        "Damaged replicas that were rebuilt from another node."
-    );
-    describe_gauge!(
-        "psp_replicas_in_repair",
-        "Damaged replicas of this node that are being rebuilt."
-    );
-    describe_gauge!(
-        "psp_log_syncing_seconds",
-        Unit::Seconds,
-        "How long the log's write or sync in progress has taken so far."
-    );
+}
+
+fn describe() {
+    describe_metrics! {
+        /// Batches of log entries made durable.
+        counter "psp_log_batches_total";
+        /// Log entries made durable.
+        counter "psp_log_entries_total";
+        /// Bytes written to the log, padding included.
+        counter "psp_log_bytes_total" in Bytes;
+        /// Writes to the log that found the disk or the log full.
+        counter "psp_log_full_total";
+        /// Reads of the log that found damage.
+        counter "psp_log_damaged_reads_total";
+        /// Total time of all writes and syncs of the log.
+        counter "psp_log_sync_microseconds_total";
+        /// The longest write and sync of the log since the start.
+        gauge "psp_log_sync_max_seconds" in Seconds;
+        /// Segment files of the log in use.
+        gauge "psp_log_segments";
+        /// Bytes that wait to be made durable in the log.
+        gauge "psp_log_queued_bytes" in Bytes;
+        /// Log entries kept in memory.
+        gauge "psp_log_tail_bytes" in Bytes;
+        /// 1 while the disk or the log is full: writes are refused.
+        gauge "psp_log_no_room";
+        /// 1 while the disk has less free space than the reserve: other nodes lead where they can.
+        gauge "psp_disk_short";
+        /// Memory of the cache of all groups' states, memtables included.
+        gauge "psp_state_cache_bytes" in Bytes;
+        /// Memory of the memtables of all groups' states.
+        gauge "psp_state_memtable_bytes" in Bytes;
+        /// The format of stored data and of the log that the cluster writes.
+        gauge "psp_cluster_format";
+        /// 1 for a group that this node leads.
+        gauge "psp_raft_leads";
+        /// The term of a group, as known here.
+        counter "psp_raft_term";
+        /// The last entry of a group's log.
+        counter "psp_raft_last_index";
+        /// The last entry of a group that is applied here.
+        counter "psp_raft_applied_index";
+        /// 1 while this node is a voter of the group.
+        gauge "psp_raft_votes";
+        /// Groups of the cluster with a replica that is still to be moved.
+        gauge "psp_groups_moving";
+        /// Nodes that have been silent for longer than cluster.replace_after.
+        gauge "psp_nodes_lost";
+        /// Replicas that were deleted here after they had moved away.
+        counter "psp_replicas_deleted_total";
+        /// Calls relayed through another node, because the direct link is cut.
+        counter "psp_node_detours_total";
+        /// Votes refused because this node started a moment ago.
+        counter "psp_votes_withheld_total";
+        /// Connections refused because the other node lost data, is a copy, was removed, or is too old.
+        counter "psp_peers_refused_total";
+        /// 1 while the node should not lead: its disk or processor is too slow, or it lacks the master key.
+        gauge "psp_node_sick";
+        /// The part of the last second by which a timer was late, because no processor was free.
+        gauge "psp_node_late_ratio";
+        /// Stored data read to find damage.
+        counter "psp_scrub_bytes_total" in Bytes;
+        /// Damaged values, snapshot files and log segments that scrubs found.
+        counter "psp_scrub_damage_total";
+        /// When the last complete scrub ended, in Unix time.
+        gauge "psp_scrub_last_pass_seconds" in Seconds;
+        /// Damaged replicas that were rebuilt from another node.
+        counter "psp_replica_repairs_total";
+        /// Damaged replicas of this node that are being rebuilt.
+        gauge "psp_replicas_in_repair";
+        /// How long the log's write or sync in progress has taken so far.
+        gauge "psp_log_syncing_seconds" in Seconds;
+    }
 }

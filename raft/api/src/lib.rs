@@ -3,6 +3,7 @@
 
 pub mod blocking;
 pub mod log_time;
+mod metric_help;
 pub mod random;
 pub mod shard;
 pub mod sleep;

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use interface::Failure;
-use metrics::{
-    Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram,
-    gauge, histogram,
-};
+use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
+use raft_api::describe_metrics;
 
 /// How a request ended, as a label.
 const RESULTS: [&str; 5] = ["ok", "refused", "unavailable", "unknown", "failed"];
@@ -86,107 +84,56 @@ pub(super) fn master_key_missing(number: Option<u32>) {
 }
 
 fn describe() {
-    describe_counter!(
-        "psp_master_key_missing_total",
-        "How often this node needed a master key that its file lacks, by the key's number."
-    );
-    describe_copies();
-    describe_counter!(
-        "psp_service_writes_total",
-        "Writes of clients of this node, by how they ended."
-    );
-    describe_counter!(
-        "psp_service_reads_total",
-        "Reads of clients of this node, by how they ended."
-    );
-    describe_histogram!(
-        "psp_service_write_seconds",
-        Unit::Seconds,
-        "Time of a write, with all its tries."
-    );
-    describe_histogram!(
-        "psp_service_read_seconds",
-        Unit::Seconds,
-        "Time of a read, with all its tries."
-    );
-    describe_histogram!(
-        "psp_service_list_seconds",
-        Unit::Seconds,
-        "Time of one page of a list."
-    );
-    describe_counter!(
-        "psp_service_forwards_total",
-        "Requests sent to other nodes."
-    );
-    describe_counter!(
-        "psp_service_retries_total",
-        "Tries of requests after their first."
-    );
-    describe_counter!(
-        "psp_service_write_races_total",
-        "Writes made again because another write came first."
-    );
-    describe_counter!(
-        "psp_service_refused_busy_total",
-        "Requests refused at once because too many were in progress."
-    );
-    describe_counter!(
-        "psp_service_chunks_proposed_total",
-        "Chunks of large bodies proposed."
-    );
-    describe_counter!(
-        "psp_service_cache_hits_total",
-        "Documents found in the cache of decrypted documents."
-    );
-    describe_counter!(
-        "psp_service_cache_misses_total",
-        "Documents that had to be decrypted."
-    );
-    describe_gauge!(
-        "psp_service_cache_bytes",
-        Unit::Bytes,
-        "Decrypted documents in memory."
-    );
-    describe_gauge!("psp_service_watchers", "Watches open on this node.");
-    describe_counter!(
-        "psp_service_watch_resyncs_total",
-        "Watches that had to skip versions."
-    );
-    describe_gauge!(
-        "psp_api_keys_ending",
-        "API keys of this region that expire within two weeks and have no successor; 0 except on the node that leads the region's directory."
-    );
-}
-
-fn describe_copies() {
-    describe_counter!(
-        "psp_copies_sent_total",
-        "Changes of sessions that were sent to other regions and confirmed."
-    );
-    describe_counter!(
-        "psp_copies_degraded_total",
-        "Writes and reads that did not wait for a silent successor, or were refused because of it."
-    );
-    describe_gauge!(
-        "psp_region_lease_age_seconds",
-        Unit::Seconds,
-        "Age of the region's lease on this node, since the node asked for it; -1 without a lease. It ends after 9 seconds."
-    );
-    describe_gauge!(
-        "psp_region_lost",
-        "Whether a region is lost, as far as this node knows."
-    );
-    describe_gauge!(
-        "psp_conflicts_waiting",
-        "Conflicting versions after the loss of a region that wait for a choice, in the shards that this node leads."
-    );
-    describe_gauge!(
-        "psp_copies_backlog",
-        "Changes in the shards that this node leads that a region has not confirmed."
-    );
-    describe_gauge!(
-        "psp_copies_lag_seconds",
-        Unit::Seconds,
-        "How long a region has been behind the shards that this node leads."
-    );
+    describe_metrics! {
+        /// How often this node needed a master key that its file lacks, by the key's number.
+        counter "psp_master_key_missing_total";
+        /// Writes of clients of this node, by how they ended.
+        counter "psp_service_writes_total";
+        /// Reads of clients of this node, by how they ended.
+        counter "psp_service_reads_total";
+        /// Time of a write, with all its tries.
+        histogram "psp_service_write_seconds" in Seconds;
+        /// Time of a read, with all its tries.
+        histogram "psp_service_read_seconds" in Seconds;
+        /// Time of one page of a list.
+        histogram "psp_service_list_seconds" in Seconds;
+        /// Requests sent to other nodes.
+        counter "psp_service_forwards_total";
+        /// Tries of requests after their first.
+        counter "psp_service_retries_total";
+        /// Writes made again because another write came first.
+        counter "psp_service_write_races_total";
+        /// Requests refused at once because too many were in progress.
+        counter "psp_service_refused_busy_total";
+        /// Chunks of large bodies proposed.
+        counter "psp_service_chunks_proposed_total";
+        /// Documents found in the cache of decrypted documents.
+        counter "psp_service_cache_hits_total";
+        /// Documents that had to be decrypted.
+        counter "psp_service_cache_misses_total";
+        /// Decrypted documents in memory.
+        gauge "psp_service_cache_bytes" in Bytes;
+        /// Watches open on this node.
+        gauge "psp_service_watchers";
+        /// Watches that had to skip versions.
+        counter "psp_service_watch_resyncs_total";
+        /// API keys of this region that expire within two weeks and have no successor; 0 except on the node that leads
+        /// the region's directory.
+        gauge "psp_api_keys_ending";
+        /// Changes of sessions that were sent to other regions and confirmed.
+        counter "psp_copies_sent_total";
+        /// Writes and reads that did not wait for a silent successor, or were refused because of it.
+        counter "psp_copies_degraded_total";
+        /// Age of the region's lease on this node, since the node asked for it; -1 without a lease. It ends after 9
+        /// seconds.
+        gauge "psp_region_lease_age_seconds" in Seconds;
+        /// Whether a region is lost, as far as this node knows.
+        gauge "psp_region_lost";
+        /// Conflicting versions after the loss of a region that wait for a choice, in the shards that this node leads.
+        gauge "psp_conflicts_waiting";
+        /// Changes in the shards that this node leads that a region has not confirmed.
+        gauge "psp_copies_backlog";
+        /// How long a region has been behind the shards that this node leads.
+        gauge "psp_copies_lag_seconds" in Seconds;
+    }
 }
