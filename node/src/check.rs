@@ -23,7 +23,7 @@ pub(crate) fn check(config: &Config) -> Result<(), Problem> {
     let secrets = &config.secrets;
     if !secrets.master_key.as_os_str().is_empty() {
         let keys = read_master_keys(&secrets.master_key);
-        keys.or_problem(Exit::Config, || "cannot read the master key".to_owned())?;
+        keys.or_problem(Exit::Config, || "cannot read the master key")?;
     }
     drop(usage_sink::Credentials::read(config)?);
     if let Some((certificate, key)) = secrets.tls_certificate.clone().zip(secrets.tls_key.clone()) {
@@ -32,9 +32,7 @@ pub(crate) fn check(config: &Config) -> Result<(), Problem> {
             key,
             reload_every: environment::secrets::RELOAD_INTERVAL,
         });
-        checked.or_problem(Exit::Config, || {
-            "cannot use the certificate for clients".to_owned()
-        })?;
+        checked.or_problem(Exit::Config, || "cannot use the certificate for clients")?;
     }
     identity(config).map(drop)
 }
@@ -47,7 +45,7 @@ fn identity(config: &Config) -> Result<Option<NodeId>, Problem> {
         (None, false) => Err(join::no_certificate(folder)),
         (Some(join), false) => {
             let token = read_token(&join.token);
-            token.or_problem(Exit::Config, || "cannot read the join token".to_owned())?;
+            token.or_problem(Exit::Config, || "cannot read the join token")?;
             Ok(None)
         }
         (joins, true) => match Identity::load(folder, name) {

@@ -72,9 +72,7 @@ impl Registry {
             None => PrometheusBuilder::new()
                 .set_buckets(&SECONDS)
                 .and_then(PrometheusBuilder::install_recorder)
-                .or_problem(Exit::Failed, || {
-                    "cannot install the metrics recorder".to_owned()
-                })?,
+                .or_problem(Exit::Failed, || "cannot install the metrics recorder")?,
         };
         *installed = Some(handle.clone());
         drop(installed);

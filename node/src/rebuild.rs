@@ -24,8 +24,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::id::{NodeId, RegionId};
-use raft::host::{ClusterChangeError, JoinRequest, known_peers, rejoin};
+use model::id::NodeId;
+use raft::host::{ClusterChangeError, known_peers, rejoin};
 use raft::transport::ca::Identity;
 use storage::disk::RealDisk;
 use tokio::time::sleep;
@@ -66,9 +66,7 @@ pub(crate) fn is_auto(config: &Config) -> bool {
 pub(crate) fn mark(config: &Config, node: NodeId, reason: &str) -> Result<(), Problem> {
     let text = format!("{node} {reason}\n");
     write_private(&config.data.join(REBUILD_FILE), text.as_bytes())
-        .or_problem(Exit::Rebuild, || {
-            "cannot mark this node for a rebuild".to_owned()
-        })
+        .or_problem(Exit::Rebuild, || "cannot mark this node for a rebuild")
 }
 
 /// The old identity of a node that is marked and not rebuilt yet, or `None`.
@@ -109,18 +107,17 @@ pub(crate) fn pending(config: &Config) -> Result<Option<Identity>, Problem> {
     );
     match kept {
         Ok(kept) if kept.node() == marked => Ok(Some(kept)),
-        _ => present.map(Some).or_problem(Exit::Rebuild, || {
-            "cannot use the certificate of the node that must be rebuilt".to_owned()
-        }),
+        _ => present.map(Some).or_problem(
+            Exit::Rebuild,
+            || "cannot use the certificate of the node that must be rebuilt",
+        ),
     }
 }
 
 fn remove_marker(config: &Config) -> Result<(), Problem> {
     let unmarked =
         fs::remove_file(config.data.join(REBUILD_FILE)).and_then(|()| sync(&config.data));
-    unmarked.or_problem(Exit::Rebuild, || {
-        "cannot remove the marker of the rebuild".to_owned()
-    })
+    unmarked.or_problem(Exit::Rebuild, || "cannot remove the marker of the rebuild")
 }
 
 /// Rebuilds the node and returns its new identity.
@@ -254,14 +251,8 @@ async fn request_identity(
         for peer in peers {
             let addresses = tokio::net::lookup_host(peer).await.into_iter().flatten();
             for address in addresses {
-                let request = JoinRequest {
-                    cluster: join::cluster_name(config)?,
-                    region: RegionId::new(config.cluster.region)
-                        .expect("the configuration is validated"),
-                    address: join::address_of(config),
-                    replaces: Some(old.node()),
-                    role: config.cluster.role.into(),
-                };
+                let request =
+                    join::join_request(config, join::cluster_name(config)?, Some(old.node()));
                 match rejoin(address, old, request, Arc::<RealDisk>::clone(&disk)).await {
                     Ok(joined) => return Ok(joined.identity),
                     Err(error) => {

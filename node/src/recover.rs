@@ -47,7 +47,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
         Output::Table => to_text(&found, &older, changed),
     };
     let printed = console::out(text.as_bytes());
-    printed.or_problem(Exit::Failed, || "cannot print the report".to_owned())?;
+    printed.or_problem(Exit::Failed, || "cannot print the report")?;
     if changed && !config.secrets.identity.join("ca.key").exists() {
         console::note(&format!(
             "this node cannot admit new nodes: put the authority's `ca.key` into {} before you start it",

@@ -10,9 +10,8 @@ use crate::{check, serve};
 
 pub(crate) fn run(args: ServeArgs) -> Result<(), Problem> {
     if let Some(supervisor) = args.supervisor {
-        process::end_with_parent(supervisor).or_problem(Exit::Failed, || {
-            "cannot tie this process to its supervisor".to_owned()
-        })?;
+        process::end_with_parent(supervisor)
+            .or_problem(Exit::Failed, || "cannot tie this process to its supervisor")?;
     }
     let mut settings = args.settings;
     settings.extend(args.role.map(|role| format!("cluster.role={role}")));
@@ -21,9 +20,10 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Problem> {
         return check::check(&config);
     }
     crate::telemetry::start(&config.log)?;
-    process::raise_open_files().or_problem(Exit::Failed, || {
-        "cannot raise the limit of open files to the hard limit".to_owned()
-    })?;
+    process::raise_open_files().or_problem(
+        Exit::Failed,
+        || "cannot raise the limit of open files to the hard limit",
+    )?;
     raft::blocking::use_blocking_threads();
     // One worker thread needs no queues between workers.
     let mut builder = match config.worker_threads.get() {
@@ -36,7 +36,7 @@ pub(crate) fn run(args: ServeArgs) -> Result<(), Problem> {
         .thread_name("pspd-worker")
         .enable_all()
         .build()
-        .or_problem(Exit::Failed, || "cannot start the runtime".to_owned())?;
+        .or_problem(Exit::Failed, || "cannot start the runtime")?;
     let ended = runtime.block_on(serve::run(config));
     // Does not wait for threads that are still blocked in a system call.
     runtime.shutdown_timeout(std::time::Duration::from_millis(100));

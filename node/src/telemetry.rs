@@ -122,7 +122,7 @@ pub(crate) fn start(config: &LogConfig) -> Result<(), Problem> {
         // it would panic, and so would the hook below.
         .log_internal_errors(false)
         .try_init()
-        .or_problem(Exit::Failed, || "cannot start logging".to_owned())?;
+        .or_problem(Exit::Failed, || "cannot start logging")?;
     std::panic::set_hook(Box::new(log_panic));
     Ok(())
 }
@@ -135,11 +135,10 @@ pub(crate) fn filter(config: &LogConfig) -> Result<EnvFilter, Problem> {
     let mut directives: Vec<String> = config.filter.split(',').map(translated).collect();
     // Of two directives for a module, the later one counts. So one for the service follows those for all of `raft`.
     directives.sort_by_key(|directive| !directive.contains(','));
-    EnvFilter::builder()
-        .parse(directives.join(","))
-        .or_problem(Exit::Config, || {
-            "log.filter is invalid: use levels and modules, as in `info,raft=debug`".to_owned()
-        })
+    EnvFilter::builder().parse(directives.join(",")).or_problem(
+        Exit::Config,
+        || "log.filter is invalid: use levels and modules, as in `info,raft=debug`",
+    )
 }
 
 fn log_panic(info: &PanicHookInfo<'_>) {

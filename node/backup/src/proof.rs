@@ -24,7 +24,7 @@ async fn ask(servers: &Http, hash: &str, key: Option<u32>) -> Result<Option<Proo
         answer => answer?,
     };
     let proof = serde_json::from_slice(&answer);
-    proof.or_problem(Exit::Failed, || "a node's answer is damaged".to_owned())
+    proof.or_problem(Exit::Failed, || "a node's answer is damaged")
 }
 
 /// Lets the cluster authenticate a hash. `None` if its nodes cannot, because they run version 0.1.0.

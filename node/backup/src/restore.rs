@@ -357,7 +357,7 @@ async fn are_in(
 
 /// Removes the first frame from a pack and returns it.
 fn take(bytes: &mut bytes::Bytes) -> Result<Option<Frame>, Problem> {
-    Frame::read(bytes).or_problem(Exit::Failed, || "the backup is damaged".to_owned())
+    Frame::read(bytes).or_problem(Exit::Failed, || "the backup is damaged")
 }
 
 /// Restores the listed sessions of a shard, except erased ones and those of tenants that were left out.

@@ -118,7 +118,7 @@ impl BackupSet {
             ..self.clone()
         };
         let text = serde_json::to_vec(&all);
-        let text = text.or_problem(Exit::Failed, || "cannot write the backup".to_owned())?;
+        let text = text.or_problem(Exit::Failed, || "cannot write the backup")?;
         Ok(blake3::hash(&text).to_hex().to_string())
     }
 
@@ -138,7 +138,7 @@ impl BackupSet {
     /// Stores the table of contents. This makes the backup complete.
     pub(crate) async fn store(&self, place: &BackupStore) -> Result<(), Problem> {
         let text = serde_json::to_vec_pretty(self);
-        let text = text.or_problem(Exit::Failed, || "cannot write the backup".to_owned())?;
+        let text = text.or_problem(Exit::Failed, || "cannot write the backup")?;
         let name = format!("{FOLDER}/{}.json", self.name);
         place.put(&name, text.into()).await.map(drop)
     }

@@ -146,8 +146,7 @@ impl Frames {
     pub(crate) async fn next(&mut self) -> Result<Frame, Problem> {
         loop {
             let frame = Frame::read(&mut self.rest);
-            let frame =
-                frame.or_problem(Exit::Failed, || "a node's answer is damaged".to_owned())?;
+            let frame = frame.or_problem(Exit::Failed, || "a node's answer is damaged")?;
             if let Some(frame) = frame {
                 return Ok(frame);
             }

@@ -31,7 +31,7 @@ pub(crate) fn create(cluster: &str, out: &Path) -> Result<(), Problem> {
     prepare_folder(out, "ca.key")?;
     Authority::create(name, seconds())
         .and_then(|authority| authority.save(out))
-        .or_problem(Exit::Failed, || "cannot create the authority".to_owned())
+        .or_problem(Exit::Failed, || "cannot create the authority")
 }
 
 /// Creates a node's certificate in the folder `out`. The folder `ca` has the authority that signs it.
@@ -59,7 +59,7 @@ pub(crate) fn issue(
                 Ok(())
             }
         })
-        .or_problem(Exit::Failed, || "cannot create the certificate".to_owned())
+        .or_problem(Exit::Failed, || "cannot create the certificate")
 }
 
 fn name(cluster: &str) -> Result<ClusterName, Problem> {

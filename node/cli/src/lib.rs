@@ -155,8 +155,7 @@ pub fn run(run_node: fn(NodeCommand) -> Result<(), Problem>) -> Result<(), Probl
     let matches = command().try_get_matches();
     let matches = matches.unwrap_or_else(|error| without_destructive(error).exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    process::disable_core_dumps()
-        .or_problem(Exit::Failed, || "cannot disable core dumps".to_owned())?;
+    process::disable_core_dumps().or_problem(Exit::Failed, || "cannot disable core dumps")?;
     // This fails only if a provider is already installed.
     drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
     let given = &Invocation::of(&matches);
@@ -194,7 +193,7 @@ pub fn run(run_node: fn(NodeCommand) -> Result<(), Problem>) -> Result<(), Probl
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut without_hidden(&command()), "pspd", &mut script);
-            console::out(&script).or_problem(Exit::Failed, || "cannot write the script".to_owned())
+            console::out(&script).or_problem(Exit::Failed, || "cannot write the script")
         }
         Command::Manual { out } => manual::write(command(), &out),
     }
@@ -270,5 +269,5 @@ fn runtime() -> Result<Runtime, Problem> {
     Builder::new_current_thread()
         .enable_all()
         .build()
-        .or_problem(Exit::Failed, || "cannot start the runtime".to_owned())
+        .or_problem(Exit::Failed, || "cannot start the runtime")
 }

@@ -105,7 +105,7 @@ impl Http {
             .connect_timeout(CONNECT_TIMEOUT)
             .no_proxy()
             .build()
-            .or_problem(Exit::Failed, || "cannot make an HTTP client".to_owned())?;
+            .or_problem(Exit::Failed, || "cannot make an HTTP client")?;
         let servers = servers
             .into_iter()
             .map(|url| url.trim_end_matches('/').to_owned())
@@ -360,14 +360,15 @@ fn refusal(exit: Exit, status: StatusCode, body: &[u8]) -> Problem {
 
 /// Parses the body of an answer. Commands print this JSON, because it also has the members of later versions.
 pub fn json_of(body: &[u8]) -> Result<Value, Problem> {
-    serde_json::from_slice(body).or_problem(Exit::Failed, || "the answer is not JSON".to_owned())
+    serde_json::from_slice(body).or_problem(Exit::Failed, || "the answer is not JSON")
 }
 
 /// Reads an answer, or a part of it, as a type of the API. Unknown members are ignored.
 pub fn typed<T: DeserializeOwned>(json: &Value) -> Result<T, Problem> {
-    T::deserialize(json).or_problem(Exit::Failed, || {
-        "the answer does not have the expected members".to_owned()
-    })
+    T::deserialize(json).or_problem(
+        Exit::Failed,
+        || "the answer does not have the expected members",
+    )
 }
 
 /// Reads JSON from the first server that can be reached.

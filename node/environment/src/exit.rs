@@ -110,11 +110,19 @@ pub trait OrProblem<T> {
     ///
     /// # Errors
     /// The result was an error.
-    fn or_problem(self, exit: Exit, text: impl FnOnce() -> String) -> Result<T, Problem>;
+    fn or_problem<S: Into<String>>(
+        self,
+        exit: Exit,
+        text: impl FnOnce() -> S,
+    ) -> Result<T, Problem>;
 }
 
 impl<T, E: Into<Box<dyn Error + Send + Sync>>> OrProblem<T> for Result<T, E> {
-    fn or_problem(self, exit: Exit, text: impl FnOnce() -> String) -> Result<T, Problem> {
+    fn or_problem<S: Into<String>>(
+        self,
+        exit: Exit,
+        text: impl FnOnce() -> S,
+    ) -> Result<T, Problem> {
         self.map_err(|error| Problem::new(exit, text()).because(error))
     }
 }

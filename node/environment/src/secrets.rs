@@ -84,6 +84,18 @@ pub enum SecretError {
     },
 }
 
+impl SecretError {
+    fn file(path: &Path, source: io::Error) -> Self {
+        let path = path.to_owned();
+        Self::File { path, source }
+    }
+
+    fn content(path: &Path, what: &'static str) -> Self {
+        let path = path.to_owned();
+        Self::Content { path, what }
+    }
+}
+
 /// Reads 32 bytes from a file of 64 hexadecimal digits.
 ///
 /// # Errors
@@ -93,10 +105,7 @@ pub fn read_key(path: &Path) -> Result<Key, SecretError> {
     let mut bytes = Zeroizing::new([0; 32]);
     hex::decode_to_slice(text.trim(), bytes.as_mut_slice()).map_err(|_secret| {
         let what = "must hold 64 hexadecimal digits";
-        SecretError::Content {
-            path: path.to_owned(),
-            what,
-        }
+        SecretError::content(path, what)
     })?;
     Ok(Key(bytes))
 }
@@ -123,10 +132,7 @@ pub fn run_master_key_command(program: &[String]) -> Result<Vec<(u32, Key)>, Sec
         path: path.to_owned(),
         source,
     };
-    let not_begun = |source| SecretError::File {
-        path: path.to_owned(),
-        source,
-    };
+    let not_begun = |source| SecretError::file(path, source);
     let mut child = Command::new(name)
         .args(arguments)
         .stdin(Stdio::null())
@@ -201,10 +207,7 @@ pub fn add_master_key(path: &Path) -> Result<u32, SecretError> {
         text.push_str(&digits);
         text.push('\n');
     }
-    write_private(path, text.as_bytes()).map_err(|source| SecretError::File {
-        path: path.to_owned(),
-        source,
-    })?;
+    write_private(path, text.as_bytes()).map_err(|source| SecretError::file(path, source))?;
     Ok(number)
 }
 
@@ -219,10 +222,7 @@ pub fn read_api_key(path: &Path) -> Result<SecretString, SecretError> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     if key.len() < MIN_API_KEY_LENGTH || !key.bytes().all(plain) {
         let what = "must hold one key of at least 22 letters, digits, hyphens, underscores or dots";
-        return Err(SecretError::Content {
-            path: path.to_owned(),
-            what,
-        });
+        return Err(SecretError::content(path, what));
     }
     Ok(SecretString::from(key.to_owned()))
 }
@@ -236,10 +236,7 @@ pub fn read_token(path: &Path) -> Result<Zeroizing<String>, SecretError> {
 }
 
 fn read_text(path: &Path) -> Result<Zeroizing<String>, SecretError> {
-    let failed = |source| SecretError::File {
-        path: path.to_owned(),
-        source,
-    };
+    let failed = |source| SecretError::file(path, source);
     let file = fs::File::open(path).map_err(failed)?;
     let mode = file.metadata().map_err(failed)?.mode() & 0o7777;
     // Kubernetes mounts secrets with mode 0440.
@@ -281,10 +278,7 @@ fn make(path: &Path, text: impl FnOnce(&[u8; 32]) -> String) -> Result<(), Secre
     let mut bytes: [u8; 32] = rand::random();
     let text = Zeroizing::new(text(&bytes));
     bytes.zeroize();
-    write_private(path, text.as_bytes()).map_err(|source| SecretError::File {
-        path: path.to_owned(),
-        source,
-    })
+    write_private(path, text.as_bytes()).map_err(|source| SecretError::file(path, source))
 }
 
 /// Replaces a file in one step and syncs it. The new file has mode 0600 and the owner of the old one.

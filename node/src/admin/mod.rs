@@ -204,12 +204,10 @@ impl Hooks {
             ("compact", &(Method::GET | Method::HEAD), _) => {
                 json_reply(200, &compact_status(&**store))
             }
-            ("upgrade", &Method::POST, _) => json_reply(
-                200,
-                &Upgraded {
-                    format: store.upgrade().await?,
-                },
-            ),
+            ("upgrade", &Method::POST, _) => {
+                let format = store.upgrade().await?;
+                json_reply(200, &Upgraded { format })
+            }
             ("join-tokens", &Method::POST, _) => {
                 membership::join_token(&**store, &request.body).await
             }

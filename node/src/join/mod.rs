@@ -88,7 +88,7 @@ pub(crate) fn cluster_name(config: &Config) -> Result<ClusterName, Problem> {
 /// Asks the seeds to admit this node.
 async fn join_cluster(config: &Config, how: &Join) -> Result<Identity, Problem> {
     let token: JoinToken = read_token(&how.token)
-        .or_problem(Exit::Config, || "cannot read the join token".to_owned())?
+        .or_problem(Exit::Config, || "cannot read the join token")?
         .parse()
         .or_problem(Exit::Config, || {
             format!(
@@ -111,13 +111,7 @@ async fn join_cluster(config: &Config, how: &Join) -> Result<Identity, Problem> 
     })?;
     let disk: Arc<RealDisk> = Arc::new(disk(&own)?);
     let cluster = cluster_name(config)?;
-    let request = || JoinRequest {
-        cluster: cluster.clone(),
-        region: RegionId::new(config.cluster.region).expect("the configuration is validated"),
-        address: address_of(config),
-        replaces: how.replaces.map(NodeId),
-        role: config.cluster.role.into(),
-    };
+    let request = || join_request(config, cluster.clone(), how.replaces.map(NodeId));
     let ask = |address: SocketAddr| {
         let (token, attempt, request, disk) = (&token, &attempt, request(), &disk);
         async move {
@@ -132,13 +126,23 @@ async fn join_cluster(config: &Config, how: &Join) -> Result<Identity, Problem> 
     Ok(seeds::ask_all(&how.seeds, ask).await?.identity)
 }
 
-/// The addresses that this node sends when it joins: from `[advertise]`, else from `[listen]`.
-pub(crate) fn address_of(config: &Config) -> NodeAddress {
-    NodeAddress {
-        peer: config.peer_address(),
-        http: config.http_url(),
-        admin: config.admin_url(),
-        zone: config.cluster.zone.clone(),
+/// What this node asks of a cluster that it joins.
+pub(crate) fn join_request(
+    config: &Config,
+    cluster: ClusterName,
+    replaces: Option<NodeId>,
+) -> JoinRequest {
+    JoinRequest {
+        cluster,
+        region: RegionId::new(config.cluster.region).expect("the configuration is validated"),
+        address: NodeAddress {
+            peer: config.peer_address(),
+            http: config.http_url(),
+            admin: config.admin_url(),
+            zone: config.cluster.zone.clone(),
+        },
+        replaces,
+        role: config.cluster.role.into(),
     }
 }
 

@@ -144,9 +144,10 @@ fn authority(config: &Config) -> Result<Option<Arc<Authority>>, Problem> {
     }
     Authority::load(folder, join::cluster_name(config)?)
         .map(|authority| Some(Arc::new(authority)))
-        .or_problem(Exit::Config, || {
-            "cannot use the key of the cluster's authority (ca.key)".to_owned()
-        })
+        .or_problem(
+            Exit::Config,
+            || "cannot use the key of the cluster's authority (ca.key)",
+        )
 }
 
 pub(super) fn fatal_problem(reason: Option<Fatal>, config: &Config) -> Problem {

@@ -49,8 +49,7 @@ mod groups;
 /// # Errors
 /// The reason why the node did not start or could not continue, with its exit code.
 pub(crate) async fn run(config: Config) -> Result<(), Problem> {
-    let mut signals =
-        Signals::listen().or_problem(Exit::Failed, || "cannot listen for signals".to_owned())?;
+    let mut signals = Signals::listen().or_problem(Exit::Failed, || "cannot listen for signals")?;
     let starting = Node::start(&config);
     let node = tokio::select! {
         started = starting => started.inspect_err(|problem| tracing::error!(reason = chain(problem), "the node did not start"))?,

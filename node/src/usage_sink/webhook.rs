@@ -43,7 +43,7 @@ impl Credentials {
         let token = config.secrets.usage_sink_token.as_deref().map(read_api_key);
         let token = token
             .transpose()
-            .or_problem(Exit::Config, || "cannot read a secret".to_owned())?;
+            .or_problem(Exit::Config, || "cannot read a secret")?;
         let mut signer = None;
         if let Some(path) = &config.secrets.usage_sink_secret {
             let what = || format!("cannot read the usage sink's secret in {}", path.display());
@@ -68,7 +68,7 @@ impl Webhook {
             .connect_timeout(CONNECT_TIMEOUT)
             .redirect(redirect::Policy::none())
             .build()
-            .or_problem(Exit::Failed, || "cannot make an HTTP client".to_owned())?;
+            .or_problem(Exit::Failed, || "cannot make an HTTP client")?;
         Ok(Self {
             client,
             url,

@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Adds a master key to a file.
 pub(super) fn add(file: &Path, output: Option<Output>) -> Result<(), Problem> {
-    let number = add_master_key(file).or_problem(Exit::Config, || "no key was added".to_owned())?;
+    let number = add_master_key(file).or_problem(Exit::Config, || "no key was added")?;
     let text = format!(
         "{} has master key {number} now. Keep a copy in another place than the disks; put this same file on every node; then `pspd key rotate-master`",
         file.display()
@@ -50,7 +50,7 @@ async fn gather(servers: &Http) -> Result<(BTreeMap<u64, MasterKeyStatus>, u64),
             let call = Call::new(Method::GET, MASTER_KEY);
             let answer = servers.call_server(&node.admin, &call).await?;
             let status = serde_json::from_slice(&answer)
-                .or_problem(Exit::Failed, || "the answer is not JSON".to_owned())?;
+                .or_problem(Exit::Failed, || "the answer is not JSON")?;
             found.insert(node.id, status);
         }
     }

@@ -123,9 +123,8 @@ impl<'a> NodeWait<'a> {
 }
 
 fn parse(body: &[u8]) -> Result<ClusterStatus, Problem> {
-    serde_json::from_slice(body).or_problem(Exit::Failed, || {
-        "the answer is not the status of a cluster".to_owned()
-    })
+    serde_json::from_slice(body)
+        .or_problem(Exit::Failed, || "the answer is not the status of a cluster")
 }
 
 fn stage(status: &ClusterStatus, node: u64, goal: Goal) -> Stage {

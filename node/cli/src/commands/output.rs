@@ -19,7 +19,7 @@ pub enum Output {
 
 /// Prints a text with one line end.
 pub(crate) fn print(text: &str) -> Result<(), Problem> {
-    console::line(text.trim_end()).or_problem(Exit::Failed, || "cannot write the result".to_owned())
+    console::line(text.trim_end()).or_problem(Exit::Failed, || "cannot write the result")
 }
 
 /// Prints a result whose usual form is a text.

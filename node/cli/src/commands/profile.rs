@@ -122,8 +122,7 @@ impl Profiles {
             (changes.operator_key_file, &mut profile.operator_key_file),
         ] {
             if let Some(new) = new {
-                secrets::read_api_key(&new)
-                    .or_problem(Exit::Config, || "cannot read the key".to_owned())?;
+                secrets::read_api_key(&new).or_problem(Exit::Config, || "cannot read the key")?;
                 *value = Some(absolute(&new)?);
             }
         }

@@ -16,7 +16,6 @@ use super::output::Output;
 use super::table::Table;
 use client::{CLUSTER, collect_reports, reports};
 use client::{Call, Http};
-use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// How long to wait until most nodes see the new state of a region, and how often to check.
@@ -125,7 +124,7 @@ fn table(regions: &[Region]) -> String {
     for region in regions {
         let trips = region.round_trips_micros.iter();
         let trips = trips.map(|(name, micros)| format!("{name} {}", micros / 1000));
-        let trips: Vec<String> = trips.collect();
+
         table.row([
             region.region.to_string(),
             region.name.clone(),
@@ -136,11 +135,7 @@ fn table(regions: &[Region]) -> String {
             region.led.to_string(),
             format_counts(&region.sessions),
             format_counts(&region.left),
-            if trips.is_empty() {
-                "-".to_owned()
-            } else {
-                trips.join(", ")
-            },
+            listed(trips),
             behind(region),
             match region.lease_millis {
                 Some(millis) => format!("{} s", millis / 1000),
@@ -195,11 +190,7 @@ fn behind(region: &Region) -> String {
         let seconds = it.lag_millis / 1000;
         format!("{name} {} ({seconds} s)", it.backlog)
     });
-    let rows: Vec<String> = rows.collect();
-    match rows.is_empty() {
-        true => "-".to_owned(),
-        false => rows.join(", "),
-    }
+    listed(rows)
 }
 
 /// Fails if any node of the region answers this command, or is reachable for the node that is asked. Such a region must
@@ -207,7 +198,7 @@ fn behind(region: &Region) -> String {
 pub(super) async fn check_unreachable(servers: &Http, region: &str) -> Result<(), Problem> {
     let call = Call::new(Method::GET, CLUSTER);
     let cluster: ClusterStatus = serde_json::from_slice(&servers.call(&call).await?)
-        .or_problem(Exit::Failed, || "the answer is not JSON".to_owned())?;
+        .or_problem(Exit::Failed, || "the answer is not JSON")?;
     let named = cluster.regions.iter().find(|it| it.name == region);
     let nodes = cluster.nodes.iter();
     let nodes = nodes.filter(|node| named.is_some_and(|it| it.region == node.region));
@@ -270,14 +261,16 @@ fn has_state(act: RegionAction, standing: &str) -> bool {
 }
 
 fn format_counts(counts: &BTreeMap<String, u64>) -> String {
-    let counts: Vec<String> = counts
-        .iter()
-        .map(|it| format!("{} {}", it.0, it.1))
-        .collect();
-    match counts.is_empty() {
-        true => "-".to_owned(),
-        false => counts.join(", "),
+    listed(counts.iter().map(|(name, count)| format!("{name} {count}")))
+}
+
+/// A cell with these items, or a dash if there are none.
+fn listed(items: impl Iterator<Item = String>) -> String {
+    let items: Vec<String> = items.collect();
+    if items.is_empty() {
+        return "-".to_owned();
     }
+    items.join(", ")
 }
 
 /// `pspd region status`.
@@ -289,7 +282,7 @@ pub(super) async fn status(servers: &Http, output: Output) -> Result<(), Problem
         Output::Table => table(&regions),
         Output::Json => serde_json::json!({ "regions": regions }).to_string(),
     };
-    console::line(text.trim_end()).or_problem(Exit::Failed, || "cannot write the result".to_owned())
+    super::output::print(&text)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The tables of `pspd cluster status`: one of the nodes, and one of all groups.
 
-use model::status::{ClusterStatus, GroupStatus, NodeStatus, ReplicaStatus};
+use model::status::{ClusterStatus, GroupStatus, ReplicaStatus};
 
 use super::output;
 use super::table::Table;
@@ -8,14 +8,10 @@ use client::unreported;
 
 /// `positions` has the number in `pspd dev` of each node, if it has one.
 pub(super) fn tables(whole: &ClusterStatus, positions: &[Option<u16>]) -> String {
-    let ClusterStatus {
-        cluster,
-        region,
-        shards,
-        format,
-        ..
-    } = whole;
-    let head = format!("cluster {cluster}, region {region}, {shards} shards, format {format}");
+    let head = format!(
+        "cluster {}, region {}, {} shards, format {}",
+        whole.cluster, whole.region, whole.shards, whole.format
+    );
     let mut nodes = node_table(whole);
     if positions.iter().any(Option::is_some) {
         let cells = positions.iter().map(output::cell);
@@ -41,26 +37,17 @@ fn node_table(whole: &ClusterStatus) -> Table {
     ]);
     let dash = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
     for node in &whole.nodes {
-        let NodeStatus {
-            id,
-            zone,
-            phase,
-            reachable,
-            leads,
-            version,
-            rtt_micros,
-            ..
-        } = node;
-        let rtt = rtt_micros.map(|micros| format!("{}.{:03}", micros / 1000, micros % 1000));
+        let millis = |micros: u64| format!("{}.{:03}", micros / 1000, micros % 1000);
+        let rtt = node.rtt_micros.map(millis);
         nodes.row([
-            id.to_string(),
-            dash(zone),
-            dash(phase),
-            if *reachable { "yes" } else { "no" }.to_owned(),
-            leads.to_string(),
+            node.id.to_string(),
+            dash(&node.zone),
+            dash(&node.phase),
+            if node.reachable { "yes" } else { "no" }.to_owned(),
+            node.leads.to_string(),
             node.replicas.to_string(),
             if node.lost { "yes" } else { "no" }.to_owned(),
-            dash(version),
+            dash(&node.version),
             rtt.unwrap_or_else(|| "-".to_owned()),
             dash(&node.http),
             dash(&node.admin),

@@ -120,14 +120,8 @@ pub(crate) async fn tenant(context: &Context, command: TenantCommand) -> Result<
             yes: _,
         } => {
             let (servers, path) = (context.operator()?, path_of(&name) + "/erase");
-            return erase(
-                &servers,
-                &path,
-                receipt_or_erase(receipt),
-                wait,
-                context.output(),
-            )
-            .await;
+            let method = receipt_or_erase(receipt);
+            return erase(&servers, &path, method, wait, context.output()).await;
         }
     };
     pretty(&answer, context.output())
@@ -283,10 +277,8 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
         PlanCommand::Put { name, file } => {
             let plan = read_json(&file)?;
             let path = format!("{PLANS}/{}", percent_encode(&name));
-            pretty(
-                &send(servers, Method::PUT, &path, &plan).await?,
-                context.output(),
-            )
+            let plans = send(servers, Method::PUT, &path, &plan).await?;
+            pretty(&plans, context.output())
         }
     }
 }

@@ -39,10 +39,8 @@ pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<()
             let days =
                 days.filter_map(|(name, day)| Some(format!("{name}={}", percent_encode(&day?))));
             let path = format!("usage?{}", days.collect::<Vec<_>>().join("&"));
-            print_usage(
-                &Account::open(context, tenant).await?.get(&path).await?,
-                output,
-            )
+            let account = Account::open(context, tenant).await?;
+            print_usage(&account.get(&path).await?, output)
         }
         UsageCommand::Invoice {
             tenant,
@@ -55,10 +53,8 @@ pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<()
             };
             let month = month.unwrap_or_else(|| Month::of(SystemClock.now()).to_string());
             let path = format!("invoices/{}", percent_encode(&month));
-            print_invoice(
-                &Account::open(context, tenant).await?.get(&path).await?,
-                output,
-            )
+            let account = Account::open(context, tenant).await?;
+            print_invoice(&account.get(&path).await?, output)
         }
         UsageCommand::Correct {
             tenant,
@@ -265,9 +261,7 @@ async fn export(context: &Context, path: &str) -> Result<(), Problem> {
         let Some(chunk) = next.or_problem(Exit::Unavailable, broke_off)? else {
             return Ok(());
         };
-        if !console::part(&chunk)
-            .or_problem(Exit::Failed, || "cannot write the export".to_owned())?
-        {
+        if !console::part(&chunk).or_problem(Exit::Failed, || "cannot write the export")? {
             return Ok(());
         }
     }

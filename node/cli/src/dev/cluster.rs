@@ -15,7 +15,7 @@ use secrecy::SecretString;
 use serde::Serialize;
 use transport::ca::{Authority, ClusterName, Identity, Validity};
 
-use super::layout::{Layout, remove_if_there};
+use super::layout::{Layout, remove_if_there, removed};
 use super::relay::Relays;
 use super::tenants;
 use environment::clock::SystemClock;
@@ -69,15 +69,15 @@ fn authority(layout: &Layout, now: u64) -> Result<Authority, Problem> {
     } else {
         Authority::create(name()?, now).and_then(|new| new.save(&folder).map(|()| new))
     };
-    made.or_problem(Exit::Config, || {
-        "cannot create the cluster's certificate authority".to_owned()
-    })
+    made.or_problem(
+        Exit::Config,
+        || "cannot create the cluster's certificate authority",
+    )
 }
 
 fn name() -> Result<ClusterName, Problem> {
-    NAME.parse().or_problem(Exit::Failed, || {
-        "the cluster's name is not valid".to_owned()
-    })
+    NAME.parse()
+        .or_problem(Exit::Failed, || "the cluster's name is not valid")
 }
 
 fn id_of(node: u16) -> NodeId {
@@ -87,13 +87,13 @@ fn id_of(node: u16) -> NodeId {
 /// The API key of the cluster's own tenant.
 pub(super) fn api_key(layout: &Layout) -> Result<SecretString, Problem> {
     secrets::read_api_key(&layout.secret("api-key"))
-        .or_problem(Exit::Config, || "cannot read the API key".to_owned())
+        .or_problem(Exit::Config, || "cannot read the API key")
 }
 
 /// The operator's key.
 pub(super) fn operator_key(layout: &Layout) -> Result<SecretString, Problem> {
     secrets::read_api_key(&layout.secret("operator-key"))
-        .or_problem(Exit::Config, || "cannot read the operator's key".to_owned())
+        .or_problem(Exit::Config, || "cannot read the operator's key")
 }
 
 /// Whether the node's disk was wiped and the node has not joined again yet.
@@ -167,14 +167,7 @@ pub(super) fn prepare_join(layout: &Layout, node: u16) -> Result<(), Problem> {
 }
 
 fn remove_folder(path: &Path) -> Result<(), Problem> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Problem::new(
-            Exit::Config,
-            format!("cannot remove {}", path.display()),
-        )
-        .because(error)),
-        Ok(()) | Err(_) => Ok(()),
-    }
+    removed(path, fs::remove_dir_all(path))
 }
 
 fn private_folder(path: &Path) -> Result<(), Problem> {

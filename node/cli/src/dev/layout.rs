@@ -288,13 +288,14 @@ fn taken(address: SocketAddr, error: std::io::Error) -> Problem {
 
 /// Removes a file if it exists.
 pub(super) fn remove_if_there(path: &Path) -> Result<(), Problem> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(Problem::new(
-            Exit::Config,
-            format!("cannot remove {}", path.display()),
-        )
-        .because(error)),
-        Ok(()) | Err(_) => Ok(()),
+    removed(path, fs::remove_file(path))
+}
+
+/// The result of a removal. It is no error that `path` did not exist.
+pub(super) fn removed(path: &Path, result: std::io::Result<()>) -> Result<(), Problem> {
+    match result {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        result => result.or_problem(Exit::Config, || format!("cannot remove {}", path.display())),
     }
 }
 

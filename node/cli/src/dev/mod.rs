@@ -109,7 +109,7 @@ fn position(command: &DevNodeArgs) -> Result<u16, Problem> {
 /// Sends a message to the running `pspd dev`, and prints the answer.
 async fn tell(folder: &Path, what: control::Message) -> Result<(), Problem> {
     let text = control::send_command(folder, &what).await?;
-    console::line(&text).or_problem(Exit::Failed, || "cannot write the result".to_owned())
+    console::line(&text).or_problem(Exit::Failed, || "cannot write the result")
 }
 
 async fn run_cluster(args: DevCluster) -> Result<(), Problem> {
@@ -126,9 +126,10 @@ async fn run_cluster(args: DevCluster) -> Result<(), Problem> {
     let layout = layout::Layout::claim(&args.data, plan)?;
     cluster::make(&layout)?;
     let relays = relay::Relays::start(&layout, &round_trips).await;
-    let relays = relays.or_problem(Exit::Failed, || {
-        "cannot start the relays between the regions".to_owned()
-    })?;
+    let relays = relays.or_problem(
+        Exit::Failed,
+        || "cannot start the relays between the regions",
+    )?;
     supervisor::run(layout, relays, &args.log, args.settings).await
 }
 

@@ -93,12 +93,9 @@ pub(super) async fn run(
     log: &str,
     settings: Vec<String>,
 ) -> Result<(), Problem> {
-    let mut signals =
-        Signals::listen().or_problem(Exit::Failed, || "cannot listen for signals".to_owned())?;
+    let mut signals = Signals::listen().or_problem(Exit::Failed, || "cannot listen for signals")?;
     let mut control = Control::listen(layout.folder(), relays.links())
-        .or_problem(Exit::Config, || {
-            "cannot create the control socket".to_owned()
-        })?;
+        .or_problem(Exit::Config, || "cannot create the control socket")?;
     let count = layout.positions().count();
     let key = cluster::api_key(&layout)?;
     let mut supervisor = Supervisor {
@@ -186,12 +183,8 @@ impl Supervisor {
     /// Creates a tenant for each plan.
     fn make_tenants(&mut self) -> Result<(), Problem> {
         self.tenants = true;
-        let admins = self
-            .layout
-            .positions()
-            .map(|node| format!("http://{}", self.layout.admin(node)));
         let operator = cluster::operator_key(&self.layout)?;
-        let http = Http::new(admins.collect(), Some(operator))?;
+        let http = Http::new(self.admin_urls(), Some(operator))?;
         let keys = tenants::PLANS
             .map(|plan| tenants::key(&self.layout, plan).map(|(_, hash)| (plan, hash)));
         let keys = keys.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -268,12 +261,8 @@ impl Supervisor {
             Action::Kill(node) => self.signal(node, Signal::KILL),
             Action::Wipe(node) => {
                 let wiped = cluster::wipe(&self.layout, node);
-                self.slots.stopped(
-                    node,
-                    wiped
-                        .map(|()| "is wiped")
-                        .map_err(|problem| chain(&problem)),
-                );
+                let wiped = wiped.map_err(|problem| chain(&problem));
+                self.slots.stopped(node, wiped.map(|()| "is wiped"));
             }
         }
     }
@@ -309,12 +298,13 @@ impl Supervisor {
         Ok(())
     }
 
+    fn admin_urls(&self) -> Vec<String> {
+        let url = |node| format!("http://{}", self.layout.admin(node));
+        self.layout.positions().map(url).collect()
+    }
+
     fn client(&self) -> Http {
-        let admins = self
-            .layout
-            .positions()
-            .map(|node| format!("http://{}", self.layout.admin(node)));
-        self.http.clone().with_servers(admins.collect())
+        self.http.clone().with_servers(self.admin_urls())
     }
 
     fn fetch_token(&mut self, node: u16) {
@@ -326,7 +316,7 @@ impl Supervisor {
             };
             let written = make_join_token(&http, &request).await.and_then(|made| {
                 environment::secrets::write_private(&path, made.token.as_bytes())
-                    .or_problem(Exit::Failed, || "cannot write the join token".to_owned())
+                    .or_problem(Exit::Failed, || "cannot write the join token")
             });
             Event::Token(node, written.map_err(|problem| chain(&problem)))
         });
@@ -421,7 +411,7 @@ impl Supervisor {
         };
         let written = record
             .write(&self.layout.record())
-            .or_problem(Exit::Failed, || "cannot write dev.json".to_owned());
+            .or_problem(Exit::Failed, || "cannot write dev.json");
         if !self.booting {
             // A full disk must not end running nodes: they serve reads, and accept writes again when there is space.
             if let Err(problem) = written {
@@ -431,8 +421,7 @@ impl Supervisor {
             written?;
             self.booting = false;
             let text = message::ready_message(&record, self.layout.folder());
-            console::line(&text)
-                .or_problem(Exit::Failed, || "cannot write to the terminal".to_owned())?;
+            console::line(&text).or_problem(Exit::Failed, || "cannot write to the terminal")?;
         }
         Ok(())
     }

@@ -102,8 +102,7 @@ fn cookie_table(state: StorageState) -> Table {
 /// Writes a document to a file, or to standard output. A regular file is replaced in one step, with mode 0600.
 pub(super) fn deliver(document: &[u8], file: Option<&Path>) -> Result<(), Problem> {
     let Some(file) = file.filter(|file| *file != Path::new("-")) else {
-        return console::out(document)
-            .or_problem(Exit::Failed, || "cannot write the document".to_owned());
+        return console::out(document).or_problem(Exit::Failed, || "cannot write the document");
     };
     let written = match fs::symlink_metadata(file) {
         // A link, a pipe or a device stays what it is.

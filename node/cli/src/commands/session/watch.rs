@@ -225,5 +225,5 @@ fn row(cells: [String; 5]) -> String {
 /// Prints a line. Returns `false` if the reader has closed the pipe.
 fn write(line: &str) -> Result<bool, Problem> {
     let written = console::part(format!("{line}\n").as_bytes());
-    written.or_problem(Exit::Failed, || "cannot write the event".to_owned())
+    written.or_problem(Exit::Failed, || "cannot write the event")
 }

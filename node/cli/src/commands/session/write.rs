@@ -174,7 +174,7 @@ async fn read(file: PathBuf) -> Result<Vec<u8>, Problem> {
     // A person may be typing the document.
     progress::hide();
     let body = tokio::task::spawn_blocking(move || read_now(&file)).await;
-    body.or_problem(Exit::Failed, || "cannot read the file".to_owned())?
+    body.or_problem(Exit::Failed, || "cannot read the file")?
 }
 
 fn read_now(file: &Path) -> Result<Vec<u8>, Problem> {
