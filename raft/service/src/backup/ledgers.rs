@@ -124,9 +124,7 @@ impl Backups {
         let (view, links) = (View::of(group)?, self.node.links()?);
         let (mut pending, mut after) = (Vec::new(), None);
         loop {
-            let page = self
-                .node
-                .read_meta(|meta| tenants::tenants_after(meta, after, PAGE_TENANTS))?;
+            let page = self.node.tenants_after(after, PAGE_TENANTS)?;
             let Some(last) = page.last() else { break };
             after = Some(last.id);
             for tenant in page.iter().map(|record| record.id) {

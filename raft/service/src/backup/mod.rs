@@ -137,8 +137,7 @@ impl Backups {
                 }
                 Frame::ApiKey(hash, key) => {
                     // Older formats do not have `KeyCommand::Restore`.
-                    let counts_apart =
-                        self.node.read_meta(Format::load)? >= Format::SESSION_KEY_COUNTS;
+                    let counts_apart = self.node.writes_format(Format::SESSION_KEY_COUNTS)?;
                     let command = match counts_apart {
                         true => KeyCommand::Restore { hash, key },
                         false => KeyCommand::Make { hash, key },
@@ -209,11 +208,7 @@ impl Backups {
         }
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
         for tenant in tenants {
-            if self
-                .node
-                .read_meta(|view| tenants::load(view, tenant))?
-                .is_none()
-            {
+            if self.node.tenant(tenant)?.is_none() {
                 let why = format!("there is no tenant with the number {}", tenant.0);
                 return Err(Refused::Invalid(why).into());
             }
@@ -264,7 +259,7 @@ impl Backups {
         let form = self.node.keys.always_rewrap_tenant_key(tenant, &form.0);
         let next = TenantKeyStep::Next(1, form.map_err(ContentError::from)?);
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
-        let record = self.node.read_meta(|view| tenants::load(view, tenant))?;
+        let record = self.node.tenant(tenant)?;
         if record.is_none_or(|record| record.erased.is_some()) {
             // The key of an erased tenant must not enter a log again.
             return Ok(());

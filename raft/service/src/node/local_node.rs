@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use interface::Refused;
 use model::format::Format;
-use model::id::RegionId;
+use model::id::{RegionId, TenantId};
+use model::meta::tenants;
 use model::placement;
 use model::state::StateError;
+use model::tenant::Tenant;
 use model::time::Clock;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
@@ -122,6 +124,20 @@ impl LocalNode {
         let view = self.meta()?.view();
         let view = view.map_err(|_closed| TryError::NotReady(NotReadyReason::Stale))?;
         Ok(query(&View::from(view))?)
+    }
+
+    /// A tenant's record in this node's copy of the meta group.
+    pub(crate) fn tenant(&self, tenant: TenantId) -> Result<Option<Tenant>, TryError> {
+        self.read_meta(|view| tenants::load(view, tenant))
+    }
+
+    /// At most `limit` tenants after `after`, from this node's copy of the meta group.
+    pub(crate) fn tenants_after(
+        &self,
+        after: Option<TenantId>,
+        limit: usize,
+    ) -> Result<Vec<Tenant>, TryError> {
+        self.read_meta(|view| tenants::tenants_after(view, after, limit))
     }
 
     /// Whether the cluster writes this format or a later one.

@@ -82,9 +82,7 @@ impl ResidencyEnforcer {
     async fn residency_round(&self) -> Result<(), TryError> {
         let (mut after, mut end) = (None, Ok(()));
         loop {
-            let page = self
-                .node
-                .read_meta(|view| tenants::tenants_after(view, after, PAGE))?;
+            let page = self.node.tenants_after(after, PAGE)?;
             let Some(last) = page.last() else {
                 return end.and(self.backfill.drop_old_copies().await);
             };
@@ -114,7 +112,7 @@ impl ResidencyEnforcer {
     async fn clear(&self, tenant: &Tenant) -> Result<(), TryError> {
         // Since this round began, the tenant may have been allowed here again, and may have new keys.
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
-        let now = self.node.read_meta(|view| tenants::load(view, tenant.id))?;
+        let now = self.node.tenant(tenant.id)?;
         if now.is_none_or(|now| now.residency.allows(self.node.region)) {
             return Ok(());
         }

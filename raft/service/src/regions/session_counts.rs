@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::id::{RegionId, SessionKey};
-use model::meta::tenants;
 use model::shard::Record;
 use model::state::{Key, StateError, StateRead as _};
 use model::status::{RegionHealth, RegionsReport};
@@ -83,10 +82,7 @@ impl Parts {
         let mut conflicts = BTreeMap::new();
         let waiting = self.conflicts.waiting.lock().clone();
         for (tenant, count) in waiting {
-            let known = self
-                .core
-                .node
-                .read_meta(|view| tenants::load(view, tenant))?;
+            let known = self.core.node.tenant(tenant)?;
             let name = known.map_or_else(|| tenant.0.to_string(), |it| it.name);
             conflicts.insert(name, count);
         }

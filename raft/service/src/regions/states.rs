@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use interface::{GatewayInfo, Refused, RegionOutages};
 use model::id::{GroupId, RegionId, SessionKey, TenantId};
-use model::meta::{MetaState, RegionState, tenants};
+use model::meta::{MetaState, RegionState};
 use model::placement;
 use model::shard::FeedPosition;
 use model::tenant::Residency;
@@ -146,7 +146,7 @@ impl Regions {
             tenant => tenant,
         };
         // A node that does not know the tenant yet must not store its data in a region that may be forbidden.
-        let found = self.node.read_meta(|view| tenants::load(view, tenant))?;
+        let found = self.node.tenant(tenant)?;
         let found = found.ok_or(TryError::NotReady(NotReadyReason::Stale))?;
         Ok(Some(found.residency))
     }

@@ -79,10 +79,8 @@ impl Sessions for Service {
         session: SessionId,
         timeout: Duration,
     ) -> Result<Vec<(Version, Revision)>, Failure> {
-        self.parts
-            .reads
-            .revisions(SessionKey { tenant, session }, timeout)
-            .await
+        let key = SessionKey { tenant, session };
+        self.parts.reads.revisions(key, timeout).await
     }
 
     async fn relocate(
@@ -97,19 +95,13 @@ impl Sessions for Service {
             session,
             to,
         };
-        self.parts
-            .moves
-            .relocate(request, deadline_in(timeout))
-            .await
+        let deadline = deadline_in(timeout);
+        self.parts.moves.relocate(request, deadline).await
     }
 
     async fn is_known(&self, tenant: TenantId, session: SessionId) -> Result<bool, Failure> {
-        let known = self
-            .parts
-            .core
-            .homes
-            .knows(SessionKey { tenant, session })
-            .await;
+        let key = SessionKey { tenant, session };
+        let known = self.parts.core.homes.knows(key).await;
         known.map_err(|error| error.into_failure(false))
     }
 
@@ -119,10 +111,8 @@ impl Sessions for Service {
         session: SessionId,
         timeout: Duration,
     ) -> Result<Receipt, Failure> {
-        let erased = self
-            .parts
-            .erasures
-            .erase(SessionKey { tenant, session }, deadline_in(timeout));
+        let key = SessionKey { tenant, session };
+        let erased = self.parts.erasures.erase(key, deadline_in(timeout));
         erased.await.map_err(|error| error.into_failure(false))
     }
 
@@ -163,11 +153,8 @@ impl Sessions for Service {
         session: SessionId,
         timeout: Duration,
     ) -> Result<Vec<ConflictSummary>, Failure> {
-        let deadline = deadline_in(timeout);
-        let found = self
-            .parts
-            .conflicts
-            .conflicts(SessionKey { tenant, session }, deadline);
+        let key = SessionKey { tenant, session };
+        let found = self.parts.conflicts.conflicts(key, deadline_in(timeout));
         found.await.map_err(|error| error.into_failure(false))
     }
 
@@ -176,10 +163,8 @@ impl Sessions for Service {
         tenant: TenantId,
         timeout: Duration,
     ) -> Result<Vec<(SessionId, u32)>, Failure> {
-        let found = self
-            .parts
-            .conflicts
-            .conflicting(tenant, deadline_in(timeout));
+        let deadline = deadline_in(timeout);
+        let found = self.parts.conflicts.conflicting(tenant, deadline);
         found.await.map_err(|error| error.into_failure(false))
     }
 
@@ -191,35 +176,19 @@ impl Sessions for Service {
         timeout: Duration,
     ) -> Result<(), Failure> {
         let deadline = deadline_in(timeout);
+        let (conflicts, names) = (&self.parts.conflicts, &self.parts.names);
         if !choice.take_lost {
-            let chosen = self
-                .parts
-                .conflicts
-                .choose(key, choice, policy, deadline)
-                .await;
+            let chosen = conflicts.choose(key, choice, policy, deadline).await;
             return chosen.map_err(|error| error.into_failure(false));
         }
-        let name = self.parts.names.current_name(key, deadline).await?;
-        let chosen = self
-            .parts
-            .conflicts
-            .choose(key, choice, policy, deadline)
-            .await;
+        let name = names.current_name(key, deadline).await?;
+        let chosen = conflicts.choose(key, choice, policy, deadline).await;
         chosen.map_err(|error| error.into_failure(false))?;
         // The lost content may bring a name, or lack one that was given since. The choice cannot be repeated, so it
         // counts whatever becomes of the name.
-        let mut named = self
-            .parts
-            .names
-            .reconcile_name(key, deadline)
-            .await
-            .map(drop);
+        let mut named = names.reconcile_name(key, deadline).await.map(drop);
         if let Some(name) = name {
-            named = self
-                .parts
-                .names
-                .give_name(key, &name, policy, deadline)
-                .await;
+            named = names.give_name(key, &name, policy, deadline).await;
         }
         if let Err(error) = named {
             tracing::warn!(%error, "the name of a session was not bound again after a conflict");

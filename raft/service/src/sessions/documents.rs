@@ -45,12 +45,8 @@ impl Documents {
             let sections = content::open_body(&view, &key, session_key, &body)?;
             Ok(DecryptedDocument { key, sections })
         };
-        let plain = Arc::new(
-            self.node
-                .worker_threads
-                .run(job_size(live.plain_bytes), job)
-                .await??,
-        );
+        let size = job_size(live.plain_bytes);
+        let plain = Arc::new(self.node.worker_threads.run(size, job).await??);
         self.cache.insert(session_key, live.version, &plain);
         Ok(plain)
     }
@@ -71,11 +67,8 @@ impl Documents {
             let body = content::load_old_body(&view, session_key, version)?;
             content::open_body(&view, &key, session_key, &body)
         };
-        let sections = self
-            .node
-            .worker_threads
-            .run(job_size(revision.plain_bytes), job)
-            .await??;
+        let size = job_size(revision.plain_bytes);
+        let sections = self.node.worker_threads.run(size, job).await??;
         Ok(Some((revision, sections)))
     }
 
@@ -102,11 +95,8 @@ impl Documents {
             let key = content::load_key(&view, &keys, session_key)?;
             content::open_body(&view, &key, session_key, &body)
         };
-        let sections = self
-            .node
-            .worker_threads
-            .run(job_size(live.plain_bytes), job)
-            .await??;
+        let size = job_size(live.plain_bytes);
+        let sections = self.node.worker_threads.run(size, job).await??;
         Ok(Some((revision, sections)))
     }
 }

@@ -119,7 +119,7 @@ impl Erasures {
                 .groups_for_session(&links, SessionKey { tenant, session })?,
             None => {
                 let mut groups = self.regions.shards_of(&links, tenant)?;
-                if self.node.read_meta(Format::load)? >= Format::SEALED_NAMES {
+                if self.node.writes_format(Format::SEALED_NAMES)? {
                     // The directory may have the tenant's name key.
                     groups.push(placement::directory_group(
                         self.regions.ledger_region_of(tenant)?,

@@ -57,7 +57,7 @@ impl Tenants {
         plan: String,
         regions: Vec<RegionId>,
     ) -> Result<Tenant, TryError> {
-        let seals = self.node.read_meta(Format::load)? >= Format::SEALED_NAMES;
+        let seals = self.node.writes_format(Format::SEALED_NAMES)?;
         // The tenant's name is known everywhere, so a title that equals it need not be sealed.
         let ledger_region = regions.first().filter(|_| seals && title != name).copied();
         let first_title = if ledger_region.is_some() {
@@ -139,7 +139,7 @@ impl Tenants {
         let MetaOutcome::Tenant(id) = self.change_meta(command).await? else {
             return Err(TryError::Unknown);
         };
-        let tenant = self.node.read_meta(|view| tenants::load(view, id))?;
+        let tenant = self.node.tenant(id)?;
         tenant.ok_or(TryError::NotReady(NotReadyReason::Stale))
     }
 

@@ -215,7 +215,7 @@ impl Authenticator {
         let own = own.ok().flatten();
         let mut records = own.into_iter().chain(self.remote_keys.record(hash));
         records.find_map(|key| {
-            let tenant = self.node.read_meta(|view| tenants::load(view, key.tenant));
+            let tenant = self.node.tenant(key.tenant);
             KeyEnd::of(&key, &tenant.ok()??, self.node.clock.now())
         })
     }

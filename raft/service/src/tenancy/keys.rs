@@ -147,7 +147,7 @@ impl ApiKeys {
     /// See [`model::tenant::service::Tenancy::check_session_key`]. Before format 8, all of a tenant's keys are counted
     /// together. Then [`RESERVED_KEYS`] of them cannot be for single sessions.
     pub(crate) async fn check_session_key(&self, tenant: TenantId) -> Result<(), TryError> {
-        let is_full = if self.node.read_meta(Format::load)? < Format::SESSION_KEY_COUNTS {
+        let is_full = if !self.node.writes_format(Format::SESSION_KEY_COUNTS)? {
             let keys = self.authenticator.keys(tenant).await?;
             let count = keys.iter().filter(|(_, key)| key.session.is_some()).count();
             count >= MAX_KEYS - RESERVED_KEYS

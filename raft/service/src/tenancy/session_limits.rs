@@ -176,13 +176,8 @@ impl SessionLimits {
         limit: u32,
         deadline: Instant,
     ) -> Result<(), TryError> {
-        self.propose(
-            slot_shard,
-            tenant,
-            ElsewhereStep::Reserve { session, limit },
-            deadline,
-        )
-        .await
+        let step = ElsewhereStep::Reserve { session, limit };
+        self.propose(slot_shard, tenant, step, deadline).await
     }
 
     /// Ends a reservation whose undeletion has an outcome. If that fails, it ends by itself.
@@ -192,15 +187,8 @@ impl SessionLimits {
         SessionKey { tenant, session }: SessionKey,
     ) {
         let deadline = Instant::now() + RELEASE_TIMEOUT;
-        if let Err(error) = self
-            .propose(
-                slot_shard,
-                tenant,
-                ElsewhereStep::Release(session),
-                deadline,
-            )
-            .await
-        {
+        let step = ElsewhereStep::Release(session);
+        if let Err(error) = self.propose(slot_shard, tenant, step, deadline).await {
             tracing::debug!(%error, "a place below a session limit stays reserved for a minute");
         }
     }

@@ -23,7 +23,6 @@ use model::tenant::{ApiKey, DayUsage, KeyEnd, KeyHash, KeyId, Plan, Plans, Reten
 
 use crate::encryption::key_rotation::queries::KeysChanged;
 use crate::error::TryError;
-use crate::node::view::View;
 use crate::parts::Parts;
 use crate::regions::residency::ResidencyChanged;
 use crate::routing::deadline::deadline_in;
@@ -51,17 +50,10 @@ impl TenantStore {
         command: TenantCommand,
         changes: &[TenantChange],
     ) -> Result<Tenant, Failure> {
-        let Parts {
-            core,
-            sealed_names,
-            tenants,
-            ..
-        } = &*self.parts;
-        let command = sealed_names
-            .with_stored_names(command)
-            .await
-            .map_err(fail)?;
-        let changed = tenants.changed_tenant(command).await.map_err(fail)?;
+        let (core, sealed_names) = (&self.parts.core, &self.parts.sealed_names);
+        let command = sealed_names.with_stored_names(command).await;
+        let changed = self.parts.tenants.changed_tenant(command.map_err(fail)?);
+        let changed = changed.await.map_err(fail)?;
         let moves = |change| {
             matches!(
                 change,
@@ -114,11 +106,8 @@ impl Tenancy for TenantStore {
     }
 
     fn format(&self) -> Format {
-        self.parts
-            .core
-            .node
-            .read_meta(Format::load)
-            .unwrap_or_default()
+        let format = self.parts.core.node.read_meta(Format::load);
+        format.unwrap_or_default()
     }
 
     fn plans(&self) -> Result<Plans, Failure> {
@@ -126,68 +115,38 @@ impl Tenancy for TenantStore {
     }
 
     async fn check_change(&self, command: &TenantCommand) -> Result<(), Failure> {
-        let command = self
-            .parts
-            .sealed_names
-            .with_stored_names(command.clone())
-            .await;
-        let checked = self
-            .parts
-            .tenants
-            .check_change(&command.map_err(fail)?)
-            .await;
-        checked.map_err(fail)
+        let stored = self.parts.sealed_names.with_stored_names(command.clone());
+        let stored = stored.await.map_err(fail)?;
+        self.parts.tenants.check_change(&stored).await.map_err(fail)
     }
 
     async fn put_plan(&self, name: String, plan: Plan) -> Result<(), Failure> {
         let command = TenantCommand::PutPlan { name, plan };
-        self.parts
-            .tenants
-            .change_meta(command)
-            .await
-            .map(drop)
-            .map_err(fail)
+        let changed = self.parts.tenants.change_meta(command);
+        changed.await.map(drop).map_err(fail)
     }
 
     async fn tenants(&self, after: Option<TenantId>, limit: usize) -> Result<Vec<Tenant>, Failure> {
-        let found = self
-            .parts
-            .core
-            .node
-            .read_meta(|view| tenants::tenants_after(view, after, limit));
+        let found = self.parts.core.node.tenants_after(after, limit);
         let found = found.map_err(fail)?.into_iter();
         Ok(join_all(found.map(|tenant| self.parts.sealed_names.open_tenant(tenant))).await)
     }
 
     async fn tenant(&self, tenant: TenantId) -> Result<Option<Tenant>, Failure> {
-        let found = self
-            .parts
-            .core
-            .node
-            .read_meta(|view| tenants::load(view, tenant));
-        self.parts
-            .sealed_names
-            .open_found(found)
-            .await
-            .map_err(fail)
+        let found = self.parts.core.node.tenant(tenant);
+        let opened = self.parts.sealed_names.open_found(found);
+        opened.await.map_err(fail)
     }
 
     fn stored_tenant(&self, tenant: TenantId) -> Result<Option<Tenant>, Failure> {
-        let query = |view: &View| tenants::load(view, tenant);
-        self.parts.core.node.read_meta(query).map_err(fail)
+        self.parts.core.node.tenant(tenant).map_err(fail)
     }
 
     async fn tenant_named(&self, name: &str) -> Result<Option<Tenant>, Failure> {
-        let found = self
-            .parts
-            .core
-            .node
-            .read_meta(|view| tenants::tenant_named(view, name));
-        self.parts
-            .sealed_names
-            .open_found(found)
-            .await
-            .map_err(fail)
+        let node = &self.parts.core.node;
+        let found = node.read_meta(|view| tenants::tenant_named(view, name));
+        let opened = self.parts.sealed_names.open_found(found);
+        opened.await.map_err(fail)
     }
 
     async fn make_tenant(
@@ -197,16 +156,9 @@ impl Tenancy for TenantStore {
         plan: String,
         regions: Vec<RegionId>,
     ) -> Result<Tenant, Failure> {
-        let made = self
-            .parts
-            .tenants
-            .make_tenant(name, title, plan, regions)
-            .await;
-        Ok(self
-            .parts
-            .sealed_names
-            .open_tenant(made.map_err(fail)?)
-            .await)
+        let made = self.parts.tenants.make_tenant(name, title, plan, regions);
+        let made = made.await.map_err(fail)?;
+        Ok(self.parts.sealed_names.open_tenant(made).await)
     }
 
     async fn change_tenant(
@@ -255,35 +207,26 @@ impl Tenancy for TenantStore {
         hash: KeyHash,
         grace: Duration,
     ) -> Result<(ApiKey, Propagation), Failure> {
-        self.parts
-            .api_keys
-            .replace_key(tenant, old, new, hash, grace)
-            .await
-            .map_err(fail)
+        let api_keys = &self.parts.api_keys;
+        let replaced = api_keys.replace_key(tenant, old, new, hash, grace);
+        replaced.await.map_err(fail)
     }
 
     async fn revoke_key(&self, tenant: TenantId, key: KeyId) -> Result<Propagation, Failure> {
-        self.parts
-            .api_keys
-            .revoke_key(tenant, key)
-            .await
-            .map_err(fail)
+        let revoked = self.parts.api_keys.revoke_key(tenant, key);
+        revoked.await.map_err(fail)
     }
 
     async fn month(&self, tenant: TenantId, month: Month) -> Result<MonthTotal, Failure> {
         let ledgers = &self.parts.core.ledgers;
-        ledgers
-            .month(tenant, month, deadline_in(CHANGE_TIMEOUT))
-            .await
-            .map_err(fail)
+        let total = ledgers.month(tenant, month, deadline_in(CHANGE_TIMEOUT));
+        total.await.map_err(fail)
     }
 
     async fn invoice(&self, tenant: TenantId, month: Month) -> Result<Option<Invoice>, Failure> {
         let ledgers = &self.parts.core.ledgers;
-        ledgers
-            .invoice(tenant, month, deadline_in(CHANGE_TIMEOUT))
-            .await
-            .map_err(fail)
+        let invoice = ledgers.invoice(tenant, month, deadline_in(CHANGE_TIMEOUT));
+        invoice.await.map_err(fail)
     }
 
     async fn daily_figures(
@@ -301,11 +244,8 @@ impl Tenancy for TenantStore {
         after: u64,
         limit: usize,
     ) -> Result<(Vec<LedgerRecord>, LedgerHead), Failure> {
-        self.parts
-            .usage
-            .records(tenant, after, limit)
-            .await
-            .map_err(fail)
+        let records = self.parts.usage.records(tenant, after, limit);
+        records.await.map_err(fail)
     }
 
     async fn correct(
@@ -315,11 +255,8 @@ impl Tenancy for TenantStore {
         micro_dollars: i64,
         text: String,
     ) -> Result<(), Failure> {
-        self.parts
-            .usage
-            .correct(tenant, id, micro_dollars, text)
-            .await
-            .map_err(fail)
+        let booked = self.parts.usage.correct(tenant, id, micro_dollars, text);
+        booked.await.map_err(fail)
     }
 
     async fn grant_calls(&self, tenant: TenantId, limit: u32) -> Result<CallGrant, Failure> {
@@ -364,37 +301,23 @@ impl Tenancy for TenantStore {
         tenant: TenantId,
         month: Month,
     ) -> Result<Vec<(u32, u64, u64)>, Failure> {
-        self.parts
-            .usage
-            .bad_minutes(tenant, month)
-            .await
-            .map_err(fail)
+        let minutes = self.parts.usage.bad_minutes(tenant, month);
+        minutes.await.map_err(fail)
     }
 
     async fn erased(&self, tenant: TenantId) -> Result<Receipt, Failure> {
-        let receipt = self
-            .parts
-            .erasures
-            .receipt(tenant, None)
-            .await
-            .map_err(fail)?;
-        Ok(receipt.unwrap_or_default())
+        let receipt = self.parts.erasures.receipt(tenant, None).await;
+        Ok(receipt.map_err(fail)?.unwrap_or_default())
     }
 
     async fn rotate_keys(&self, tenant: TenantId) -> Result<(), Failure> {
-        self.parts
-            .key_rotation
-            .rotate_tenant_keys(tenant)
-            .await
-            .map_err(fail)
+        let rotated = self.parts.key_rotation.rotate_tenant_keys(tenant);
+        rotated.await.map_err(fail)
     }
 
     async fn old_keys(&self, tenant: TenantId) -> Result<(u64, u64), Failure> {
-        self.parts
-            .key_rotation
-            .old_tenant_keys(tenant)
-            .await
-            .map_err(fail)
+        let old = self.parts.key_rotation.old_tenant_keys(tenant);
+        old.await.map_err(fail)
     }
 
     async fn analytics(

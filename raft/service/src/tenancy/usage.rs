@@ -78,17 +78,12 @@ impl Usage {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let ledger = self.ledgers.book_all(tenant, deadline).await?;
         let limit = limit.min(MAX_RECORDS);
-        self.router
-            .query(
-                ledger,
-                RecordsQuery {
-                    tenant,
-                    after,
-                    limit,
-                },
-                deadline,
-            )
-            .await
+        let query = RecordsQuery {
+            tenant,
+            after,
+            limit,
+        };
+        self.router.query(ledger, query, deadline).await
     }
 
     /// See [`model::tenant::service::Tenancy::daily_figures`].
@@ -141,10 +136,16 @@ impl Usage {
         if !self.node.writes_format(Format::LEDGER_EVENTS)? {
             return Ok(Q::Answer::default());
         }
+        self.query_ledger(tenant, query).await
+    }
+
+    async fn query_ledger<Q>(&self, tenant: TenantId, query: Q) -> Result<Q::Answer, TryError>
+    where
+        Q: GroupQuery<Part = LocalNode>,
+    {
         let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
-        self.router
-            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
-            .await
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
+        self.router.query(ledger, query, deadline).await
     }
 
     /// See [`model::tenant::service::Tenancy::calls_by_region`].
@@ -226,28 +227,22 @@ impl Usage {
         after: u64,
         limit: usize,
     ) -> Result<(Vec<AuditRecord>, LedgerHead), TryError> {
-        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let limit = limit.min(MAX_RECORDS);
         let query = AuditQuery {
             tenant,
             after,
             limit,
         };
-        self.router
-            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
-            .await
+        self.query_ledger(tenant, query).await
     }
 
     /// See [`model::tenant::service::Tenancy::removed_audit_records`].
     pub(crate) async fn audit_ended(&self, tenant: TenantId) -> Result<LedgerHead, TryError> {
-        if self.node.read_meta(Format::load)? < Format::BOUNDED_AUDIT_LOGS {
+        if !self.node.writes_format(Format::BOUNDED_AUDIT_LOGS)? {
             return Ok(LedgerHead::default());
         }
-        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let query = AuditRemovedQuery(tenant);
-        self.router
-            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
-            .await
+        self.query_ledger(tenant, query).await
     }
 
     pub(crate) async fn report(&self, report: Report) -> Result<(), TryError> {
@@ -266,11 +261,8 @@ impl Usage {
         from: Day,
         to: Day,
     ) -> Result<Vec<(Day, CallCounts)>, TryError> {
-        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let query = CallsQuery { tenant, from, to };
-        self.router
-            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
-            .await
+        self.query_ledger(tenant, query).await
     }
 
     /// See [`model::tenant::service::Tenancy::failed_minutes`].
@@ -279,11 +271,8 @@ impl Usage {
         tenant: TenantId,
         month: Month,
     ) -> Result<Vec<(u32, u64, u64)>, TryError> {
-        let (ledger, _) = self.ledgers.ledger_and_shards(tenant)?;
         let query = BadMinutesQuery { tenant, month };
-        self.router
-            .query(ledger, query, Instant::now() + CHANGE_TIMEOUT)
-            .await
+        self.query_ledger(tenant, query).await
     }
 
     pub(crate) async fn analytics(
@@ -292,12 +281,8 @@ impl Usage {
     ) -> Result<BTreeMap<RegionId, SessionAnalytics>, TryError> {
         let regions = self.ask_shards(tenant, || AnalyticsQuery(tenant)).await?;
         let sum = |(region, shards): (_, Vec<SessionAnalytics>)| {
-            (
-                region,
-                shards
-                    .iter()
-                    .fold(SessionAnalytics::default(), SessionAnalytics::merge),
-            )
+            let none = SessionAnalytics::default();
+            (region, shards.iter().fold(none, SessionAnalytics::merge))
         };
         Ok(regions.into_iter().map(sum).collect())
     }

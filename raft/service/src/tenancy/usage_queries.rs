@@ -49,12 +49,8 @@ impl GroupQuery for DaysQuery {
     type Part = LocalNode;
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        Ok(shard::daily_figures(
-            &at.view,
-            self.tenant,
-            self.from,
-            self.to,
-        )?)
+        let Self { tenant, from, to } = *self;
+        Ok(shard::daily_figures(&at.view, tenant, from, to)?)
     }
 }
 
@@ -72,12 +68,8 @@ impl GroupQuery for CallsQuery {
     type Part = LocalNode;
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        Ok(shard::daily_calls(
-            &at.view,
-            self.tenant,
-            self.from,
-            self.to,
-        )?)
+        let Self { tenant, from, to } = *self;
+        Ok(shard::daily_calls(&at.view, tenant, from, to)?)
     }
 }
 

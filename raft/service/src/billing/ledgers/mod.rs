@@ -261,7 +261,7 @@ impl Ledgers {
             return Ok(());
         }
         let links = self.node.links()?;
-        let has_plans = self.node.read_meta(Format::load)? >= Format::PLAN_PERIODS;
+        let has_plans = self.node.writes_format(Format::PLAN_PERIODS)?;
         let (mut done, mut end) = (Vec::new(), Ok(()));
         let mut ledgers: BTreeMap<GroupId, ByPlan> = BTreeMap::new();
         for rows in rows.chunk_by(|one, next| one.tenant == next.tenant) {

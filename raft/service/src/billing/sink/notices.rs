@@ -13,7 +13,6 @@ use model::calendar::{Day, Month};
 use model::format::Format;
 use model::id::{GroupId, TenantId};
 use model::meta::history::{self, BillingStart};
-use model::meta::tenants;
 use model::shard::{GrantedCalls, Mark, MarkKind, Outbox, OutboxStep, invoice_month};
 use model::state::{Key, StateRead as _};
 use model::tenant::invoice::{Invoice, Terms};
@@ -97,9 +96,7 @@ impl Notices {
         self.node.meta()?.barrier(CHANGE_TIMEOUT).await?;
         let (mut after, mut end) = (None, Ok(()));
         loop {
-            let page = self
-                .node
-                .read_meta(|view| tenants::tenants_after(view, after, PAGE_TENANTS))?;
+            let page = self.node.tenants_after(after, PAGE_TENANTS)?;
             let Some(last) = page.last() else { return end };
             after = Some(last.id);
             let (links, mut own) = (self.node.links()?, Vec::new());

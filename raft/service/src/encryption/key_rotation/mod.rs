@@ -29,7 +29,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use interface::Refused;
 use model::id::{GroupId, NodeId, TenantId};
-use model::meta::{MetaCommand, MetaOutcome, MetaState, NodeRole, tenants};
+use model::meta::{MetaCommand, MetaOutcome, MetaState, NodeRole};
 use model::placement;
 use model::shard::{
     self, Command, Erase, KeyCommand, Outcome, ShardHead, TenantKeyStep, TenantKeys,
@@ -176,9 +176,7 @@ impl KeyRotation {
     async fn erase_tenants(&self) -> Result<(), TryError> {
         let (mut after, mut end) = (None, Ok(()));
         loop {
-            let page = self
-                .node
-                .read_meta(|view| tenants::tenants_after(view, after, PAGE_SIZE))?;
+            let page = self.node.tenants_after(after, PAGE_SIZE)?;
             let Some(last) = page.last() else { return end };
             after = Some(last.id);
             let erased = page.iter().filter(|tenant| {

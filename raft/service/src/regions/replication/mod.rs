@@ -28,7 +28,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use model::id::{GroupId, RegionId, TenantId};
-use model::meta::tenants;
 use model::tenant::replication::{self, ReplicationMode, SilentSuccessor};
 use model::tenant::{ReplicationKind, Residency};
 use parking_lot::{Mutex, RwLock};
@@ -129,7 +128,7 @@ impl Replication {
         {
             return Ok(Arc::clone(settings));
         }
-        let record = self.node.read_meta(|view| tenants::load(view, tenant))?;
+        let record = self.node.tenant(tenant)?;
         let regions = self.node.links()?.directory.regions();
         let regions: Vec<RegionId> = regions.into_iter().map(|(region, _)| region).collect();
         let settings = record

@@ -301,15 +301,12 @@ impl Lists {
     ) -> Result<Vec<(Vec<SessionId>, Option<SessionId>)>, TryError> {
         let tenant = request.tenant;
         let queries = groups.iter().map(|group| {
-            self.router.query(
-                *group,
-                IdsQuery {
-                    tenant,
-                    after,
-                    count,
-                },
-                deadline,
-            )
+            let query = IdsQuery {
+                tenant,
+                after,
+                count,
+            };
+            self.router.query(*group, query, deadline)
         });
         try_join_all(queries).await
     }

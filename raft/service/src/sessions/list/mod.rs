@@ -69,10 +69,7 @@ struct Counted {
 
 /// Whether these groups, which are sorted, belong to several regions.
 fn has_several_regions(groups: &[GroupId]) -> bool {
-    let region = |group: &GroupId| match group {
-        GroupId::Shard(region, _) => Some(*region),
-        GroupId::Meta => None,
-    };
+    let region = |group: &GroupId| group.region();
     groups.first().and_then(region) != groups.last().and_then(region)
 }
 
@@ -138,7 +135,7 @@ impl Lists {
             .map(|group| self.count(&links, *group, request.tenant, deadline));
         let counts = try_join_all(counts).await?;
         // Since this format, every node answers the queries that a merge needs.
-        if has_several_regions(&all) && self.node.read_meta(Format::load)? >= Format::DROP_CHUNKS {
+        if has_several_regions(&all) && self.node.writes_format(Format::DROP_CHUNKS)? {
             let counted = groups.into_iter().zip(counts).collect();
             return self.merged_page(&links, request, counted, deadline).await;
         }
@@ -185,16 +182,11 @@ impl Lists {
                 continue;
             }
             let part = PartRequest {
-                tenant: request.tenant,
-                after,
                 skip,
                 limit: limit - page.sessions.len(),
-                tag: request.tag.clone(),
-                name: request.name.clone(),
-                scope: request.scope.clone(),
                 // Skipped sessions are not opened, so they do not count towards the limit.
                 scan: scan + if filtered { 0 } else { skip.min(live) },
-                timeout: time_left(deadline)?,
+                ..moved::part_of(request, after, time_left(deadline)?)
             };
             let part = self.part(links, *group, *counted, part, deadline).await?;
             skip -= part.skipped;

@@ -37,7 +37,7 @@ impl Names {
         key: SessionKey,
         until: Instant,
     ) -> Result<Vec<(GroupId, Result<u64, TryError>)>, TryError> {
-        if self.node.read_meta(Format::load)? < Format::SESSION_NAMES {
+        if !self.node.writes_format(Format::SESSION_NAMES)? {
             return Ok(Vec::new());
         }
         // The erased session no longer says which name it had, so all shards are asked.

@@ -178,7 +178,7 @@ impl SealedNames {
     /// A tenant's current record in the meta group, or `None` if the cluster writes a format without sealed names. A
     /// node whose copy does not show yet that the tenant is pinned would propose a name in plain text.
     async fn current_record_to_seal(&self, tenant: TenantId) -> Result<Option<Tenant>, TryError> {
-        if self.node.read_meta(Format::load)? >= Format::SEALED_NAMES {
+        if self.node.writes_format(Format::SEALED_NAMES)? {
             self.node.meta()?.barrier(CHANGE_TIMEOUT).await?;
         }
         self.node.read_meta(|view| {
