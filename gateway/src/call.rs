@@ -25,6 +25,7 @@ use crate::auth::Identity;
 use crate::body::{self, ReceivedBody};
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Tag};
+use crate::media::{self, Accepts};
 use crate::negotiate::{self, Coding};
 use crate::query::Query;
 use crate::tenancy::AuditedAdmin;
@@ -288,15 +289,14 @@ impl Call {
         let body = std::mem::take(self.body.get_mut());
         let share = self.app.admission.for_tenant(self.caller.tenant);
         let (limits, headers) = (&self.app.limits, &self.parts.headers);
-        body::read(
-            share,
-            limits,
-            headers,
-            body,
-            MAX_DOCUMENT_BYTES,
-            self.permit(),
-        )
-        .await
+        let permit = self.permit();
+        body::read(share, limits, headers, body, MAX_DOCUMENT_BYTES, permit).await
+    }
+
+    /// Reads a body that must be JSON.
+    pub(crate) async fn json_body(&mut self) -> Result<ReceivedBody, ApiError> {
+        media::check(&self.parts, Accepts::Json)?;
+        self.body().await
     }
 
     /// The deadline of a request with a body of this size.

@@ -83,20 +83,10 @@ impl Tag {
     /// Never: a tag is visible ASCII.
     #[must_use]
     pub fn value(&self) -> HeaderValue {
-        let Self {
-            version,
-            format,
-            coding,
-            weak,
-            session,
-        } = self;
-        let session = session.map_or_else(String::new, |id| format!("@{id}"));
-        let weak = if *weak { "W/" } else { "" };
-        let text = format!(
-            "{weak}\"{version}{}{}{session}\"",
-            format.suffix(),
-            coding.suffix()
-        );
+        let session = self.session.map_or_else(String::new, |id| format!("@{id}"));
+        let weak = if self.weak { "W/" } else { "" };
+        let (format, coding) = (self.format.suffix(), self.coding.suffix());
+        let text = format!("{weak}\"{}{format}{coding}{session}\"", self.version);
         HeaderValue::from_str(&text).expect("a tag is visible ASCII")
     }
 }
@@ -180,10 +170,7 @@ fn ours(opaque: &str, weak: bool) -> Option<Tag> {
         Some((opaque, id)) => (opaque, Some(id.parse().ok()?)),
         None => (opaque, None),
     };
-    let (version, suffix) = match opaque.split_once('-') {
-        Some((version, suffix)) => (version, suffix),
-        None => (opaque, ""),
-    };
+    let (version, suffix) = opaque.split_once('-').unwrap_or((opaque, ""));
     let version = version.parse().ok()?;
     let (format, coding) = match suffix.split_once('-') {
         Some((format, coding)) => (format, coding),

@@ -169,11 +169,9 @@ async fn of_tenant(app: &App, asked: &OperatorRequest<'_>, tenant: Tenant, rest:
         (_, ["keys", rest @ ..]) => keys(app, asked, &tenant, rest).await,
         (&Method::GET, ["usage"]) => {
             let query = query(asked)?;
-            let days = tenancy::days(query.get("from"), query.get("to"), app.clock.now())?;
-            reply(
-                200,
-                &tenancy::usage(tenancy, tenant.id, &names, days.0, days.1).await?,
-            )
+            let (from, to) = tenancy::days(query.get("from"), query.get("to"), app.clock.now())?;
+            let usage = tenancy::usage(tenancy, tenant.id, &names, from, to).await?;
+            reply(200, &usage)
         }
         (&Method::GET, ["invoices", month]) => {
             let (month, now) = (tenancy::month(month)?, app.clock.now());
@@ -199,10 +197,8 @@ async fn refused_events(app: &App, method: &Method, tenant: &Tenant, rest: &[&st
         (&Method::POST, ["resend"]) => RefusedAction::Resend,
         _ => return Err(Code::RouteNotFound.into()),
     };
-    reply(
-        200,
-        &refused_events::clear(&app.operator_admin(), tenant, action).await?,
-    )
+    let cleared = refused_events::clear(&app.operator_admin(), tenant, action).await?;
+    reply(200, &cleared)
 }
 
 /// Books a correction, once for each id.
@@ -221,18 +217,13 @@ async fn correct(app: &App, tenant: TenantId, body: &Bytes) -> Reply {
     let amount = request.micro_dollars;
     let on = format!("{amount} micro-dollars, {}", request.text);
     let correct = app.tenancy.correct(tenant, id, amount, request.text);
-    match app
-        .operator_admin()
-        .grant(tenant, "ledger.correct", &on, correct)
-        .await
-    {
-        Ok(()) => reply(
-            201,
-            &BookedCorrection {
-                id: hex::encode(id),
-                micro_dollars: amount,
-            },
-        ),
+    let booked = BookedCorrection {
+        id: hex::encode(id),
+        micro_dollars: amount,
+    };
+    let admin = app.operator_admin();
+    match admin.grant(tenant, "ledger.correct", &on, correct).await {
+        Ok(()) => reply(201, &booked),
         Err(error) if error.code() == Code::KeyReused => Err(Code::CorrectionExists.into()),
         Err(error) => Err(error),
     }
@@ -282,10 +273,8 @@ async fn keys(app: &App, asked: &OperatorRequest<'_>, tenant: &Tenant, rest: &[&
         (&Method::GET, []) => reply(200, &tenancy::keys_of(tenancy, tenant.id).await?),
         (&Method::POST, []) => {
             let request = tenancy::parse_json(asked.body)?;
-            reply(
-                201,
-                &tenancy::make_key(&admin, tenant, request, true).await?,
-            )
+            let made = tenancy::make_key(&admin, tenant, request, true).await?;
+            reply(201, &made)
         }
         (&Method::DELETE, [id]) => {
             let key = (tenant.id, tenancy::key_id(id)?);
@@ -293,11 +282,8 @@ async fn keys(app: &App, asked: &OperatorRequest<'_>, tenant: &Tenant, rest: &[&
         }
         (&Method::POST, [id, "rotate"]) => {
             let request = tenancy::parse_json(asked.body)?;
-            let key = (tenant, tenancy::key_id(id)?);
-            reply(
-                201,
-                &tenancy::rotate_key(&admin, key.0, key.1, &request).await?,
-            )
+            let made = tenancy::rotate_key(&admin, tenant, tenancy::key_id(id)?, &request).await?;
+            reply(201, &made)
         }
         _ => Err(Code::RouteNotFound.into()),
     }

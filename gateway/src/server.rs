@@ -165,12 +165,8 @@ impl Server {
             if route.control && !method.is_safe() {
                 // In a task of its own, a change is completed and audited even if the client disconnects. The rate
                 // limit of audited changes limits the number of these tasks.
-                return self
-                    .app
-                    .tasks
-                    .spawn(waited)
-                    .await
-                    .map_err(|_panic| Code::Internal)?;
+                let task = self.app.tasks.spawn(waited);
+                return task.await.map_err(|_panic| Code::Internal)?;
             }
             waited.await
         });

@@ -12,7 +12,6 @@ use model::id::{SessionKey, Version};
 use crate::answers::outcome;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
-use crate::media::{self, Accepts};
 use crate::respond::Answer;
 use crate::tenancy;
 
@@ -54,8 +53,7 @@ pub(super) async fn choose(mut call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
     let version: Option<Version> = call.item().parse().ok();
     let version = version.ok_or(Code::ConflictNotFound)?;
-    media::check(&call.parts, Accepts::Json)?;
-    let body = call.body().await?;
+    let body = call.json_body().await?;
     let request: ConflictInput = tenancy::parse_json(&body.bytes)?;
     let choice = ConflictChoice {
         version,

@@ -185,7 +185,7 @@ pub(super) async fn add_document_warnings(
 }
 
 /// Runs work on so many bytes here if they are few, and on a blocking thread otherwise.
-async fn sized<T: Send + 'static>(
+pub(super) async fn sized<T: Send + 'static>(
     size: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {

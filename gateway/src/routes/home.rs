@@ -9,14 +9,12 @@ use crate::answers::outcome;
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::etag::Format;
-use crate::media::{self, Accepts};
 use crate::respond::Answer;
 use crate::tenancy::{self, RegionNames};
 
 pub(super) async fn relocate(mut call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
-    media::check(&call.parts, Accepts::Json)?;
-    let body = call.body().await?;
+    let body = call.json_body().await?;
     let MoveInput { region } = tenancy::parse_json(&body.bytes)?;
     check_exists(&call.app, &call.caller, session).await?;
     let to = RegionNames::known(&*call.app.sessions).id(&region)?;

@@ -10,14 +10,12 @@ use crate::address::by_name;
 use crate::answers::outcome;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
-use crate::media::{self, Accepts};
 use crate::respond::{Answer, insert_name};
 use crate::tenancy;
 
 pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
-    media::check(&call.parts, Accepts::Json)?;
-    let body = call.body().await?;
+    let body = call.json_body().await?;
     let request: NameInput = tenancy::parse_json(&body.bytes)?;
     let text = request.name.strip_prefix('@').unwrap_or(&request.name);
     let name: SessionName = text.parse().map_err(|_invalid| Code::InvalidName)?;

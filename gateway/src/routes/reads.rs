@@ -7,15 +7,13 @@ use interface::{NamedRead, ReadReply, ReadRequest, StoredSession};
 use model::id::SessionId;
 use tokio::time::timeout_at;
 
-use super::forms::View;
+use super::forms::{View, sized};
 use crate::address::{Address, by_name};
 use crate::answers;
 use crate::call::{CONSISTENCY, Call};
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Tag};
-use crate::negotiate::INLINE_BYTES;
-use crate::respond::{Answer, empty, insert_name, run_blocking};
-use crate::token::SeenVersions;
+use crate::respond::{Answer, empty, insert_name};
 
 const STALENESS: HeaderName = HeaderName::from_static("psp-staleness-ms");
 
@@ -57,13 +55,10 @@ pub(super) async fn read_as(call: Call, view: View) -> Result<Response, ApiError
                 session: call.resolved(),
             });
             let mut response = empty(StatusCode::NOT_MODIFIED);
-            *response.headers_mut() = found.headers;
-            response
-                .headers_mut()
-                .insert(header::ETAG, Tag { weak: false, ..tag }.value());
-            response
-                .headers_mut()
-                .append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+            let headers = response.headers_mut();
+            *headers = found.headers;
+            headers.insert(header::ETAG, Tag { weak: false, ..tag }.value());
+            headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
             return Ok(response);
         }
     };
@@ -77,13 +72,9 @@ pub(super) async fn stats(call: Call) -> Result<Response, ApiError> {
         return Err(Code::Internal.into());
     };
     let now = call.app.clock.now();
-    let large = stored.sections.len() > INLINE_BYTES;
+    let size = stored.sections.len();
     let compute = move || document::stats(&answers::served(&stored), now);
-    let text = if large {
-        run_blocking(compute).await??
-    } else {
-        compute()?
-    };
+    let text = sized(size, compute).await??;
     let answer = Answer::json(StatusCode::OK, vec![text.into()]);
     Answer {
         headers: found.headers,
@@ -151,11 +142,11 @@ pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Resul
         stored,
         headers: HeaderMap::new(),
     };
-    if seen
-        .version(session)
-        .is_some_and(|seen| found.version() < seen)
+    if let Some(seen) = seen.version(session)
+        && found.version() < seen
     {
-        return Err(older_than_seen(&seen, session));
+        // A linearizable read is never older than what a client has seen, unless that version was lost with a region.
+        return Err(ApiError::from(Code::BranchLost).with_version(seen));
     }
     let token = call.consistency_token(&seen, session, found.version());
     found.headers.insert(CONSISTENCY, token);
@@ -171,15 +162,6 @@ pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Resul
             .insert(STALENESS, millis.expect("digits are a header value"));
     }
     Ok(found)
-}
-
-/// A linearizable read is never older than what a client has seen, unless that version was lost with a region.
-fn older_than_seen(seen: &SeenVersions, session: SessionId) -> ApiError {
-    let error = ApiError::from(Code::BranchLost);
-    match seen.version(session) {
-        Some(version) => error.with_version(version),
-        None => error,
-    }
 }
 
 pub(super) fn timeout_error() -> ApiError {

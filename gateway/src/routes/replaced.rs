@@ -73,12 +73,8 @@ async fn read(call: &Call, address: Address, consistency: Consistency) -> Option
                 known: Vec::new(),
                 only,
             };
-            by_name(&*call.app.sessions)
-                .ok()?
-                .read_named(read, call.permit())
-                .await
-                .ok()?
-                .1
+            let sessions = by_name(&*call.app.sessions).ok()?;
+            sessions.read_named(read, call.permit()).await.ok()?.1
         }
     };
     let ReadReply::Found { stored, .. } = reply else {

@@ -188,15 +188,8 @@ pub(super) async fn delete(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn clean(call: Call) -> Result<Response, ApiError> {
     let session = Some(call.address()?);
     let body = ReceivedBody::default();
-    let done = write(
-        &call,
-        Write {
-            session,
-            op: WriteOp::Clean,
-            body,
-        },
-    )
-    .await?;
+    let op = WriteOp::Clean;
+    let done = write(&call, Write { session, op, body }).await?;
     // There is no report for a repeated request whose versions are not kept any more.
     let report = done.reply.clean.unwrap_or_default();
     let cleaned = Cleaned {
@@ -410,17 +403,10 @@ async fn write_named(
     let creation = (may_create && has_cap).then(|| write.clone());
     let mut written = store.write_named(write, call.permit()).await;
     // The spending cap is only for new sessions, and its check may wait for other regions.
-    if let (Some(creation), Err(Failure::Refused(Refused::NotFound))) = (creation, &written) {
+    if let (Some(mut creation), Err(Failure::Refused(Refused::NotFound))) = (creation, &written) {
         check_spending(call).await?;
-        written = store
-            .write_named(
-                NamedWrite {
-                    may_create,
-                    ..creation
-                },
-                call.permit(),
-            )
-            .await;
+        creation.may_create = true;
+        written = store.write_named(creation, call.permit()).await;
     }
     match written {
         Ok(reply) => {

@@ -21,7 +21,6 @@ use crate::address::{Address, name_part};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::export::{Export, ExportFormat, ExportedLog};
-use crate::media::{self, Accepts};
 use crate::respond::Answer;
 use crate::tenancy::{self, RegionNames};
 
@@ -39,12 +38,6 @@ async fn own_tenant(call: &Call) -> Result<Tenant, ApiError> {
     tenant.ok_or_else(|| Code::TenantNotFound.into())
 }
 
-/// Receives a JSON body.
-async fn json_body(call: &mut Call) -> Result<crate::body::ReceivedBody, ApiError> {
-    media::check(&call.parts, Accepts::Json)?;
-    call.body().await
-}
-
 /// The days in the query.
 fn days(call: &Call) -> Result<(Day, Day), ApiError> {
     let query = call.query()?;
@@ -52,11 +45,8 @@ fn days(call: &Call) -> Result<(Day, Day), ApiError> {
 }
 
 async fn tenant_response(call: &Call, tenant: &Tenant) -> Result<Response, ApiError> {
-    let body = tenancy::shown(
-        tenant,
-        &call.app.tenancy.plans()?,
-        &RegionNames::known(&*call.app.sessions),
-    );
+    let plans = call.app.tenancy.plans()?;
+    let body = tenancy::shown(tenant, &plans, &RegionNames::known(&*call.app.sessions));
     send_json(call, StatusCode::OK, &body).await
 }
 
@@ -72,7 +62,7 @@ pub(super) async fn show(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn change(mut call: Call) -> Result<Response, ApiError> {
-    let received = json_body(&mut call).await?;
+    let received = call.json_body().await?;
     let request = tenancy::parse_json(&received.bytes)?;
     apply_changes(&call, tenancy::owner_changes(request)).await
 }
@@ -83,7 +73,7 @@ pub(super) async fn keys(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn make_key(mut call: Call) -> Result<Response, ApiError> {
-    let received = json_body(&mut call).await?;
+    let received = call.json_body().await?;
     let mut request: KeyInput = tenancy::parse_json(&received.bytes)?;
     if let Some(session) = request
         .session
@@ -107,7 +97,7 @@ pub(super) async fn make_key(mut call: Call) -> Result<Response, ApiError> {
 pub(super) async fn make_session_key(mut call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
     check_exists(&call.app, &call.caller, session).await?;
-    let received = json_body(&mut call).await?;
+    let received = call.json_body().await?;
     let request: SessionKeyInput = tenancy::parse_json(&received.bytes)?;
     let (creator, now) = (&*call.caller.access, call.app.clock.now());
     let created =
@@ -117,7 +107,7 @@ pub(super) async fn make_session_key(mut call: Call) -> Result<Response, ApiErro
 
 pub(super) async fn rotate_key(mut call: Call) -> Result<Response, ApiError> {
     let key = tenancy::key_id(call.item())?;
-    let received = json_body(&mut call).await?;
+    let received = call.json_body().await?;
     let request: RotateInput = tenancy::parse_json(&received.bytes)?;
     let tenant = own_tenant(&call).await?;
     let created = tenancy::rotate_key(&call.audited_admin()?, &tenant, key, &request).await?;
@@ -141,7 +131,7 @@ pub(super) async fn revoke_key(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn put_member(mut call: Call) -> Result<Response, ApiError> {
-    let received = json_body(&mut call).await?;
+    let received = call.json_body().await?;
     let MemberInput { name, role } = tenancy::parse_json(&received.bytes)?;
     apply_changes(&call, vec![TenantChange::SetMember(name, role)]).await
 }
