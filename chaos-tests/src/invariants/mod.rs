@@ -107,6 +107,12 @@ pub struct Violation {
     pub text: String,
 }
 
+impl Violation {
+    pub(crate) const fn new(id: &'static str, text: String) -> Self {
+        Self { id, text }
+    }
+}
+
 impl std::fmt::Display for Violation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}: {}", self.id, self.text)

@@ -11,7 +11,6 @@ pub mod table;
 pub mod timeline;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::time::Duration;
 
 pub use table::RunResult;
@@ -68,18 +67,14 @@ pub fn page(page: &ReportData<'_>) -> String {
         } else {
             ("bad", "FAIL")
         };
-        push(
-            &mut out,
-            format_args!("<span class=\"verdict {class}\">{what}: {word}</span> "),
-        );
+        out.push_str(&format!(
+            "<span class=\"verdict {class}\">{what}: {word}</span> "
+        ));
     }
-    push(
-        &mut out,
-        format_args!(
-            "</p><p>Repeat it with: <code>{}</code></p>",
-            escape(&page.repeat_command)
-        ),
-    );
+    out.push_str(&format!(
+        "</p><p>Repeat it with: <code>{}</code></p>",
+        escape(&page.repeat_command)
+    ));
     findings(&mut out, page);
     out.push_str(&timeline::draw(page));
     out.push_str("<div class=\"columns\"><div><h2>Operations</h2>");
@@ -89,14 +84,14 @@ pub fn page(page: &ReportData<'_>) -> String {
     out.push_str("</div><div><h2>Coverage</h2><ul>");
     for claim in page.claims {
         let class = if claim.held { "good" } else { "bad" };
-        push(
-            &mut out,
-            format_args!("<li class=\"{class}\">{}</li>", escape(&claim.what)),
-        );
+        out.push_str(&format!(
+            "<li class=\"{class}\">{}</li>",
+            escape(&claim.what)
+        ));
     }
     out.push_str("</ul></div><div><h2>Compared</h2><ul>");
     for note in page.notes {
-        push(&mut out, format_args!("<li>{}</li>", escape(note)));
+        out.push_str(&format!("<li>{}</li>", escape(note)));
     }
     out.push_str(
         "</ul></div></div><p>Raw: <a href=\"history.jsonl\">history.jsonl</a></p></body></html>\n",
@@ -108,18 +103,12 @@ fn findings(out: &mut String, page: &ReportData<'_>) {
     if page.findings.is_empty() {
         return;
     }
-    push(
-        out,
-        format_args!(
-            "<h2 class=\"bad\">{} findings</h2><ol>",
-            page.findings.len()
-        ),
-    );
+    out.push_str(&format!(
+        "<h2 class=\"bad\">{} findings</h2><ol>",
+        page.findings.len()
+    ));
     for finding in page.findings.iter().take(MAX_FINDINGS) {
-        push(
-            out,
-            format_args!("<li>{}</li>", escape(&finding.to_string())),
-        );
+        out.push_str(&format!("<li>{}</li>", escape(&finding.to_string())));
     }
     out.push_str("</ol>");
 }
@@ -136,9 +125,7 @@ fn operations(out: &mut String, operations: &[Operation]) {
         times.sort_unstable();
         let at = |percent: usize| millis(times[(times.len() * percent / 100).min(times.len() - 1)]);
         let tries = own.iter().map(|it| f64::from(it.attempts)).sum::<f64>() / own.len() as f64;
-        push(
-            out,
-            format_args!(
+        out.push_str(&format!(
                 "<tr><td>{kind:?}</td><td>{}</td><td>{}</td><td>{}</td><td>{tries:.2}</td><td>{}</td><td>{}</td><td>{}</td></tr>",
                 count(OperationOutcome::Ok),
                 count(OperationOutcome::Fail),
@@ -146,8 +133,7 @@ fn operations(out: &mut String, operations: &[Operation]) {
                 at(50),
                 at(99),
                 at(100)
-            ),
-        );
+            ));
     }
     out.push_str("</table>");
     let mut codes: BTreeMap<String, usize> = BTreeMap::new();
@@ -164,10 +150,7 @@ fn operations(out: &mut String, operations: &[Operation]) {
             .or_default() += 1;
     }
     for (code, count) in codes {
-        push(
-            out,
-            format_args!("<p class=\"bad\">{count} x {}</p>", escape(&code)),
-        );
+        out.push_str(&format!("<p class=\"bad\">{count} x {}</p>", escape(&code)));
     }
 }
 
@@ -175,14 +158,11 @@ fn gaps(out: &mut String, gaps: &BTreeMap<String, Duration>) {
     out.push_str("<table><tr><th>shard</th><th>gap</th></tr>");
     for (shard, gap) in gaps {
         let micros = u64::try_from(gap.as_micros()).unwrap_or(u64::MAX);
-        push(
-            out,
-            format_args!(
-                "<tr><td>{}</td><td>{}</td></tr>",
-                escape(shard),
-                millis(micros)
-            ),
-        );
+        out.push_str(&format!(
+            "<tr><td>{}</td><td>{}</td></tr>",
+            escape(shard),
+            millis(micros)
+        ));
     }
     out.push_str("</table>");
 }
@@ -190,11 +170,6 @@ fn gaps(out: &mut String, gaps: &BTreeMap<String, Duration>) {
 /// Formats microseconds as milliseconds.
 pub(crate) fn millis(micros: u64) -> String {
     format!("{}.{} ms", micros / 1000, micros % 1000 / 100)
-}
-
-pub(crate) fn push(out: &mut String, text: std::fmt::Arguments<'_>) {
-    out.write_fmt(text)
-        .expect("writing to a string cannot fail");
 }
 
 /// Escapes text for HTML.

@@ -6,8 +6,6 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::push;
-
 /// A word with digits is taken for a file name if it has at least this many letters.
 const MIN_FILE_NAME_LENGTH: usize = 12;
 
@@ -93,9 +91,7 @@ pub fn markdown(lines: &[RunResult]) -> String {
         let passed = runs.iter().filter(good).count();
         let in_a_row = runs.iter().rev().take_while(good).count();
         let gap = runs.iter().map(|run| run.longest_gap_ms).max().unwrap_or(0);
-        push(
-            &mut out,
-            format_args!(
+        out.push_str(&format!(
                 "| {scenario} | {} | {} | {} | {}, {} | {gap} ms | {} | {passed} of {} | {in_a_row} |\n",
                 words(runs.iter().map(|run| &run.faults)),
                 words(runs.iter().map(|run| &run.checked)),
@@ -104,8 +100,7 @@ pub fn markdown(lines: &[RunResult]) -> String {
                 sum(|run| run.unknown),
                 seeds.len(),
                 runs.len()
-            ),
-        );
+            ));
     }
     out
 }

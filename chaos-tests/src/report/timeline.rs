@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ReportData, escape, push};
+use super::{ReportData, escape};
 use crate::history::{Operation, OperationOutcome};
 use crate::scenario::TimelineEntry;
 
@@ -46,33 +46,26 @@ impl Canvas {
     fn rect(&mut self, from: u64, to: u64, y: f64, height: f64, style: &str) {
         let x = self.x(from);
         let width = (self.x(to) - x).max(1.0);
-        push(
-            &mut self.out,
-            format_args!(
-                "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" {style}/>"
-            ),
-        );
+        self.out.push_str(&format!(
+            "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" {style}/>"
+        ));
     }
 
     fn label(&mut self, y: f64, text: &str) {
         let x = LEFT - 8.0;
         let text = escape(text);
-        push(
-            &mut self.out,
-            format_args!("<text x=\"{x}\" y=\"{y:.1}\" text-anchor=\"end\">{text}</text>"),
-        );
+        self.out.push_str(&format!(
+            "<text x=\"{x}\" y=\"{y:.1}\" text-anchor=\"end\">{text}</text>"
+        ));
     }
 
     fn title(&mut self, text: &str) {
         self.y += GAP;
         let y = self.y - 6.0;
-        push(
-            &mut self.out,
-            format_args!(
-                "<text x=\"{LEFT}\" y=\"{y:.1}\" font-weight=\"600\" fill=\"#56606e\">{}</text>",
-                escape(text)
-            ),
-        );
+        self.out.push_str(&format!(
+            "<text x=\"{LEFT}\" y=\"{y:.1}\" font-weight=\"600\" fill=\"#56606e\">{}</text>",
+            escape(text)
+        ));
     }
 }
 
@@ -102,12 +95,9 @@ pub fn draw(page: &ReportData<'_>) -> String {
     for mark in page.timeline.iter().filter(|mark| mark.is_fault) {
         let (from, to) = (canvas.x(mark.from), canvas.x(mark.to.unwrap_or(mark.from)));
         let width = (to - from).max(1.0);
-        push(
-            &mut out,
-            format_args!(
+        out.push_str(&format!(
                 "<rect x=\"{from:.1}\" y=\"0\" width=\"{width:.1}\" height=\"{height:.0}\" fill=\"#c62828\" opacity=\"0.07\"/>"
-            ),
-        );
+            ));
     }
     out.push_str(&canvas.out);
     out.push_str("</svg>");
@@ -138,10 +128,10 @@ fn marks(canvas: &mut Canvas, marks: &[TimelineEntry], end: u64) {
             if let Some(doubt) = &mark.doubt {
                 let x = canvas.x(to) + 4.0;
                 let y = y + 11.0;
-                push(
-                    &mut canvas.out,
-                    format_args!("<text x=\"{x:.1}\" y=\"{y:.1}\">{}</text>", escape(doubt)),
-                );
+                canvas.out.push_str(&format!(
+                    "<text x=\"{x:.1}\" y=\"{y:.1}\">{}</text>",
+                    escape(doubt)
+                ));
             }
         }
     }
@@ -158,7 +148,7 @@ fn leaders(canvas: &mut Canvas, page: &ReportData<'_>) {
         return;
     }
     canvas.title("leader of each group (one color for each node; a line where the term changes)");
-    for (lane, group) in groups.into_iter().enumerate() {
+    for (lane, group) in groups.iter().copied().enumerate() {
         let y = canvas.y + lane as f64 * LANE;
         canvas.label(y + 11.0, group);
         let mut run: Option<(u64, usize, u64)> = None;
@@ -177,11 +167,6 @@ fn leaders(canvas: &mut Canvas, page: &ReportData<'_>) {
             leads(canvas, (from, last.at), y, node);
         }
     }
-    let groups: BTreeSet<&String> = page
-        .samples
-        .iter()
-        .flat_map(|it| it.leaders.keys())
-        .collect();
     canvas.y += groups.len() as f64 * LANE;
 }
 
@@ -258,10 +243,9 @@ fn latency(canvas: &mut Canvas, operations: &[Operation]) {
             OperationOutcome::Unknown => (UNKNOWN, 2.8),
         };
         let (x, y) = (canvas.x(operation.end), y(operation.latency() as f64));
-        push(
-            &mut canvas.out,
-            format_args!("<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"{radius}\" fill=\"{color}\"/>"),
-        );
+        canvas.out.push_str(&format!(
+            "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"{radius}\" fill=\"{color}\"/>"
+        ));
     }
     let mut buckets: BTreeMap<usize, Vec<u64>> = BTreeMap::new();
     for operation in operations {
@@ -275,17 +259,11 @@ fn latency(canvas: &mut Canvas, operations: &[Operation]) {
         for (bucket, times) in &mut buckets {
             times.sort_unstable();
             let time = times[(times.len() * percent / 100).min(times.len() - 1)];
-            push(
-                &mut line,
-                format_args!("{:.1},{:.1} ", middle(*bucket), y(time as f64)),
-            );
+            line.push_str(&format!("{:.1},{:.1} ", middle(*bucket), y(time as f64)));
         }
-        push(
-            &mut canvas.out,
-            format_args!(
-                "<polyline points=\"{line}\" fill=\"none\" stroke=\"{color}\" stroke-width=\"1.3\"/>"
-            ),
-        );
+        canvas.out.push_str(&format!(
+            "<polyline points=\"{line}\" fill=\"none\" stroke=\"{color}\" stroke-width=\"1.3\"/>"
+        ));
     }
     canvas.y += HEIGHT;
 }
@@ -318,13 +296,10 @@ fn throughput(canvas: &mut Canvas, operations: &[Operation]) {
             let height = count as f64 / most as f64 * HEIGHT;
             y -= height;
             let x = middle(bucket) - width / 2.0;
-            push(
-                &mut canvas.out,
-                format_args!(
+            canvas.out.push_str(&format!(
                     "<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{:.1}\" height=\"{height:.1}\" fill=\"{color}\"/>",
                     width - 0.8
-                ),
-            );
+                ));
         }
     }
     canvas.y += HEIGHT;
@@ -347,19 +322,16 @@ fn memory(canvas: &mut Canvas, page: &ReportData<'_>) {
             canvas.x(usage.at),
             canvas.y + HEIGHT - usage.memory as f64 / most as f64 * (HEIGHT - 4.0),
         );
-        push(
-            lines.entry(usage.node).or_default(),
-            format_args!("{x:.1},{y:.1} "),
-        );
+        lines
+            .entry(usage.node)
+            .or_default()
+            .push_str(&format!("{x:.1},{y:.1} "));
     }
     for (node, points) in lines {
         let color = COLORS[node % COLORS.len()];
-        push(
-            &mut canvas.out,
-            format_args!(
-                "<polyline points=\"{points}\" fill=\"none\" stroke=\"{color}\" stroke-width=\"1.4\"/>"
-            ),
-        );
+        canvas.out.push_str(&format!(
+            "<polyline points=\"{points}\" fill=\"none\" stroke=\"{color}\" stroke-width=\"1.4\"/>"
+        ));
     }
     canvas.y += HEIGHT;
 }
@@ -383,26 +355,20 @@ fn axis(canvas: &mut Canvas, end: u64) {
     .unwrap_or(3_600_000_000);
     for at in (0..=end).step_by(usize::try_from(step).unwrap_or(usize::MAX)) {
         let x = canvas.x(at);
-        push(
-            &mut canvas.out,
-            format_args!(
+        canvas.out.push_str(&format!(
                 "<line x1=\"{x:.1}\" y1=\"0\" x2=\"{x:.1}\" y2=\"{:.1}\" stroke=\"#000\" opacity=\"0.06\"/><text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"middle\">{:.1} s</text>",
                 y - 12.0,
                 at as f64 / 1e6
-            ),
-        );
+            ));
     }
 }
 
 fn grid(canvas: &mut Canvas, y: f64, text: &str) {
     canvas.label(y + 4.0, text);
     let right = WIDTH - RIGHT;
-    push(
-        &mut canvas.out,
-        format_args!(
-            "<line x1=\"{LEFT}\" y1=\"{y:.1}\" x2=\"{right}\" y2=\"{y:.1}\" stroke=\"#d5dae1\"/>"
-        ),
-    );
+    canvas.out.push_str(&format!(
+        "<line x1=\"{LEFT}\" y1=\"{y:.1}\" x2=\"{right}\" y2=\"{y:.1}\" stroke=\"#d5dae1\"/>"
+    ));
 }
 
 /// The time slot of a moment.

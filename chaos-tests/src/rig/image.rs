@@ -182,14 +182,7 @@ impl Image {
     /// # Errors
     /// A sentence, if the disk is not mounted.
     pub fn free(&self) -> Result<u64, String> {
-        rustix::fs::statvfs(&self.mount)
-            .map(|stat| stat.f_bavail * stat.f_frsize)
-            .map_err(|error| {
-                format!(
-                    "cannot read the free space of {}: {error}",
-                    self.mount.display()
-                )
-            })
+        self.stat("free").map(|stat| stat.f_bavail * stat.f_frsize)
     }
 
     /// Number of used bytes.
@@ -197,14 +190,14 @@ impl Image {
     /// # Errors
     /// A sentence, if the disk is not mounted.
     pub fn used(&self) -> Result<u64, String> {
+        let stat = self.stat("used")?;
+        Ok((stat.f_blocks - stat.f_bfree) * stat.f_frsize)
+    }
+
+    fn stat(&self, what: &str) -> Result<rustix::fs::StatVfs, String> {
+        let mount = self.mount.display();
         rustix::fs::statvfs(&self.mount)
-            .map(|stat| (stat.f_blocks - stat.f_bfree) * stat.f_frsize)
-            .map_err(|error| {
-                format!(
-                    "cannot read the used space of {}: {error}",
-                    self.mount.display()
-                )
-            })
+            .map_err(|error| format!("cannot read the {what} space of {mount}: {error}"))
     }
 
     /// Bytes that are allocated for files below a folder of the disk, if their names begin with `begins`.

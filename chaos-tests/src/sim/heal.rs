@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use interface::{NoPermit, ReadReply, ReadRequest, Sessions as _, WriteOp, WriteRequest};
+use interface::{NoPermit, ReadReply, ReadRequest, Sessions as _, WriteRequest};
 use model::id::{GroupId, NodeId, RequestId, SessionId, TenantId, Version};
 use model::rebalance::REPLICAS;
 use model::tenant::Policy;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::invariants::Violation;
 
 use super::clients::{TENANT, new_session_id, op};
-use super::lab::{Endpoint, Lab, group_of};
+use super::lab::{Lab, group_of};
 use super::members::Reason;
 use super::plan::Style;
 use super::record::{Change, Content, End, Op, Request};
@@ -38,10 +38,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const PROBE_TENANT: TenantId = TenantId(2);
 
 pub(super) fn not_recovered(what: String) -> Violation {
-    Violation {
-        id: "the cluster recovers",
-        text: what,
-    }
+    Violation::new("the cluster recovers", what)
 }
 
 impl World {
@@ -154,13 +151,7 @@ impl World {
 
     /// Writes to every shard, and reads the result through every node. Returns what does not work.
     async fn serves(&mut self) -> Option<String> {
-        let endpoints: Vec<(NodeId, Endpoint)> = {
-            let endpoints = self.lab.endpoints.lock();
-            endpoints
-                .iter()
-                .map(|(node, endpoint)| (*node, endpoint.clone()))
-                .collect()
-        };
+        let endpoints = self.lab.all_endpoints();
         for number in 0..self.lab.plan.shards {
             let group = super::lab::shard(number);
             let (session, request) = self.probe(group);
@@ -206,15 +197,13 @@ impl World {
             tag: String::new(),
             expires: None,
         };
-        let WriteOp::Create(body) = op(&Change::Create(content)) else {
-            unreachable!("a creation becomes a create request");
-        };
+
         let request = WriteRequest {
             tenant: PROBE_TENANT,
             session,
             request: RequestId(self.dice.random()),
             not_after: self.lab.true_time(),
-            op: WriteOp::Create(body),
+            op: op(&Change::Create(content)),
             if_match: None,
             idempotency: None,
             want_document: false,
@@ -280,13 +269,7 @@ pub(super) fn are_enough(voters: &[NodeId], nodes: &BTreeSet<NodeId>) -> bool {
 /// Reads every session of the run once more. No fault is present any more, so each read must succeed.
 pub(super) async fn last_reads(lab: &Arc<Lab>) -> Result<(), Violation> {
     let sessions: BTreeSet<SessionId> = lab.ops.lock().iter().map(|op| op.session).collect();
-    let endpoint = lab
-        .endpoints
-        .lock()
-        .iter()
-        .next()
-        .map(|(node, endpoint)| (*node, endpoint.clone()));
-    let Some((node, endpoint)) = endpoint else {
+    let Some((node, endpoint)) = lab.all_endpoints().into_iter().next() else {
         return Err(not_recovered(
             "no node can be reached for the last reads".to_owned(),
         ));

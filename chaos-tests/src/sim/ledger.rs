@@ -114,10 +114,7 @@ fn bounds(lab: &Lab) -> Bounds {
 }
 
 fn violation(text: String) -> Violation {
-    Violation {
-        id: "the bill is exact",
-        text,
-    }
+    Violation::new("the bill is exact", text)
 }
 
 /// The records of the ledger that follow number `after`, up to a full page, and its head.

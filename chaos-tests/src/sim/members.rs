@@ -292,16 +292,9 @@ impl World {
     fn ask_to_join(&self, host: Arc<Host>, join: Join) {
         let answers = Arc::clone(&self.members.answers);
         self.lab.tasks.spawn(async move {
-            let Join {
-                request,
-                port,
-                replaces,
-                first: _,
-            } = join;
-            let granted = host
-                .admit_for_test(request, region(), address(port), replaces)
-                .await;
-            let granted = granted.map(|(node, meta)| (node, Box::new(meta)));
+            let granted =
+                host.admit_for_test(join.request, region(), address(join.port), join.replaces);
+            let granted = granted.await.map(|(node, meta)| (node, Box::new(meta)));
             answers.lock().push(Answer::Join(join, granted));
         });
     }
@@ -380,10 +373,8 @@ impl World {
         let machine = Machine::new(&self.lab, node, join.port);
         let left = raft::host::save_joined_map(&machine.node_files, node, meta);
         if let Err(error) = left {
-            return Err(Violation {
-                id: "an empty disk can be written",
-                text: error.to_string(),
-            });
+            let text = error.to_string();
+            return Err(Violation::new("an empty disk can be written", text));
         }
         self.machines.insert(node, machine);
         if join.first == FirstStart::Later {

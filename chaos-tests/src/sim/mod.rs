@@ -150,10 +150,7 @@ pub fn run_plan(plan: &Plan, credentials: &Arc<Credentials>, keep: usize) -> Out
 }
 
 fn panic_violation(text: String) -> Violation {
-    Violation {
-        id: "nothing panics",
-        text,
-    }
+    Violation::new("nothing panics", text)
 }
 
 async fn play(lab: &Arc<Lab>) -> Result<(), Violation> {
@@ -188,10 +185,8 @@ async fn play(lab: &Arc<Lab>) -> Result<(), Violation> {
     while !clients.is_empty() {
         while clients.try_join_next().is_some() {}
         if Instant::now() > limit {
-            return Err(Violation {
-                id: "every request ends",
-                text: format!("{} clients are still waiting", clients.len()),
-            });
+            let text = format!("{} clients are still waiting", clients.len());
+            return Err(Violation::new("every request ends", text));
         }
         let next = Instant::now() + Duration::from_millis(50);
         world.until(next).await?;
@@ -214,10 +209,8 @@ async fn begin(lab: &Arc<Lab>, world: &mut World) -> Result<(), Violation> {
         let next = Instant::now() + Duration::from_millis(50);
         world.until(next).await?;
         if began.elapsed() > START_TIMEOUT {
-            return Err(Violation {
-                id: "the cluster starts",
-                text: format!("not every group has a leader after {START_TIMEOUT:?}"),
-            });
+            let text = format!("not every group has a leader after {START_TIMEOUT:?}");
+            return Err(Violation::new("the cluster starts", text));
         }
     }
     Ok(())
@@ -227,8 +220,6 @@ fn verdict(lab: &Lab) -> Result<(), Violation> {
     let (ops, ledger) = (lab.ops.lock(), lab.ledger.lock());
     let operations = u64::try_from(ops.len()).unwrap_or(u64::MAX);
     lab.coverage.add("operations", operations);
-    oracle::check(&ops, &ledger, lab.plan.begin).map_err(|text| Violation {
-        id: "clients get correct answers",
-        text,
-    })
+    oracle::check(&ops, &ledger, lab.plan.begin)
+        .map_err(|text| Violation::new("clients get correct answers", text))
 }

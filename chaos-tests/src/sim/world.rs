@@ -422,10 +422,8 @@ impl World {
                     self.schedule(millis, Action::Start(node));
                 }
                 fatal => {
-                    return Err(Violation {
-                        id: "a healthy node continues to run",
-                        text: format!("{node}: {fatal}"),
-                    });
+                    let text = format!("{node}: {fatal}");
+                    return Err(Violation::new("a healthy node continues to run", text));
                 }
             }
         }

@@ -306,10 +306,7 @@ pub(super) async fn restore(lab: &Arc<Lab>) -> Result<(), Violation> {
     let Some(newest) = backups.last() else {
         return Ok(());
     };
-    let wrong = |text: String| Violation {
-        id: "a restore does not change existing sessions",
-        text,
-    };
+    let wrong = |text: String| Violation::new("a restore does not change existing sessions", text);
     let endpoint = lab.any_endpoint(&mut rng(lab.plan.seed, 500));
     let (_, endpoint) = endpoint.ok_or_else(|| wrong("no node runs".to_owned()))?;
     let restored = endpoint.service.restore(newest.frames()).await;

@@ -113,10 +113,8 @@ pub(super) async fn play(lab: &Arc<Lab>, world: &mut World) -> Result<(), Violat
     while !users.is_empty() || lab.regions.backing_up.lock().is_some() {
         while users.try_join_next().is_some() {}
         if Instant::now() > limit {
-            return Err(Violation {
-                id: "every request ends",
-                text: format!("{} users are still waiting", users.len()),
-            });
+            let text = format!("{} users are still waiting", users.len());
+            return Err(Violation::new("every request ends", text));
         }
         world.until(Instant::now() + CHECK_INTERVAL).await?;
     }
