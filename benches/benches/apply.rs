@@ -38,22 +38,14 @@ fn codec_of_entries(criterion: &mut Criterion) {
         let entry = Shard::new().entry(commands);
         let bytes = codec::encode(&entry);
         group.throughput(Throughput::Elements(commands));
-        group.bench_with_input(
-            BenchmarkId::new("encode", commands),
-            &entry,
-            |bencher, it| {
-                bencher.iter(|| codec::encode_with_capacity(black_box(it), bytes.len()));
-            },
-        );
-        group.bench_with_input(
-            BenchmarkId::new("decode", commands),
-            &bytes,
-            |bencher, it| {
-                bencher.iter(|| {
-                    codec::decode::<ShardEntry>(black_box(it)).expect("it was encoded here")
-                });
-            },
-        );
+        group.bench_function(BenchmarkId::new("encode", commands), |bencher| {
+            bencher.iter(|| codec::encode_with_capacity(black_box(&entry), bytes.len()));
+        });
+        group.bench_function(BenchmarkId::new("decode", commands), |bencher| {
+            bencher.iter(|| {
+                codec::decode::<ShardEntry>(black_box(&bytes)).expect("it was encoded here")
+            });
+        });
     }
     group.finish();
 }

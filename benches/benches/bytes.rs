@@ -22,27 +22,15 @@ fn checksums(criterion: &mut Criterion) {
     for size in SIZES {
         let bytes = vec![7_u8; size];
         group.throughput(Throughput::Bytes(size as u64));
-        group.bench_with_input(
-            BenchmarkId::new("crc32c", size),
-            &bytes,
-            |bencher, bytes| {
-                bencher.iter(|| crc32c::crc32c(black_box(bytes)));
-            },
-        );
-        group.bench_with_input(
-            BenchmarkId::new("blake3", size),
-            &bytes,
-            |bencher, bytes| {
-                bencher.iter(|| blake3::hash(black_box(bytes)));
-            },
-        );
-        group.bench_with_input(
-            BenchmarkId::new("sha256", size),
-            &bytes,
-            |bencher, bytes| {
-                bencher.iter(|| sha2::Sha256::digest(black_box(bytes)));
-            },
-        );
+        group.bench_function(BenchmarkId::new("crc32c", size), |bencher| {
+            bencher.iter(|| crc32c::crc32c(black_box(&bytes)));
+        });
+        group.bench_function(BenchmarkId::new("blake3", size), |bencher| {
+            bencher.iter(|| blake3::hash(black_box(&bytes)));
+        });
+        group.bench_function(BenchmarkId::new("sha256", size), |bencher| {
+            bencher.iter(|| sha2::Sha256::digest(black_box(&bytes)));
+        });
     }
     group.finish();
 }

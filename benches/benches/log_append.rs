@@ -29,14 +29,10 @@ fn one_append(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("log/one_append");
     for size in [256, 4 << 10, 64 << 10, 1 << 20] {
         group.throughput(Throughput::Bytes(size as u64));
-        group.bench_with_input(
-            BenchmarkId::from_parameter(size),
-            &size,
-            |bencher, &size| {
-                let bench = Bench::open(1, size);
-                bencher.iter(|| bench.round(1, 1));
-            },
-        );
+        group.bench_function(BenchmarkId::from_parameter(size), |bencher| {
+            let bench = Bench::open(1, size);
+            bencher.iter(|| bench.round(1, 1));
+        });
     }
     group.finish();
 }
@@ -46,14 +42,10 @@ fn many_appends(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("log/appends_under_way");
     for under_way in [8, 64, 512] {
         group.throughput(Throughput::Elements(under_way as u64));
-        group.bench_with_input(
-            BenchmarkId::from_parameter(under_way),
-            &under_way,
-            |bencher, &under_way| {
-                let bench = Bench::open(6, 4 << 10);
-                bencher.iter(|| bench.round(under_way, 1));
-            },
-        );
+        group.bench_function(BenchmarkId::from_parameter(under_way), |bencher| {
+            let bench = Bench::open(6, 4 << 10);
+            bencher.iter(|| bench.round(under_way, 1));
+        });
     }
     group.finish();
 }
@@ -63,14 +55,10 @@ fn many_entries(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("log/entries_in_an_append");
     for entries in [1, 16, 64] {
         group.throughput(Throughput::Elements(6 * entries));
-        group.bench_with_input(
-            BenchmarkId::from_parameter(entries),
-            &entries,
-            |bencher, &entries| {
-                let bench = Bench::open(6, 4 << 10);
-                bencher.iter(|| bench.round(6, entries));
-            },
-        );
+        group.bench_function(BenchmarkId::from_parameter(entries), |bencher| {
+            let bench = Bench::open(6, 4 << 10);
+            bencher.iter(|| bench.round(6, entries));
+        });
     }
     group.finish();
 }

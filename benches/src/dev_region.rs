@@ -40,11 +40,17 @@ impl Node {
     /// # Errors
     /// When the URL has no valid address.
     pub fn address(&self) -> Result<SocketAddr, String> {
-        let address = self.http.strip_prefix("http://").unwrap_or(&self.http);
-        address
-            .parse()
-            .map_err(|error| format!("{}: {error}", self.http))
+        address_of(&self.http)
     }
+
+    pub(crate) fn admin_address(&self) -> Result<SocketAddr, String> {
+        address_of(&self.admin)
+    }
+}
+
+fn address_of(url: &str) -> Result<SocketAddr, String> {
+    let address = url.strip_prefix("http://").unwrap_or(url);
+    address.parse().map_err(|error| format!("{url}: {error}"))
 }
 
 impl DevRegion {

@@ -2,8 +2,6 @@
 //!
 //! A ratio divides two medians. The table also shows the smallest and the largest ratio of a single round.
 
-use std::fmt::Write as _;
-
 use serde::Serialize;
 
 use super::plan::{CASES, SYSTEMS};
@@ -95,16 +93,16 @@ impl Measured {
             self.cpu,
             self.memory
         );
-        let add = |line: &mut String, text: String| line.push_str(&text);
+
         if self.case == "kill" {
-            add(&mut line, format!("  gap {:.0} ms", self.gap));
+            line.push_str(&format!("  gap {:.0} ms", self.gap));
         }
         if self.others > 0.1 {
-            add(&mut line, format!("  others took {:.2}", self.others));
+            line.push_str(&format!("  others took {:.2}", self.others));
         }
         if let Some(why) = &self.failure {
             let why = why.chars().take(120).collect::<String>();
-            add(&mut line, format!("  {} failed: {why}", self.failed));
+            line.push_str(&format!("  {} failed: {why}", self.failed));
         }
         line
     }
@@ -338,7 +336,7 @@ pub fn medians(results: &[Measured]) -> String {
         }
         if !rows.is_empty() {
             let head = "requests/s | p50 ms | p99 ms | CPU s per 1,000 | MiB of a node | gap ms | failed | others' CPU |";
-            add(&mut out, format_args!("\n| {} | {head}\n", case.name));
+            out.push_str(&format!("\n| {} | {head}\n", case.name));
             out.push_str("|---|---|---|---|---|---|---|---|---|\n");
             out.push_str(&rows);
         }
@@ -405,11 +403,7 @@ fn some(value: f64, digits: usize) -> String {
 }
 
 fn row(out: &mut String, cells: &[String]) {
-    add(out, format_args!("| {} |\n", cells.join(" | ")));
-}
-
-fn add(out: &mut String, text: std::fmt::Arguments<'_>) {
-    out.write_fmt(text).expect("a string takes what is written");
+    out.push_str(&format!("| {} |\n", cells.join(" | ")));
 }
 
 #[cfg(test)]

@@ -156,12 +156,8 @@ async fn status(node: &Node) -> Result<ClusterStatus, String> {
 
 /// Requests a path of a node's admin listener.
 async fn ask<T: DeserializeOwned>(node: &Node, path: &str) -> Result<T, String> {
-    let admin = Node {
-        http: node.admin.clone(),
-        ..node.clone()
-    };
     let limit = Duration::from_secs(5);
-    let text = plain::fetch(admin.address()?, path, limit).await?;
+    let text = plain::fetch(node.admin_address()?, path, limit).await?;
     serde_json::from_slice(&text).map_err(|error| format!("{path}: {error}"))
 }
 

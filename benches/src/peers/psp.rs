@@ -19,13 +19,8 @@ pub struct Psp {
 
 /// Returns how many shards a node leads, and how many there are.
 async fn led_shards(node: &Node) -> Result<(usize, usize), String> {
-    // `Node::address` reads the field `http`.
-    let admin_node = Node {
-        http: node.admin.clone(),
-        ..node.clone()
-    };
     let limit = Duration::from_secs(2);
-    let text = plain::fetch(admin_node.address()?, "/admin/v1/cluster", limit).await?;
+    let text = plain::fetch(node.admin_address()?, "/admin/v1/cluster", limit).await?;
     let status: ClusterStatus =
         serde_json::from_slice(&text).map_err(|error| format!("its status: {error}"))?;
     let groups = status.groups.iter();

@@ -140,10 +140,6 @@ impl EtcdConnection {
 }
 
 impl Connection for EtcdConnection {
-    async fn fill(&mut self, key: usize, body: Bytes) -> Result<(), String> {
-        self.put(key, body).await
-    }
-
     async fn put(&mut self, key: usize, body: Bytes) -> Result<(), String> {
         let message = put_request(&name(key), &body);
         let answer = self.ask(Consistency::Linearizable, PUT, message).await?;

@@ -52,7 +52,9 @@ pub trait Connection {
     ///
     /// # Errors
     /// An error message.
-    fn fill(&mut self, key: usize, body: Bytes) -> impl Future<Output = Result<(), String>>;
+    fn fill(&mut self, key: usize, body: Bytes) -> impl Future<Output = Result<(), String>> {
+        self.put(key, body)
+    }
 
     /// Overwrites an existing key.
     ///

@@ -192,10 +192,6 @@ impl NatsConnection {
 }
 
 impl Connection for NatsConnection {
-    async fn fill(&mut self, key: usize, body: Bytes) -> Result<(), String> {
-        self.put(key, body).await
-    }
-
     async fn put(&mut self, key: usize, body: Bytes) -> Result<(), String> {
         let subject = format!("$KV.sessions.{key}");
         let answer = decode_answer(&self.ask(0, &subject, &body).await?)?;

@@ -126,10 +126,6 @@ impl PostgresConnection {
 }
 
 impl Connection for PostgresConnection {
-    async fn fill(&mut self, key: usize, body: Bytes) -> Result<(), String> {
-        self.put(key, body).await
-    }
-
     async fn put(&mut self, key: usize, body: Bytes) -> Result<(), String> {
         let mut out = BytesMut::with_capacity(body.len() + 128);
         bind(&mut out, "put", &[&id(key)?, &body]);

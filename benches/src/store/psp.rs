@@ -16,9 +16,8 @@ use http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
+use super::wire::{dial, limited};
 use super::{Connection, Consistency, Store};
 
 const SESSIONS: &str = "/api/v2/sessions";
@@ -157,13 +156,7 @@ impl Psp {
     async fn dial(&self, client: usize, node: usize) -> Result<Sender, String> {
         let address = self.nodes[node];
         let fails = |error: &dyn std::fmt::Display| format!("{address}: {error}");
-        let open = async || {
-            let stream = TcpStream::connect(address)
-                .await
-                .map_err(|error| fails(&error))?;
-            stream.set_nodelay(true).map_err(|error| fails(&error))?;
-            Ok::<_, String>(TokioIo::new(stream))
-        };
+        let open = async || dial(address).await.map(TokioIo::new);
         match self.protocol {
             Protocol::Http1 => {
                 let (sender, connection) = http1::handshake(open().await?)
@@ -231,9 +224,7 @@ impl PspConnection {
         path: &Uri,
         body: Bytes,
     ) -> Result<(HeaderMap, Bytes), String> {
-        let limit = self.store.limit;
-        let asked = timeout(limit, self.ask_once(node, method, path, body)).await;
-        let asked = asked.unwrap_or_else(|_elapsed| Err(format!("no answer in {limit:?}")));
+        let asked = limited(self.store.limit, self.ask_once(node, method, path, body)).await;
         let (head, body) = match asked {
             Ok(answer) => answer,
             Err(why) => {

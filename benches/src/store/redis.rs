@@ -111,10 +111,6 @@ impl RedisConnection {
 }
 
 impl Connection for RedisConnection {
-    async fn fill(&mut self, key: usize, body: Bytes) -> Result<(), String> {
-        self.put(key, body).await
-    }
-
     async fn put(&mut self, key: usize, body: Bytes) -> Result<(), String> {
         let mut out = Vec::with_capacity(body.len() + 128);
         command(&mut out, &[b"SET", name(key).as_bytes(), &body]);

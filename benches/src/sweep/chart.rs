@@ -50,14 +50,9 @@ pub fn chart(axes: &Axes<'_>, lines: &[Line]) -> Result<String, String> {
         ));
     }
     let mut out = String::new();
-    draw(
-        &mut out,
-        axes,
-        lines,
-        range(points().map(|it| it.0)),
-        range(points().map(|it| it.1)),
-    )
-    .map_err(|error| format!("{}: {error}", axes.title))?;
+    let x = range(points().map(|it| it.0));
+    let y = range(points().map(|it| it.1));
+    draw(&mut out, axes, lines, x, y).map_err(|error| format!("{}: {error}", axes.title))?;
     Ok(out)
 }
 
@@ -79,28 +74,25 @@ fn draw(
     y: Range,
 ) -> Result<(), Box<dyn std::error::Error>> {
     let area = SVGBackend::with_string(out, SIZE).into_drawing_area();
-    let failed = |error: &dyn std::fmt::Display| error.to_string();
-    area.fill(&WHITE).map_err(|error| failed(&error))?;
+
+    area.fill(&WHITE)?;
     let mut chart = ChartBuilder::on(&area)
         .caption(axes.title, ("sans-serif", 18))
         .margin(14)
         .x_label_area_size(42)
         .y_label_area_size(72)
-        .build_cartesian_2d(x.log_scale(), y.log_scale())
-        .map_err(|error| failed(&error))?;
+        .build_cartesian_2d(x.log_scale(), y.log_scale())?;
     chart
         .configure_mesh()
         .x_desc(axes.x)
         .y_desc(axes.y)
-        .draw()
-        .map_err(|error| failed(&error))?;
+        .draw()?;
     for (line, color) in lines.iter().zip(COLORS.iter().cycle()) {
         let series =
             LineSeries::new(line.points.iter().copied(), color.stroke_width(2)).point_size(3);
         let legend = *color;
         chart
-            .draw_series(series)
-            .map_err(|error| failed(&error))?
+            .draw_series(series)?
             .label(line.name.clone())
             .legend(move |(x, y)| PathElement::new([(x, y), (x + 18, y)], legend.stroke_width(2)));
     }
@@ -109,9 +101,8 @@ fn draw(
         .position(SeriesLabelPosition::UpperLeft)
         .background_style(WHITE.mix(0.8))
         .border_style(BLACK.mix(0.3))
-        .draw()
-        .map_err(|error| failed(&error))?;
-    area.present().map_err(|error| failed(&error))?;
+        .draw()?;
+    area.present()?;
     Ok(())
 }
 

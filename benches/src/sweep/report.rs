@@ -1,6 +1,5 @@
 //! Reports the results as a table and as charts.
 
-use std::fmt::Write as _;
 use std::path::Path;
 
 use super::chart::{Axes, Line, chart};
@@ -30,13 +29,11 @@ pub fn table(all: &[Measured]) -> String {
 }
 
 fn size(bytes: usize) -> String {
-    let mut out = String::new();
-    let written = if bytes < 1 << 20 {
-        write!(out, "{} KiB", bytes >> 10)
+    if bytes < 1 << 20 {
+        format!("{} KiB", bytes >> 10)
     } else {
-        write!(out, "{} MiB", bytes >> 20)
-    };
-    written.map_or_else(|_| String::new(), |()| out)
+        format!("{} MiB", bytes >> 20)
+    }
 }
 
 /// Draws the charts into a folder. Returns their file names.
@@ -61,14 +58,8 @@ pub fn pictures(all: &[Measured], folder: &Path) -> Result<Vec<String>, String> 
             ("cpu", "processor seconds for 1,000", of(|it| it.cpu, "")),
         ] {
             let title = format!("{name} {over}");
-            let text = chart(
-                &Axes {
-                    title: &title,
-                    x,
-                    y,
-                },
-                &lines,
-            )?;
+            let title = title.as_str();
+            let text = chart(&Axes { title, x, y }, &lines)?;
             let file = format!("{name}-{}.svg", x.split(' ').next().unwrap_or(x));
             let path = folder.join(&file);
             std::fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
