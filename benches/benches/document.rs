@@ -22,10 +22,8 @@ fn main() {
 fn reading(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("document");
     for size in SIZES {
-        let (first, second) = (
-            data::state(1, 1, size, Text::Real),
-            data::state(1, 2, size, Text::Real),
-        );
+        let first = data::state(1, 1, size, Text::Real);
+        let second = data::state(1, 2, size, Text::Real);
         let before = document::create(&first).expect("a document").sections;
         group.throughput(Throughput::Bytes(size as u64));
         group.bench_with_input(BenchmarkId::new("create", size), &first, |bencher, body| {

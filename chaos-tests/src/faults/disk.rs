@@ -10,9 +10,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Fault, Injected};
-use crate::rig::Rig;
 use crate::rig::command::{text, until};
-use crate::rig::image;
+use crate::rig::{Rig, image};
 
 /// Time limit for strace to attach or detach.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);

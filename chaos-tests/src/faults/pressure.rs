@@ -135,9 +135,7 @@ impl Fault for SlowDisk {
 fn numbers(path: &str) -> Result<String, String> {
     let stat =
         rustix::fs::stat(path).map_err(|error| format!("there is no device {path}: {error}"))?;
-    let (major, minor) = (
-        rustix::fs::major(stat.st_rdev),
-        rustix::fs::minor(stat.st_rdev),
-    );
+    let major = rustix::fs::major(stat.st_rdev);
+    let minor = rustix::fs::minor(stat.st_rdev);
     Ok(format!("{major}:{minor}"))
 }

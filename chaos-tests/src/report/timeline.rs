@@ -318,10 +318,8 @@ fn memory(canvas: &mut Canvas, page: &ReportData<'_>) {
     ));
     let mut lines: BTreeMap<usize, String> = BTreeMap::new();
     for usage in page.usage {
-        let (x, y) = (
-            canvas.x(usage.at),
-            canvas.y + HEIGHT - usage.memory as f64 / most as f64 * (HEIGHT - 4.0),
-        );
+        let x = canvas.x(usage.at);
+        let y = canvas.y + HEIGHT - usage.memory as f64 / most as f64 * (HEIGHT - 4.0);
         lines
             .entry(usage.node)
             .or_default()

@@ -309,10 +309,8 @@ impl Rig {
         if self.plans[node].variables.is_empty() {
             return Err("this rig was created without RigConfig::clocks".to_owned());
         }
-        let (file, new) = (
-            self.files.node(node).join("clock"),
-            self.files.node(node).join("clock.new"),
-        );
+        let file = self.files.node(node).join("clock");
+        let new = self.files.node(node).join("clock.new");
         // The file is replaced in one step, because the node may read it at any time.
         std::fs::write(&new, format!("{seconds:+}"))
             .and_then(|()| std::fs::rename(&new, &file))

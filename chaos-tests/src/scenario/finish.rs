@@ -314,16 +314,12 @@ impl Scenario {
             let spans: Vec<_> = faults
                 .map(|mark| mark.from..=mark.to.unwrap_or(u64::MAX))
                 .collect();
-            let (met, least) = (
-                count_writes_during(&load, &spans),
-                rules.min_writes_under_fault,
-            );
+            let met = count_writes_during(&load, &spans);
+            let least = rules.min_writes_under_fault;
             let claim = format!("{met} writes succeeded while a fault was there, at least {least}");
             coverage.claim(claim, met >= least);
-            let (met, least) = (
-                count_writes_during(&load, &[first..=u64::MAX]),
-                rules.min_writes_after_fault,
-            );
+            let met = count_writes_during(&load, &[first..=u64::MAX]);
+            let least = rules.min_writes_after_fault;
             let claim = format!("{met} writes succeeded after the first fault, at least {least}");
             coverage.claim(claim, met >= least);
         }

@@ -24,10 +24,8 @@ impl World {
             return false;
         };
         let skip = self.dice.random_range(0..6);
-        let (slow, stall) = (
-            self.dice.random_range(10..=80),
-            self.dice.random_range(200..=2500),
-        );
+        let slow = self.dice.random_range(10..=80);
+        let stall = self.dice.random_range(200..=2500);
         let span = self.dice.random_range(300..=3000);
         let on_own = self.dice.random_ratio(1, 5);
         let Some(machine) = self.machines.get_mut(&node) else {

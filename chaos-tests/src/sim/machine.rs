@@ -297,11 +297,9 @@ impl Machine {
     }
 
     fn engines(&self, lab: &Lab, writer: &Arc<Mutex<Option<JoinHandle<()>>>>) -> Engines {
-        let (tasks, pace, slot) = (
-            lab.tasks.clone(),
-            Arc::clone(&self.pace),
-            Arc::clone(writer),
-        );
+        let tasks = lab.tasks.clone();
+        let pace = Arc::clone(&self.pace);
+        let slot = Arc::clone(writer);
         let spawn_writer = move |writer| {
             *slot.lock() = Some(tasks.spawn(write_log(writer, pace)));
         };

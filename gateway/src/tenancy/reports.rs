@@ -12,8 +12,7 @@ use model::shard::{CallCounts, KeyCalls, MissedMinute, OTHER_KEYS, Outage};
 use model::tenant::analytics::{DAYS, SIZES, SessionAnalytics};
 use model::tenant::invoice::Calls;
 use model::tenant::service::Tenancy;
-use model::tenant::sla;
-use model::tenant::{DayUsage, KeyId};
+use model::tenant::{DayUsage, KeyId, sla};
 use model::time::UnixMillis;
 
 use super::RegionNames;

@@ -110,10 +110,8 @@ pub(crate) fn encode_entry(version: Version, hash: &[u8; 32]) -> [u8; 44] {
 }
 
 pub(crate) fn decode_entry(row: &[u8; 44]) -> (Version, [u8; 32]) {
-    let (epoch, revision) = (
-        row.first_chunk(),
-        row.get(4..12).and_then(<[u8]>::first_chunk),
-    );
+    let epoch = row.first_chunk();
+    let revision = row.get(4..12).and_then(<[u8]>::first_chunk);
     let version = Version {
         epoch: epoch.map_or(0, |bytes| u32::from_be_bytes(*bytes)),
         revision: revision.map_or(0, |bytes| u64::from_be_bytes(*bytes)),

@@ -158,10 +158,8 @@ pub async fn restore(
 ) -> Result<Restored, Problem> {
     check_proof(servers, set).await?;
     let source = SourceCluster::open(servers).await?;
-    let (kept, there) = (
-        Tenants::read(place.get(&set.tenants).await?)?,
-        Tenants::read(read_tenants(&source).await?.frames.into())?,
-    );
+    let kept = Tenants::read(place.get(&set.tenants).await?)?;
+    let there = Tenants::read(read_tenants(&source).await?.frames.into())?;
     send_one(servers, &Frame::Plans(kept.plans.clone())).await?;
     let is_same = source.cluster.cluster == set.cluster;
     // True for a new cluster, or one that was restored from this backup: it has no other tenants.

@@ -295,11 +295,9 @@ impl AdminHooks for Hooks {
     }
 
     async fn admin(&self, request: AdminRequest) -> AdminReply {
-        let (method, path, changes) = (
-            request.method.clone(),
-            request.path.clone(),
-            !matches!(request.method, Method::GET | Method::HEAD),
-        );
+        let method = request.method.clone();
+        let path = request.path.clone();
+        let changes = !matches!(request.method, Method::GET | Method::HEAD);
         let act = format!("{method} {path}");
         // A grant, such as a join token, is audited before it is given. It does not fail with the audit log, because an
         // operator may need it to repair the cluster.

@@ -92,10 +92,8 @@ pub(crate) async fn run(inner: Arc<Inner>) {
 async fn pass(inner: &Arc<Inner>) -> CompactReport {
     let mut report = CompactReport::default();
     for opened in inner.replicas_in_turn() {
-        let (group, store) = (
-            opened.replica.parts.group,
-            opened.replica.parts.store.clone(),
-        );
+        let group = opened.replica.parts.group;
+        let store = opened.replica.parts.store.clone();
         if inner.stop.is_cancelled() {
             break;
         }

@@ -138,10 +138,8 @@ fn settled(opened: &OpenReplica) -> bool {
     use openraft::async_runtime::watch::WatchReceiver as _;
     let metrics = opened.replica.parts.raft.metrics();
     let metrics = metrics.borrow_watched();
-    let (effective, committed) = (
-        &metrics.membership_config,
-        &metrics.committed_membership_config,
-    );
+    let effective = &metrics.membership_config;
+    let committed = &metrics.committed_membership_config;
     effective.log_id() == committed.log_id() && effective.membership().get_joint_config().len() == 1
 }
 

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use model::codec::{self, Blob};
 use model::id::{GroupId, NodeId};
 use model::rebalance::plan::GroupLoad;

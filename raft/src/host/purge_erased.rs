@@ -156,10 +156,8 @@ async fn load(inner: &Arc<Inner>) {
 async fn pass(inner: &Arc<Inner>, due: &[Arc<OpenReplica>]) -> Result<(), String> {
     let mut reached = BTreeMap::new();
     for opened in due {
-        let (group, store) = (
-            opened.replica.parts.group,
-            opened.replica.parts.store.clone(),
-        );
+        let group = opened.replica.parts.group;
+        let store = opened.replica.parts.store.clone();
         let forgotten = PurgedErasures {
             tablet: store.tablet_number(),
             erasures: erasures(opened),

@@ -233,10 +233,8 @@ mod tests {
     async fn a_replica_of_a_removed_node_goes_to_one_that_answers() {
         let mut cluster = new_cluster(44).await;
         // The node that the planner would choose first is dead.
-        let (dead, takes) = (
-            cluster.admit(NodeId(1), None).await,
-            cluster.admit(NodeId(1), None).await,
-        );
+        let dead = cluster.admit(NodeId(1), None).await;
+        let takes = cluster.admit(NodeId(1), None).await;
         cluster.kill(dead, CrashKeeps::Everything).await;
         let is_silent = |cluster: &Cluster| {
             let nodes =

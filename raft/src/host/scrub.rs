@@ -218,10 +218,8 @@ impl Pass {
     /// Reads a replica's state. The tablet counts damage too, and the next round of `maintenance.rs` has the replica
     /// rebuilt.
     async fn tablet(&self, opened: &OpenReplica) -> bool {
-        let (group, store) = (
-            opened.replica.parts.group,
-            opened.replica.parts.store.clone(),
-        );
+        let group = opened.replica.parts.group;
+        let store = opened.replica.parts.store.clone();
         let copy = match blocking(move || store.uncached_copy()).await {
             Ok(Ok(copy)) => copy,
             Ok(Err(error)) => {

@@ -203,10 +203,8 @@ impl Change {
     /// Refuses a change that marks a field as plain while its value is still encrypted. No `PUT` would accept such a
     /// document.
     fn check_decrypted(&self) -> Result<(), DocumentError> {
-        let (before, now) = (
-            self.encryption.as_deref(),
-            self.sections.text(Field::Encryption),
-        );
+        let before = self.encryption.as_deref();
+        let now = self.sections.text(Field::Encryption);
         if before == now {
             return Ok(());
         }

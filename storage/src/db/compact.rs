@@ -105,11 +105,9 @@ impl RocksTablet {
         // RocksDB's automatic compactions continue meanwhile.
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        let (db, ended, stopped) = (
-            self.handle.db(),
-            AtomicBool::new(false),
-            AtomicBool::new(false),
-        );
+        let db = self.handle.db();
+        let ended = AtomicBool::new(false);
+        let stopped = AtomicBool::new(false);
         thread::scope(|scope| {
             let watcher = scope.spawn(|| {
                 while !ended.load(Ordering::Acquire) {

@@ -217,10 +217,8 @@ pub(crate) fn replace_file(
     name: &str,
     content: &[u8],
 ) -> Result<(), TabletError> {
-    let (path, draft) = (
-        directory.join(name),
-        directory.join(format!("{name}.draft")),
-    );
+    let path = directory.join(name);
+    let draft = directory.join(format!("{name}.draft"));
     fs::write(&draft, content).map_err(|error| TabletError::io("write", &draft, &error))?;
     sync_path(&draft)?;
     fs::rename(&draft, &path).map_err(|error| TabletError::io("rename", &draft, &error))?;

@@ -145,10 +145,8 @@ impl World {
         self.lab.regions.master_keys.write(node, newest - 1);
         self.trace_fault(format!("{node} restarts without master key {newest}"));
         self.schedule(0, Action::Kill(node, Fault::LateMasterKey));
-        let (lab, millis) = (
-            Arc::clone(&self.lab),
-            self.dice.random_range(5_000..=15_000),
-        );
+        let lab = Arc::clone(&self.lab);
+        let millis = self.dice.random_range(5_000..=15_000);
         self.lab.tasks.spawn(async move {
             sleep(Duration::from_millis(millis)).await;
             let keys = &lab.regions.master_keys;

@@ -12,11 +12,9 @@ use tokio::time::Instant;
 
 use super::output::{self, Output, print};
 use super::table::Table;
-use client::{Call, Http};
-use client::{EDGE, reports};
+use client::{Call, EDGE, Http, reports};
 use environment::exit::{Exit, OrProblem as _, Problem};
-use environment::secrets::RELOAD_INTERVAL;
-use environment::secrets::add_master_key;
+use environment::secrets::{RELOAD_INTERVAL, add_master_key};
 use environment::{console, progress};
 
 const MASTER_KEY: &str = "/admin/v1/master-key";

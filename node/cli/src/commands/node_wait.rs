@@ -9,8 +9,7 @@ use http::Method;
 use model::status::{ClusterStatus, DrainProgress};
 use tokio::time::{Instant, sleep, timeout};
 
-use client::{CLUSTER, EDGE};
-use client::{Call, Http};
+use client::{CLUSTER, Call, EDGE, Http};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::{console, progress};
 

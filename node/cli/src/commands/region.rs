@@ -14,8 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::output::Output;
 use super::table::Table;
-use client::{CLUSTER, collect_reports, reports};
-use client::{Call, Http};
+use client::{CLUSTER, Call, Http, collect_reports, reports};
 use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// How long to wait until most nodes see the new state of a region, and how often to check.

@@ -204,10 +204,8 @@ impl Backups {
             may_extend,
         });
         let command = Command::Billing(BillingStep::RestoreLedger(tenant, restore));
-        let (ledger, deadline) = (
-            self.regions.ledger_of(&self.node.links()?, tenant)?,
-            Instant::now() + STEP_TIMEOUT,
-        );
+        let ledger = self.regions.ledger_of(&self.node.links()?, tenant)?;
+        let deadline = Instant::now() + STEP_TIMEOUT;
         let outcome = self
             .proposer
             .propose_to_group(ledger, &command, deadline)

@@ -265,10 +265,8 @@ impl Backups {
             return Ok(());
         }
         let group = placement::directory_group(self.regions.ledger_region_of(tenant)?);
-        let (next, until) = (
-            Command::TenantKey(tenant, next),
-            Instant::now() + STEP_TIMEOUT,
-        );
+        let next = Command::TenantKey(tenant, next);
+        let until = Instant::now() + STEP_TIMEOUT;
         match self.proposer.propose_to_group(group, &next, until).await? {
             // The tenant was erased since.
             Outcome::Done { .. } | Outcome::Rejected(Rejection::Erased) => Ok(()),

@@ -77,10 +77,8 @@ impl Heartbeats {
             *last_own = Some(now);
         }
         if has_calls && last.ends_soon(self.node.clock.now()) {
-            let (calls, deadline) = (
-                command(HeartbeatStep::Calls),
-                Instant::now() + PROPOSE_TIMEOUT,
-            );
+            let calls = command(HeartbeatStep::Calls);
+            let deadline = Instant::now() + PROPOSE_TIMEOUT;
             self.proposer
                 .propose_accepted(directory.id(), calls, deadline)
                 .await?;

@@ -82,10 +82,8 @@ mod tests {
 
     #[test]
     fn a_token_is_of_one_text_of_one_kind_under_one_key() {
-        let (one, two) = (
-            IndexTokenizer(Secret::random()),
-            IndexTokenizer(Secret::random()),
-        );
+        let one = IndexTokenizer(Secret::random());
+        let two = IndexTokenizer(Secret::random());
         assert_eq!(one.of_tag("a"), one.of_tag("a"));
         assert_ne!(one.of_tag("a"), one.of_tag("b"));
         assert_ne!(one.of_tag("a"), one.of_name("a"));

@@ -59,10 +59,8 @@ impl Successors {
         links: &Links,
         tenant: TenantId,
     ) -> Result<Vec<GroupId>, TryError> {
-        let (mut groups, backing) = (
-            self.regions.shards_of(links, tenant)?,
-            self.replication.replication_kind(tenant)?,
-        );
+        let mut groups = self.regions.shards_of(links, tenant)?;
+        let backing = self.replication.replication_kind(tenant)?;
         groups.retain(|group| !self.is_taken_over(*group, backing));
         Ok(groups)
     }
@@ -73,10 +71,8 @@ impl Successors {
         region: RegionId,
         tenant: TenantId,
     ) -> Result<Option<RegionId>, TryError> {
-        let (map, backing) = (
-            self.regions.meta_state(),
-            self.replication.replication_kind(tenant)?,
-        );
+        let map = self.regions.meta_state();
+        let backing = self.replication.replication_kind(tenant)?;
         let regions: Vec<RegionId> = map.regions.keys().copied().collect();
         let mut successor = region;
         // The successor may have been lost since.
@@ -105,10 +101,8 @@ impl Successors {
         tenant: TenantId,
         deadline: Instant,
     ) -> Result<(), TryError> {
-        let (map, backing) = (
-            self.regions.meta_state(),
-            self.replication.replication_kind(tenant)?,
-        );
+        let map = self.regions.meta_state();
+        let backing = self.replication.replication_kind(tenant)?;
         for (region, standing) in &map.region_states {
             let lost = standing.lost.as_ref();
             if !lost.is_some_and(|lost| is_taken_over_after(lost, backing)) {

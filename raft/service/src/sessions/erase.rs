@@ -78,10 +78,8 @@ impl Erasures {
                 },
             )
         };
-        let (notify_regions, mut end) = (
-            groups.len() > 1,
-            Err(TryError::NotReady(NotReadyReason::Unreachable)),
-        );
+        let notify_regions = groups.len() > 1;
+        let mut end = Err(TryError::NotReady(NotReadyReason::Unreachable));
         for (place, group) in groups.iter().enumerate() {
             let until = deadline.min(Instant::now() + REGION_TIMEOUT);
             end = self

@@ -98,19 +98,15 @@ impl ApiKeys {
     /// Stores a new key in the directories of all regions that may have it. The ledger region's keys are billed, so it
     /// gets a key that can be a seat last: a request that fails because another region is away costs nothing.
     async fn store_key(&self, hash: KeyHash, key: ApiKey) -> Result<(), TryError> {
-        let (tenant, can_be_seat, deadline) = (
-            key.tenant,
-            key.can_be_seat(),
-            Instant::now() + CHANGE_TIMEOUT,
-        );
+        let tenant = key.tenant;
+        let can_be_seat = key.can_be_seat();
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
         let make = KeyCommand::Make { hash, key };
         if !can_be_seat {
             return self.change_key(make, deadline).await.map(drop);
         }
-        let (make, ledger_region) = (
-            Command::ApiKey(make),
-            self.regions.ledger_region_of(tenant)?,
-        );
+        let make = Command::ApiKey(make);
+        let ledger_region = self.regions.ledger_region_of(tenant)?;
         let mut others = self.regions.regions_of_keys(tenant)?;
         others.retain(|region| *region != ledger_region);
         let stored = others

@@ -250,11 +250,9 @@ fn commit(
         &[],
     );
     replication::update_counts(state, tenant, live.feed_position, None)?;
-    let (version, bytes, key) = (
-        live.version,
-        live.plain_bytes,
-        SessionKey { tenant, session },
-    );
+    let version = live.version;
+    let bytes = live.plain_bytes;
+    let key = SessionKey { tenant, session };
     let away = Moved::new(moving.to, epoch, now);
     if live.feed_position.is_some() {
         // The last state stays as a copy: until the new region sends its own, no other region may have one.

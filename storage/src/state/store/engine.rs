@@ -7,8 +7,7 @@ use parking_lot::Mutex;
 
 use super::{GroupStorage, Inner, State, TabletStore};
 use crate::db::group_storage::{self, DiskGroupStorage};
-use crate::db::quarantine;
-use crate::db::{EngineStats, RocksEngine, StateConfig};
+use crate::db::{EngineStats, RocksEngine, StateConfig, quarantine};
 use crate::error::TabletError;
 use crate::memory::MemoryDisk;
 

@@ -76,10 +76,8 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
         "ID", "@NAME", "NAME", "TAGS", "VERSION", "COOKIES", "ORIGINS", "BYTES", "UPDATED",
     ];
     let rows = sessions.into_iter().map(|(session, _)| {
-        let (saved_as, facts) = (
-            session.psp_name.map(|name| format!("@{name}")),
-            session.facts,
-        );
+        let saved_as = session.psp_name.map(|name| format!("@{name}"));
+        let facts = session.facts;
         cells![
             session.id,
             saved_as,

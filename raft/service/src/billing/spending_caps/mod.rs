@@ -223,10 +223,8 @@ impl SpendingCaps {
         if self.cap_of(tenant)?.1.is_none() {
             return Ok(());
         }
-        let (month, deadline) = (
-            Month::of(self.node.clock.now()),
-            Instant::now() + TAKE_BACK_TIMEOUT,
-        );
+        let month = Month::of(self.node.clock.now());
+        let deadline = Instant::now() + TAKE_BACK_TIMEOUT;
         self.grants.take_back_all(tenant, month, deadline).await
     }
 

@@ -164,10 +164,8 @@ impl Reads {
         request: &ReadRequest,
         alone: bool,
     ) -> Result<Option<ReadReply>, TryError> {
-        let (links, key) = (
-            &self.node.links()?,
-            SessionKey::new(request.tenant, request.session),
-        );
+        let links = &self.node.links()?;
+        let key = SessionKey::new(request.tenant, request.session);
         let view = View::of(replica)?;
         let Some(Record::Replica(copied)) = Record::load(&view, key.tenant, key.session)? else {
             return Ok(None);

@@ -127,10 +127,8 @@ impl SealedNames {
         query: NamesQuery,
         timeout: Duration,
     ) -> Result<Vec<String>, TryError> {
-        let (group, until) = (
-            placement::directory_group(ledger_region),
-            Instant::now() + timeout,
-        );
+        let group = placement::directory_group(ledger_region);
+        let until = Instant::now() + timeout;
         self.router.query(group, query, until).await
     }
 
