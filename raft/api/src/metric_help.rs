@@ -1,7 +1,7 @@
 //! A table of the help texts of metrics. It registers no series, and does not check that a described metric exists.
 
-/// Describes metrics to the recorder of the process. Each row has the help text as its comment, then the kind, the name,
-/// and the unit if there is one. The calling crate must depend on `metrics`.
+/// Describes metrics to the recorder of the process. Each row has the help text as its comment, then the kind, the
+/// name, and the unit if there is one. The calling crate must depend on `metrics`.
 #[macro_export]
 macro_rules! describe_metrics {
     ($($(#[doc = $help:literal])+ $kind:ident $name:literal $(in $unit:ident)?;)*) => {$(

@@ -45,9 +45,10 @@ pub(super) fn record_activity(
 /// Records a read of a session. The read itself finds out if the session no longer exists.
 pub(super) fn activate(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     now: UnixMillis,
 ) -> Result<Outcome, StateError> {
+    let SessionKey { tenant, session } = key;
     let Some(Record::Live(mut live)) = Record::load(state, tenant, session)? else {
         return Ok(Outcome::Rejected(Rejection::NotFound));
     };
@@ -59,18 +60,9 @@ pub(super) fn activate(
         return Ok(Outcome::Rejected(Rejection::NoActivationRight));
     }
     if !live.active_months.contains(Month::of(now)) {
-        record_activity(
-            state,
-            SessionKey { tenant, session },
-            &mut live.active_months,
-            now,
-        );
-        live.feed_position = replication::refresh_position(
-            state,
-            SessionKey { tenant, session },
-            live.feed_position,
-        )?;
-        state.put(Key::Session(tenant, session), Record::Live(live).encode());
+        record_activity(state, key, &mut live.active_months, now);
+        live.feed_position = replication::refresh_position(state, key, live.feed_position)?;
+        Record::Live(live).put(state, key);
     }
     Ok(Outcome::Done { changed: 0 })
 }

@@ -216,10 +216,8 @@ fn put(state: &mut impl StateWrite, hash: KeyHash, key: &ApiKey, end: Option<Uni
     state.put(Key::ApiKey(hash), codec::encode(key));
     state.put(Key::ApiKeyHash(key.tenant, key.id), codec::encode(&hash));
     if let Some(end) = end {
-        state.put(
-            Key::Due(end.plus(KEY_RETENTION), Due::Credential(hash)),
-            Bytes::new(),
-        );
+        let due = Due::Credential(hash);
+        state.put(Key::Due(end.plus(KEY_RETENTION), due), Bytes::new());
     }
 }
 

@@ -76,10 +76,8 @@ pub(super) fn put(
     };
     state.put(Key::ChunkInfo(chunk), codec::encode(&info));
     state.put(Key::Chunk(chunk), data.0.clone());
-    state.put(
-        Key::Due(now.plus(CHUNK_TTL), Due::Chunk(chunk)),
-        Bytes::new(),
-    );
+    let due = Due::Chunk(chunk);
+    state.put(Key::Due(now.plus(CHUNK_TTL), due), Bytes::new());
     change_unreferenced_bytes(state, &info, u64::saturating_add)?;
     Ok(Outcome::Done { changed: 0 })
 }

@@ -26,7 +26,7 @@ use crate::shard::retained::Retained;
 use crate::shard::transfer::SessionTransfer;
 use crate::shard::{
     Event, EventKind, INDEX_KEY_ID, Outcome, Rejection, TenantCounters, blind_index, chunk,
-    is_at_limit, names, replication, sweep, write,
+    is_at_limit, names, redirects, replication, sweep, write,
 };
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::Policy;
@@ -109,13 +109,10 @@ impl Erase {
             Self::Session {
                 session,
                 notify_regions,
-            } => erase_session(
-                state,
-                SessionKey { tenant, session },
-                notify_regions,
-                now,
-                events,
-            )?,
+            } => {
+                let key = SessionKey::new(tenant, session);
+                erase_session(state, key, notify_regions, now, events)?
+            }
             Self::Tenant => erase_tenant(state, tenant)?,
             Self::Remains => remove_rest(state, tenant, now, events)?,
         };
@@ -125,24 +122,20 @@ impl Erase {
 
 fn erase_session(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     notify_regions: bool,
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<u32, StateError> {
-    let record = Record::load(state, tenant, session)?;
+    let record = Record::load(state, key.tenant, key.session)?;
     if matches!(record, Some(Record::Erased(_))) {
         return Ok(0);
     }
-    destroy(state, SessionKey { tenant, session }, record, now, events)?;
+    destroy(state, key, record, now, events)?;
     let number = encryption_keys::count_erasure(state)?;
-    let erased = Record::Erased(Erasure { number, at: now });
-    state.put(Key::Session(tenant, session), erased.encode());
+    Record::Erased(Erasure { number, at: now }).put(state, key);
     if notify_regions {
-        state.put(
-            Key::PendingRedirect(tenant, session),
-            codec::encode(&session.birth_region()),
-        );
+        redirects::schedule(state, key, key.session.birth_region());
     }
     Ok(1)
 }
@@ -150,39 +143,34 @@ fn erase_session(
 /// Counts another erasure, because the key of an erased session arrived in a log entry.
 pub(super) fn count_repeated_erasure(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     erasure: Erasure,
 ) -> Result<(), StateError> {
     let number = encryption_keys::count_erasure(state)?;
-    let erased = Record::Erased(Erasure { number, ..erasure });
-    state.put(Key::Session(tenant, session), erased.encode());
+    Record::Erased(Erasure { number, ..erasure }).put(state, key);
     Ok(())
 }
 
 /// Removes everything of a session but its record.
 fn destroy(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     record: Option<Record>,
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<(), StateError> {
-    if let Some(arrival) = SessionTransfer::load(state, SessionKey { tenant, session })? {
+    let SessionKey { tenant, session } = key;
+    if let Some(arrival) = SessionTransfer::load(state, key)? {
         state.delete(Key::StagedSession(tenant, session));
         chunk::remove_references(state, &arrival.chunks())?;
     }
-    replication::remove_conflicts(state, SessionKey { tenant, session })?;
+    replication::remove_conflicts(state, key)?;
     replication::leave_feed(state, record.as_ref().and_then(Record::feed_position));
     match record {
         Some(Record::Live(live)) => {
             replication::update_counts(state, tenant, live.feed_position, None)?;
-            write::remove_content(state, SessionKey { tenant, session }, &live)?;
-            blind_index::update_tokens(
-                state,
-                SessionKey { tenant, session },
-                &live.index_tokens,
-                &[],
-            );
+            write::remove_content(state, key, &live)?;
+            blind_index::update_tokens(state, key, &live.index_tokens, &[]);
             let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
             counters.deleted(live.plain_bytes);
             counters.put(state, tenant);
@@ -190,10 +178,10 @@ fn destroy(
             events.push(Event::new(tenant, session, version, EventKind::Deleted));
         }
         Some(Record::Tombstone(tombstone)) => {
-            write::remove_deleted_content(state, SessionKey { tenant, session }, &tombstone)?;
+            write::remove_deleted_content(state, key, &tombstone)?;
         }
         Some(Record::Replica(copied)) => {
-            replication::remove_replica(state, SessionKey { tenant, session }, &copied)?;
+            replication::remove_replica(state, key, &copied)?;
         }
         Some(Record::Moved(_) | Record::Erased(_)) | None => {}
     }
@@ -235,13 +223,8 @@ fn remove_rest(
         if owner != tenant {
             break;
         }
-        destroy(
-            state,
-            SessionKey { tenant, session },
-            Some(codec::decode(&value)?),
-            now,
-            events,
-        )?;
+        let record = Some(codec::decode(&value)?);
+        destroy(state, SessionKey::new(tenant, session), record, now, events)?;
         state.delete(key);
         changed = changed.saturating_add(1);
     }
@@ -251,11 +234,12 @@ fn remove_rest(
 /// Restores a deleted session.
 pub(super) fn undelete(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     policy: Policy,
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<Outcome, StateError> {
+    let SessionKey { tenant, session } = key;
     let tombstone = match Record::load(state, tenant, session)? {
         Some(Record::Tombstone(tombstone)) => tombstone,
         Some(Record::Live(live)) => {
@@ -269,7 +253,7 @@ pub(super) fn undelete(
         Some(Record::Replica(copied)) => return Ok(copied.pointer.rejection()),
         Some(Record::Erased(_)) | None => return Ok(Outcome::Rejected(Rejection::NotFound)),
     };
-    let retained = Retained::of_deleted(SessionKey { tenant, session }, &tombstone);
+    let retained = Retained::of_deleted(key, &tombstone);
     let (Some(retained), Some(kept)) = (retained, tombstone.restorable) else {
         return Ok(Outcome::Rejected(Rejection::NotFound));
     };
@@ -291,32 +275,24 @@ pub(super) fn undelete(
         remembered: tombstone.remembered,
         feed_position: replication::append_to_feed(
             state,
-            SessionKey { tenant, session },
+            key,
             tombstone.change,
             policy.replication_kind,
         )?,
         ..*kept
     };
     replication::update_counts(state, tenant, None, live.feed_position)?;
-    write::schedule_expiry(state, SessionKey { tenant, session }, live.expires);
-    blind_index::update_tokens(
-        state,
-        SessionKey { tenant, session },
-        &[],
-        &live.index_tokens,
-    );
+    write::schedule_expiry(state, key, live.expires);
+    blind_index::update_tokens(state, key, &[], &live.index_tokens);
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.add_session(live.plain_bytes);
     counters.put(state, tenant);
     if live.home != session.birth_region() {
         // The birth region has learned of the deletion, and must learn that the session lives again.
-        state.put(
-            Key::PendingRedirect(tenant, session),
-            codec::encode(&live.home),
-        );
+        redirects::schedule(state, key, live.home);
     }
     let record = Record::Live(live);
-    state.put(Key::Session(tenant, session), record.encode());
+    record.put(state, key);
     let body = state::load(state, &Key::Body(tenant, session))?;
     let (Record::Live(live), Some(body)) = (record, body) else {
         let what = "a deleted session has no body".to_owned();
@@ -335,17 +311,18 @@ pub(super) fn undelete(
 /// Restores a session from a backup, unless the shard knows anything of it.
 pub(super) fn restore(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     home: RegionId,
     arrival: &SessionTransfer,
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<Outcome, StateError> {
+    let SessionKey { tenant, session } = key;
     let record = Record::load(state, tenant, session)?;
     if let Some(Record::Erased(erasure)) = record {
-        count_repeated_erasure(state, SessionKey { tenant, session }, erasure)?;
+        count_repeated_erasure(state, key, erasure)?;
     }
-    if record.is_some() || SessionTransfer::load(state, SessionKey { tenant, session })?.is_some() {
+    if record.is_some() || SessionTransfer::load(state, key)?.is_some() {
         return Ok(Outcome::Done { changed: 0 });
     }
     if let Some(refusal) = encryption_keys::refusal(state, tenant, &arrival.key)? {
@@ -365,14 +342,6 @@ pub(super) fn restore(
     // This cluster's settings decide where the session has copies.
     arrival.live.feed_position = None;
     replication::add_lost_branch(&mut arrival.live.lost_branches, live.version, epoch);
-    install(
-        state,
-        SessionKey { tenant, session },
-        arrival,
-        home,
-        epoch,
-        now,
-        events,
-    )?;
+    install(state, key, arrival, home, epoch, now, events)?;
     Ok(Outcome::Done { changed: 1 })
 }

@@ -227,11 +227,12 @@ pub(super) fn abort(
 
 fn commit(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     epoch: u32,
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<Outcome, StateError> {
+    let SessionKey { tenant, session } = key;
     let live = match Record::load(state, tenant, session)? {
         Some(Record::Live(live)) => live,
         // An earlier attempt with an unknown outcome has committed this move. A later epoch would prove nothing.
@@ -243,23 +244,17 @@ fn commit(
         return Ok(Outcome::Rejected(Rejection::Moving));
     };
     state.delete(Key::Due(moving.until, Due::AbortMove(tenant, session)));
-    blind_index::update_tokens(
-        state,
-        SessionKey { tenant, session },
-        &live.index_tokens,
-        &[],
-    );
+    blind_index::update_tokens(state, key, &live.index_tokens, &[]);
     replication::update_counts(state, tenant, live.feed_position, None)?;
     let version = live.version;
     let bytes = live.plain_bytes;
-    let key = SessionKey { tenant, session };
     let away = Moved::new(moving.to, epoch, now);
     if live.feed_position.is_some() {
         // The last state stays as a copy: until the new region sends its own, no other region may have one.
         replication::keep_as_replica(state, key, live, away)?;
     } else {
         write::remove_content(state, key, &live)?;
-        state.put(Key::Session(tenant, session), Record::Moved(away).encode());
+        Record::Moved(away).put(state, key);
     }
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.remove_session(bytes);
@@ -337,12 +332,12 @@ fn discard(
 
 fn activate(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     epoch: u32,
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<Outcome, StateError> {
-    let key = SessionKey::new(tenant, session);
+    let SessionKey { tenant, session } = key;
     let arrival = SessionTransfer::load(state, key)?;
     let Some(arrival) = arrival.filter(|it| it.moving.epoch == epoch) else {
         let record = Record::load(state, tenant, session)?;
@@ -358,10 +353,7 @@ fn activate(
         return Ok(DONE);
     }
     state.delete(Key::StagedSession(tenant, session));
-    state.put(
-        Key::PendingRedirect(tenant, session),
-        codec::encode(&arrival.from),
-    );
+    redirects::schedule(state, key, arrival.from);
     let home = arrival.moving.to;
     install(state, key, arrival, home, epoch, now, events)?;
     Ok(DONE)
@@ -410,10 +402,7 @@ pub(super) fn install(
         counters.count_move();
     }
     counters.put(state, tenant);
-    state.put(
-        Key::Session(tenant, session),
-        Record::Live(live.clone()).encode(),
-    );
+    Record::Live(live.clone()).put(state, key);
     let kind = EventKind::Updated(Box::new(live), body);
     events.push(Event::new(tenant, session, version, kind));
     Ok(())

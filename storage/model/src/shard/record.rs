@@ -8,13 +8,13 @@ use bytes::Bytes;
 
 use crate::calendar::MonthSet;
 use crate::codec::{self, Blob};
-use crate::id::{ChunkId, RegionId, SessionId, TenantId, Version};
+use crate::id::{ChunkId, RegionId, SessionId, SessionKey, TenantId, Version};
 use crate::shard::erase::Erasure;
 use crate::shard::moves::{Moved, PendingMove};
 use crate::shard::{
     FeedPosition, IndexToken, LostBranch, Outcome, RememberedRequests, SessionReplica,
 };
-use crate::state::{self, Key, StateError, StateRead};
+use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::time::UnixMillis;
 
 /// Initial capacity for a record, in bytes, without its summary and the requests that it remembers.
@@ -215,6 +215,11 @@ impl Record {
             Self::Replica(copied) => copied.pointer.change,
             Self::Erased(_) => None,
         }
+    }
+
+    /// Stores this as the record of the session `key`.
+    pub(super) fn put(&self, state: &mut impl StateWrite, key: SessionKey) {
+        state.put(Key::Session(key.tenant, key.session), self.encode());
     }
 
     pub(super) fn encode(&self) -> Bytes {

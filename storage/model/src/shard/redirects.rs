@@ -32,17 +32,24 @@ pub fn pending_redirects(
     Ok(rows)
 }
 
+/// Adds a session to the [`pending_redirects`], with `region` in its row.
+pub(super) fn schedule(state: &mut impl StateWrite, key: SessionKey, region: RegionId) {
+    let row = Key::PendingRedirect(key.tenant, key.session);
+    state.put(row, codec::encode(&region));
+}
+
 /// Updates the pointer to a session that lives elsewhere. If the session was deleted there, a tombstone replaces the
 /// pointer.
 pub(super) fn redirect(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     home: Option<RegionId>,
     epoch: u32,
     expires: bool,
     lost: &[LostBranch],
     now: UnixMillis,
 ) -> Result<Outcome, StateError> {
+    let SessionKey { tenant, session } = key;
     let record = Record::load(state, tenant, session)?;
     let is_newer = match &record {
         Some(Record::Moved(away)) => away.epoch <= epoch,
@@ -65,20 +72,11 @@ pub(super) fn redirect(
                 since: now,
                 change: copied.pointer.change,
             };
-            state.put(
-                Key::Session(tenant, session),
-                Record::Replica(copied).encode(),
-            );
+            Record::Replica(copied).put(state, key);
             return Ok(DONE);
         }
-        replication::keep_if_on_lost_branch(
-            state,
-            SessionKey { tenant, session },
-            copied,
-            lost,
-            now,
-        )?;
-        replication::remove_replica(state, SessionKey { tenant, session }, copied)?;
+        replication::keep_if_on_lost_branch(state, key, copied, lost, now)?;
+        replication::remove_replica(state, key, copied)?;
     }
     replication::leave_feed(state, record.as_ref().and_then(Record::feed_position));
     let record = match home {
@@ -93,7 +91,7 @@ pub(super) fn redirect(
             lost: lost.to_vec(),
         }),
     };
-    state.put(Key::Session(tenant, session), record.encode());
+    record.put(state, key);
     if expires || home.is_none() {
         let due = Due::Tombstone(tenant, session);
         state.put(Key::Due(now.plus(TOMBSTONE_TTL), due), Bytes::new());

@@ -258,10 +258,10 @@ pub(super) fn remove_expired(
 /// returned at which the move is decided at the latest.
 pub(super) fn remove_revision(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     version: Version,
 ) -> Result<Option<UnixMillis>, StateError> {
-    let key = SessionKey::new(tenant, session);
+    let SessionKey { tenant, session } = key;
     let Some(revision) = Revision::load(state, key, version)? else {
         return Ok(None);
     };
@@ -279,7 +279,7 @@ pub(super) fn remove_revision(
         live.revisions = live.revisions.saturating_sub(1);
     }
     if let Some(record) = record {
-        state.put(Key::Session(tenant, session), record.encode());
+        record.put(state, key);
     }
     remove(state, key, version, &revision)?;
     chunk::remove_references(state, &revision.chunks)?;

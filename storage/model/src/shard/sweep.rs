@@ -50,13 +50,8 @@ pub(super) fn apply(
                 expire(state, SessionKey { tenant, session }, now, events)?;
             }
             Due::Purge(tenant, session) => {
-                purge(
-                    state,
-                    SessionKey { tenant, session },
-                    now,
-                    is_isolated,
-                    events,
-                )?;
+                let key = SessionKey::new(tenant, session);
+                purge(state, key, now, is_isolated, events)?;
             }
             Due::Tombstone(tenant, session) => {
                 purge_tombstone(state, SessionKey { tenant, session }, now, is_isolated)?;
@@ -120,11 +115,12 @@ fn expire(
 
 fn purge(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     now: UnixMillis,
     is_isolated: bool,
     events: &mut Vec<Event>,
 ) -> Result<(), StateError> {
+    let SessionKey { tenant, session } = key;
     if let Some(Record::Live(live)) = Record::load(state, tenant, session)?
         && live
             .expires
@@ -148,31 +144,23 @@ fn purge(
             state.put(Key::Due(moving.until, due), Bytes::new());
             return Ok(());
         }
-        if let Some(until) =
-            replication::conflicts_kept_until(state, SessionKey { tenant, session }, now)?
-        {
+        if let Some(until) = replication::conflicts_kept_until(state, key, now)? {
             let due = Due::Purge(tenant, session);
             state.put(Key::Due(until, due), Bytes::new());
             return Ok(());
         }
-        write::write_tombstone(
-            state,
-            SessionKey { tenant, session },
-            live,
-            keep,
-            now,
-            events,
-        )?;
+        write::write_tombstone(state, key, live, keep, now, events)?;
     }
     Ok(())
 }
 
 fn purge_tombstone(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     now: UnixMillis,
     is_isolated: bool,
 ) -> Result<(), StateError> {
+    let SessionKey { tenant, session } = key;
     let record = Record::load(state, tenant, session)?;
     let change = record.as_ref().and_then(Record::feed_position);
     let is_remote = matches!(&record, Some(Record::Tombstone(it)) if it.deleted_in.is_some());
@@ -191,7 +179,6 @@ fn purge_tombstone(
             state.put(Key::Due(now.plus(RETRY_INTERVAL), due), Bytes::new());
             return Ok(());
         }
-        let key = SessionKey::new(tenant, session);
         let is_home = matches!(&record, Some(Record::Tombstone(it)) if it.deleted_in.is_none());
         if !is_home && replication::has_conflicts(state, key)? {
             // The home region still needs the conflicts.
@@ -203,10 +190,10 @@ fn purge_tombstone(
             return Ok(());
         }
         replication::leave_feed(state, change);
-        replication::remove_conflicts(state, SessionKey { tenant, session })?;
-        replication::remove_key_unless_pending(state, SessionKey { tenant, session })?;
+        replication::remove_conflicts(state, key)?;
+        replication::remove_key_unless_pending(state, key)?;
         if let Some(Record::Tombstone(tombstone)) = &record {
-            write::remove_deleted_content(state, SessionKey { tenant, session }, tombstone)?;
+            write::remove_deleted_content(state, key, tombstone)?;
         }
         state.delete(Key::Session(tenant, session));
     }

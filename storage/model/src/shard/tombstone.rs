@@ -4,13 +4,12 @@
 use bytes::Bytes;
 
 use crate::calendar::Day;
-use crate::codec;
 use crate::id::SessionKey;
 use crate::limits::TOMBSTONE_TTL;
 use crate::shard::record::{Live, Record, Tombstone};
 use crate::shard::retained::Retained;
 use crate::shard::{
-    Event, EventKind, TenantCounters, blind_index, chunk, replication, revision, write,
+    Event, EventKind, TenantCounters, blind_index, chunk, redirects, replication, revision, write,
 };
 use crate::state::{Due, Key, StateError, StateWrite};
 use crate::time::UnixMillis;
@@ -18,33 +17,25 @@ use crate::time::UnixMillis;
 /// Replaces a session's record by a tombstone. With `keep`, the session can still be restored.
 pub(super) fn write_tombstone(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     mut live: Live,
     keep: bool,
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<(), StateError> {
+    let SessionKey { tenant, session } = key;
     if keep {
         write::cancel_expiry(state, tenant, session, live.expires);
     } else {
-        replication::remove_conflicts(state, SessionKey { tenant, session })?;
-        remove_content(state, SessionKey { tenant, session }, &live)?;
+        replication::remove_conflicts(state, key)?;
+        remove_content(state, key, &live)?;
     }
-    let change =
-        replication::refresh_position(state, SessionKey { tenant, session }, live.feed_position)?;
+    let change = replication::refresh_position(state, key, live.feed_position)?;
     replication::update_counts(state, tenant, live.feed_position.take(), None)?;
-    blind_index::update_tokens(
-        state,
-        SessionKey { tenant, session },
-        &live.index_tokens,
-        &[],
-    );
+    blind_index::update_tokens(state, key, &live.index_tokens, &[]);
     if live.home != session.birth_region() {
         // The birth region, which requests ask first, must learn of the deletion.
-        state.put(
-            Key::PendingRedirect(tenant, session),
-            codec::encode(&live.home),
-        );
+        redirects::schedule(state, key, live.home);
     }
     let version = live.version.next();
     let (remembered, bytes) = (std::mem::take(&mut live.remembered), live.plain_bytes);
@@ -57,13 +48,10 @@ pub(super) fn write_tombstone(
         lost: live.lost_branches.clone(),
         restorable: keep.then(|| Box::new(live)),
     };
-    if let Some(retained) = Retained::of_deleted(SessionKey { tenant, session }, &tombstone) {
+    if let Some(retained) = Retained::of_deleted(key, &tombstone) {
         retained.replace(state, bytes)?;
     }
-    state.put(
-        Key::Session(tenant, session),
-        Record::Tombstone(tombstone).encode(),
-    );
+    Record::Tombstone(tombstone).put(state, key);
     let end = now.plus(TOMBSTONE_TTL);
     state.put(Key::Due(end, Due::Tombstone(tenant, session)), Bytes::new());
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
@@ -91,17 +79,14 @@ pub(super) fn remove_deleted_content(
 /// Removes everything of a session but its record. Its key stays if a conflict or a staged session needs it.
 pub(super) fn remove_content(
     state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     live: &Live,
 ) -> Result<(), StateError> {
-    let mut loose = revision::body_chunks(state, SessionKey { tenant, session }, live)?;
-    loose.extend(revision::drop_oldest(
-        state,
-        SessionKey { tenant, session },
-        live.revisions,
-    )?);
+    let SessionKey { tenant, session } = key;
+    let mut loose = revision::body_chunks(state, key, live)?;
+    loose.extend(revision::drop_oldest(state, key, live.revisions)?);
     chunk::remove_references(state, &loose)?;
     write::cancel_expiry(state, tenant, session, live.expires);
     state.delete(Key::Body(tenant, session));
-    replication::remove_key_unless_pending(state, SessionKey { tenant, session })
+    replication::remove_key_unless_pending(state, key)
 }

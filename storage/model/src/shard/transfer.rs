@@ -201,6 +201,7 @@ fn all_of(
         older.push((version, revision, body));
     }
     older.reverse();
+    let outcomes = idempotency::outcomes_of_session(state, SessionKey { tenant, session }, keys)?;
     Ok(SessionTransfer {
         from: live.home,
         moving,
@@ -208,11 +209,7 @@ fn all_of(
         key: Blob(key),
         body,
         revisions: older,
-        idempotency_outcomes: idempotency::outcomes_of_session(
-            state,
-            SessionKey { tenant, session },
-            keys,
-        )?,
+        idempotency_outcomes: outcomes,
     })
 }
 

@@ -294,43 +294,29 @@ fn store(
         now,
         ..
     } = *target;
+    let key = SessionKey::new(tenant, session);
     let version = live.version;
     chunk::add_references(state, content.body.chunks())?;
     cancel_expiry(state, tenant, session, live.expires);
-    activations::record_activity(
-        state,
-        SessionKey { tenant, session },
-        &mut live.active_months,
-        now,
-    );
+    activations::record_activity(state, key, &mut live.active_months, now);
     let before = live.feed_position;
     // The session keeps a position in the feed until no other region has a copy of any session of the tenant.
     live.feed_position = match policy.replication_kind {
-        ReplicationKind::None => {
-            replication::refresh_position(state, SessionKey { tenant, session }, before)?
+        ReplicationKind::None => replication::refresh_position(state, key, before)?,
+        ReplicationKind::Copied | ReplicationKind::Leased => {
+            replication::append_to_feed(state, key, before, policy.replication_kind)?
         }
-        ReplicationKind::Copied | ReplicationKind::Leased => replication::append_to_feed(
-            state,
-            SessionKey { tenant, session },
-            before,
-            policy.replication_kind,
-        )?,
     };
     replication::update_counts(state, tenant, before, live.feed_position)?;
     live.updated = now;
     let kept = policy.retention.end(live.created, now);
     live.expires = content.expires.into_iter().chain(kept).min();
     live.summary = content.summary.clone();
-    blind_index::update_tokens(
-        state,
-        SessionKey { tenant, session },
-        &live.index_tokens,
-        &content.index_tokens,
-    );
+    blind_index::update_tokens(state, key, &live.index_tokens, &content.index_tokens);
     live.index_tokens.clone_from(&content.index_tokens);
     live.plain_bytes = content.plain_bytes;
     live.chunks = u32::try_from(content.body.chunks().len()).unwrap_or(u32::MAX);
-    schedule_expiry(state, SessionKey { tenant, session }, live.expires);
+    schedule_expiry(state, key, live.expires);
     let ending = RequestOutcome::Written(version);
     live.remembered.remember(&target.remembered(ending), now);
     if let Some(tag) = target.idempotency {
@@ -339,7 +325,7 @@ fn store(
     let body = codec::encode_with_capacity(&content.body, content.weight().saturating_add(64));
     state.put(Key::Body(tenant, session), body);
     let record = Record::Live(live);
-    state.put(Key::Session(tenant, session), record.encode());
+    record.put(state, key);
     if let Record::Live(live) = record {
         let kind = EventKind::Updated(Box::new(live), content.body.clone());
         events.push(Event::new(tenant, session, version, kind));
@@ -362,25 +348,12 @@ fn delete(
     }
     let remembered = target.remembered(RequestOutcome::Deleted);
     live.remembered.remember(&remembered, target.now);
-    let (tenant, session) = (target.tenant, target.session);
+    let (tenant, session, now) = (target.tenant, target.session, target.now);
     if let Some(tag) = target.idempotency {
-        idempotency::remember(
-            state,
-            tenant,
-            session,
-            RequestOutcome::Deleted,
-            tag,
-            target.now,
-        )?;
+        idempotency::remember(state, tenant, session, RequestOutcome::Deleted, tag, now)?;
     }
-    write_tombstone(
-        state,
-        SessionKey { tenant, session },
-        live,
-        true,
-        target.now,
-        events,
-    )?;
+    let key = SessionKey::new(tenant, session);
+    write_tombstone(state, key, live, true, now, events)?;
     Ok(Outcome::Deleted {
         session,
         replayed: false,

@@ -248,10 +248,7 @@ pub(in crate::shard) fn abandon_staged(
             change: None,
             ..there
         };
-        state.put(
-            Key::Session(key.tenant, key.session),
-            Record::Moved(away).encode(),
-        );
+        Record::Moved(away).put(state, key);
     }
     Ok(())
 }

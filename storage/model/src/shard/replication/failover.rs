@@ -20,7 +20,7 @@ use crate::shard::moves::{self, PendingMove};
 use crate::shard::record::{Body, Record};
 use crate::shard::{
     Event, EventKind, Moved, Outcome, Rejection, SessionTransfer, TenantCounters, blind_index,
-    chunk, write,
+    chunk, redirects, write,
 };
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::Policy;
@@ -450,10 +450,7 @@ fn promote(
     if key.session.birth_region() != home && key.session.birth_region() != from {
         // Requests ask the birth region first, so it needs the pointer.
         let birth = key.session.birth_region();
-        state.put(
-            Key::PendingRedirect(key.tenant, key.session),
-            codec::encode(&birth),
-        );
+        redirects::schedule(state, key, birth);
     }
     moves::install(state, key, arrival, home, epoch, now, events)?;
     Ok(true)

@@ -181,10 +181,7 @@ pub(super) fn set_replication(
             let before = live.feed_position;
             live.feed_position = append_to_feed(state, *key, before, wanted)?;
             update_counts(state, key.tenant, before, live.feed_position)?;
-            state.put(
-                Key::Session(key.tenant, key.session),
-                Record::Live(live).encode(),
-            );
+            Record::Live(live).put(state, *key);
             changed = changed.saturating_add(1);
         }
     }

@@ -92,10 +92,7 @@ pub(super) fn remove_replicas(
 
 /// Replaces a copy by a pointer. It expires if the session lives in its birth region, because requests ask there first.
 fn leave_pointer(state: &mut impl StateWrite, key: SessionKey, away: Moved) {
-    state.put(
-        Key::Session(key.tenant, key.session),
-        Record::Moved(away).encode(),
-    );
+    Record::Moved(away).put(state, key);
     if away.home == key.session.birth_region() {
         let due = Due::Tombstone(key.tenant, key.session);
         let end = away.since.plus(TOMBSTONE_TTL);
@@ -300,11 +297,7 @@ impl FeedBatch {
         for (hash, kept) in &arrival.idempotency_outcomes {
             idempotency::import(state, session_key.tenant, *hash, kept)?;
         }
-        let record = Record::Replica(Box::new(copied));
-        state.put(
-            Key::Session(session_key.tenant, session_key.session),
-            record.encode(),
-        );
+        Record::Replica(Box::new(copied)).put(state, session_key);
         Ok(Ok(()))
     }
 }
@@ -351,8 +344,7 @@ pub(in crate::shard) fn keep_as_replica(
         },
         round: 0,
     };
-    let record = Record::Replica(Box::new(copied));
-    state.put(Key::Session(key.tenant, key.session), record.encode());
+    Record::Replica(Box::new(copied)).put(state, key);
     Ok(away)
 }
 
@@ -388,8 +380,7 @@ fn store_deletion(
         change: None,
         lost: lost.to_vec(),
     };
-    let record = Record::Tombstone(tombstone);
-    state.put(Key::Session(key.tenant, key.session), record.encode());
+    Record::Tombstone(tombstone).put(state, key);
     let due = Due::Tombstone(key.tenant, key.session);
     state.put(Key::Due(now.plus(TOMBSTONE_TTL), due), Bytes::new());
     Ok(())
@@ -446,10 +437,7 @@ fn set_pointer(
             since: copied.pointer.since,
             ..away
         };
-        state.put(
-            Key::Session(key.tenant, key.session),
-            Record::Replica(copied).encode(),
-        );
+        Record::Replica(copied).put(state, key);
     }
     Ok(())
 }

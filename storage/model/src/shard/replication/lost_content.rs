@@ -9,7 +9,8 @@ use crate::id::{RegionId, SessionKey, Version};
 use crate::shard::moves::{self, PendingMove};
 use crate::shard::record::{Body, Live, Record, Tombstone};
 use crate::shard::{
-    Event, EventKind, SessionTransfer, TenantCounters, blind_index, chunk, revision, sweep, write,
+    Event, EventKind, SessionTransfer, TenantCounters, blind_index, chunk, redirects, revision,
+    sweep, write,
 };
 use crate::state::{Key, StateError, StateWrite};
 use crate::tenant::Policy;
@@ -59,10 +60,7 @@ pub(super) fn take_lost_content(
     };
     write::schedule_expiry(state, key, live.expires);
     state.put(Key::Body(key.tenant, key.session), codec::encode(body));
-    state.put(
-        Key::Session(key.tenant, key.session),
-        Record::Live(live.clone()).encode(),
-    );
+    Record::Live(live.clone()).put(state, key);
     let version = live.version;
     let kind = EventKind::Updated(Box::new(live), body.clone());
     events.push(Event::new(key.tenant, key.session, version, kind));
@@ -96,10 +94,7 @@ pub(super) fn restore_lost_content(
     }
     if home != session_key.session.birth_region() {
         // The birth region has learned of the deletion, and must learn that the session lives again.
-        state.put(
-            Key::PendingRedirect(session_key.tenant, session_key.session),
-            codec::encode(&home),
-        );
+        redirects::schedule(state, session_key, home);
     }
     let arrival = SessionTransfer {
         from: home,
