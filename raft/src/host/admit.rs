@@ -132,13 +132,8 @@ pub fn join<'a>(
 ) -> BoxFuture<'a, Result<Joined, ClusterChangeError>> {
     Box::pin(async move {
         let request = encode_request(&join_request, attempt, token.secret);
-        let request = |protocol| {
-            with_program(
-                protocol,
-                request.clone(),
-                &Program::this_program(Format::NEWEST),
-            )
-        };
+        let program = Program::this_program(Format::NEWEST);
+        let request = |protocol| with_program(protocol, request.clone(), &program);
         let answer = asking::ask(through, token.authority, request, META_TIMEOUT).await;
         accept(answer, attempt, join_request.cluster, own).await
     })
@@ -159,13 +154,8 @@ pub fn rejoin(
         join_request.replaces = Some(old.node());
         let attempt = JoinAttempt::for_rebuild(old)?;
         let request = encode_request(&join_request, &attempt, [0; 32]);
-        let request = |protocol| {
-            with_program(
-                protocol,
-                request.clone(),
-                &Program::this_program(Format::NEWEST),
-            )
-        };
+        let program = Program::this_program(Format::NEWEST);
+        let request = |protocol| with_program(protocol, request.clone(), &program);
         let answer = asking::ask_as(through, old, request, META_TIMEOUT).await;
         accept(answer, &attempt, join_request.cluster, own).await
     })

@@ -60,17 +60,14 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(RealFile(
-            Self::options().open(self.path.join(name))?,
-        )))
+        let file = Self::options().open(self.path.join(name))?;
+        Ok(Arc::new(RealFile(file)))
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(RealFile(
-            Self::options()
-                .create_new(true)
-                .open(self.path.join(name))?,
-        )))
+        let path = self.path.join(name);
+        let file = Self::options().create_new(true).open(path)?;
+        Ok(Arc::new(RealFile(file)))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

@@ -141,12 +141,8 @@ impl SimDisk {
 
     /// Makes every read of the file `name` fail with `kind`.
     pub fn fail_reads(&self, name: &str, kind: io::ErrorKind) {
-        self.shared
-            .state
-            .lock()
-            .faults
-            .unreadable
-            .insert(name.to_owned(), kind);
+        let faults = &mut self.shared.state.lock().faults;
+        faults.unreadable.insert(name.to_owned(), kind);
     }
 
     /// Makes the next write go `by` bytes behind its offset.
@@ -193,12 +189,8 @@ impl SimDisk {
     pub fn flip_bits(&self, name: &str, offset: usize, mask: u8) -> io::Result<()> {
         let mut state = self.shared.state.lock();
         let inode = state.inode_of(name)?;
-        state
-            .images
-            .inodes
-            .get_mut(&inode)
-            .ok_or(io::ErrorKind::NotFound)?
-            .decay(offset, mask);
+        let file = state.images.inodes.get_mut(&inode);
+        file.ok_or(io::ErrorKind::NotFound)?.decay(offset, mask);
         Ok(())
     }
 
@@ -213,14 +205,8 @@ impl SimDisk {
     /// `NotFound` if there is no such file.
     pub fn content(&self, name: &str) -> io::Result<Vec<u8>> {
         let state = self.shared.state.lock();
-        let inode = state.inode_of(name)?;
-        Ok(state
-            .images
-            .inodes
-            .get(&inode)
-            .ok_or(io::ErrorKind::NotFound)?
-            .current
-            .clone())
+        let file = state.images.inodes.get(&state.inode_of(name)?);
+        Ok(file.ok_or(io::ErrorKind::NotFound)?.current.clone())
     }
 
     /// Number of syncs of files so far.
@@ -278,12 +264,14 @@ impl State {
             .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
+    /// What a read of the file sees. A lost file is empty.
+    fn content_of(&self, inode: u64) -> &[u8] {
+        let file = self.images.inodes.get(&inode);
+        file.map_or(&[][..], |file| &file.current[..])
+    }
+
     fn check_room(&self, inode: u64, len: usize) -> io::Result<()> {
-        let old = self
-            .images
-            .inodes
-            .get(&inode)
-            .map_or(0, |file| file.current.len());
+        let old = self.content_of(inode).len();
         let over = self
             .faults
             .capacity
@@ -365,11 +353,7 @@ impl File for SimFile {
         if let Some(kind) = state.faults.unreadable.get(&self.name) {
             return Err((*kind).into());
         }
-        let seen = state
-            .images
-            .inodes
-            .get(&self.inode)
-            .map_or(&[][..], |file| &file.current[..]);
+        let seen = state.content_of(self.inode);
         let rest = seen.get(position(offset)..).unwrap_or(&[]);
         let count = rest.len().min(buf.len());
         buf[..count].copy_from_slice(&rest[..count]);
@@ -422,13 +406,7 @@ impl File for SimFile {
     }
 
     fn size(&self) -> io::Result<u64> {
-        Ok(self
-            .disk
-            .alive()?
-            .images
-            .inodes
-            .get(&self.inode)
-            .map_or(0, |file| file.current.len() as u64))
+        Ok(self.disk.alive()?.content_of(self.inode).len() as u64)
     }
 
     fn preallocate(&self, len: u64) -> io::Result<()> {

@@ -58,8 +58,9 @@ pub(super) struct Inode {
 
 #[derive(Debug, Clone)]
 enum NameChange {
-    Set { name: String, inode: u64 },
-    Remove { name: String },
+    /// The name now belongs to this inode.
+    Set(String, u64),
+    Remove(String),
 }
 
 /// All files and names.
@@ -144,10 +145,7 @@ impl Images {
         self.next_inode += 1;
         let inode = self.next_inode;
         self.inodes.insert(inode, Inode::default());
-        self.change_name(NameChange::Set {
-            name: name.to_owned(),
-            inode,
-        });
+        self.change_name(NameChange::Set(name.to_owned(), inode));
         inode
     }
 
@@ -156,13 +154,8 @@ impl Images {
         let Some(&inode) = self.names.get(from) else {
             return false;
         };
-        self.change_name(NameChange::Set {
-            name: to.to_owned(),
-            inode,
-        });
-        self.change_name(NameChange::Remove {
-            name: from.to_owned(),
-        });
+        self.change_name(NameChange::Set(to.to_owned(), inode));
+        self.change_name(NameChange::Remove(from.to_owned()));
         true
     }
 
@@ -170,9 +163,7 @@ impl Images {
     pub(super) fn remove(&mut self, name: &str) -> bool {
         let known = self.names.contains_key(name);
         if known {
-            self.change_name(NameChange::Remove {
-                name: name.to_owned(),
-            });
+            self.change_name(NameChange::Remove(name.to_owned()));
         }
         known
     }
@@ -224,10 +215,10 @@ impl Images {
 impl NameChange {
     fn apply(&self, names: &mut BTreeMap<String, u64>) {
         match self {
-            Self::Set { name, inode } => {
+            Self::Set(name, inode) => {
                 names.insert(name.clone(), *inode);
             }
-            Self::Remove { name } => {
+            Self::Remove(name) => {
                 names.remove(name);
             }
         }

@@ -3,9 +3,7 @@
 use std::cmp::Reverse;
 
 use model::calendar::{Day, Month};
-use model::id::{
-    ChunkId, GroupId, RegionId, SessionId, SessionKey, ShardId, Slot, TenantId, Version,
-};
+use model::id::{ChunkId, GroupId, RegionId, SessionId, ShardId, Slot, TenantId, Version};
 use model::state::{Due, Key};
 use model::tenant::{KeyHash, KeyId};
 use model::time::UnixMillis;
@@ -31,31 +29,25 @@ impl Reader<'_> {
         (number < Slot::COUNT).then(|| Slot::wrapping(number))
     }
 
-    fn session(&mut self) -> Option<SessionKey> {
-        Some(SessionKey::new(
-            self.tenant()?,
-            SessionId::from_bytes(self.take()?),
-        ))
+    fn session(&mut self) -> Option<SessionId> {
+        self.take().map(SessionId::from_bytes)
     }
 
     /// Decodes a tenant and a session, and makes a key of them.
     fn of_session<K>(&mut self, key: impl FnOnce(TenantId, SessionId) -> K) -> Option<K> {
-        self.session().map(|it| key(it.tenant, it.session))
+        Some(key(self.tenant()?, self.session()?))
     }
 
     fn version(&mut self) -> Option<Version> {
         Some(Version {
             epoch: u32::from_be_bytes(self.take()?),
-            revision: u64::from_be_bytes(self.take()?),
+            revision: self.number()?,
         })
     }
 
-    fn versioned(&mut self) -> Option<(TenantId, SessionId, Version)> {
-        let SessionKey {
-            tenant,
-            session: id,
-        } = self.session()?;
-        Some((tenant, id, self.version()?))
+    /// Decodes a tenant, a session and a version, and makes a key of them.
+    fn of_version<K>(&mut self, key: impl FnOnce(TenantId, SessionId, Version) -> K) -> Option<K> {
+        Some(key(self.tenant()?, self.session()?, self.version()?))
     }
 
     fn chunk(&mut self) -> Option<ChunkId> {
@@ -77,12 +69,12 @@ impl Reader<'_> {
             kind::TENANT_COUNTERS => Key::TenantCounters(self.tenant()?),
             kind::IDEMPOTENCY_COUNT => Key::IdempotencyCount(self.tenant()?, self.slot()?),
             kind::UNREFERENCED_CHUNK_BYTES => Key::UnreferencedChunkBytes(self.tenant()?),
-            kind::DUE => Key::Due(UnixMillis(u64::from_be_bytes(self.take()?)), self.due()?),
+            kind::DUE => Key::Due(self.time()?, self.due()?),
             kind => return self.tenant_key(kind),
         })
     }
 
-    /// Decodes kinds that belong to tenants: records, API keys, ledgers, audit logs, moves and older versions.
+    /// Decodes kinds that belong to tenants: records, API keys, ledgers and audit logs.
     fn tenant_key(&mut self, kind: u8) -> Option<Key> {
         Some(match kind {
             kind::TENANT => Key::Tenant(self.tenant()?),
@@ -91,19 +83,12 @@ impl Reader<'_> {
             kind::API_KEY => Key::ApiKey(KeyHash(self.take()?)),
             kind::API_KEY_HASH => Key::ApiKeyHash(self.tenant()?, KeyId(self.take()?)),
             kind::UNBOOKED_ACTIVATION => {
-                let SessionKey {
-                    tenant,
-                    session: id,
-                } = self.session()?;
-                Key::UnbookedActivation(tenant, id, self.month()?)
+                Key::UnbookedActivation(self.tenant()?, self.session()?, self.month()?)
             }
-            kind::DAILY_FIGURES => {
-                Key::DailyFigures(self.tenant()?, Day(u32::from_be_bytes(self.take()?)))
-            }
-            kind::LEDGER => Key::Ledger(self.tenant()?, u64::from_be_bytes(self.take()?)),
+            kind::DAILY_FIGURES => Key::DailyFigures(self.tenant()?, self.day()?),
+            kind::LEDGER => Key::Ledger(self.tenant()?, self.number()?),
             kind::BOOKED_ACTIVATION => {
-                let (tenant, month) = (self.tenant()?, self.month()?);
-                Key::BookedActivation(tenant, month, SessionId::from_bytes(self.take()?))
+                Key::BookedActivation(self.tenant()?, self.month()?, self.session()?)
             }
             kind::CORRECTION => Key::Correction(self.tenant()?, self.take()?),
             kind::LEDGER_HEAD => Key::LedgerHead(self.tenant()?),
@@ -111,49 +96,36 @@ impl Reader<'_> {
             kind::GRANTED_CALLS => Key::GrantedCalls(self.tenant()?),
             kind::MINUTE_CALLS => {
                 let (tenant, minute) = (self.tenant()?, u32::from_be_bytes(self.take()?));
-                Key::MinuteCalls(tenant, minute, u64::from_be_bytes(self.take()?))
+                Key::MinuteCalls(tenant, minute, self.number()?)
             }
-            kind::DAILY_CALLS => {
-                Key::DailyCalls(self.tenant()?, Day(u32::from_be_bytes(self.take()?)))
-            }
+            kind::DAILY_CALLS => Key::DailyCalls(self.tenant()?, self.day()?),
             kind::SINK_POSITION => Key::SinkPosition(self.tenant()?),
-            kind::REVISION => self
-                .versioned()
-                .map(|(t, id, at)| Key::Revision(t, id, at))?,
-            kind::STAGED_SESSION => self.of_session(Key::StagedSession)?,
-            kind::PENDING_REDIRECT => self.of_session(Key::PendingRedirect)?,
-            kind::AUDIT => Key::Audit(self.tenant()?, u64::from_be_bytes(self.take()?)),
+            kind::AUDIT => Key::Audit(self.tenant()?, self.number()?),
             kind::AUDIT_HEAD => Key::AuditHead(self.tenant()?),
             kind::TENANT_KEYS => Key::TenantKeys(self.tenant()?),
-            kind::INDEX_TOKEN => {
-                let (tenant, token) = (self.tenant()?, self.take()?);
-                Key::IndexToken(tenant, token, SessionId::from_bytes(self.take()?))
-            }
-            kind::REVISION_BODY => self
-                .versioned()
-                .map(|(t, id, at)| Key::RevisionBody(t, id, at))?,
+            kind::INDEX_TOKEN => Key::IndexToken(self.tenant()?, self.take()?, self.session()?),
             kind => return self.replication_key(kind),
         })
     }
 
+    /// Decodes kinds for older versions, moves and copies of sessions.
     fn replication_key(&mut self, kind: u8) -> Option<Key> {
         Some(match kind {
-            kind::FEED_ENTRY => Key::FeedEntry(u64::from_be_bytes(self.take()?)),
+            kind::REVISION => self.of_version(Key::Revision)?,
+            kind::STAGED_SESSION => self.of_session(Key::StagedSession)?,
+            kind::PENDING_REDIRECT => self.of_session(Key::PendingRedirect)?,
+            kind::REVISION_BODY => self.of_version(Key::RevisionBody)?,
+            kind::FEED_ENTRY => Key::FeedEntry(self.number()?),
             kind::REPLICATION_COUNTS => Key::ReplicationCounts(self.tenant()?),
             kind::FEED_PROGRESS => {
                 let region = self.region()?;
                 Key::FeedProgress(region, ShardId(u16::from_be_bytes(self.take()?)))
             }
-            kind::CONFLICT => self
-                .versioned()
-                .map(|(t, id, at)| Key::Conflict(t, id, at))?,
+            kind::CONFLICT => self.of_version(Key::Conflict)?,
             kind::TAKEOVER_STATE => Key::TakeoverState(self.region()?),
             kind::SESSION_IDEMPOTENCY => {
-                let SessionKey {
-                    tenant,
-                    session: id,
-                } = self.session()?;
-                let until = UnixMillis(!u64::from_be_bytes(self.take()?));
+                let (tenant, id) = (self.tenant()?, self.session()?);
+                let until = UnixMillis(!self.number()?);
                 Key::SessionIdempotency(tenant, id, Reverse(until), self.take()?)
             }
             kind => return self.counter_key(kind),
@@ -164,9 +136,8 @@ impl Reader<'_> {
         Some(match kind {
             kind::RETAINED_BYTES => Key::RetainedBytes(self.tenant()?),
             kind::RETAINED => {
-                let (tenant, since) = (self.tenant()?, u64::from_be_bytes(self.take()?));
-                let id = SessionId::from_bytes(self.take()?);
-                Key::Retained(tenant, UnixMillis(since), id, self.version()?)
+                let (tenant, since) = (self.tenant()?, self.time()?);
+                Key::Retained(tenant, since, self.session()?, self.version()?)
             }
             kind::API_KEY_COUNTS => Key::ApiKeyCounts(self.tenant()?),
             kind::AUDIT_TRUNCATED => Key::AuditTruncated(self.tenant()?),
@@ -178,8 +149,7 @@ impl Reader<'_> {
         Some(match kind {
             kind::NAME => Key::Name(self.tenant()?, self.take()?),
             kind::NAME_OF_SESSION => {
-                let SessionKey { tenant, session } = self.session()?;
-                Key::NameOfSession(tenant, session, self.take()?)
+                Key::NameOfSession(self.tenant()?, self.session()?, self.take()?)
             }
             kind::NAME_ERASURE => self.of_session(Key::NameErasure)?,
             kind::TARGET => Key::Target(GroupId::from_raw(u32::from_be_bytes(self.take()?))?),
@@ -202,22 +172,24 @@ impl Reader<'_> {
             kind::REFUSED_EVENT => Key::RefusedEvent(self.tenant()?, self.number()?),
             kind::RECORD_SOURCES => Key::RecordSources(self.tenant()?),
             kind::SESSIONS_ELSEWHERE => Key::SessionsElsewhere(self.tenant()?),
-            kind::KEY_SEAT => Key::KeySeat(
-                self.tenant()?,
-                UnixMillis(self.number()?),
-                KeyId(self.take()?),
-            ),
+            kind::KEY_SEAT => Key::KeySeat(self.tenant()?, self.time()?, KeyId(self.take()?)),
             kind::HEARTBEAT => Key::Heartbeat,
-            kind::OUTAGE => Key::Outage(UnixMillis(self.number()?)),
-            kind::REGION_CALLS => {
-                Key::RegionCalls(self.tenant()?, Day(u32::from_be_bytes(self.take()?)))
-            }
+            kind::OUTAGE => Key::Outage(self.time()?),
+            kind::REGION_CALLS => Key::RegionCalls(self.tenant()?, self.day()?),
             _ => return None,
         })
     }
 
     fn number(&mut self) -> Option<u64> {
         self.take().map(u64::from_be_bytes)
+    }
+
+    fn time(&mut self) -> Option<UnixMillis> {
+        self.number().map(UnixMillis)
+    }
+
+    fn day(&mut self) -> Option<Day> {
+        Some(Day(u32::from_be_bytes(self.take()?)))
     }
 
     fn region(&mut self) -> Option<RegionId> {
@@ -238,9 +210,7 @@ impl Reader<'_> {
             kind::DUE_CHUNK => Due::Chunk(self.chunk()?),
             kind::DUE_API_KEY => Due::Credential(KeyHash(self.take()?)),
             kind::DUE_ABORT_MOVE => self.of_session(Due::AbortMove)?,
-            kind::DUE_REVISION => self
-                .versioned()
-                .map(|(t, id, at)| Due::Revision(t, id, at))?,
+            kind::DUE_REVISION => self.of_version(Due::Revision)?,
             _ => return None,
         })
     }

@@ -3,7 +3,8 @@
 //! It takes records in order and returns the bytes of one write: a header with checksums, the records, and padding to a
 //! whole block. It does not write.
 
-use super::format::{BatchHeader, HEADER, RecordHeader, add_to_body, put_record, to_block};
+use super::format::{BatchHeader, HEADER, Kind, RecordHeader, add_to_body, put_record, to_block};
+use super::types::LogId;
 
 /// If the buffer grew above this size for a large entry, its memory is freed. In bytes.
 const KEPT_CAPACITY: usize = 8 << 20;
@@ -40,9 +41,9 @@ impl Batch {
     }
 
     /// Adds a record. Returns its offset in the batch.
-    pub(crate) fn add(&mut self, head: &RecordHeader, payload: &[u8]) -> u32 {
+    pub(crate) fn add(&mut self, kind: Kind, group: u32, id: LogId, payload: &[u8]) -> u32 {
         let offset = self.length();
-        let checksum = put_record(&mut self.bytes, head, payload);
+        let checksum = put_record(&mut self.bytes, &RecordHeader { kind, group, id }, payload);
         self.body = add_to_body(self.body, checksum);
         self.records += 1;
         offset

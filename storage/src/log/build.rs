@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::batch::HeaderFields;
-use super::format::{HEADER, Kind, RECORD, RecordHeader};
+use super::format::{HEADER, Kind, RECORD};
 use super::group::Group;
 use super::queue::{Action, Load, Op};
 use super::segment::{Location, low_bits};
@@ -164,14 +164,7 @@ impl Writer {
                     "the checkpoint of the groups does not fit in a segment",
                 ));
             }
-            self.batch.add(
-                &RecordHeader {
-                    kind: Kind::Checkpoint,
-                    group,
-                    id: EMPTY_ID,
-                },
-                &payload,
-            );
+            self.batch.add(Kind::Checkpoint, group, EMPTY_ID, &payload);
         }
         Ok(())
     }
@@ -221,47 +214,27 @@ impl Writer {
             Action::Append { .. } => {}
             Action::Vote(vote) => {
                 self.metadata.entry(group).or_default().vote = Some(vote);
-                let index = vote.committed.into();
-                self.batch.add(
-                    &RecordHeader {
-                        kind: Kind::Vote,
-                        group,
-                        id: LogId {
-                            term: vote.term,
-                            node: vote.node,
-                            index,
-                        },
-                    },
-                    &[],
-                );
+                let id = LogId {
+                    term: vote.term,
+                    node: vote.node,
+                    index: vote.committed.into(),
+                };
+                self.batch.add(Kind::Vote, group, id, &[]);
             }
             Action::Truncate { next } => {
                 self.metadata.entry(group).or_default().truncate(next);
                 self.segments.truncate(group, next);
-                self.batch.add(
-                    &RecordHeader {
-                        kind: Kind::Truncate,
-                        group,
-                        id: LogId {
-                            index: next,
-                            ..EMPTY_ID
-                        },
-                    },
-                    &[],
-                );
+                let id = LogId {
+                    index: next,
+                    ..EMPTY_ID
+                };
+                self.batch.add(Kind::Truncate, group, id, &[]);
             }
             Action::Purge(upto) => self.purge(group, upto),
             Action::Remove => {
                 if self.metadata.remove(&group).is_some() {
                     self.segments.remove(group);
-                    self.batch.add(
-                        &RecordHeader {
-                            kind: Kind::Remove,
-                            group,
-                            id: EMPTY_ID,
-                        },
-                        &[],
-                    );
+                    self.batch.add(Kind::Remove, group, EMPTY_ID, &[]);
                 }
             }
         }
@@ -287,14 +260,7 @@ impl Writer {
             if so_far + length > room || (so_far > self.shared.config.batch_bytes && count > 0) {
                 return count;
             }
-            let offset = self.batch.add(
-                &RecordHeader {
-                    kind: Kind::Entry,
-                    group,
-                    id: entry.id,
-                },
-                &entry.payload,
-            );
+            let offset = self.batch.add(Kind::Entry, group, entry.id, &entry.payload);
             let offset = self.position + offset;
             flight.locations.push(Location {
                 generation: low_bits(active),
@@ -310,14 +276,7 @@ impl Writer {
     fn purge(&mut self, group: u32, upto: LogId) {
         if self.metadata.entry(group).or_default().purge(upto) {
             self.segments.purge(group, upto.index);
-            self.batch.add(
-                &RecordHeader {
-                    kind: Kind::Purge,
-                    group,
-                    id: upto,
-                },
-                &[],
-            );
+            self.batch.add(Kind::Purge, group, upto, &[]);
         }
     }
 
@@ -330,14 +289,8 @@ impl Writer {
                 && marks.committed != id
             {
                 marks.committed = id;
-                self.batch.add(
-                    &RecordHeader {
-                        kind: Kind::Committed,
-                        group,
-                        id: id.unwrap_or(NONE_COMMITTED),
-                    },
-                    &[],
-                );
+                let id = id.unwrap_or(NONE_COMMITTED);
+                self.batch.add(Kind::Committed, group, id, &[]);
             }
         }
     }

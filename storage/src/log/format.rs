@@ -268,22 +268,8 @@ mod tests {
             node: 3,
             index: 4,
         };
-        batch.add(
-            &RecordHeader {
-                kind: Kind::Entry,
-                group: 1,
-                id,
-            },
-            b"payload",
-        );
-        batch.add(
-            &RecordHeader {
-                kind: Kind::Vote,
-                group: 5,
-                id: LogId { index: 1, ..id },
-            },
-            b"",
-        );
+        batch.add(Kind::Entry, 1, id, b"payload");
+        batch.add(Kind::Vote, 5, LogId { index: 1, ..id }, b"");
         batch.finish(HeaderFields {
             starts_segment: true,
             generation: 6,

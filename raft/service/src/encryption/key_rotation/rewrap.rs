@@ -129,16 +129,10 @@ struct Page {
 }
 
 /// Searches one page of a tenant's sessions, and wraps again the keys that are not under the tenant's newest key.
-fn page_of(
-    view: &View,
-    ring: &KeyRing,
-    SessionKey {
-        tenant,
-        session: begin,
-    }: SessionKey,
-) -> Result<Page, TryError> {
+fn page_of(view: &View, ring: &KeyRing, from: SessionKey) -> Result<Page, TryError> {
+    let tenant = from.tenant;
     let keys = TenantKeys::load(view, tenant)?;
-    let page = shard::wrapped_keys(view, SessionKey::new(tenant, begin), PAGE_SIZE)?;
+    let page = shard::wrapped_keys(view, from, PAGE_SIZE)?;
     let is_full = page.len() == PAGE_SIZE;
     let own = page.into_iter().filter(|(owner, ..)| *owner == tenant);
     let mut next = None;

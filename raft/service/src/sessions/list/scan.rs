@@ -48,13 +48,11 @@ pub(super) struct Scanned {
 /// have it.
 fn records(
     view: &impl StateRead,
-    SessionKey {
-        tenant,
-        session: begin,
-    }: SessionKey,
+    from: SessionKey,
     among: Option<IndexToken>,
     limit: usize,
 ) -> Result<Vec<(SessionId, Record)>, StateError> {
+    let (tenant, begin) = (from.tenant, from.session);
     if let Some(token) = among {
         let marked = shard::sessions_with_token(view, tenant, token, begin, limit)?;
         let records = marked.into_iter().map(|session| {
@@ -76,32 +74,25 @@ fn records(
 /// The records of a tenant's next sessions that were activated in this shard lately.
 fn recently_activated(
     view: &impl StateRead,
-    SessionKey {
-        tenant,
-        session: begin,
-    }: SessionKey,
+    from: SessionKey,
     limit: usize,
 ) -> Result<Vec<(SessionId, Option<Record>)>, StateError> {
-    let landed = shard::pending_redirects(view, SessionKey::new(tenant, begin), limit)?.into_iter();
-    let own = landed.take_while(|(owner, ..)| *owner == tenant);
-    own.map(|(_, session, _)| Ok((session, Record::load(view, tenant, session)?)))
+    let landed = shard::pending_redirects(view, from, limit)?.into_iter();
+    let own = landed.take_while(|(owner, ..)| *owner == from.tenant);
+    own.map(|(tenant, session, _)| Ok((session, Record::load(view, tenant, session)?)))
         .collect()
 }
 
 /// The ids of a tenant's next sessions that are staged in this shard and not served yet.
 fn staged(
     view: &impl StateRead,
-    SessionKey {
-        tenant,
-        session: begin,
-    }: SessionKey,
+    from: SessionKey,
     limit: usize,
 ) -> Result<Vec<SessionId>, StateError> {
-    let rows = view
-        .scan(&Key::StagedSession(tenant, begin), limit)?
-        .into_iter();
+    let first = Key::StagedSession(from.tenant, from.session);
+    let rows = view.scan(&first, limit)?.into_iter();
     let own = rows.map_while(|(key, _)| match key {
-        Key::StagedSession(owner, session) if owner == tenant => Some(session),
+        Key::StagedSession(owner, session) if owner == from.tenant => Some(session),
         _ => None,
     });
     Ok(own.collect())
