@@ -103,11 +103,7 @@ impl Bench {
     fn append(&self, log: &GroupLog, count: u64, sender: SyncSender<std::io::Result<()>>) {
         let next = log.state().last.map_or(0, |last| last.index + 1);
         let entry = |index| Entry {
-            id: LogId {
-                term: 1,
-                node: 1,
-                index,
-            },
+            id: LogId::new(1, 1, index),
             payload: self.payload.clone(),
         };
         let entries = (next..next + count).map(entry).collect();
@@ -117,11 +113,7 @@ impl Bench {
         );
         let kept = KEPT / self.payload.len() as u64;
         if next > kept && next.is_multiple_of(64) {
-            log.purge(LogId {
-                term: 1,
-                node: 1,
-                index: next - kept,
-            });
+            log.purge(LogId::new(1, 1, next - kept));
         }
     }
 }

@@ -228,11 +228,7 @@ const fn raft_log_id(id: storage::log::LogId) -> LogId {
 
 /// The storage crate's form of a log id.
 pub(crate) const fn storage_log_id(id: &LogId) -> storage::log::LogId {
-    storage::log::LogId {
-        term: id.leader_id.term,
-        node: id.leader_id.node_id,
-        index: id.index,
-    }
+    storage::log::LogId::new(id.leader_id.term, id.leader_id.node_id, id.index)
 }
 
 /// Decodes a stored entry.

@@ -137,6 +137,14 @@ impl Metric {
         }
     }
 
+    const fn in_case(self, case: &'static str, what: &'static str) -> Compared {
+        Compared {
+            what,
+            case,
+            metric: self,
+        }
+    }
+
     fn reaches(self, ratio: f64, wanted: f64) -> bool {
         match self {
             Self::PerSecond => ratio >= wanted,
@@ -162,130 +170,62 @@ pub struct Target {
     pub desired: f64,
 }
 
-const fn target(
+/// A quantity in one load, which can be compared between systems.
+#[derive(Clone, Copy)]
+struct Compared {
     what: &'static str,
     case: &'static str,
     metric: Metric,
-    peer: System,
-    must: f64,
-    goal: f64,
-) -> Target {
-    Target {
-        what,
-        case,
-        metric,
-        peer,
-        required: must,
-        desired: goal,
+}
+
+impl Compared {
+    const fn with(self, peer: System, required: f64, desired: f64) -> Target {
+        Target {
+            what: self.what,
+            case: self.case,
+            metric: self.metric,
+            peer,
+            required,
+            desired,
+        }
     }
 }
 
+const WRITES: Compared = Metric::PerSecond.in_case("writes-c64", "writes/s, 64 clients");
+
 /// All targets.
 pub const TARGETS: [Target; 13] = [
-    target(
-        "writes/s, 64 clients",
-        "writes-c64",
-        Metric::PerSecond,
-        System::Etcd,
-        1.7,
-        3.0,
-    ),
-    target(
-        "writes/s, 64 clients",
-        "writes-c64",
-        Metric::PerSecond,
-        System::Nats,
-        1.0,
-        1.5,
-    ),
-    target(
-        "writes/s, 64 clients",
-        "writes-c64",
-        Metric::PerSecond,
-        System::Redis,
-        0.75,
-        1.2,
-    ),
-    target(
-        "writes/s, 64 clients",
-        "writes-c64",
-        Metric::PerSecond,
-        System::Reference,
-        4.0,
-        7.0,
-    ),
-    target(
-        "writes/s, 64 clients, 64 KiB",
-        "writes-c64-64k",
-        Metric::PerSecond,
-        System::Etcd,
-        2.0,
-        4.0,
-    ),
-    target(
-        "server CPU for 1,000 writes, 64 clients",
-        "writes-c64",
-        Metric::Cpu,
-        System::Etcd,
-        0.55,
-        0.33,
-    ),
-    target(
-        "p50 of writes, 1 client",
-        "writes-c1",
-        Metric::P50,
-        System::Etcd,
-        1.2,
-        0.8,
-    ),
-    target(
-        "p99 of writes, 16 clients, closed",
-        "writes-c16",
-        Metric::P99,
-        System::Etcd,
-        0.8,
-        0.4,
-    ),
-    target(
-        "linearizable reads/s, 64 clients",
-        "reads-c64",
-        Metric::PerSecond,
-        System::Etcd,
-        1.6,
-        2.5,
-    ),
-    target(
-        "linearizable reads/s beside files",
-        "reads-c64",
-        Metric::PerSecond,
-        System::Nginx,
-        0.5,
-        0.75,
-    ),
-    target(
-        "local reads/s on all nodes, 64 clients",
-        "local-c64",
-        Metric::PerSecond,
-        System::Etcd,
-        1.3,
-        1.8,
-    ),
-    target(
-        "longest gap of a client's writes after SIGKILL",
-        "kill",
-        Metric::Gap,
-        System::Etcd,
-        0.5,
-        0.2,
-    ),
-    target(
-        "memory of a node after the 4 KiB loads",
-        "local-c64",
-        Metric::Memory,
-        System::Etcd,
-        0.7,
-        0.3,
-    ),
+    WRITES.with(System::Etcd, 1.7, 3.0),
+    WRITES.with(System::Nats, 1.0, 1.5),
+    WRITES.with(System::Redis, 0.75, 1.2),
+    WRITES.with(System::Reference, 4.0, 7.0),
+    Metric::PerSecond
+        .in_case("writes-c64-64k", "writes/s, 64 clients, 64 KiB")
+        .with(System::Etcd, 2.0, 4.0),
+    Metric::Cpu
+        .in_case("writes-c64", "server CPU for 1,000 writes, 64 clients")
+        .with(System::Etcd, 0.55, 0.33),
+    Metric::P50
+        .in_case("writes-c1", "p50 of writes, 1 client")
+        .with(System::Etcd, 1.2, 0.8),
+    Metric::P99
+        .in_case("writes-c16", "p99 of writes, 16 clients, closed")
+        .with(System::Etcd, 0.8, 0.4),
+    Metric::PerSecond
+        .in_case("reads-c64", "linearizable reads/s, 64 clients")
+        .with(System::Etcd, 1.6, 2.5),
+    Metric::PerSecond
+        .in_case("reads-c64", "linearizable reads/s beside files")
+        .with(System::Nginx, 0.5, 0.75),
+    Metric::PerSecond
+        .in_case("local-c64", "local reads/s on all nodes, 64 clients")
+        .with(System::Etcd, 1.3, 1.8),
+    Metric::Gap
+        .in_case("kill", "longest gap of a client's writes after SIGKILL")
+        .with(System::Etcd, 0.5, 0.2),
+    Metric::Memory
+        .in_case("local-c64", "memory of a node after the 4 KiB loads")
+        .with(System::Etcd, 0.7, 0.3),
 ];
 
 /// Returns the median. For an even number of values, it is the mean of the middle two.

@@ -316,11 +316,7 @@ impl Found {
         let first = self.last.map_or(0, |last| last.index + 1);
         let entries = (first..).zip(payloads);
         let entries = entries.map(|(index, payload)| storage::log::Entry {
-            id: LogId {
-                term,
-                node: me.0,
-                index,
-            },
+            id: LogId::new(term, me.0, index),
             payload: message::encode_payload(&payload),
         });
         let vote = Vote {

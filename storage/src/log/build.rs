@@ -48,16 +48,8 @@ pub(super) enum Effect {
     Nothing,
 }
 
-const EMPTY_ID: LogId = LogId {
-    term: 0,
-    node: 0,
-    index: 0,
-};
-const NONE_COMMITTED: LogId = LogId {
-    term: u64::MAX,
-    node: u64::MAX,
-    index: u64::MAX,
-};
+const EMPTY_ID: LogId = LogId::new(0, 0, 0);
+const NONE_COMMITTED: LogId = LogId::new(u64::MAX, u64::MAX, u64::MAX);
 
 impl Writer {
     /// Builds a batch from the pending operations.
@@ -214,20 +206,13 @@ impl Writer {
             Action::Append { .. } => {}
             Action::Vote(vote) => {
                 self.metadata.entry(group).or_default().vote = Some(vote);
-                let id = LogId {
-                    term: vote.term,
-                    node: vote.node,
-                    index: vote.committed.into(),
-                };
+                let id = LogId::new(vote.term, vote.node, vote.committed.into());
                 self.batch.add(Kind::Vote, group, id, &[]);
             }
             Action::Truncate { next } => {
                 self.metadata.entry(group).or_default().truncate(next);
                 self.segments.truncate(group, next);
-                let id = LogId {
-                    index: next,
-                    ..EMPTY_ID
-                };
+                let id = LogId::new(0, 0, next);
                 self.batch.add(Kind::Truncate, group, id, &[]);
             }
             Action::Purge(upto) => self.purge(group, upto),

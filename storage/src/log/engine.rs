@@ -219,12 +219,9 @@ fn open(
         lock,
     });
     writer.prepare()?;
-    Ok((
-        LogEngine {
-            shared,
-            thread: None,
-        },
-        writer,
-        recovered.report,
-    ))
+    let engine = LogEngine {
+        shared,
+        thread: None,
+    };
+    Ok((engine, writer, recovered.report))
 }

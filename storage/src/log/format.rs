@@ -210,11 +210,7 @@ fn decode_record(bytes: &[u8]) -> Option<Record<'_>> {
     let payload = bytes
         .get(RECORD as usize..)?
         .get(..u32_at(head, 12) as usize)?;
-    let id = LogId {
-        term: u64_at(head, 16),
-        node: u64_at(head, 24),
-        index: u64_at(head, 32),
-    };
+    let id = LogId::new(u64_at(head, 16), u64_at(head, 24), u64_at(head, 32));
     let kind = Kind::from_number(u32_at(head, 4))?;
     Some(Record {
         head: RecordHeader {
@@ -263,11 +259,7 @@ mod tests {
     fn batch() -> Batch {
         let mut batch = Batch::default();
         batch.begin();
-        let id = LogId {
-            term: 2,
-            node: 3,
-            index: 4,
-        };
+        let id = LogId::new(2, 3, 4);
         batch.add(Kind::Entry, 1, id, b"payload");
         batch.add(Kind::Vote, 5, LogId { index: 1, ..id }, b"");
         batch.finish(HeaderFields {

@@ -148,11 +148,7 @@ impl GroupMetadata {
             .expect("each leader has an entry, and a log has fewer than 2^32");
         out.extend_from_slice(&runs.to_le_bytes());
         let vote = self.vote.map_or((0, 0), |vote| (vote.term, vote.node));
-        let nothing = LogId {
-            term: 0,
-            node: 0,
-            index: 0,
-        };
+        let nothing = LogId::new(0, 0, 0);
         let ids = [
             self.purged.unwrap_or(nothing),
             self.committed.unwrap_or(nothing),

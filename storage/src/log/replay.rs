@@ -107,28 +107,19 @@ impl Replay {
     ) -> Result<(), &'static str> {
         if first {
             let base = marks.span.next;
-            let before = self.groups.insert(
-                group,
-                Replayed {
-                    metadata: marks,
-                    base,
-                    located: VecDeque::new(),
-                },
-            );
-            return if before.is_none() {
-                Ok(())
-            } else {
-                Err("a checkpoint has the group twice")
+            let replayed = Replayed {
+                metadata: marks,
+                base,
+                located: VecDeque::new(),
+            };
+            return match self.groups.insert(group, replayed) {
+                None => Ok(()),
+                Some(_) => Err("a checkpoint has the group twice"),
             };
         }
-        let same = self
-            .groups
-            .get(&group)
-            .is_some_and(|replayed| replayed.metadata == marks);
-        if same {
-            Ok(())
-        } else {
-            Err("a checkpoint differs from what was replayed")
+        match self.groups.get(&group) {
+            Some(replayed) if replayed.metadata == marks => Ok(()),
+            _ => Err("a checkpoint differs from what was replayed"),
         }
     }
 }

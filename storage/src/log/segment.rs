@@ -298,12 +298,7 @@ impl SegmentSet {
 
     /// Returns the oldest generation that is still needed.
     pub(crate) fn floor(&self) -> u64 {
-        let needed = self
-            .used
-            .iter()
-            .find(|used| !used.live.is_empty())
-            .or_else(|| self.used.back());
-        needed.map_or(0, |used| used.segment.generation)
+        self.floor_with(&BTreeMap::new())
     }
 
     /// Returns the same for the case that these groups were purged up to these indexes.

@@ -53,6 +53,12 @@ pub struct LogState {
 }
 
 impl LogId {
+    /// The id of the entry at `index` that `node` made as the leader of `term`.
+    #[must_use]
+    pub const fn new(term: u64, node: u64, index: u64) -> Self {
+        Self { term, node, index }
+    }
+
     /// Whether the same leader created both entries.
     pub(crate) fn same_leader(&self, other: &Self) -> bool {
         (self.term, self.node) == (other.term, other.node)

@@ -142,13 +142,8 @@ fn cut_into_chunks(tenant: TenantId, packed: &Packed) -> (Manifest, Vec<Chunk>) 
     for piece in packed.bytes.chunks(MAX_CHUNK_BYTES) {
         let id = ChunkId(random());
         let secret = Secret::random();
-        let data = seal::seal(
-            &secret,
-            Kind::Chunk,
-            CHUNK_KEY_ID,
-            Owner::chunk(tenant, id),
-            piece,
-        );
+        let owner = Owner::chunk(tenant, id);
+        let data = seal::seal(&secret, Kind::Chunk, CHUNK_KEY_ID, owner, piece);
         entries.push(ChunkEntry {
             id,
             bytes: u32::try_from(data.len()).expect("a chunk is far below 4 GiB"),
@@ -179,13 +174,8 @@ pub(crate) fn open_body(
             pack::unpack(packed).ok_or(SealError::Damaged)?
         }
         Body::Chunked { manifest, .. } => {
-            let bytes = zeroize::Zeroizing::new(seal::open(
-                &key.0,
-                Kind::Manifest,
-                SESSION_KEY_ID,
-                owner,
-                &manifest.0,
-            )?);
+            let bytes = seal::open(&key.0, Kind::Manifest, SESSION_KEY_ID, owner, &manifest.0)?;
+            let bytes = zeroize::Zeroizing::new(bytes);
             let manifest: Manifest =
                 codec::decode(&bytes).map_err(|_content| ContentError::Unreadable)?;
             join_chunks(state, tenant, &manifest)?
@@ -217,13 +207,8 @@ fn join_chunks(
         }
         let owner = Owner::chunk(tenant, entry.id);
         let secret = Secret::new(entry.key);
-        packed.extend(seal::open(
-            &secret,
-            Kind::Chunk,
-            CHUNK_KEY_ID,
-            owner,
-            &sealed,
-        )?);
+        let piece = seal::open(&secret, Kind::Chunk, CHUNK_KEY_ID, owner, &sealed)?;
+        packed.extend(piece);
     }
     let plain_bytes =
         usize::try_from(manifest.plain_bytes).map_err(|_too_large| SealError::Damaged)?;
@@ -240,13 +225,8 @@ pub(crate) fn open_summary(
     SessionKey { tenant, session }: SessionKey,
     sealed: &Blob,
 ) -> Result<Summary, ContentError> {
-    let bytes = seal::open(
-        &key.0,
-        Kind::Summary,
-        SESSION_KEY_ID,
-        Owner::session(tenant, session),
-        &sealed.0,
-    )?;
+    let owner = Owner::session(tenant, session);
+    let bytes = seal::open(&key.0, Kind::Summary, SESSION_KEY_ID, owner, &sealed.0)?;
     codec::decode(&bytes).map_err(|_content| ContentError::Unreadable)
 }
 
