@@ -20,7 +20,7 @@ use model::backup::Frame;
 use model::codec::Blob;
 use model::format::Format;
 use model::id::{SessionId, SessionKey, TenantId};
-use model::meta::{MetaCommand, MetaOutcome, TenantCommand, tenants};
+use model::meta::{MetaCommand, MetaOutcome, TenantCommand};
 use model::placement;
 use model::shard::{
     Command, KeyCommand, Outcome, Rejection, SessionTransfer, TenantKeyStep, TenantKeys,

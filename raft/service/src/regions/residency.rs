@@ -11,7 +11,6 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use futures::future::join_all;
 use model::id::{SessionId, TenantId};
-use model::meta::tenants;
 use model::shard::{Command, KeyCommand, Record};
 use model::state::{Key, StateError, StateRead as _};
 use model::tenant::{ApiKey, Plans, Tenant};

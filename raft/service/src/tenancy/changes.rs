@@ -7,7 +7,7 @@ use bincode::{Decode, Encode};
 use interface::Refused;
 use model::format::Format;
 use model::id::{RegionId, RequestId, TenantId};
-use model::meta::{self, MetaCommand, MetaOutcome, TenantChange, TenantCommand, tenants};
+use model::meta::{self, MetaCommand, MetaOutcome, TenantChange, TenantCommand};
 use model::tenant::service::Propagation;
 use model::tenant::{Tenant, is_title};
 
