@@ -25,27 +25,27 @@ pub(crate) struct Header {
 }
 
 macro_rules! parameters {
-    ($(#[doc = $text:literal]
+    ($($(#[doc = $text:literal])+
         $constant:ident: $location:ident $name:literal $(as $component:ident)?, $schema:expr;)*) => {$(
-        #[doc = $text]
+        $(#[doc = $text])+
         pub(crate) const $constant: Parameter = Parameter {
             component: <[&str]>::first(&[$(stringify!($component))?]).copied(),
             location: stringify!($location),
             name: $name,
             schema: $schema,
-            description: $text.trim_ascii(),
+            description: concat!($($text),+).trim_ascii(),
         };
     )*};
 }
 
 macro_rules! headers {
-    ($(#[doc = $text:literal] $constant:ident: $name:literal as $component:ident, $schema:expr;)*) => {$(
-        #[doc = $text]
+    ($($(#[doc = $text:literal])+ $constant:ident: $name:literal as $component:ident, $schema:expr;)*) => {$(
+        $(#[doc = $text])+
         pub(crate) const $constant: Header = Header {
             component: stringify!($component),
             name: $name,
             schema: $schema,
-            description: $text.trim_ascii(),
+            description: concat!($($text),+).trim_ascii(),
         };
     )*};
 }
