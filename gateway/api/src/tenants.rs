@@ -233,3 +233,9 @@ pub struct SealingKeyStatus {
     /// The number of shards that still need an older key. The replacement is complete at 0.
     pub pending: u64,
 }
+
+#[test]
+fn an_empty_retention_may_be_a_list_as_php_writes_it() {
+    let retention: Retention = serde_json::from_str("[]").unwrap();
+    assert_eq!(retention, Retention::default());
+}

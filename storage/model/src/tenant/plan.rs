@@ -391,12 +391,6 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_retention_may_be_a_list_as_php_writes_it() {
-        let retention: Retention = serde_json::from_str("[]").unwrap();
-        assert_eq!(retention, Retention::default());
-    }
-
-    #[test]
     fn invalid_plans_are_refused() {
         let plans = Plans::of_a_new_cluster(Month(0));
         let good = plans.newest("payg").expect("is there").clone();
