@@ -3,10 +3,9 @@
 //! The fuzz targets check them with generated input, the tests with the corpus.
 
 use gateway::etag::{self, Condition};
-use gateway::path;
 use gateway::query::Query;
 use gateway::token::Tokens;
-use gateway::{negotiate, watch};
+use gateway::{negotiate, path, watch};
 use model::id::TenantId;
 use secrecy::{ExposeSecret, SecretBox};
 

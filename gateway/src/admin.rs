@@ -41,10 +41,9 @@ use tokio_util::task::TaskTracker;
 use crate::app::App;
 use crate::auth::unauthorized;
 use crate::error::{ApiError, Code};
-use crate::export_request;
 use crate::operator::{self, OperatorRequest};
 use crate::routes::{AdminHandler, AdminRoute};
-use crate::tenancy;
+use crate::{export_request, tenancy};
 
 /// Most open admin connections.
 const MAX_CONNECTIONS: usize = 64;

@@ -30,12 +30,11 @@ use crate::app::App;
 use crate::auth::{Identity, explain_ended_key};
 use crate::call::{Call, wait_for_regions};
 use crate::config::LimitsConfig;
-use crate::cors;
 use crate::error::{ApiError, Code};
 use crate::limits::ConnectionPermit;
-use crate::path;
 use crate::respond::empty;
 use crate::routes::{self, Action, Matched, Route};
+use crate::{cors, path};
 
 /// `X-Request-Id`.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

@@ -9,10 +9,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft::host::Host;
-
 use environment::config::Config;
 use environment::secrets::write_private;
+use raft::host::Host;
 
 const FILE: &str = "cluster-id";
 

@@ -5,11 +5,10 @@
 
 use std::time::Duration;
 
+use environment::exit::{Exit, OrProblem as _, Problem};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use model::time::{Clock, UnixMillis};
 use parking_lot::Mutex;
-
-use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// Names of the metrics about the process. `node/tests/node/tidy.rs` checks alerts against them.
 pub const NAMES: [&str; 8] = [

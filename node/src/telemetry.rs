@@ -6,10 +6,9 @@
 use std::backtrace::Backtrace;
 use std::panic::PanicHookInfo;
 
-use tracing_subscriber::EnvFilter;
-
 use environment::config::LogConfig;
 use environment::exit::{Exit, OrProblem as _, Problem};
+use tracing_subscriber::EnvFilter;
 
 /// Levels of other programs, with ours. Without this table, such a word would be taken for a module's name, and nothing
 /// else would be logged.

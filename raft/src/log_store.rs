@@ -20,10 +20,9 @@ use openraft::{OptionalSend, entry::RaftEntry};
 use storage::log::GroupLog;
 use tokio::sync::oneshot;
 
-use crate::entries;
 use crate::format::ClusterFormat;
-use crate::message;
 use crate::types::{Entry, LogId, TypeConfig, Vote, log_id};
+use crate::{entries, message};
 
 /// How much of the log one read returns, in bytes. This is also the usual size of an append to a follower.
 const READ_BYTES: usize = 1 << 20;

@@ -37,12 +37,11 @@ use openraft::raft::{
 use tokio::time::{Instant, sleep_until};
 
 use crate::acks::AckTimes;
-use crate::kinds;
-use crate::message;
 use crate::snapshot::{self, SnapshotData, SnapshotOffer};
 use crate::state_machine::Progress;
 use crate::transport::{Call, CallError, Kind, Lane, Peer, ReplyFuture, StreamOpen, Transport};
 use crate::types::{AppendRequest, AppendResult, LeaderId, RpcError, Snapshot, TypeConfig, Vote};
+use crate::{kinds, message};
 
 /// Maximum number of appends to one follower of one group that are sent and not answered.
 const MAX_IN_FLIGHT: usize = 32;

@@ -9,11 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::id::{GroupId, NodeId};
-use openraft::Instant as _;
-use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::error::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
+use openraft::{Instant as _, ServerState};
 use parking_lot::Mutex;
 use storage::log::GroupLog;
 use storage::state::TabletStore;

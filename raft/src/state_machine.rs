@@ -40,11 +40,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::entries::{Effects, apply_entry};
 use crate::format::ClusterFormat;
-use crate::message;
 use crate::shard::EventSink;
 use crate::snapshot::{Builder, SnapshotData};
 use crate::types::{Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::watch;
+use crate::{message, watch};
 
 /// Maximum number of entries in one commit.
 const BATCH_ENTRIES: usize = 64;

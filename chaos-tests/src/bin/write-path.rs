@@ -11,8 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use interface::{NoPermit, Sessions as _, WriteOp, WriteRequest};
 use model::codec::Blob;
-use model::id::{RequestId, SessionId, Slot, TenantId};
-use model::tenant::Policy;
+use model::id::{RequestId, SessionId, SessionKey, Slot, TenantId};
 use model::time::Clock as _;
 use rand::{Rng, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -89,21 +88,13 @@ impl<'a> Session<'a> {
 
     async fn write_next(&mut self) {
         let body = self.documents[self.written % DOCUMENTS].clone();
-        let request = WriteRequest {
-            tenant: TenantId::DEFAULT,
-            session: self.id,
-            request: RequestId((self.written as u128).to_be_bytes()),
-            not_after: self.region.clock.now().plus(REPEATABLE),
-            op: match self.written {
-                0 => WriteOp::Create(body),
-                _ => WriteOp::Put(body),
-            },
-            if_match: None,
-            idempotency: None,
-            want_document: false,
-            policy: Policy::default(),
-            tag: None,
+        let op = match self.written {
+            0 => WriteOp::Create(body),
+            _ => WriteOp::Put(body),
         };
+        let key = SessionKey::new(TenantId::DEFAULT, self.id);
+        let id = RequestId((self.written as u128).to_be_bytes());
+        let request = WriteRequest::new(key, id, self.region.clock.now().plus(REPEATABLE), op);
         let written = self.region.service(1).write(request, &NoPermit).await;
         written.expect("a region in memory takes every write");
         self.region.clock.advance(PAUSE);

@@ -10,14 +10,12 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use storage::disk::CrashKeeps;
 
-use crate::invariants::Violation;
-
 use super::decay::DECAY;
 use super::lab::shard;
-use super::moves;
 use super::plan::Style;
-use super::regions;
 use super::world::{Action, World};
+use super::{moves, regions};
+use crate::invariants::Violation;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,14 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use interface::{NoPermit, ReadReply, ReadRequest, Sessions as _, WriteRequest};
-use model::id::{GroupId, NodeId, RequestId, SessionId, TenantId, Version};
+use model::id::{GroupId, NodeId, RequestId, SessionId, SessionKey, TenantId, Version};
 use model::rebalance::REPLICAS;
-use model::tenant::Policy;
 use model::time::Clock as _;
 use rand::Rng as _;
 use tokio::time::Instant;
-
-use crate::invariants::Violation;
 
 use super::clients::{TENANT, new_session_id, op};
 use super::lab::{Lab, group_of};
@@ -25,6 +22,7 @@ use super::members::Reason;
 use super::plan::Style;
 use super::record::{Change, Content, End, Op, Request};
 use super::world::{Action, World};
+use crate::invariants::Violation;
 
 /// Time limit for the recovery.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(10);
@@ -198,18 +196,10 @@ impl World {
             expires: None,
         };
 
-        let request = WriteRequest {
-            tenant: PROBE_TENANT,
-            session,
-            request: RequestId(self.dice.random()),
-            not_after: self.lab.true_time(),
-            op: op(&Change::Create(content)),
-            if_match: None,
-            idempotency: None,
-            want_document: false,
-            policy: Policy::default(),
-            tag: None,
-        };
+        let key = SessionKey::new(PROBE_TENANT, session);
+        let id = RequestId(self.dice.random());
+        let request =
+            WriteRequest::new(key, id, self.lab.true_time(), op(&Change::Create(content)));
         (session, request)
     }
 

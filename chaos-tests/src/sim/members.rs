@@ -14,13 +14,12 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use storage::disk::CrashKeeps;
 
-use crate::invariants::Violation;
-
 use super::faults::Fault;
 use super::heal::are_enough;
 use super::lab::{region, shard};
 use super::machine::{Machine, address};
 use super::world::{Action, DiskLoss, World, chain};
+use crate::invariants::Violation;
 
 /// First ports of machines that replace another one, and of all other machines that join or move.
 const REPLACEMENT_PORT: u16 = 100;

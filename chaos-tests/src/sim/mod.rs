@@ -67,7 +67,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::invariants::Violation;
-
 use clients::{Client, SessionPool};
 pub use faults::missing as missing_faults;
 pub use lab::Credentials;

@@ -15,14 +15,13 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use tokio::time::Instant;
 
-use crate::invariants::{Life, Violation};
-
 use super::faults::Fault;
 use super::heal::not_recovered;
 use super::lab::{region, shard};
 use super::machine::Machine;
 use super::plan::{Plan, Style, rng};
 use super::world::{Action, World};
+use crate::invariants::{Life, Violation};
 
 const MOVED: &str = "replica moved";
 const DELETED: &str = "replica deleted";

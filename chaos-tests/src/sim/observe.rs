@@ -9,9 +9,8 @@ use raft::host::{InspectedReplica, StateHash};
 use storage::log::LogId;
 use tokio::time::Instant;
 
-use crate::invariants::{self, ClusterView, Invariant, Life, ReplicaView, Violation};
-
 use super::machine::Machine;
+use crate::invariants::{self, ClusterView, Invariant, Life, ReplicaView, Violation};
 
 /// The entries of a log by index, each with its id and a hash of its payload.
 type Entries = BTreeMap<u64, (LogId, u64)>;

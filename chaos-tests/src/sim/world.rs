@@ -17,8 +17,6 @@ use rand::rngs::StdRng;
 use storage::disk::CrashKeeps;
 use tokio::time::{Instant, sleep_until};
 
-use crate::invariants::Violation;
-
 use super::decay::Decay;
 use super::faults::Fault;
 use super::lab::{Lab, shard};
@@ -27,6 +25,7 @@ use super::members::{Join, Members, Reason};
 use super::moves::Moves;
 use super::observe::Observer;
 use super::plan::rng;
+use crate::invariants::Violation;
 
 /// The states of replicas are checked at each n-th check.
 const CHECK_STATES_EVERY: u64 = 8;

@@ -165,9 +165,9 @@ pub(crate) async fn raw(address: SocketAddr, bytes: &[u8], half_close: bool) -> 
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-/// Asserts the status and the error code in an answer of [`raw`].
+/// Asserts the status and a text, such as an error code, in an answer of [`raw`].
 #[track_caller]
-pub(crate) fn assert_raw_error(answer: &str, status: u16, code: &str) {
+pub(crate) fn assert_raw_answer(answer: &str, status: u16, code: &str) {
     let has_status = answer.starts_with(&format!("HTTP/1.1 {status}"));
     assert!(has_status && answer.contains(code), "{answer}");
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use crate::client::{assert_raw_error, get, post, post_encoded, raw, request, send_http1};
+use crate::client::{assert_raw_answer, get, post, post_encoded, raw, request, send_http1};
 use crate::setup::{KEY, Setup};
 
 const SESSIONS: &str = "/api/v2/sessions";
@@ -77,14 +77,14 @@ async fn invalid_utf8_is_400_with_the_offset() {
 async fn a_truncated_body_is_400_and_stores_nothing() {
     let setup = Setup::new().await;
     let answer = put_raw(setup.http(), "content-length: 100\r\n", b"{\"name\":\"cut").await;
-    assert_raw_error(&answer, 400, "body_incomplete");
+    assert_raw_answer(&answer, 400, "body_incomplete");
     let chunked = put_raw(
         setup.http(),
         "transfer-encoding: chunked\r\n",
         b"5\r\n{\"nam\r\n",
     )
     .await;
-    assert_raw_error(&chunked, 400, "body_incomplete");
+    assert_raw_answer(&chunked, 400, "body_incomplete");
     assert!(setup.fake.writes().is_empty());
     still_serves(setup.http()).await;
 }
@@ -93,7 +93,7 @@ async fn a_truncated_body_is_400_and_stores_nothing() {
 async fn a_body_that_says_it_is_too_large_is_413_before_it_is_sent() {
     let setup = Setup::new().await;
     let answer = put_raw(setup.http(), "content-length: 52428801\r\n", b"").await;
-    assert_raw_error(&answer, 413, "body_too_large");
+    assert_raw_answer(&answer, 413, "body_too_large");
     still_serves(setup.http()).await;
 }
 
@@ -102,10 +102,10 @@ async fn header_floods_are_431_and_long_targets_414() {
     let setup = Setup::new().await;
     let many: String = (0..70).map(|at| format!("x-{at}: 1\r\n")).collect();
     let answer = put_raw(setup.http(), &many, b"").await;
-    assert_raw_error(&answer, 431, "headers_too_large");
+    assert_raw_answer(&answer, 431, "headers_too_large");
     let large = format!("x-large: {}\r\n", "a".repeat(20_000));
     let answer = put_raw(setup.http(), &large, b"").await;
-    assert_raw_error(&answer, 431, "headers_too_large");
+    assert_raw_answer(&answer, 431, "headers_too_large");
     for flood in [
         "x: 1\r\n".repeat(5000),
         format!("x: {}\r\n", "a".repeat(300_000)),
@@ -121,7 +121,7 @@ async fn header_floods_are_431_and_long_targets_414() {
         "a".repeat(20_000)
     );
     let answer = raw(setup.http(), long.as_bytes(), false).await;
-    assert_raw_error(&answer, 414, "target_too_long");
+    assert_raw_answer(&answer, 414, "target_too_long");
     still_serves(setup.http()).await;
 }
 

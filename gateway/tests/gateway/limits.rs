@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::client::{
-    LIMIT, Protocol, assert_raw_error, get, post, post_encoded, raw, request, send, send_http1,
+    LIMIT, Protocol, assert_raw_answer, get, post, post_encoded, raw, request, send, send_http1,
 };
 use crate::http1::still_serves;
 use crate::setup::{KEY, Setup};
@@ -165,7 +165,7 @@ async fn a_body_that_stops_is_408_and_a_head_that_stops_ends_the_connection() {
         "POST {SESSIONS} HTTP/1.1\r\nhost: x\r\nx-api-key: {KEY}\r\ncontent-length: 10\r\n\r\n{{"
     );
     let answer = raw(setup.http(), head.as_bytes(), false).await;
-    assert_raw_error(&answer, 408, "request_timeout");
+    assert_raw_answer(&answer, 408, "request_timeout");
     let answer = raw(setup.http(), b"GET / HTTP/1.1\r\nx-never", false).await;
     assert!(
         answer.is_empty() || answer.starts_with("HTTP/1.1 408"),

@@ -18,7 +18,7 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
 use crate::client::{
-    LIMIT, assert_members, assert_raw_error, get, in_time, post, request, send_http1,
+    LIMIT, assert_members, assert_raw_answer, get, in_time, post, request, send_http1,
 };
 use crate::setup::{KEY, Setup};
 use crate::tenants;
@@ -325,7 +325,7 @@ pub(crate) async fn events_with(
     stream.write_all(ask.as_bytes()).await.expect("written");
     let mut seen = String::new();
     read_until(&mut stream, &mut seen, ": watching").await;
-    assert_raw_error(&seen, 200, "content-type: text/event-stream");
+    assert_raw_answer(&seen, 200, "content-type: text/event-stream");
     (stream, seen)
 }
 

@@ -4,6 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use client::Http;
+use environment::console;
+use environment::exit::{Exit, Problem};
 use jiff::Timestamp;
 use model::format::Format;
 use model::id::{RegionId, SessionKey, TenantId};
@@ -12,17 +15,13 @@ use tokio::time::sleep;
 
 use super::cluster_tenants::{ClusterTenants, read_tenants};
 use super::keys::{self, KeyChanges, KeyFile, NAME_KEYS, current_keys};
-use super::ledgers;
 use super::moved_sessions::{MovedSessions, newest, without_older};
-use super::proof;
 use super::set::{self, BackupSet, FORMAT, FORMAT_WITH_LEDGERS, Group};
 use super::shard::ShardReader;
 use super::source::{SourceCluster, with_retries};
 use super::store::BackupStore;
 use super::verify::list_of;
-use client::Http;
-use environment::console;
-use environment::exit::{Exit, Problem};
+use super::{ledgers, proof};
 
 /// Sessions that left their shard up to this long before the backup began may still be moving. It also allows for
 /// clocks that differ.

@@ -5,10 +5,9 @@
 //! authenticated under the master key.
 
 use api::admin::{Proof, ProofInput};
-use http::Method;
-
 use client::{Call, Http};
 use environment::exit::{Exit, OrProblem as _, Problem};
+use http::Method;
 
 const PATH: &str = "/admin/v1/backup/proof";
 

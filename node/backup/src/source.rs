@@ -1,16 +1,15 @@
 //! The cluster that is backed up. Reads the exports of its shards.
 
 use bytes::Bytes;
+use client::{Call, Http, cluster_status};
+use environment::console;
+use environment::exit::{Exit, OrProblem as _, Problem};
 use http::Method;
 use model::backup::Frame;
 use model::id::{RegionId, SessionId};
 use model::placement;
 use model::status::{ClusterStatus, GroupStatus, RegionStatus};
 use reqwest::Response;
-
-use client::{Call, Http, cluster_status};
-use environment::console;
-use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// How often an export is read at most, if it breaks off each time.
 const MAX_READS: usize = 3;

@@ -7,11 +7,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use environment::exit::{Exit, OrProblem as _, Problem};
 use model::backup::Frame;
 use model::id::TenantId;
 use model::tenant::{Plans, Tenant};
-
-use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// Plans, tenants and API keys of a backup, or of a cluster.
 #[derive(Default)]

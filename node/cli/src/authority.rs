@@ -7,12 +7,11 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
+use environment::clock::SystemClock;
+use environment::exit::{Exit, OrProblem as _, Problem};
 use model::id::NodeId;
 use model::time::Clock as _;
 use transport::ca::{Authority, ClusterName, Validity};
-
-use environment::clock::SystemClock;
-use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// The properties of a requested certificate.
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,6 @@ use std::path::Path;
 use clap::Command;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
-
 use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// Writes `pspd.1`, `pspd-session.1`, `pspd-session-save.1` and so on. It creates the folder, and replaces older pages.

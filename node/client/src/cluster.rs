@@ -5,8 +5,7 @@ use environment::exit::{Exit, OrProblem as _, Problem};
 use http::Method;
 use model::status::ClusterStatus;
 
-use crate::report;
-use crate::{Call, Http};
+use crate::{Call, Http, report};
 
 /// Path of a node's report.
 pub const CLUSTER: &str = "/admin/v1/cluster";

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::printable::printable;
+use environment::progress;
 use http::{Method, StatusCode};
 use reqwest::{Client, RequestBuilder, Response};
 use secrecy::{ExposeSecret as _, SecretString};
@@ -14,10 +17,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
-
-use environment::exit::{Exit, OrProblem as _, Problem};
-use environment::printable::printable;
-use environment::progress;
 
 /// Longest time for one request to one node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);

@@ -5,9 +5,8 @@
 //! number of its last process, unless the cluster has removed it.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 

@@ -3,14 +3,13 @@
 //! The master key encrypts the keys of all tenants: with it and a disk, all sessions can be read. The cluster secret
 //! authenticates tokens and cursors. The API key authenticates clients.
 
-use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use secrecy::SecretString;

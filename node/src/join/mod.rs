@@ -11,16 +11,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use environment::config::{Config, Join, Role};
+use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::secrets::read_token;
 use model::id::{NodeId, RegionId};
 use model::meta::{NodeAddress, NodeRole};
 use raft::host::{JoinAttempt, JoinRequest, JoinToken, join, known_role};
 use raft::transport::ca::{ClusterName, Identity};
 use storage::disk::RealDisk;
 use tokio::time::sleep;
-
-use environment::config::{Config, Join, Role};
-use environment::exit::{Exit, OrProblem as _, Problem};
-use environment::secrets::read_token;
 
 mod seeds;
 

@@ -6,11 +6,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use environment::exit::{Exit, Problem, chain};
 use raft::host::ClusterChangeError;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, timeout};
-
-use environment::exit::{Exit, Problem, chain};
 
 /// No round begins later than this after the first one.
 const JOIN_TIMEOUT: Duration = Duration::from_mins(1);

@@ -16,6 +16,14 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
+use environment::clock::SystemClock;
+use environment::config::{Config, SecretFiles};
+use environment::exit::{Exit, OrProblem as _, Problem, chain};
+use environment::markers::mark_removed;
+use environment::secrets::{
+    RELOAD_INTERVAL, SecretError, read_api_key, read_key, read_master_keys, run_master_key_command,
+};
+use environment::signals::{Signals, Stop};
 use gateway::{Gateway, GatewayConfig, Secrets, TlsConfig};
 use model::id::RegionId;
 use model::time::Clock;
@@ -32,15 +40,6 @@ use crate::metrics::Registry;
 use crate::tasks::{self, Tasks};
 use crate::usage_sink::UsageSink;
 use crate::{certificates, cluster_id, join, rebuild, retained};
-use environment::clock::SystemClock;
-use environment::config::{Config, SecretFiles};
-use environment::exit::{Exit, OrProblem as _, Problem, chain};
-use environment::markers::mark_removed;
-use environment::secrets::RELOAD_INTERVAL;
-use environment::secrets::{
-    SecretError, read_api_key, read_key, read_master_keys, run_master_key_command,
-};
-use environment::signals::{Signals, Stop};
 
 mod groups;
 

@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
+use environment::clock::SystemClock;
+use environment::config::Config;
+use environment::exit::{Exit, OrProblem as _, Problem};
+use environment::secrets::{read_api_key, read_token};
 use gateway::WebhookSigner;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use model::time::Clock as _;
 use reqwest::{Client, Response, redirect};
 use secrecy::{ExposeSecret as _, SecretString};
-
-use environment::clock::SystemClock;
-use environment::config::Config;
-use environment::exit::{Exit, OrProblem as _, Problem};
-use environment::secrets::{read_api_key, read_token};
 
 /// Time limit for sending one batch.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

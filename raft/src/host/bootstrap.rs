@@ -21,12 +21,10 @@ use tokio::time::Instant;
 
 use super::config::FirstNodes;
 use super::inner::Inner;
-use super::probe;
-use super::{first_plans, groups};
+use super::{first_plans, groups, probe};
 use crate::error::Fatal;
-use crate::kinds;
-use crate::reads;
 use crate::transport::Call;
+use crate::{kinds, reads};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);

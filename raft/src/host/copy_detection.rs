@@ -27,9 +27,8 @@ use tokio::time::Instant;
 
 use super::inner::Inner;
 use super::{hello, permission, probe};
-use crate::kinds;
-use crate::node_files;
 use crate::transport::{Call, Protocol, Refusal, RemoteError, Reply, Request};
+use crate::{kinds, node_files};
 
 /// How long the process that was accepted last has to answer when another one greets as the same node. With
 /// [`QUERY_TIMEOUT`], this is less than opening a connection may take.

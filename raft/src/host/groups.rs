@@ -17,15 +17,14 @@ use crate::error::{Fatal, StartError};
 use crate::group::{MetaReplica, ShardReplica};
 use crate::lease::VoteGate;
 use crate::log_store::LogStore;
-use crate::message;
 use crate::network::Network;
 use crate::proposer::Proposer;
 use crate::replica::{self, Replica};
 use crate::replica_server::ReplicaServer;
 use crate::shard::EventSink as _;
 use crate::state_machine::{self, Progress, StateMachine};
-use crate::timing;
 use crate::types::Raft;
+use crate::{message, timing};
 
 /// How long openraft may take to stop a group.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,7 +9,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use model::id::{GroupId, NodeId, RegionId};
-
 use model::meta::{MetaCommand, MetaOutcome};
 use model::service::GatewayInfo;
 use model::state::StateRead;
@@ -18,8 +17,7 @@ use tokio::time::Instant;
 use super::admit::ClusterChangeError;
 use super::config::HostHandle;
 use super::inner::{Inner, OpenReplicaKind};
-use super::meta_change;
-use super::relay;
+use super::{meta_change, relay};
 use crate::group::{self, MetaReplica, ShardReplica};
 use crate::kinds;
 use crate::shard::{

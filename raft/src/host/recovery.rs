@@ -32,10 +32,9 @@ use super::config::Engines;
 use crate::entries::{Effects, GroupEntry, apply_entry};
 use crate::error::StartError;
 use crate::format::refuse_unreadable;
-use crate::log_store;
-use crate::message;
 use crate::node_files::{self, ClusterMap};
 use crate::types::{EncodedEntry, Entry, Membership, Payload};
+use crate::{log_store, message};
 
 /// How much of a log is read at a time.
 const READ_BYTES: usize = 1 << 20;

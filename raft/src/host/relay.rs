@@ -21,9 +21,8 @@ use tokio::time::Instant;
 
 use super::inner::Inner;
 use super::permission;
-use crate::kinds;
-use crate::metrics;
 use crate::transport::{Call, CallError, Kind, RemoteError, Request};
+use crate::{kinds, metrics};
 
 /// The relay's timeout is shorter than the caller's, by the round trip between the two and by this margin. So the
 /// relay's own answer arrives in time.

@@ -3,13 +3,13 @@
 //! The host holds the transport, so this handler holds only a weak reference to the host.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::codec;
 use model::id::{GroupId, NodeId};
 use model::meta::{MetaCommand, MetaOutcome};
-use std::time::Duration;
 use tokio::time::Instant;
 
 use super::inner::Inner;
@@ -17,15 +17,12 @@ use super::relay::{self, RelayedCall};
 use super::{admit, copy_detection, groups, hello, load, permission, probe, release, upgrade};
 use crate::error::Fatal;
 use crate::group::MetaReplica;
-use crate::kinds;
-use crate::metrics;
-use crate::node_files;
-use crate::reads;
 use crate::shard::ProposeError;
 use crate::transport::{
     ByteStream, InboundHandler, Kind, Protocol, Refusal, RemoteError, Reply, Request, StartError,
     StreamOpen, Transport,
 };
+use crate::{kinds, metrics, node_files, reads};
 
 /// How long a change of the meta group may take that another node has sent.
 const META_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -16,12 +16,10 @@ use model::meta::{MetaCommand, TenantCommand};
 use tokio::time::Instant;
 
 use super::admit::ClusterChangeError;
-use super::bootstrap;
 use super::inner::{Inner, PeerView};
-use super::permission;
-use crate::kinds;
-use crate::node_files;
+use super::{bootstrap, permission};
 use crate::transport::{Call, CallError, RemoteError};
+use crate::{kinds, node_files};
 
 /// Between two checks of the nodes' programs.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@
 //! again only if one of its three sections has changed.
 
 use bytes::Bytes;
-
+use primitives::date::format_date;
 use primitives::limits::MAX_DOCUMENT_BYTES;
 use primitives::name::SessionName;
 use primitives::time::UnixMillis;
@@ -23,7 +23,6 @@ use super::summary::{DEFAULT_NAME, Summary};
 use super::text::push_json;
 use super::token::Kind;
 use super::tokenizer::Reader;
-use primitives::date::format_date;
 
 /// Bytes that a conversion may add to a body of the largest size.
 const CONVERSION_BYTES: usize = 1024 * 1024;

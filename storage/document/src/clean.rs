@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
-
 use primitives::time::UnixMillis;
 
 use super::change::{PreparedDocument, replace_from};

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-
+use primitives::date::parse_date;
 use primitives::time::UnixMillis;
 
 use super::body_errors;
@@ -18,7 +18,6 @@ use super::members::{begin_member, end_object, push_key};
 use super::sections::Part;
 use super::token::{Kind, Raw, ReaderPosition};
 use super::tokenizer::Reader;
-use primitives::date::parse_date;
 
 /// The value of a field in a body.
 #[derive(Clone, Default)]

@@ -12,7 +12,6 @@
 use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes};
-
 use primitives::time::UnixMillis;
 
 use super::body_errors;

@@ -24,9 +24,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bincode::{Decode, Encode};
-use futures::Stream;
-
 use document::{CleanReport, Sections};
+use futures::Stream;
 use model::codec::Blob;
 use model::id::{RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
 use model::shard::{IdempotencyTag, Revision};
@@ -73,6 +72,25 @@ pub struct WriteRequest {
     pub policy: Policy,
     /// If set, the caller can only see sessions with this tag.
     pub tag: Option<String>,
+}
+
+impl WriteRequest {
+    /// An unconditional write with the default policy. It asks for no document.
+    #[must_use]
+    pub fn new(key: SessionKey, request: RequestId, not_after: UnixMillis, op: WriteOp) -> Self {
+        Self {
+            tenant: key.tenant,
+            session: key.session,
+            request,
+            not_after,
+            op,
+            if_match: None,
+            idempotency: None,
+            want_document: false,
+            policy: Policy::default(),
+            tag: None,
+        }
+    }
 }
 
 /// A session with its document in the form in which answers are made.

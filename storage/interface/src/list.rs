@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-
 use document::Summary;
 use model::id::{RegionId, SessionId, TenantId, Version};
 use model::time::UnixMillis;

@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 
-use crate::disk::Disk;
-
 use super::config::LogConfig;
 use super::error::OpenError;
 use super::group::Group;
@@ -21,6 +19,7 @@ use super::shared::Shared;
 use super::stats::LogStats;
 use super::types::Callback;
 use super::writer::{Start, Writer};
+use crate::disk::Disk;
 
 const LOCK: &str = "log.lock";
 

@@ -14,8 +14,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use crate::disk::{Disk, read_exact_at};
-
 use super::config::LogConfig;
 use super::error::{Damage, OpenError};
 use super::format::{self, BLOCK, BatchHeader, CHAIN_START, Kind, Record, to_block};
@@ -23,6 +21,7 @@ use super::replay::Replay;
 use super::scan::{Scan, ValidBatch};
 use super::segment::{Location, Segment, low_bits, number};
 use super::watermark::{DurableBatch, Watermark};
+use crate::disk::{Disk, read_exact_at};
 
 /// The result of opening a log, for operators.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -5,9 +5,8 @@
 
 use std::io;
 
-use crate::disk::File;
-
 use super::format::{self, BLOCK, BatchHeader, HEADER};
+use crate::disk::File;
 
 /// Minimum size of one read, in bytes.
 const WINDOW: u32 = 1 << 20;

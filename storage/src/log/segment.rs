@@ -15,9 +15,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::RwLock;
 
-use crate::disk::{Disk, File, is_full};
-
 use super::config::LogConfig;
+use crate::disk::{Disk, File, is_full};
 
 /// Free files beyond this number are deleted.
 const MAX_FREE_FILES: usize = 4;

@@ -2,8 +2,7 @@
 //!
 //! Payloads are opaque here. The ids are those of Raft, without types of openraft.
 
-use std::fmt;
-use std::io;
+use std::{fmt, io};
 
 use bytes::Bytes;
 

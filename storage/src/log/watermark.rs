@@ -7,11 +7,10 @@
 
 use std::io;
 
-use crate::disk::Disk;
-use crate::two_slot_file::{TwoSlotFile, TwoSlotFileError};
-
 use super::error::{Damage, OpenError};
 use super::format::CHAIN_START;
+use crate::disk::Disk;
+use crate::two_slot_file::{TwoSlotFile, TwoSlotFileError};
 
 const NAME: &str = "watermark";
 const MAGIC: [u8; 4] = *b"PSPW";

@@ -15,8 +15,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::disk::{DiskLock, is_full};
-
 use super::batch::Batch;
 use super::build::{Effect, PendingBatch};
 use super::group::GroupState;
@@ -26,6 +24,7 @@ use super::segment::SegmentSet;
 use super::shared::Shared;
 use super::types::LogId;
 use super::watermark::{DurableBatch, Watermark};
+use crate::disk::{DiskLock, is_full};
 
 /// The result of a step of the writer, and when the next one is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

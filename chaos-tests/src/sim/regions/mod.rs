@@ -33,11 +33,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::invariants::Violation;
-
 use super::lab::Lab;
 use super::plan::rng;
 use super::world::{Action, World};
+use crate::invariants::Violation;
 use users::User;
 
 /// Time limit for the creation of the tenants.

@@ -11,7 +11,8 @@ use model::codec::Blob;
 use model::id::{RegionId, RequestId, SessionId, SessionKey, Slot, TenantId, Version};
 use model::shard::{Body, Live, Location, Moved, PendingMove, RememberedRequests, SessionTransfer};
 use model::status::{ClusterStatus, GroupStatus, NodeStatus, RegionStatus, ReplicaStatus};
-use model::tenant::{ApiKey, KeyHash, KeyId, ReplicationSettings, Residency, Role, Tenant};
+use model::tenant::{KeyHash, ReplicationSettings, Residency, Tenant};
+use model::testing::api_key;
 use model::time::UnixMillis;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -120,7 +121,7 @@ impl World {
             "backup/meta" => {
                 Frame::Tenant(Box::new(tenant())).write(&mut out);
                 if self.has_api_key {
-                    Frame::ApiKey(KeyHash([1; 32]), api_key()).write(&mut out);
+                    Frame::ApiKey(KeyHash([1; 32]), api_key(TENANT)).write(&mut out);
                 }
                 Frame::End(0).write(&mut out);
                 return Some(out);
@@ -219,23 +220,6 @@ fn tenant() -> Tenant {
         residency: Residency::new(&[], |_| true, region(0)).expect("anywhere"),
         replication: ReplicationSettings::default(),
         version: 1,
-    }
-}
-
-fn api_key() -> ApiKey {
-    ApiKey {
-        id: KeyId([1; 8]),
-        tenant: TENANT,
-        name: String::new(),
-        role: Role::Owner,
-        member: None,
-        tag: None,
-        session: None,
-        calls_per_second: None,
-        created: UnixMillis(1),
-        expires: None,
-        revoked: None,
-        replaced_by: None,
     }
 }
 

@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use serde_json::Value;
-
 use environment::exit::{Exit, OrProblem as _, Problem};
+use serde_json::Value;
 
 /// The text of a file without its byte order mark.
 pub(super) fn read_text(file: &Path) -> Result<String, Problem> {

@@ -5,13 +5,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use http::Method;
-use model::status::{ClusterStatus, DrainProgress};
-use tokio::time::{Instant, sleep, timeout};
-
 use client::{CLUSTER, Call, EDGE, Http};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::{console, progress};
+use http::Method;
+use model::status::{ClusterStatus, DrainProgress};
+use tokio::time::{Instant, sleep, timeout};
 
 /// How long the wait lasts without `--timeout`.
 const WAIT_TIMEOUT: Duration = Duration::from_hours(1);

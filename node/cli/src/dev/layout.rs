@@ -18,11 +18,10 @@ use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
-use serde::{Deserialize, Serialize};
-
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::secrets::write_private;
+use rustix::fs::{FlockOperation, flock};
+use serde::{Deserialize, Serialize};
 
 /// Difference between a node's admin port and its HTTP port.
 const ADMIN: u16 = 100;

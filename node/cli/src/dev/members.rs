@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use client::{Call, Http};
 use http::Method;
 use model::id::NodeId;
 use model::status::ClusterStatus;
 use tokio::time::timeout;
-
-use client::{Call, Http};
 
 /// How long one node has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -5,11 +5,10 @@
 
 use std::time::Duration;
 
-use http::Method;
-use tokio::time::{Instant, sleep};
-
 use client::{Call, Http};
 use environment::exit::{Problem, chain};
+use http::Method;
+use tokio::time::{Instant, sleep};
 
 /// How long a node may take to become ready. It replays its log, or copies all data when it joins.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);

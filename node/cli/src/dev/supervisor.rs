@@ -8,28 +8,25 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use api::admin::JoinTokenInput;
-use rustix::process::Signal;
-use secrecy::{ExposeSecret as _, SecretString};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
-
-use super::Verb;
-use super::child::{self, Handle};
-use super::cluster;
-use super::control::{Control, Pending};
-use super::layout::Layout;
-use super::members::members;
-use super::message;
-use super::node_states::{Action, NodeStates, Phase};
-use super::readiness::{Start, until_ready};
-use super::relay::Relays;
-use super::tenants;
-use crate::commands::make_join_token;
 use client::Http;
 use environment::console;
 use environment::dev_file::{DevFile, DevFileNode};
 use environment::exit::{Exit, OrProblem as _, Problem, chain};
 use environment::signals::Signals;
+use rustix::process::Signal;
+use secrecy::{ExposeSecret as _, SecretString};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::child::{self, Handle};
+use super::control::{Control, Pending};
+use super::layout::Layout;
+use super::members::members;
+use super::node_states::{Action, NodeStates, Phase};
+use super::readiness::{Start, until_ready};
+use super::relay::Relays;
+use super::{Verb, cluster, message, tenants};
+use crate::commands::make_join_token;
 
 /// How long nodes may take to end before they are killed. It is longer than the limits of all steps of their shutdown
 /// together.

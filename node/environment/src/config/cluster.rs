@@ -8,9 +8,8 @@ use clap::ValueEnum;
 use model::id::RegionId;
 use model::limits::DEFAULT_SHARDS;
 use model::meta::{LOSS_TIMEOUT, NodeRole};
-use serde::{Deserialize, Deserializer, Serialize};
-
 use model::units::{ByteSize, Span};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// Shortest silence after which a node is replaced or an edge is removed. A restart must fit into it.
 const MIN_SILENCE: Duration = Duration::from_secs(5);

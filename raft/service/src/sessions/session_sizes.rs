@@ -224,23 +224,12 @@ impl SessionSizes {
 mod tests {
     use model::codec::Blob;
     use model::id::{RequestId, TenantId};
-    use model::tenant::Policy;
 
     use super::*;
 
     fn request(op: WriteOp) -> WriteRequest {
-        WriteRequest {
-            tenant: TenantId(1),
-            session: SessionId::from_bytes([1; 16]),
-            request: RequestId([2; 16]),
-            not_after: UnixMillis(11_000),
-            op,
-            if_match: None,
-            idempotency: None,
-            want_document: false,
-            policy: Policy::default(),
-            tag: None,
-        }
+        let key = SessionKey::new(TenantId(1), SessionId::from_bytes([1; 16]));
+        WriteRequest::new(key, RequestId([2; 16]), UnixMillis(11_000), op)
     }
 
     #[tokio::test]

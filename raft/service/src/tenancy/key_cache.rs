@@ -153,42 +153,25 @@ impl RemoteKeyCache {
 
 #[cfg(test)]
 mod tests {
-    use model::tenant::Role;
-    use model::time::UnixMillis;
+    use model::testing::api_key;
 
     use super::*;
 
-    fn key() -> ApiKey {
-        ApiKey {
-            id: KeyId([1; 8]),
-            tenant: TenantId(7),
-            name: "a key".to_owned(),
-            role: Role::Member,
-            member: None,
-            tag: None,
-            session: None,
-            calls_per_second: None,
-            created: UnixMillis(0),
-            expires: None,
-            revoked: None,
-            replaced_by: None,
-        }
-    }
-
     #[tokio::test(start_paused = true)]
     async fn an_answer_that_was_on_its_way_does_not_restore_a_denied_key() {
+        let key = || Some(api_key(TenantId(7)));
         let (cache, hash) = (RemoteKeyCache::default(), KeyHash([1; 32]));
         let (age, tick) = (Duration::from_mins(15), Duration::from_millis(100));
         let asked = Instant::now();
         tokio::time::advance(tick).await;
         cache.deny(hash);
         tokio::time::advance(tick).await;
-        assert_eq!(cache.store_answer(hash, Some(key()), asked), None);
+        assert_eq!(cache.store_answer(hash, key(), asked), None);
         assert!(matches!(cache.find(&hash, age), Found::Fresh(None)));
         tokio::time::advance(REFRESH_AFTER).await;
         assert!(matches!(cache.find(&hash, age), Found::Nothing));
         let asked = Instant::now();
-        assert!(cache.store_answer(hash, Some(key()), asked).is_some());
+        assert!(cache.store_answer(hash, key(), asked).is_some());
         assert!(matches!(cache.find(&hash, age), Found::Fresh(Some(_))));
         tokio::time::advance(REFRESH_AFTER).await;
         // One request refreshes the record, and the others use the cached one.

@@ -7,9 +7,9 @@ use interface::{
     Consistency, Failure, ListRequest, NamedRead, NamedSessions as _, NamedWrite, NoPermit,
     ReadReply, ReadRequest, Sessions as _, WriteOp, WriteReply, WriteRequest,
 };
-use model::id::{RegionId, RequestId, SessionId, TenantId};
+use model::id::{RegionId, RequestId, SessionId, SessionKey, TenantId};
 use model::tenant::service::NewKey;
-use model::tenant::{KeyHash, KeyId, Policy, Role};
+use model::tenant::{KeyHash, KeyId, Role};
 use model::time::Clock;
 
 use super::{FakeRegion, FakeRegions};
@@ -23,18 +23,9 @@ pub(crate) fn write_request(
     session: SessionId,
     op: WriteOp,
 ) -> WriteRequest {
-    WriteRequest {
-        tenant,
-        session,
-        request: RequestId(random()),
-        not_after: clock.now().plus(Duration::from_secs(20)),
-        op,
-        if_match: None,
-        idempotency: None,
-        want_document: false,
-        policy: Policy::default(),
-        tag: None,
-    }
+    let key = SessionKey::new(tenant, session);
+    let not_after = clock.now().plus(Duration::from_secs(20));
+    WriteRequest::new(key, RequestId(random()), not_after, op)
 }
 
 /// An unconditional write by name, which may create the session.

@@ -13,10 +13,9 @@ mod files;
 mod identity;
 mod names;
 
-use std::fmt;
-use std::io;
 use std::path::Path;
 use std::time::Duration;
+use std::{fmt, io};
 
 use primitives::id::NodeId;
 use rcgen::{

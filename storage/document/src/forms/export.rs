@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
-
 use primitives::time::UnixMillis;
 
 use super::super::clean::seconds;

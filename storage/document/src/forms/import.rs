@@ -4,7 +4,6 @@
 //! A PSP document is only converted to UTF-8; the store checks it.
 
 use bytes::Bytes;
-
 use primitives::limits::MAX_DOCUMENT_BYTES;
 
 use super::super::compact::part;

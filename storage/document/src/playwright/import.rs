@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-
 use primitives::limits::MAX_DOCUMENT_BYTES;
 
 use super::super::body_errors;

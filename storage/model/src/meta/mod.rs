@@ -32,12 +32,11 @@ use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::codec;
 use crate::format::Format;
 use crate::id::{GroupId, NodeId, RegionId, RequestId};
-use crate::placement;
 use crate::state::{self, Key, StateError, StateRead, StateWithFormat, StateWrite};
 use crate::time::UnixMillis;
+use crate::{codec, placement};
 
 /// The outcome of a command, or the reason for which it is refused.
 type Applied = Result<MetaOutcome, &'static str>;

@@ -127,9 +127,6 @@ pub use tenant_counters::{DailyFigures, TenantCounters, daily_figures, live_sess
 pub use transfer::{SessionTransfer, backup_transfer, prepared_transfer, staged_sessions};
 pub use write::earlier_outcome;
 
-use sessions_elsewhere::is_at_limit;
-use stored_counter::{counter, set_counter};
-
 use std::collections::BTreeSet;
 
 use bincode::{Decode, Encode};
@@ -141,6 +138,8 @@ use crate::id::{ChunkId, RegionId, RequestId, SessionId, SessionKey, TenantId, V
 use crate::state::{self, Key, StateError, StateRead, StateWithFormat, StateWrite};
 use crate::tenant::Policy;
 use crate::time::UnixMillis;
+use sessions_elsewhere::is_at_limit;
+use stored_counter::{counter, set_counter};
 
 /// One entry of a shard's log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -10,7 +10,29 @@ use std::mem::discriminant;
 
 use bytes::Bytes;
 
+use crate::id::TenantId;
 use crate::state::{Key, StateError, StateRead, StateWrite};
+use crate::tenant::{ApiKey, KeyId, Role};
+use crate::time::UnixMillis;
+
+/// The record of a member's key that has no scope and never expires.
+#[must_use]
+pub fn api_key(tenant: TenantId) -> ApiKey {
+    ApiKey {
+        id: KeyId([1; 8]),
+        tenant,
+        name: "deploy".to_owned(),
+        role: Role::Member,
+        member: None,
+        tag: None,
+        session: None,
+        calls_per_second: None,
+        created: UnixMillis(0),
+        expires: None,
+        revoked: None,
+        replaced_by: None,
+    }
+}
 
 /// A group's state in a sorted map.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

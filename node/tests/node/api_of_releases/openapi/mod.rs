@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::report::Difference;
-use super::schema::{self, Side};
+use super::schema::Side;
 
 /// The members of a path that are operations.
 const METHODS: [&str; 8] = [
@@ -191,7 +191,7 @@ impl<'a> Comparison<'a> {
             if let Some((place, old, new)) =
                 self.resolve_pair(Side::Request, &place, parameter, found)
             {
-                schema::compare(self, Side::Request, &place, &old["schema"], &new["schema"]);
+                self.compare_schemas(Side::Request, &place, &old["schema"], &new["schema"]);
             }
         }
     }
@@ -218,7 +218,7 @@ impl<'a> Comparison<'a> {
             };
             if let Some((place, old, new)) = self.resolve_pair(Side::Answer, &place, header, found)
             {
-                schema::compare(self, Side::Answer, &place, &old["schema"], &new["schema"]);
+                self.compare_schemas(Side::Answer, &place, &old["schema"], &new["schema"]);
             }
         }
         self.content(Side::Answer, &place, &old["content"], &new["content"]);
@@ -228,7 +228,7 @@ impl<'a> Comparison<'a> {
         for (media_type, content) in members(old) {
             match &new[media_type] {
                 Value::Null => self.add(place, format!("{media_type} is gone")),
-                found => schema::compare(self, side, place, &content["schema"], &found["schema"]),
+                found => self.compare_schemas(side, place, &content["schema"], &found["schema"]),
             }
         }
     }

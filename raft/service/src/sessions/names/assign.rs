@@ -200,18 +200,9 @@ impl Names {
     /// A write that leaves the session's document as it is.
     pub(super) fn empty_write(&self, key: SessionKey, deadline: Instant) -> WriteRequest {
         let time = deadline.saturating_duration_since(Instant::now());
-        WriteRequest {
-            tenant: key.tenant,
-            session: key.session,
-            request: RequestId(random()),
-            not_after: self.node.clock.now().plus(time),
-            op: WriteOp::Put(Blob(Bytes::from_static(b"{}"))),
-            if_match: None,
-            idempotency: None,
-            want_document: false,
-            policy: Policy::default(),
-            tag: None,
-        }
+        let not_after = self.node.clock.now().plus(time);
+        let op = WriteOp::Put(Blob(Bytes::from_static(b"{}")));
+        WriteRequest::new(key, RequestId(random()), not_after, op)
     }
 
     /// The settings for a change of one of a tenant's sessions that no client has asked for.

@@ -11,10 +11,11 @@ use crate::codec;
 use crate::id::{RegionId, SessionId, SessionKey, ShardId, TenantId, Version};
 use crate::limits::TOMBSTONE_TTL;
 use crate::shard::erase::count_repeated_erasure;
-use crate::shard::idempotency;
 use crate::shard::record::{Live, Record, Tombstone};
-use crate::shard::{Event, Moved, Outcome, Rejection, RememberedRequests, SessionTransfer};
-use crate::shard::{chunk, encryption_keys, revision, write};
+use crate::shard::{
+    Event, Moved, Outcome, Rejection, RememberedRequests, SessionTransfer, chunk, encryption_keys,
+    idempotency, revision, write,
+};
 use crate::state::{Due, Key, StateError, StateWrite};
 use crate::time::UnixMillis;
 

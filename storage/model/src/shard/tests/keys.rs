@@ -4,7 +4,7 @@ use super::*;
 use crate::format::Format;
 use crate::limits::KEY_RETENTION;
 use crate::tenant::key::{MAX_KEYS, MAX_SESSION_KEYS};
-use crate::tenant::{ApiKey, KeyHash, KeyId, Role};
+use crate::tenant::{ApiKey, KeyHash, KeyId};
 
 fn hash(byte: u8) -> KeyHash {
     KeyHash([byte; 32])
@@ -13,17 +13,8 @@ fn hash(byte: u8) -> KeyHash {
 fn key(id: u8) -> ApiKey {
     ApiKey {
         id: KeyId([id; 8]),
-        tenant: TENANT,
-        name: "deploy".to_owned(),
-        role: Role::Member,
-        member: None,
         tag: Some("prod".to_owned()),
-        session: None,
-        calls_per_second: None,
-        created: UnixMillis(0),
-        expires: None,
-        revoked: None,
-        replaced_by: None,
+        ..crate::testing::api_key(TENANT)
     }
 }
 
