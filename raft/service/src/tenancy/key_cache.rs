@@ -123,16 +123,16 @@ impl RemoteKeyCache {
         }
     }
 
-    pub(super) fn hash_of(&self, key: (TenantId, KeyId)) -> Option<KeyHash> {
-        self.hashes.lock().get(&key).copied()
+    pub(super) fn hash_of(&self, tenant: TenantId, id: KeyId) -> Option<KeyHash> {
+        self.hashes.lock().get(&(tenant, id)).copied()
     }
 
-    pub(super) fn remember_hash(&self, key: (TenantId, KeyId), hash: KeyHash) -> KeyHash {
+    pub(super) fn remember_hash(&self, tenant: TenantId, id: KeyId, hash: KeyHash) -> KeyHash {
         let mut hashes = self.hashes.lock();
         if hashes.len() >= MAX_CACHED {
             hashes.clear();
         }
-        hashes.insert(key, hash);
+        hashes.insert((tenant, id), hash);
         hash
     }
 

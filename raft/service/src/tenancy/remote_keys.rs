@@ -67,11 +67,10 @@ impl Authenticator {
         tenant: TenantId,
         id: KeyId,
     ) -> KeyLookup {
-        let key = (tenant, id);
-        let hash = match self.remote_keys.hash_of(key) {
+        let hash = match self.remote_keys.hash_of(tenant, id) {
             Some(hash) => hash,
             None => match self.find_key_hash(tenant, id).await {
-                Ok(Some(hash)) => self.remote_keys.remember_hash(key, hash),
+                Ok(Some(hash)) => self.remote_keys.remember_hash(tenant, id, hash),
                 Ok(None) => return KeyLookup::Unknown,
                 Err(_) => return KeyLookup::Stale,
             },
