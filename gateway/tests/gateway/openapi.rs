@@ -73,6 +73,14 @@ fn every_code_and_status_is_in_the_document_and_no_other() {
 }
 
 #[test]
+fn no_map_asks_for_keys_that_json_cannot_have() {
+    for rest in DOCUMENT.to_string().split("\"propertyNames\":").skip(1) {
+        let (keys, _) = rest.split_once('}').expect("an object");
+        assert!(keys.contains("\"string\""), "{keys}");
+    }
+}
+
+#[test]
 fn every_reference_is_valid_and_every_component_is_used() {
     let document = &*DOCUMENT;
     let mut used = BTreeSet::new();
@@ -118,6 +126,8 @@ fn route_line(route: &Route) -> String {
                 Permission::Manage => "owner",
             },
             match scope {
+                // Its handler refuses keys for a tag.
+                Scope::Session if route.operation.id == "undeleteSession" => "session",
                 Scope::Session => "tag, session",
                 Scope::Sessions => "tag",
                 Scope::Tenant => "none",

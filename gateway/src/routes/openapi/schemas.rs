@@ -3,7 +3,7 @@
 //! utoipa derives each schema. These things are changed afterwards, so that generated clients keep their types:
 //!
 //! - An object has the members of its flattened parts as its own.
-//! - A number has no `format` that tells its width in Rust.
+//! - A number has no `format` that tells its width in Rust. The keys of a map are strings, whatever their type in Rust.
 //! - Adjacent variants that differ only in their `type` member are one alternative.
 //! - An object in an answer permits other members, which later versions may add.
 
@@ -85,7 +85,8 @@ impl Schemas {
         }
         for (word, value) in members {
             let is_width = matches!(value.as_str(), Some("int32" | "int64" | "float" | "double"));
-            if word != "allOf" && !(word == "format" && is_width) {
+            let is_numeric_key = word == "propertyNames" && value["type"] == "integer";
+            if word != "allOf" && !(word == "format" && is_width) && !is_numeric_key {
                 simple.insert(word.clone(), self.simplified(value));
             }
         }
@@ -144,7 +145,7 @@ fn join(variant: &mut Value, previous: &mut Value) -> bool {
         previous["description"].as_str(),
         variant["description"].as_str(),
     ) {
-        previous["description"] = format!("{first} If `type` is {}: {second}", more[0]).into();
+        previous["description"] = format!("{first}\n\n{} means: {second}", more[0]).into();
     }
     true
 }
