@@ -3,6 +3,9 @@
 .DEFAULT_GOAL := help
 .PHONY: help run test full compatibility billing release dist deb deb-test fmt lint docs chaos soak upgrade mutants figures kubernetes million bench bench-growth bench-peers
 
+# Debian's ccache, if it is installed.
+export PATH := /usr/lib/ccache:$(PATH)
+
 NODES ?= 3
 PORT ?= 7300
 DATA ?= .run/dev
