@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test full compatibility billing release dist deb deb-test fmt lint docs chaos soak upgrade mutants figures kubernetes million bench bench-growth bench-peers
+.PHONY: help run test full compatibility billing release dist deb deb-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
 
 # Debian's ccache, if it is installed.
 export PATH := /usr/lib/ccache:$(PATH)
@@ -95,6 +95,10 @@ kubernetes: ## Install the Helm chart in a control plane on this machine, as roo
 mutants: ## Break the product in nineteen ways and show that the tests notice (about an hour)
 	@.ci/setup build chaos
 	chaos-tests/mutants/run
+
+fuzz: ## Fuzz each form, in and out, for MINUTES (default 10): two at a time, each within 512 MiB (ONLY="har steel" chooses)
+	@.ci/setup build
+	@storage/document/fuzz/run $(or $(MINUTES),10) $(ONLY)
 
 figures: ## Measure the promises at full length, alone on the machine (one to two hours; `make million` is apart)
 	@.ci/setup build chaos

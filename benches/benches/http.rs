@@ -16,7 +16,7 @@ use gateway::{
 };
 use interface::{
     Failure, ListReply, ListRequest, ReadReply, ReadRequest, Refused, RunPermit, Sessions,
-    StoredSession, Watch, WriteReply, WriteRequest,
+    StoredSession, Watch, WriteReply, WriteReport, WriteRequest,
 };
 use model::id::{GroupId, RegionId, SessionId, TenantId, Version};
 use model::testing::MemoryTenancy;
@@ -60,6 +60,7 @@ impl Sessions for InstantStore {
             stored,
             clean: None,
             replayed: false,
+            report: WriteReport::default(),
         })
     }
 

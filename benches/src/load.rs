@@ -146,6 +146,8 @@ impl LoadResult {
 struct Shared {
     load: Load,
     bodies: Vec<bytes::Bytes>,
+    /// For each key, the body that was written last. The next write takes another: an equal one costs us less.
+    last_bodies: Vec<Cell<u8>>,
     /// Start and end of the measured time.
     from: Instant,
     to: Instant,
@@ -208,6 +210,7 @@ pub async fn run<S: Store>(store: &S, load: &Load, servers: &[u32]) -> Result<Lo
     let shared = Rc::new(Shared {
         load: load.clone(),
         bodies,
+        last_bodies: vec![Cell::new(0); load.keys.max(1)],
         from,
         to: from + load.time,
     });
@@ -338,7 +341,9 @@ impl<C: Connection> Client<C> {
         let outcome = if reads {
             self.connection.get(key, shared.load.consistency).await
         } else {
-            let body = self.rng.random_range(0..shared.bodies.len());
+            let (last, bodies) = (&shared.last_bodies[key], shared.bodies.len());
+            let body = (usize::from(last.get()) + self.rng.random_range(1..bodies)) % bodies;
+            last.set(u8::try_from(body).expect("there are 256 bodies at most"));
             self.connection.put(key, shared.bodies[body].clone()).await
         };
         let now = Instant::now();

@@ -3,6 +3,7 @@
 from collections import Counter
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from fractions import Fraction
 from typing import Any
 
 from cluster import Json
@@ -99,6 +100,13 @@ def total(lines: list[Json]) -> int:
     return sum(line["microDollars"] for line in lines)
 
 
+def availability(month: str, calls: Json) -> Fraction:
+    """The share of good calls among the counted ones, times the share of the month without outages."""
+    outage = Fraction(calls.get("outageMs", 0), start_of(after(month)) - start_of(month))
+    counted = calls["totalCalls"] - (calls["missedCalls"] if outage else 0)
+    return (Fraction(calls["goodCalls"], counted) if counted else Fraction(1)) * (1 - outage)
+
+
 def invoice_lines(history: History, prices: Prices, month: str, calls: Json, carried: int) -> list[Json]:
     """A closed month's lines. `calls` has the SLA's counts, and `carried` is the credit left from the month before."""
     days = Counter(history.plan_at(day + DAY - 1) for day in range(start_of(month), start_of(after(month)), DAY))
@@ -115,9 +123,9 @@ def invoice_lines(history: History, prices: Prices, month: str, calls: Json, car
             base += total(fees if terms["fee"] else used)
     if corrections := [amount for booked, amount in history.corrections if booked == month]:
         lines.append({"item": "corrections", "microDollars": sum(corrections)})
-    good, every = calls["goodCalls"], calls["totalCalls"]
-    percent = 100 if good * 100 < every * 95 else 25 if good * 100 < every * 99 else 10
-    if good * 1_000_000 < every * promise and (credit := base * percent // 100):
+    available = availability(month, calls)
+    percent = 100 if available * 100 < 95 else 25 if available * 100 < 99 else 10
+    if available * 1_000_000 < promise and (credit := base * percent // 100):
         lines.append({"item": "slaCredit", "percent": percent, "ofMicroDollars": base, "microDollars": -credit})
     if carried:
         lines.append({"item": "carriedOver", "microDollars": -carried})

@@ -77,7 +77,7 @@ class Year:
     def found(self) -> None:
         """Makes plans and tenants just before a month's end, and loses a region long enough for an outage.
 
-        Only this month can get a small SLA credit: later ones are mostly outage, as the cluster stops between visits.
+        This outage is too short for an SLA credit. Later months are mostly outage, as the cluster stops between visits.
         """
         for plan in PLANS:
             self.put_plan(plan)

@@ -51,6 +51,13 @@ groups:
         annotations:
           summary: "The shard {{ $labels.group }} has {{ $value }} copies in place of three"
           description: "The loss of one more node may stop its writes. Start the node that is away, or let another one join: after cluster.replace_after, the copy is made anew on a node that has none."
+      - alert: PspdUnderReplicated
+        expr: max(psp_shards_under_replicated) > 0 and on () count(up{job="pspd"}) >= 3
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} shards of a region have fewer replicas than it should have"
+          description: "`pspd region status` shows the region. Let more nodes join it, or lower the number with `pspd region replicas`."
       - alert: PspdNodeLost
         expr: max(psp_nodes_lost) > 0
         for: 1m

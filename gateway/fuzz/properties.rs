@@ -89,11 +89,11 @@ pub(crate) fn query(data: &[u8]) {
     }
 }
 
-/// Any message is parsed or refused, and a parsed version can be written and parsed again.
+/// Any message is parsed or refused, and a parsed event id can be written and parsed again.
 pub(crate) fn message(data: &[u8]) {
     let Some(text) = text(data) else { return };
     let _asked = watch::parse(text);
-    if let Ok(version) = watch::version(text) {
-        assert_eq!(watch::version(&version.to_string()), Ok(version));
+    if let Ok(id) = watch::EventId::parse(text) {
+        assert_eq!(watch::EventId::parse(&id.to_string()), Ok(id));
     }
 }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use api::admin::{Liveness, Proof, ProofInput, Readiness, Restored};
+use api::admin::{Checked, Liveness, Proof, ProofInput, Readiness, Restored};
 use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
@@ -30,7 +30,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use interface::{Failure, Refused};
-use model::backup::ExportRequest;
+use model::backup::{ExportRequest, Unopened};
 use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -42,6 +42,7 @@ use crate::app::App;
 use crate::auth::unauthorized;
 use crate::error::{ApiError, Code};
 use crate::operator::{self, OperatorRequest};
+use crate::respond::append_warning;
 use crate::routes::{AdminHandler, AdminRoute};
 use crate::{export_request, tenancy};
 
@@ -140,6 +141,14 @@ pub trait AdminHooks: Send + Sync + 'static {
     async fn restore(&self, _frames: Bytes) -> Result<u64, Failure> {
         Err(Refused::Invalid("this node does not support restores".to_owned()).into())
     }
+
+    /// Opens frames of a backup, and returns those that do not open. Needs the operator's key.
+    ///
+    /// # Errors
+    /// See [`Failure`].
+    async fn check_backup(&self, _frames: Bytes) -> Result<Vec<Unopened>, Failure> {
+        Err(Refused::Invalid("this node does not check backups".to_owned()).into())
+    }
 }
 
 /// The admin listener's parts.
@@ -233,7 +242,7 @@ impl Admin {
             query: parts.uri.query().unwrap_or(""),
             body: &body,
         };
-        match route.handler {
+        let mut response = match route.handler {
             AdminHandler::Live => Ok(self.live()),
             AdminHandler::Ready => Ok(self.ready()),
             AdminHandler::Metrics => Ok(self.metrics()),
@@ -241,11 +250,16 @@ impl Admin {
             AdminHandler::Tenancy => self.operator(&request).await,
             AdminHandler::Export => self.export(&request).await,
             AdminHandler::Prove => self.prove(&body),
+            AdminHandler::Check => self.check_backup(body).await,
             AdminHandler::Restore => {
                 let restored = self.hooks.restore(body).await?;
                 Ok(answer(200, &Restored { restored }))
             }
+        }?;
+        for warning in route.operation.query_warnings(parts.uri.query()) {
+            append_warning(response.headers_mut(), &warning);
         }
+        Ok(response)
     }
 
     fn live(&self) -> Response<Body> {
@@ -318,6 +332,16 @@ impl Admin {
             }
             Err(failure) => Err(failure.into()),
         }
+    }
+
+    async fn check_backup(&self, frames: Bytes) -> Answered {
+        let unopened = self.hooks.check_backup(frames).await?.into_iter();
+        let unopened = unopened.map(|unopened| api::admin::Unopened {
+            position: unopened.position,
+            missing_master_key: unopened.missing_master_key,
+        });
+        let unopened = unopened.collect();
+        Ok(answer(200, &Checked { unopened }))
     }
 
     /// Exports a group for a backup.

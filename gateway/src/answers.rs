@@ -16,7 +16,7 @@ pub(crate) fn document(stored: &StoredSession, format: Format) -> Result<Bytes, 
     let served = served(stored);
     let text = match format {
         Format::Psp => document::serve(&served),
-        Format::V1 => document::serve_v1(&served),
+        Format::V1 => document::serve_v1(&served)?,
         Format::Tool(output) => forms::export(&stored.sections, output)?.body,
     };
     Ok(text.into())

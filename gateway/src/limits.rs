@@ -11,7 +11,7 @@ use std::time::Duration;
 use model::id::TenantId;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::config::LimitsConfig;
 use crate::error::{ApiError, Code};
@@ -22,6 +22,8 @@ const PIECE: usize = 1024;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a watch waits before it tries again to reserve memory.
 const WATCH_PAUSE: Duration = Duration::from_millis(20);
+/// Large conversions at a time. Each takes a blocking thread, and memory that is known only at its end.
+const MAX_CONVERSIONS: usize = 2;
 
 /// A limited resource that all tenants share.
 ///
@@ -95,6 +97,7 @@ impl Drop for PoolPermit {
 /// Admits requests, body bytes and watches.
 pub struct Admission {
     requests: Arc<Semaphore>,
+    conversions: Arc<Semaphore>,
     /// Memory for bodies, in units of [`PIECE`].
     pieces: Arc<Pool>,
     watches: Arc<Pool>,
@@ -120,6 +123,7 @@ impl Admission {
         let requests = limits.requests.min(Semaphore::MAX_PERMITS);
         Self {
             requests: Arc::new(Semaphore::new(requests)),
+            conversions: Arc::new(Semaphore::new(MAX_CONVERSIONS)),
             pieces: Pool::new(limits.body_bytes / PIECE),
             watches: Pool::new(limits.watches),
         }
@@ -132,6 +136,18 @@ impl Admission {
     pub fn acquire_request(&self) -> Result<OwnedSemaphorePermit, ApiError> {
         let place = Arc::clone(&self.requests).try_acquire_owned();
         place.map_err(|_full| overloaded())
+    }
+
+    /// Waits at most `wait` for the turn of a conversion that may be large.
+    ///
+    /// # Errors
+    /// [`Code::Overloaded`].
+    pub(crate) async fn acquire_conversion(
+        &self,
+        wait: Duration,
+    ) -> Result<OwnedSemaphorePermit, ApiError> {
+        let turn = timeout(wait, Arc::clone(&self.conversions).acquire_owned()).await;
+        turn.ok().and_then(Result::ok).ok_or_else(overloaded)
     }
 
     /// Reserves a place for one watch.
@@ -297,6 +313,17 @@ mod tests {
         held.clear();
         assert!(connections.from.lock().is_empty());
         assert!(enter("2001:db8::1").is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_large_conversion_waits_for_one_of_two_turns() {
+        let admission = Admission::new(&LimitsConfig::default());
+        let acquire = || admission.acquire_conversion(Duration::from_secs(10));
+        let (first, second) = (acquire().await, acquire().await);
+        assert!(first.is_ok() && second.is_ok());
+        assert!(acquire().await.is_err());
+        drop(first);
+        assert!(acquire().await.is_ok());
     }
 
     const LOUD: TenantId = TenantId(1);

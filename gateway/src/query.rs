@@ -1,12 +1,16 @@
 //! Parses the query of a request.
 //!
-//! Of a repeated name, the first value counts. Unknown names are ignored, as by the reference server. A broken escape,
-//! or text that is not UTF-8 after decoding, is an error.
+//! Of a repeated name, the first value counts. Unknown names are ignored, as by the reference server. Both get a
+//! warning. A broken escape, or text that is not UTF-8 after decoding, is an error.
 
 use std::borrow::Cow;
 
 /// Most parameters of one request.
 pub const MAX_PARAMETERS: usize = 64;
+/// Most names in one warning.
+const MAX_SHOWN_NAMES: usize = 5;
+/// Most bytes of a name in a warning. A longer one is not shown, because it may be a key or a token.
+const MAX_SHOWN_BYTES: usize = 24;
 
 /// Why a query is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +55,61 @@ impl<'a> Query<'a> {
     pub fn get(&self, name: &str) -> Option<&str> {
         let pair = self.0.iter().find(|(other, _)| other == name);
         pair.map(|(_, value)| value.as_ref())
+    }
+
+    /// The warnings for what a route with the parameters `known` ignores. They are printable ASCII, and show no value.
+    #[must_use]
+    pub fn ignored(&self, known: &[&str]) -> Vec<String> {
+        let (mut unknown, mut repeated) = (Vec::new(), Vec::new());
+        for (name, value) in &self.0 {
+            let name: &str = name;
+            let names = if !known.contains(&name) {
+                &mut unknown
+            } else if self.get(name) != Some(&**value) {
+                &mut repeated
+            } else {
+                continue;
+            };
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        let mut warnings = Vec::new();
+        if !unknown.is_empty() {
+            let taken = if known.is_empty() {
+                "none".to_owned()
+            } else {
+                known.join(", ")
+            };
+            let unknown = shown(&unknown);
+            warnings.push(format!(
+                "unknown query parameters are ignored: {unknown}; this route takes {taken}"
+            ));
+        }
+        if !repeated.is_empty() {
+            let repeated = shown(&repeated);
+            warnings.push(format!(
+                "repeated query parameters are ignored after their first value: {repeated}"
+            ));
+        }
+        warnings
+    }
+}
+
+/// The first names in backticks, and the number of the others.
+fn shown(names: &[&str]) -> String {
+    let visible = |char: char| if matches!(char, ' '..='~') { char } else { '?' };
+    let quoted = |name: &&str| {
+        if name.len() > MAX_SHOWN_BYTES {
+            "a long name".to_owned()
+        } else {
+            format!("`{}`", name.chars().map(visible).collect::<String>())
+        }
+    };
+    let first: Vec<String> = names.iter().take(MAX_SHOWN_NAMES).map(quoted).collect();
+    match names.len() - first.len() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
     }
 }
 

@@ -28,6 +28,8 @@ use crate::negotiate::{self, Coding, INLINE_BYTES, MIN_BYTES};
 
 /// Longest wait for memory for the answer to a change.
 const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Most warnings in the headers of an answer. Proxies limit their size.
+const MAX_WARNINGS: usize = 8;
 
 /// An answer before compression.
 pub(crate) struct Answer {
@@ -126,6 +128,15 @@ impl Answer {
 pub(crate) fn insert_name(headers: &mut HeaderMap, name: &SessionName) {
     let value = HeaderValue::from_str(name.as_str()).expect("a name is visible ASCII");
     headers.insert(HeaderName::from_static("psp-name"), value);
+}
+
+/// Adds a `PSP-Warning`, unless the answer has [`MAX_WARNINGS`]. The text must be printable ASCII.
+pub(crate) fn append_warning(headers: &mut HeaderMap, warning: &str) {
+    let name = HeaderName::from_static("psp-warning");
+    if headers.get_all(&name).iter().count() < MAX_WARNINGS {
+        let value = HeaderValue::from_str(warning).expect("a warning is printable ASCII");
+        headers.append(name, value);
+    }
 }
 
 async fn encode(parts: Vec<Bytes>, coding: Coding, length: usize) -> Result<Bytes, ApiError> {

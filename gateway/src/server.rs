@@ -32,7 +32,7 @@ use crate::call::{Call, wait_for_regions};
 use crate::config::LimitsConfig;
 use crate::error::{ApiError, Code};
 use crate::limits::ConnectionPermit;
-use crate::respond::empty;
+use crate::respond::{append_warning, empty};
 use crate::routes::{self, Action, Matched, Route};
 use crate::{cors, path};
 
@@ -148,6 +148,7 @@ impl Server {
         let (parts, body) = request.into_parts();
         let (identity, mut admitted) = admit(&self.app, key.as_ref(), &parts, route).await?;
         let (caller, method) = (identity.clone(), parts.method.clone());
+        let warnings = route.operation.query_warnings(parts.uri.query());
         let permit = &admitted.permit;
         let carried_out = pin!(async {
             route.needs.check(&caller)?;
@@ -170,7 +171,12 @@ impl Server {
             waited.await
         });
         // Panics are caught here, so that the call counts as failed and is given back to the tenant's day.
-        let outcome = catch_panic(carried_out).await;
+        let mut outcome = catch_panic(carried_out).await;
+        if let Ok(response) = &mut outcome {
+            for warning in &warnings {
+                append_warning(response.headers_mut(), warning);
+            }
+        }
         let failed = is_our_fault(&outcome);
         let now = self.app.clock.now();
         self.app

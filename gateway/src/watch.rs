@@ -3,6 +3,8 @@
 //! Messages from clients are limited in size. A message to a client contains the document as the model serialized it,
 //! on one line.
 
+use std::fmt;
+
 use api::watch::{Change, WatchMessage, WatchRequest};
 use bytes::Bytes;
 use model::id::{SessionId, Version};
@@ -22,7 +24,7 @@ pub enum ClientMessage {
         /// The session.
         session: Address,
         /// The version after which to begin.
-        from: Option<Version>,
+        from: Option<EventId>,
     },
     /// Unsubscribe from a session.
     Unsubscribe {
@@ -45,7 +47,7 @@ pub enum BadMessage {
     #[error(transparent)]
     Session(#[from] BadAddress),
     /// It has no valid version.
-    #[error("from must be a version, as in 1.7")]
+    #[error("from must be a version, as in 1.7, or a version and its session's id, as in 1.7@ID")]
     Version,
 }
 
@@ -60,7 +62,7 @@ pub fn parse(text: &str) -> Result<ClientMessage, BadMessage> {
     match serde_json::from_str(text).map_err(|_shape| BadMessage::Shape)? {
         WatchRequest::Subscribe { session_id, from } => Ok(ClientMessage::Subscribe {
             session: Address::parse(&session_id)?,
-            from: from.as_deref().map(version).transpose()?,
+            from: from.as_deref().map(EventId::parse).transpose()?,
         }),
         WatchRequest::Unsubscribe { session_id } => Ok(ClientMessage::Unsubscribe {
             session: Address::parse(&session_id)?,
@@ -69,16 +71,50 @@ pub fn parse(text: &str) -> Result<ClientMessage, BadMessage> {
     }
 }
 
-/// Parses a version, as in `1.7`, also in the form of an entity tag, `"1.7"`.
-///
-/// # Errors
-/// [`BadMessage::Version`].
-pub fn version(text: &str) -> Result<Version, BadMessage> {
-    let tag = text.trim().trim_matches('"');
-    let version = tag
-        .split_once('@')
-        .map_or(tag, |(version, _session)| version);
-    version.parse().map_err(|_bad| BadMessage::Version)
+/// The place in a watch after which it continues: `1.7`, or `1.7@ID` in a watch by name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EventId {
+    /// The version.
+    pub version: Version,
+    /// The session that has this version. A name may have passed to another one since.
+    pub session: Option<SessionId>,
+}
+
+impl EventId {
+    /// Parses an id, also in the form of an entity tag, `"1.7"`.
+    ///
+    /// # Errors
+    /// [`BadMessage::Version`].
+    pub fn parse(text: &str) -> Result<Self, BadMessage> {
+        let tag = text.trim().trim_matches('"');
+        let (version, session) = match tag.split_once('@') {
+            Some((version, session)) => (version, Some(session)),
+            None => (tag, None),
+        };
+        let session = session.map(str::parse::<SessionId>).transpose();
+        Ok(Self {
+            version: version.parse().map_err(|_bad| BadMessage::Version)?,
+            session: session.map_err(|_bad| BadMessage::Version)?,
+        })
+    }
+
+    /// The last version of `session` that the watcher has. With the id of another session, it has none.
+    pub(crate) fn version_in(self, session: SessionId) -> Version {
+        if self.session.is_none_or(|own| own == session) {
+            self.version
+        } else {
+            Version::ZERO
+        }
+    }
+}
+
+impl fmt::Display for EventId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.session {
+            Some(session) => write!(f, "{}@{session}", self.version),
+            None => write!(f, "{}", self.version),
+        }
+    }
 }
 
 /// A change of a session, as a message to a client.
@@ -172,7 +208,10 @@ mod tests {
     #[test]
     fn only_valid_messages_are_accepted() {
         let id = session();
-        let from = Some(Version::new(1, 7));
+        let from = Some(EventId {
+            version: Version::new(1, 7),
+            session: None,
+        });
         let read = |text: &str| parse(&text.replace("ID", &id.to_string()));
         assert_eq!(
             read(r#"{"type":"subscribe","sessionId":"ID"}"#),

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::stream;
 use gateway::ByteStream;
 use interface::{Failure, Refused};
-use model::backup::{ExportRequest, Frame, InvalidFrame};
-use model::id::{GroupId, NodeId, TenantId};
+use model::backup::{ExportRequest, Frame, InvalidFrame, Unopened};
+use model::id::{GroupId, NodeId, RegionId, TenantId};
 use model::meta::NodePhase;
 use model::placement;
 use model::shard::AuditEvent;
@@ -79,6 +79,11 @@ impl AdminApi for HostAdmin {
             tracing::error!(on, "an administrative act may be missing in the audit log");
         }
         changed
+    }
+
+    async fn set_replicas(&self, region: RegionId, replicas: u16) -> Result<(), AdminError> {
+        let changed = self.host.set_region_replicas(region, replicas).await;
+        changed.map_err(join_error)
     }
 
     async fn write_audit_record(&self, what: &str, on: &str) {
@@ -213,17 +218,25 @@ impl AdminApi for HostAdmin {
         self.service.authenticate(hash, key)
     }
 
-    async fn restore(&self, mut frames: Bytes) -> Result<u64, Failure> {
-        let bad = |error: InvalidFrame| Failure::from(Refused::Invalid(error.to_string()));
-        let mut all = Vec::new();
-        while let Some(frame) = Frame::read(&mut frames).map_err(bad)? {
-            all.push(frame);
-        }
-        if !frames.is_empty() {
-            return Err(Refused::Invalid("the last frame is incomplete".to_owned()).into());
-        }
-        self.service.restore(all).await
+    async fn restore(&self, frames: Bytes) -> Result<u64, Failure> {
+        self.service.restore(read_frames(frames)?).await
     }
+
+    async fn check_backup(&self, frames: Bytes) -> Result<Vec<Unopened>, Failure> {
+        self.service.check_backup(read_frames(frames)?).await
+    }
+}
+
+fn read_frames(mut bytes: Bytes) -> Result<Vec<Frame>, Failure> {
+    let bad = |error: InvalidFrame| Failure::from(Refused::Invalid(error.to_string()));
+    let mut frames = Vec::new();
+    while let Some(frame) = Frame::read(&mut bytes).map_err(bad)? {
+        frames.push(frame);
+    }
+    if !bytes.is_empty() {
+        return Err(Refused::Invalid("the last frame is incomplete".to_owned()).into());
+    }
+    Ok(frames)
 }
 
 /// The next piece of an export. An error ends the stream.

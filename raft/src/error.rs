@@ -110,6 +110,12 @@ pub enum Fatal {
         /// The cluster's id, in hexadecimal digits.
         cluster: String,
     },
+    /// The first nodes of a new cluster are configured to create different ones. Nothing was created.
+    #[error("{reason}")]
+    FirstNodesDiffer {
+        /// What differs, and what to correct.
+        reason: String,
+    },
     /// The cluster writes a format that this program does not read.
     #[error("this program is too old for its cluster: {reason}")]
     OldProgram {

@@ -88,7 +88,7 @@ impl ShardGroup for ShardReplica {
     }
 
     async fn propose(&self, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
-        if !self.is_leader() {
+        if !self.is_leader() || !self.replica.knows_time() {
             let leader = self
                 .leader()
                 .filter(|leader| *leader != self.replica.parts.me);
@@ -100,6 +100,8 @@ impl ShardGroup for ShardReplica {
         let ignores_full_disk = match &command {
             Command::Create { .. }
             | Command::Update { .. }
+            | Command::Rename(_)
+            | Command::Touch(_)
             | Command::PutChunk { .. }
             | Command::RewrapKeys(_)
             | Command::TenantKey(..)

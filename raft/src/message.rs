@@ -253,6 +253,16 @@ pub(crate) fn decode_payload(bytes: Bytes) -> Decoded<Payload> {
     }
 }
 
+/// The commit index of an append, unless it belongs to a later leadership than the append.
+///
+/// openraft reads the commit index after it has checked that a stream's leader still leads (its issue 2245). A node
+/// that is deposed and elected again between the two would make a follower commit entries that were replaced meanwhile.
+/// A leader commits only entries of its own leadership, so the log id shows this. The receiver checks too, because
+/// older versions send such appends.
+fn own_commit(vote: &Vote, commit: Option<LogId>) -> Option<LogId> {
+    commit.filter(|commit| commit.leader_id <= vote.leader_id)
+}
+
 /// Encodes an append: entries for a follower, or a heartbeat.
 pub(crate) fn encode_append(request: &AppendRequest) -> Bytes {
     let payloads: Vec<Bytes> = request
@@ -267,7 +277,8 @@ pub(crate) fn encode_append(request: &AppendRequest) -> Bytes {
     let mut writer = Writer::new(bytes + 80);
     writer.vote(&request.vote);
     writer.option(request.prev_log_id.as_ref(), Writer::log_id);
-    writer.option(request.leader_commit.as_ref(), Writer::log_id);
+    let commit = own_commit(&request.vote, request.leader_commit);
+    writer.option(commit.as_ref(), Writer::log_id);
     writer.count(request.entries.len());
     for (entry, payload) in request.entries.iter().zip(payloads) {
         writer.log_id(&entry.log_id);
@@ -281,7 +292,7 @@ pub(crate) fn decode_append(bytes: Bytes) -> Decoded<AppendRequest> {
     let mut reader = Reader::new(bytes)?;
     let vote = reader.vote()?;
     let prev_log_id = reader.option(Reader::log_id)?;
-    let leader_commit = reader.option(Reader::log_id)?;
+    let leader_commit = own_commit(&vote, reader.option(Reader::log_id)?);
     let count = reader.item_count()?;
     let mut entries = Vec::with_capacity(count);
     for _ in 0..count {

@@ -114,10 +114,11 @@ pub(crate) fn replica_deleted(group: model::id::GroupId) {
     counter!("psp_replicas_deleted_total").increment(1);
 }
 
-/// Sets how many groups are not at their targets, and how many nodes count as lost.
-pub(crate) fn set_placement(moving: usize, lost: usize) {
+/// Sets how many groups are not at their targets, how many shards lack replicas, and how many nodes count as lost.
+pub(crate) fn set_placement(moving: usize, lacking: usize, lost: usize) {
     let number = |count: usize| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
     gauge!("psp_groups_moving").set(number(moving));
+    gauge!("psp_shards_under_replicated").set(number(lacking));
     gauge!("psp_nodes_lost").set(number(lost));
 }
 
@@ -168,7 +169,8 @@ fn register_zeros() {
     counter!("psp_scrub_bytes_total").increment(0);
     counter!("psp_scrub_damage_total").increment(0);
     counter!("psp_replica_repairs_total").increment(0);
-    gauge!("psp_replicas_in_repair").set(0.0);
+    // A repair may have begun while the groups were opened.
+    gauge!("psp_replicas_in_repair").increment(0.0);
 }
 
 fn describe() {
@@ -215,6 +217,8 @@ fn describe() {
         gauge "psp_raft_votes";
         /// Groups of the cluster with a replica that is still to be moved.
         gauge "psp_groups_moving";
+        /// Shards of this node's region with fewer replicas on record than the region should have.
+        gauge "psp_shards_under_replicated";
         /// Nodes that have been silent for longer than cluster.replace_after.
         gauge "psp_nodes_lost";
         /// Replicas that were deleted here after they had moved away.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::id::{GroupId, NodeId};
+use model::time::UnixMillis;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::error::{LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
@@ -16,7 +17,7 @@ use openraft::{Instant as _, ServerState};
 use parking_lot::Mutex;
 use storage::log::GroupLog;
 use storage::state::TabletStore;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use crate::acks::AckTimes;
@@ -33,6 +34,8 @@ use crate::watch;
 /// Maximum number of probes that are remembered until their index is applied. A probe asks the leader for its read
 /// index (`host/probe.rs`).
 const MAX_PROBES: usize = 64;
+/// How often a new leader checks whether it knows enough clocks.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Why there is no read index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +53,8 @@ pub(crate) enum ReadIndexError {
 pub(crate) struct Role {
     /// The leader, if it is known.
     pub(crate) leader: Option<NodeId>,
-    /// Whether this node leads, and has applied everything that was committed before it became the leader.
+    /// Whether this node leads, has applied everything that was committed before it became the leader, and has started
+    /// log time.
     pub(crate) is_ready_leader: bool,
 }
 
@@ -182,6 +186,27 @@ impl Replica {
             .collect()
     }
 
+    /// The time that a majority of the voters' clocks has reached. During a change of membership, the old and the new
+    /// voters count apart, as for a quorum.
+    pub(crate) fn earliest_time(&self) -> Option<UnixMillis> {
+        let membership = {
+            let metrics = self.parts.raft.metrics();
+            Arc::clone(&metrics.borrow_watched().membership_config)
+        };
+        let configs = membership.membership().get_joint_config().iter();
+        let times = configs.map(|voters| {
+            let voters: Vec<NodeId> = voters.iter().copied().map(NodeId).collect();
+            self.parts.clocks.earliest(&voters)
+        });
+        times.min().flatten()
+    }
+
+    /// Whether log time is right for a write: the machine has not slept since it was compared with the clocks.
+    pub(crate) fn knows_time(&self) -> bool {
+        let compared = self.time.compared_at();
+        compared.is_some_and(|at| self.parts.sleep.is_after_last_sleep(at))
+    }
+
     /// Updates the role and log time until the group stops.
     pub(crate) async fn track_role(self: Arc<Self>) {
         let mut server = self.parts.raft.server_metrics();
@@ -199,22 +224,29 @@ impl Replica {
                 biased;
                 changed = server.changed() => if changed.is_err() { break },
                 changed = applied.changed(), if waits => if changed.is_err() { break },
+                () = sleep(CLOCK_CHECK_INTERVAL), if waits => {}
             }
         }
         self.set_role(None, None);
     }
 
-    /// Sets the role. Returns whether this node leads but has not applied the first entry of its leadership yet.
+    /// Sets the role. Returns whether this node leads but is not ready: it has not applied the first entry of its
+    /// leadership, or knows too few clocks.
     fn set_role(&self, leads: Option<LeaderId>, leader: Option<NodeId>) -> bool {
         // An applied entry of this leadership means that all before it is applied too.
         let applied = self.parts.progress.applied();
-        let ready = leads.is_some() && applied.map(|id| id.leader_id) == leads;
+        let is_applied = leads.is_some() && applied.map(|id| id.leader_id) == leads;
         let before = self.role();
-        if ready && !before.is_ready_leader {
+        let mut ready = is_applied && before.is_ready_leader;
+        if is_applied
+            && !before.is_ready_leader
+            && let Some(earliest) = self.earliest_time()
+        {
+            ready = true;
             let median = self.parts.clocks.trusted_median(&self.voters());
             let last = self.parts.progress.log_time();
             let last = median.map_or_else(|| self.parts.clocks.continue_from(last), |_| last);
-            self.time.start(last, median);
+            self.time.start(last.max(earliest), median);
             self.offered.store(false, Ordering::Release);
             tracing::info!(group = %self.parts.group, "this node leads");
         }

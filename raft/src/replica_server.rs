@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::stream::FuturesUnordered;
@@ -18,7 +17,7 @@ use openraft::error::RaftError;
 use openraft::raft::AppendEntriesResponse;
 use parking_lot::Mutex;
 use storage::log::Admission;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 
 use crate::fetch::{self, FetchRequest};
@@ -40,10 +39,10 @@ pub(crate) struct ReplicaServer {
     replica: Arc<Replica>,
     /// For each sending node, the queue of its appends.
     append_queues: Mutex<BTreeMap<NodeId, mpsc::Sender<Append>>>,
-    /// Whether a snapshot is being received.
-    is_receiving_snapshot: AtomicBool,
-    /// Whether this replica's state is being sent to a replica whose own state is damaged.
-    is_sending_state: AtomicBool,
+    /// One snapshot at a time is received.
+    receiving: Arc<Semaphore>,
+    /// This replica's state is sent to one damaged replica at a time.
+    sending: Arc<Semaphore>,
 }
 
 impl ReplicaServer {
@@ -51,8 +50,8 @@ impl ReplicaServer {
         Arc::new(Self {
             replica,
             append_queues: Mutex::default(),
-            is_receiving_snapshot: AtomicBool::new(false),
-            is_sending_state: AtomicBool::new(false),
+            receiving: Arc::new(Semaphore::new(1)),
+            sending: Arc::new(Semaphore::new(1)),
         })
     }
 
@@ -136,17 +135,17 @@ impl ReplicaServer {
         let Ok(offer) = SnapshotOffer::decode(header) else {
             return;
         };
-        if self.is_receiving_snapshot.swap(true, Ordering::AcqRel) {
+        let Ok(permit) = Arc::clone(&self.receiving).try_acquire_owned() else {
             // The leader tries again. The transfer in progress continues, or ends by its own timeout.
             return;
-        }
+        };
         let server = Arc::clone(self);
         self.replica.parts.tasks.spawn(async move {
             let group = server.replica.parts.group;
             if let Err(error) = server.receive(offer, stream).await {
                 tracing::warn!(%group, %error, "receiving a snapshot failed");
             }
-            server.is_receiving_snapshot.store(false, Ordering::Release);
+            drop(permit);
         });
     }
 
@@ -155,16 +154,16 @@ impl ReplicaServer {
         let Ok(request) = FetchRequest::decode(header) else {
             return;
         };
-        if self.is_sending_state.swap(true, Ordering::AcqRel) {
+        let Ok(permit) = Arc::clone(&self.sending).try_acquire_owned() else {
             // The other replica asks again, or asks another node.
             return;
-        }
+        };
         let server = Arc::clone(self);
         self.replica.parts.tasks.spawn(async move {
             let group = server.replica.parts.group;
             let result =
                 fetch::send_state(request, server.replica.parts.store.clone(), stream).await;
-            server.is_sending_state.store(false, Ordering::Release);
+            drop(permit);
             match result {
                 Ok(()) => tracing::info!(%group, "sent the state to a damaged replica"),
                 Err(error) => tracing::warn!(%group, %error, "sending the state failed"),

@@ -64,8 +64,6 @@ pub struct Cluster {
 impl Cluster {
     /// A region of three nodes of this program, with a temporary folder and ports of its own. It does not run yet.
     pub fn new(program: impl Into<PathBuf>) -> Self {
-        // If a provider is already installed, it is used instead.
-        drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
         let http = reqwest::Client::builder().timeout(LIMIT).no_proxy();
         let (ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));
         Self {

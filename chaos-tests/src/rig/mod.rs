@@ -105,8 +105,6 @@ impl Rig {
     /// # Panics
     /// The machine does not meet the requirements, which the message lists, or the cluster does not serve in time.
     pub async fn start(config: RigConfig) -> Self {
-        // If a provider is already installed, it is used instead.
-        drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
         let rig = Self::build(&config).expect("this machine can run a rig (as root: make chaos)");
         rig.until_ready(READY_TIMEOUT).await;
         rig.until_balanced(READY_TIMEOUT).await;

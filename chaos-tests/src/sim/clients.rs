@@ -152,6 +152,7 @@ impl Client {
             idempotency: key.map(|key| tag(key, &form)),
             want_document: self.dice.random_ratio(1, 2),
             policy: self.policy(),
+            options: Default::default(),
             tag: None,
         };
         let budget = Duration::from_millis(self.dice.random_range(300..=4000));

@@ -418,7 +418,7 @@ impl World {
     }
 
     /// A loss ends when the machine votes in no group and every group certainly has enough voters. A cluster that began
-    /// with five voters may continue with three.
+    /// with five voters has three while it has fewer than five nodes.
     fn settle_places(&mut self) {
         let placed: Vec<NodeId> = self
             .members

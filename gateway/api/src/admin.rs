@@ -96,6 +96,28 @@ pub struct MasterKeyInput {
     pub key: u32,
 }
 
+/// The number of replicas of a region's shards.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReplicasInput {
+    /// The region's name.
+    pub region: String,
+    /// 3, 5, 7 or 9.
+    #[schema(minimum = 3, maximum = 9)]
+    pub replicas: u16,
+}
+
+/// A region after its number of replicas was set. The replicas are added or removed afterwards.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ReplicasChanged {
+    /// The region's name.
+    pub region: String,
+    /// The number of replicas that each shard should have.
+    pub replicas: u16,
+    /// The number of its nodes that store sessions and are not leaving. A shard has at most one replica on each.
+    pub nodes: usize,
+}
+
 /// A new token with which nodes can join the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 // Members without a value are left out, because older nodes refuse members that they do not know.
@@ -186,6 +208,23 @@ pub struct Proof {
     pub key: u32,
     /// The authentication code, in hex.
     pub proof: String,
+}
+
+/// The result of checking a part of a backup.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Checked {
+    /// The sessions and name keys that do not open.
+    pub unopened: Vec<Unopened>,
+}
+
+/// A session or name key of a backup that the node cannot open.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Unopened {
+    /// Its position among the sessions and name keys of the request, from 0.
+    pub position: usize,
+    /// The number of the master key that it needs, if the node lacks that key.
+    pub missing_master_key: Option<u32>,
 }
 
 /// The result of restoring a part of a backup.

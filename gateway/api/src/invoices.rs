@@ -174,6 +174,10 @@ optional_members! {
         good_calls: u64,
         /// With `slaCredit`: all calls.
         total_calls: u64,
+        /// With `slaCredit` after outages: the part of `totalCalls` that they prevented. It is not judged.
+        missed_calls: u64,
+        /// With `slaCredit` after outages: their time, in milliseconds.
+        outage_ms: u64,
     }
 }
 
@@ -268,7 +272,11 @@ pub struct Sla {
     /// An estimate of the calls that outages prevented. It is part of `totalCalls`.
     #[serde(default)]
     pub missed_calls: u64,
-    /// The share of good calls, in millionths.
+    /// The time of outages that counts against the availability, in milliseconds.
+    #[serde(default)]
+    pub outage_ms: u64,
+    /// The availability in millionths: the share of good calls among those that gateways counted, times the share of
+    /// the month without outages.
     pub good_ppm: u64,
     /// How many calls may fail.
     pub error_budget: ErrorBudget,
@@ -288,7 +296,7 @@ pub struct Sla {
 pub struct ErrorBudget {
     /// The number of calls that may fail.
     pub calls: u64,
-    /// The number of calls that have failed.
+    /// The number of calls that have failed, and the outages' share of the good ones.
     pub used: u64,
     /// The number of calls that may still fail.
     pub left: u64,

@@ -16,7 +16,7 @@ pub enum WatchRequest {
     Subscribe {
         /// The session's id, or `@NAME`.
         session_id: String,
-        /// The version after which to begin. Without it, only later changes are delivered.
+        /// The version after which to begin, by name as `VERSION@ID`. Without it, only later changes are delivered.
         #[serde(alias = "version", alias = "fromVersion")]
         from: Option<String>,
     },

@@ -104,6 +104,26 @@ test('a value that Playwright cannot read is warned of', async (t) => {
   assert.match((await psp.get('blob', { playwrightVersion: '1.60' })).warnings.join(), /Map or a Set/);
 });
 
+test('the server detects the form of data, and each form replaces the login', async () => {
+  const url = 'https://a.example/';
+  const cookie = { name: 'sid', value: 'list', domain: 'a.example', path: '/' };
+  const request = { method: 'GET', url, headers: [{ name: 'Cookie', value: 'sid=har' }] };
+  const jar = { storeType: 'MemoryCookieStore', cookies: [{ key: 'sid', value: 'jar', domain: 'a.example' }] };
+  for (const [value, source, options] of [
+    ['header', 'sid=header', { url }],
+    ['har', { log: { entries: [{ request, response: { status: 200, headers: [] } }] } }],
+    ['jar', jar],
+    ['lwp', Buffer.from('#LWP-Cookies-2.0\nSet-Cookie3: sid=lwp; path="/"; domain="a.example"; version=0\n')],
+    ['list', { cookies: [cookie] }],
+  ]) {
+    const origins = [{ origin: 'https://a.example', localStorage: [{ name: 'user', value: 'Bob' }] }];
+    await psp.save('detected', { origins });
+    await psp.save('detected', source, options);
+    const state = await psp.load('detected');
+    assert.deepEqual([state.cookies.map((it) => it.value), state.origins], [[value], []]);
+  }
+});
+
 test('the Python package does the same', async () => {
   const env = { ...cluster.env, SHOP: shop.url, OTHER: other.url };
   await run(['pytest', '--quiet', '-p', 'no:cacheprovider', 'in_use.py'], { cwd: join(CLIENTS, 'tests'), env });

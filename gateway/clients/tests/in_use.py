@@ -77,3 +77,15 @@ def test_a_save_reads_a_tab_that_was_open_before_playwright_connected(context: B
     connected = context.browser.browser_type.connect_over_cdp(address_in(tmp_path))
     PSP().save("python-late", connected.contexts[0])
     assert [it["origin"] for it in PSP().load("python-late")["origins"]] == [SHOP]
+
+
+def test_data_without_a_format_replaces_the_login(context: BrowserContext) -> None:
+    """A login of storage alone is restored, and a Cookie header then takes its place."""
+    psp = PSP()
+    origins = [{"origin": SHOP, "localStorage": [{"name": "user", "value": "Bob"}]}]
+    psp.save("python-data", {"origins": origins})
+    psp.restore("python-data", context)
+    assert context.storage_state()["origins"] == origins
+    psp.save("python-data", "sid=1", url=SHOP)
+    state = psp.load("python-data")
+    assert ([it["name"] for it in state["cookies"]], state["origins"]) == (["sid"], [])

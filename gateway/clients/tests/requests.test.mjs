@@ -53,6 +53,85 @@ test('a save names its format and sends no idempotency key', async (t) => {
   assert.deepEqual([method, url, JSON.parse(body)], ['PUT', '/api/v2/sessions/@Shop?format=playwright', STATE]);
   assert.equal(headers.authorization, `Bearer ${KEY}`);
   assert.equal(headers['idempotency-key'], undefined);
+  assert.equal(headers.prefer, 'return=minimal, skip-unchanged');
+});
+
+test('a save of a PSP document replaces the login too', async (t) => {
+  const only = await node(t, CREATED);
+  await client([only]).save('shop', STATE, { format: 'psp' });
+  assert.match(only.requests[0].url, /\?format=psp&replace=login$/);
+});
+
+test('data without a format is left to the server to detect, and replaces the login', async (t) => {
+  const only = await node(t, CREATED);
+  const texts = ['a=b', '# Netscape HTTP Cookie File\n', '{"cookies":[]}'];
+  const values = [{ log: { entries: [] } }, { storeType: 'MemoryCookieStore', cookies: [] }, { origins: [] }];
+  for (const source of [...texts, Buffer.from('a=b'), ...values]) await client([only]).save('shop', source);
+  assert.deepEqual(only.requests.map(({ body }) => body), [...texts, 'a=b', ...values.map((it) => JSON.stringify(it))]);
+  for (const { url, headers } of only.requests) {
+    assert.deepEqual([url, headers.prefer], ['/api/v2/sessions/@shop?replace=login', 'skip-unchanged']);
+  }
+});
+
+test('a save sends its url, and a list keeps the format with which an empty one removes the login', async (t) => {
+  const only = await node(t, CREATED);
+  const url = 'https://a.example/?b&c';
+  await client([only]).save('shop', 'a=b', { url });
+  await client([only]).save('shop', 'a=b', { url, format: 'cookie-header' });
+  await client([only]).save('shop', [], { url });
+  const queries = only.requests.map((request) => Object.fromEntries(new URL(request.url, only.url).searchParams));
+  const expected = [{ replace: 'login', url }, { format: 'cookie-header', url }, { format: 'puppeteer', url }];
+  assert.deepEqual(queries, expected);
+});
+
+test('an address and a plain object that stands for a browser are not sent as data', async (t) => {
+  const only = await node(t, CREATED);
+  const address = `${(await deadNode(t)).url}/?launch={"a": 1}`;
+  for (const source of [address, { cdpUrl: address }, { wsEndpoint: () => address }]) {
+    await assert.rejects(client([only]).save('shop', source), { code: 'browser_failed' });
+  }
+  for (const source of [` ${address}`, { cdpUrl: undefined }]) {
+    await assert.rejects(client([only]).save('shop', source), /no CDP address/);
+  }
+  assert.equal(only.requests.length, 0);
+});
+
+test('a source that is neither a browser nor data is refused with what is allowed', async (t) => {
+  const only = await node(t, CREATED);
+  for (const source of [new Map(), Promise.resolve(STATE), { getCookies: () => [] }, {}, 7, '', ' \n', 'state.json']) {
+    await assert.rejects(client([only]).save('shop', source), { code: 'invalid_argument', message: /text or bytes/ });
+  }
+  const circular = {};
+  circular.log = circular;
+  await assert.rejects(client([only]).save('shop', circular), { code: 'invalid_argument', message: /as JSON/ });
+  assert.equal(only.requests.length, 0);
+});
+
+const COOKIES = [{ name: 'a', value: 'b', domain: 'a.example', path: '/' }];
+const ORIGINS = [{ origin: 'https://a.example', localStorage: [{ name: 'a', value: 'b' }] }];
+
+for (const body of [{ cookies: COOKIES }, { origins: ORIGINS }, {}, { cookies: null, origins: null }]) {
+  test(`a state with only [${Object.keys(body)}] is loaded and restored with both lists`, async (t) => {
+    const psp = client([await node(t, { ...FOUND, body })]);
+    const whole = { cookies: body.cookies ?? [], origins: body.origins ?? [] };
+    let written;
+    const context = {
+      pages: () => [],
+      storageState: async () => STATE,
+      setStorageState: async (state) => { written = state; },
+      clearCookies: async () => undefined,
+      addCookies: async (cookies) => { written = { cookies, origins: [] }; },
+    };
+    const { state } = await psp.restore('shop', context);
+    assert.deepEqual([written, state, await psp.load('shop')], [whole, whole, whole]);
+    assert.deepEqual(await psp.load('shop', { format: 'psp' }), body);
+  });
+}
+
+test('a state that is no object did not come from PSP Edge', async (t) => {
+  for (const body of [null, []]) {
+    await assert.rejects(client([await node(t, { ...FOUND, body })]).load('shop'), { code: 'unexpected_answer' });
+  }
 });
 
 test('a load names the version of Playwright', async (t) => {
@@ -77,6 +156,7 @@ test('a conditional save is repeated with the same key, and the next one has ano
   await client([only]).save('shop', STATE, { createOnly: true });
   const [first, second, third] = only.requests.map(({ headers }) => headers);
   assert.deepEqual([second['if-match'], third['if-none-match']], [ETAG.ETag, '*']);
+  assert.deepEqual([second.prefer, third.prefer], ['return=minimal', 'return=minimal']);
   assert.equal(first['idempotency-key'], second['idempotency-key']);
   assert.equal(new Set([second['idempotency-key'], third['idempotency-key'], undefined]).size, 3);
 });

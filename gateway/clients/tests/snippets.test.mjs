@@ -1,5 +1,5 @@
 // Every code block of docs/tools does what its page says, with a real browser and a real node.
-// install.test.mjs runs those of the packages' READMEs.
+// install.test.mjs runs those of the packages' READMEs. The tests of docs/forms.md share the node.
 
 import { readdirSync } from 'node:fs';
 import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
@@ -8,6 +8,7 @@ import { dirname, join, relative } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { PSP, SessionNotFoundError } from '../js/dist/index.js';
 import { startCluster } from './support/cluster.mjs';
+import { testForms } from './support/forms.mjs';
 import { CLIENTS } from './support/programs.mjs';
 import { startSite } from './support/site.mjs';
 import { runSnippet, snippetsOf } from './support/snippets.mjs';
@@ -60,3 +61,5 @@ for (const page of pages) {
     }
   });
 }
+
+describe('docs/forms.md', () => testForms(() => cluster.env));

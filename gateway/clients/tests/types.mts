@@ -13,5 +13,6 @@ const { etag } = await psp.restore('shop', puppeteer);
 await psp.save('shop', context, { ifMatch: etag });
 await puppeteer.setCookie(...(await psp.load('shop', { format: 'puppeteer' })));
 new Headers({ Cookie: await psp.load('shop', { format: 'cookie-header', url: 'https://shop.example' }) });
-// @ts-expect-error This form is only given out.
-await psp.save('shop', 'a=b', { format: 'cookie-header' });
+await psp.save('shop', 'a=b', { format: 'cookie-header', url: 'https://shop.example' });
+// @ts-expect-error A HAR is detected, and has no format.
+await psp.save('shop', { log: { entries: [] } }, { format: 'har' });

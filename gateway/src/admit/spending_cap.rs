@@ -4,11 +4,11 @@
 //! Each node computes the amount spent every few seconds while the tenant creates sessions. Sessions that are created
 //! in between can exceed the cap. Existing sessions continue, and are billed as they are used.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use model::calendar::Month;
 use model::id::TenantId;
+use model::lru::Lru;
 use model::tenant::service::Tenancy;
 use model::time::Clock;
 use parking_lot::Mutex;
@@ -20,7 +20,7 @@ use crate::tenancy;
 
 /// For how long a computed amount is used.
 const CACHE_TIME: Duration = Duration::from_secs(3);
-/// Most tenants whose amounts are stored before all are dropped.
+/// Most tenants whose amounts are stored.
 const MAX_TENANTS: usize = 10_000;
 
 /// The amount that a tenant with a cap has spent.
@@ -33,7 +33,7 @@ struct CachedAmount {
 
 /// The amounts that tenants with a cap have spent.
 #[derive(Default)]
-pub(crate) struct SpendingCaps(Mutex<HashMap<TenantId, CachedAmount>>);
+pub(crate) struct SpendingCaps(Mutex<Lru<TenantId, CachedAmount, MAX_TENANTS>>);
 
 impl SpendingCaps {
     /// Refuses a new session if the tenant has spent `cap` micro-dollars or more in this month.
@@ -78,9 +78,6 @@ impl SpendingCaps {
         let mut all = self.0.lock();
         match spent {
             Ok(spent) => {
-                if all.len() >= MAX_TENANTS && !all.contains_key(&tenant) {
-                    all.clear();
-                }
                 let until = now + CACHE_TIME;
                 all.insert(tenant, CachedAmount { until, spent });
                 Ok(spent)

@@ -197,8 +197,8 @@ impl From<Failure> for ApiError {
 
 impl From<DocumentError> for ApiError {
     fn from(error: DocumentError) -> Self {
-        if let DocumentError::TooLarge { .. } = error {
-            return Code::BodyTooLarge.into();
+        if error.is_too_large() {
+            return Self::new(Code::BodyTooLarge, error.to_string());
         }
         if !error.is_client_error() {
             return Failure::Damaged.into();

@@ -3,8 +3,9 @@
 //! A handler gets only requests that have a row. Paths are taken as they are, and the first path that matches counts.
 
 use api::admin::{
-    BackupInput, CompactStatus, JoinToken, JoinTokenInput, Liveness, MasterKeyInput, NodeChanged,
-    Proof, ProofInput, Readiness, Restored, ScrubStatus, Upgraded,
+    BackupInput, Checked, CompactStatus, JoinToken, JoinTokenInput, Liveness, MasterKeyInput,
+    NodeChanged, Proof, ProofInput, Readiness, ReplicasChanged, ReplicasInput, Restored,
+    ScrubStatus, Upgraded,
 };
 use api::invoices::{BookedCorrection, CorrectionInput, Invoice};
 use api::keys::{AddedKey, KeyInput, Keys, MadeKey, RevokedKey, RotateInput};
@@ -20,7 +21,7 @@ use http::header::{self, HeaderValue};
 use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
 use model::tenant::Plan;
 
-use self::AdminHandler::{Export, Live, Metrics, Node, Prove, Ready, Restore, Tenancy};
+use self::AdminHandler::{Check, Export, Live, Metrics, Node, Prove, Ready, Restore, Tenancy};
 use super::openapi::parts::{
     AFTER_RECORD, AFTER_TENANT, CHANGED_SINCE, FIRST_DAY, FORCE, LAST_DAY, MEMBER, MOVED_SINCE,
 };
@@ -47,6 +48,8 @@ pub enum AdminHandler {
     Prove,
     /// The restore of a backup's frames.
     Restore,
+    /// The check that a backup's frames open.
+    Check,
 }
 
 impl AdminHandler {
@@ -74,7 +77,7 @@ impl AdminRoute {
     #[must_use]
     pub const fn needs_operator_key(&self) -> bool {
         match self.handler {
-            Tenancy | Export | Prove | Restore => true,
+            Tenancy | Export | Prove | Restore | Check => true,
             Live | Ready | Metrics | Node => false,
         }
     }
@@ -158,6 +161,8 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
         .ok(json::<RegionsReport>);
     POST "/admin/v1/regions" Node changeRegion "Fails a region over, evacuates it, or brings it back."
         .body(json::<RegionRequest>).ok(json::<RegionsReport>);
+    POST "/admin/v1/regions/replicas" Node setReplicas "Sets the number of replicas of a region's shards."
+        .body(json::<ReplicasInput>).ok(json::<ReplicasChanged>);
     GET "/admin/v1/master-key" Node showMasterKeys "Lists this node's master keys, and what each encrypts."
         .ok(json::<MasterKeyStatus>);
     POST "/admin/v1/master-key" Node useMasterKey "Encrypts the tenants' keys with another master key."
@@ -185,6 +190,8 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
 
     POST "/admin/v1/backup" Restore restoreBackup "Restores a part of a backup, of at most 16 MiB."
         .body(frames).ok(json::<Restored>);
+    POST "/admin/v1/backup/check" Check checkBackup "Opens a part of a backup with the master key, and stores nothing."
+        .body(frames).ok(json::<Checked>);
     POST "/admin/v1/backup/proof" Prove proveBackup "Authenticates the hash of a backup under a master key."
         .body(json::<ProofInput>).ok(json::<Proof>);
     GET "/admin/v1/backup/{group}" Export exportGroup "Exports a group for a backup."

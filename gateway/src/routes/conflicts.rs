@@ -71,6 +71,7 @@ pub(super) async fn choose(mut call: Call) -> Result<Response, ApiError> {
         Failure::Refused(Refused::NoRevision) => Code::ConflictNotFound.into(),
         failure => ApiError::from(failure),
     })?;
-    let answer = Answer::ok(&outcome(session, Status::Chosen));
+    let mut answer = Answer::ok(&outcome(session, Status::Chosen));
+    super::expiry::warn_if_expired(&call, session, &mut answer.headers).await;
     answer.send(&call).await
 }

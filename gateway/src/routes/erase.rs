@@ -2,16 +2,53 @@
 
 use api::sessions::{SessionReceipt, Status};
 use axum::response::Response;
+use http::HeaderValue;
 use interface::Receipt;
+use model::id::{SessionId, SessionKey, Version};
+use model::shard::IdempotencyTag;
 
 use super::{check_exists, sessions};
+use crate::address::{by_name, visible};
 use crate::answers::outcome;
 use crate::auth::Permission;
+use crate::body::ReceivedBody;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
-use crate::respond::Answer;
+use crate::respond::{Answer, append_warning};
 use crate::tenancy;
+
+/// Looks up the session that has the name in the path, or had it last. Returns whether an earlier request with this
+/// idempotency key has done so. Does nothing if the path has no name.
+async fn resolve_last(call: &Call, idempotency: Option<IdempotencyTag>) -> Result<bool, ApiError> {
+    let Some(name) = call.name() else {
+        return Ok(false);
+    };
+    let (store, timeout) = (by_name(&*call.app.sessions)?, call.deadline(0).time);
+    let last = store.resolve_last(call.caller.tenant, name, idempotency, timeout);
+    let last = call.wait_for_regions(last).await?;
+    call.set_resolved(visible(&call.caller, last.session)?);
+    Ok(last.replayed)
+}
+
+/// Checks `If-Match`. An erasure does not check versions, but a deletion does. So a live session is deleted first.
+async fn check_condition(
+    call: &Call,
+    session: SessionId,
+    versions: &[Version],
+) -> Result<(), ApiError> {
+    let removed = sessions::remove(call).await.map(drop);
+    let is_gone = matches!(&removed, Err(error) if error.code() == Code::SessionNotFound);
+    if !is_gone || call.caller.access.tag.is_some() {
+        return removed;
+    }
+    // All tags of the header are of other sessions.
+    if versions.is_empty() {
+        return Err(Code::VersionMismatch.into());
+    }
+    let key = SessionKey::new(call.caller.tenant, session);
+    Ok(call.app.sessions.check_deleted(key, versions).await?)
+}
 
 async fn answer(call: &Call, receipt: &Receipt) -> Result<Response, ApiError> {
     let id = call.session()?.to_string();
@@ -30,7 +67,15 @@ async fn check_visible(call: &Call) -> Result<(), ApiError> {
 }
 
 pub(super) async fn erase(call: Call) -> Result<Response, ApiError> {
-    let (session, admin) = (call.session()?, call.audited_admin()?);
+    // An invalid address does not count towards the tenant's rate of changes.
+    call.address()?;
+    let admin = call.audited_admin()?;
+    let mut replayed = false;
+    if call.name().is_some() {
+        let idempotency = call.idempotency(&ReceivedBody::default()).await?;
+        replayed = resolve_last(&call, idempotency).await?;
+    }
+    let session = call.session()?;
     check_visible(&call).await?;
     let (tenant, timeout) = (call.caller.tenant, call.deadline(0).time);
     // An erasure is recorded for good and makes every node rewrite files, so it needs a known session. Only an owner
@@ -41,14 +86,18 @@ pub(super) async fn erase(call: Call) -> Result<Response, ApiError> {
         let text = "No session with this id is known. Use an owner's key to erase it from backups";
         return Err(ApiError::new(Code::SessionNotFound, text));
     }
-    if call.if_match()?.is_some() {
-        // An erasure does not check versions, but a deletion does. So the session is deleted first.
-        sessions::remove(&call).await?;
+    if let Some(versions) = call.if_match()? {
+        check_condition(&call, session, &versions).await?;
     }
     let erased = call.app.sessions.erase(tenant, session, timeout);
     let id = session.to_string();
     let erased = admin.revoke(tenant, "session.erase", &id, erased).await?;
-    answer(&call, &erased).await
+    let mut response = answer(&call, &erased).await?;
+    if replayed {
+        let headers = response.headers_mut();
+        headers.insert(sessions::REPLAYED, HeaderValue::from_static("true"));
+    }
+    Ok(response)
 }
 
 pub(super) async fn show(call: Call) -> Result<Response, ApiError> {
@@ -61,6 +110,7 @@ pub(super) async fn show(call: Call) -> Result<Response, ApiError> {
 }
 
 pub(super) async fn undelete(call: Call) -> Result<Response, ApiError> {
+    resolve_last(&call, None).await?;
     let session = call.session()?;
     if call.caller.access.tag.is_some() {
         let why = "A key for a tag cannot restore deleted sessions";
@@ -69,7 +119,17 @@ pub(super) async fn undelete(call: Call) -> Result<Response, ApiError> {
     let (tenant, timeout) = (call.caller.tenant, call.deadline(0).time);
     let policy = call.caller.access.policy();
     let back = call.app.sessions.undelete(tenant, session, policy, timeout);
-    let version = back.await?;
-    let answer = Answer::ok(&outcome(session, Status::Undeleted));
-    answer.tagged(version, Format::Psp).send(&call).await
+    let undeleted = back.await?;
+    let mut answer = Answer::ok(&outcome(session, Status::Undeleted));
+    if undeleted.was_live {
+        let text = "the session is not deleted, so nothing was restored; its older versions are at its /revisions";
+        append_warning(&mut answer.headers, text);
+    }
+    if undeleted.has_lost_name {
+        let text = "the session is back without its name, which is not free; use its id, or give it a name at its /name (`pspd session name`)";
+        append_warning(&mut answer.headers, text);
+    }
+    super::expiry::warn_if_expired(&call, session, &mut answer.headers).await;
+    let answer = answer.tagged(undeleted.version, Format::Psp);
+    answer.send(&call).await
 }

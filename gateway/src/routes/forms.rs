@@ -6,7 +6,7 @@ use bytes::Bytes;
 use document::forms::{self, Address, Exported, Form, Imported, Output};
 use document::playwright::Encoding;
 use http::StatusCode;
-use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::header::{self, HeaderMap, HeaderValue};
 use interface::StoredSession;
 
 use crate::answers;
@@ -14,13 +14,16 @@ use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
 use crate::negotiate::INLINE_BYTES;
-use crate::respond::{Answer, run_blocking};
+use crate::respond::{Answer, append_warning, run_blocking};
 
-const WARNING: HeaderName = HeaderName::from_static("psp-warning");
-/// Most warnings in the headers of an answer. Proxies limit their size.
-const MAX_WARNINGS: usize = 8;
 /// Bodies up to this size are searched on the runtime's thread. That takes less time than converting [`INLINE_BYTES`].
 const SNIFF_INLINE_BYTES: usize = 256 * 1024;
+/// A conversion that could write more runs on a blocking thread, however short its input is.
+const MAX_INLINE_OUTPUT_BYTES: usize = 4 * 1024 * 1024;
+/// A conversion that could write more waits for its turn.
+const LARGE_OUTPUT_BYTES: usize = 16 * 1024 * 1024;
+const URL_EXPECTED: &str =
+    "`url` must be the address that the cookies are for, as in url=https://example.com/";
 
 /// The form in which a client reads a session.
 pub(super) enum View {
@@ -28,6 +31,8 @@ pub(super) enum View {
     Tagged(Format),
     /// The `Cookie` header for a URL. Cookies expire, so it has no entity tag.
     CookieHeader(Address),
+    /// Selenium's cookies for the page at a URL.
+    SeleniumAt(Address),
 }
 
 impl View {
@@ -36,20 +41,21 @@ impl View {
         let query = call.query()?;
         let output = match query.get("format") {
             None => return Ok(Self::Tagged(Format::Psp)),
-            Some(name) if name.eq_ignore_ascii_case("cookie-header") => {
-                let url = query.get("url").and_then(Address::parse);
-                let text = "format=cookie-header needs `url` with an ASCII host, as in url=https://example.com/";
-                return url.map(Self::CookieHeader).ok_or_else(|| invalid(text));
-            }
             Some(name) => match form_named(name) {
                 Some(Form::Psp) => return Ok(Self::Tagged(Format::Psp)),
                 Some(Form::Playwright) => {
                     Output::Playwright(query.get("version").map(encoding).transpose()?)
                 }
                 Some(Form::Puppeteer) => Output::Puppeteer,
-                Some(Form::Selenium) => Output::Selenium,
+                Some(Form::Selenium) => match query.get("url") {
+                    Some(url) => return Ok(Self::SeleniumAt(address(url)?)),
+                    None => Output::Selenium,
+                },
                 Some(Form::Cdp) => Output::Cdp,
                 Some(Form::Netscape) => Output::Netscape,
+                Some(Form::CookieHeader) => {
+                    return Ok(Self::CookieHeader(address(query.get("url").unwrap_or(""))?));
+                }
                 None => {
                     return Err(invalid(
                         "format must be psp, playwright, puppeteer, selenium, cdp, netscape or cookie-header",
@@ -64,7 +70,30 @@ impl View {
     pub(super) const fn format(&self) -> Option<Format> {
         match self {
             Self::Tagged(format) => Some(*format),
+            Self::SeleniumAt(_) => Some(Format::Tool(Output::Selenium)),
             Self::CookieHeader(_) => None,
+        }
+    }
+
+    /// Warns of parameters that only another form takes.
+    fn warn_of_unused_parameters(&self, call: &Call, headers: &mut HeaderMap) {
+        let (takes_url, takes_version) = match self {
+            // The route of version 1 has neither parameter, and the server warns of that.
+            Self::Tagged(Format::V1) => return,
+            Self::Tagged(Format::Tool(Output::Playwright(_))) => (false, true),
+            Self::Tagged(_) => (false, false),
+            Self::CookieHeader(_) | Self::SeleniumAt(_) => (true, false),
+        };
+        let query = call.query().unwrap_or_default();
+        if !takes_url && query.get("url").is_some() {
+            let text = "`url` is ignored, so the answer has the cookies of all sites; format=cookie-header and \
+                format=selenium take it";
+            append_warning(headers, text);
+        }
+        if !takes_version && query.get("version").is_some() {
+            let text = "`version` is ignored: it is Playwright's version, for format=playwright; older versions of a \
+                session are at its /revisions";
+            append_warning(headers, text);
         }
     }
 
@@ -76,6 +105,7 @@ impl View {
         mut headers: HeaderMap,
     ) -> Result<Answer, ApiError> {
         let tag = self.format().map(|format| (stored.version, format));
+        self.warn_of_unused_parameters(call, &mut headers);
         if matches!(
             self,
             Self::CookieHeader(_) | Self::Tagged(Format::Tool(Output::Netscape))
@@ -86,12 +116,28 @@ impl View {
             );
         }
         let (size, now) = (stored.sections.len(), call.app.clock.now());
+        let is_expired = if size > SNIFF_INLINE_BYTES {
+            let sections = stored.sections.clone();
+            run_blocking(move || forms::has_only_expired_cookies(&sections, now)).await?
+        } else {
+            forms::has_only_expired_cookies(&stored.sections, now)
+        };
+        if is_expired {
+            let text = "all cookies have expired, so a browser sends none; log in again and save the new login";
+            append_warning(&mut headers, text);
+        }
         let parts = |Exported { body, warnings }| (Bytes::from(body), warnings);
         let (body, warnings) = match self {
             Self::Tagged(Format::Tool(output)) => {
                 parts(sized(size, move || forms::export(&stored.sections, output)).await??)
             }
             Self::Tagged(format) => (render(stored, format).await?, Vec::new()),
+            Self::SeleniumAt(url) => parts(
+                sized(size, move || {
+                    forms::selenium_cookies(&stored.sections, &url)
+                })
+                .await??,
+            ),
             Self::CookieHeader(url) => parts(
                 sized(size, move || {
                     forms::cookie_header(&stored.sections, &url, now)
@@ -99,11 +145,8 @@ impl View {
                 .await??,
             ),
         };
-        for warning in warnings.iter().take(MAX_WARNINGS) {
-            headers.append(
-                WARNING,
-                HeaderValue::from_str(warning).expect("a warning is printable ASCII"),
-            );
+        for warning in &warnings {
+            append_warning(&mut headers, warning);
         }
         Ok(Answer {
             headers,
@@ -126,7 +169,8 @@ pub(super) async fn render(stored: StoredSession, format: Format) -> Result<Byte
 
 /// The form that the query names for the body.
 pub(super) fn named_form(call: &Call) -> Result<Option<Form>, ApiError> {
-    let text = "format must be psp, playwright, puppeteer, selenium, cdp or netscape";
+    let text =
+        "format must be psp, playwright, puppeteer, selenium, cdp, netscape or cookie-header";
     let query = call.query()?;
     query
         .get("format")
@@ -135,28 +179,54 @@ pub(super) fn named_form(call: &Call) -> Result<Option<Form>, ApiError> {
 }
 
 /// The body for the store, from a body in the named or the detected form.
-pub(super) async fn import(body: &Bytes, form: Option<Form>) -> Result<Imported, ApiError> {
+pub(super) async fn import(
+    call: &Call,
+    body: &Bytes,
+    form: Option<Form>,
+) -> Result<Imported, ApiError> {
+    let url = match (call.query()?.get("url"), form) {
+        (Some(url), _) => Some(address(url)?),
+        (None, Some(Form::CookieHeader)) => return Err(invalid(URL_EXPECTED)),
+        (None, _) => None,
+    };
     let body = body.clone();
-    let is_plain =
-        move |body: &Bytes| matches!(form, None | Some(Form::Psp)) && forms::is_plain_psp(body);
-    let plain = |body| Imported {
-        body,
-        warnings: Vec::new(),
-        storage: None,
-        is_empty: false,
+    let may_be_plain = matches!(form, None | Some(Form::Psp)) && url.is_none();
+    let is_short = body.len() <= SNIFF_INLINE_BYTES;
+    let is_plain = if may_be_plain && !is_short {
+        let body = body.clone();
+        run_blocking(move || forms::is_plain_psp(&body)).await?
+    } else {
+        may_be_plain && forms::is_plain_psp(&body)
     };
-    if body.len() <= SNIFF_INLINE_BYTES && is_plain(&body) {
-        return Ok(plain(body));
+    if is_plain {
+        return Ok(Imported {
+            body,
+            warnings: Vec::new(),
+            storage: None,
+            is_empty: false,
+        });
     }
-    let size = body.len();
-    let convert = move || {
-        if is_plain(&body) {
-            Ok(plain(body))
-        } else {
-            forms::import(&body, form)
-        }
+    // A conversion can copy one text of the body into each of its objects.
+    let most_output = if is_short {
+        body.len() * body.iter().filter(|byte| **byte == b'{').count()
+    } else {
+        usize::MAX
     };
-    Ok(sized(size, convert).await??)
+    if body.len() <= INLINE_BYTES && most_output <= MAX_INLINE_OUTPUT_BYTES {
+        return Ok(forms::import_for(&body, form, url.as_ref())?);
+    }
+    let turn = if most_output > LARGE_OUTPUT_BYTES {
+        let wait = call.app.limits.request_timeout;
+        Some(call.app.admission.acquire_conversion(wait).await?)
+    } else {
+        None
+    };
+    let convert = move || {
+        // The thread goes on if the client leaves, so it holds the turn.
+        let _turn = turn;
+        forms::import_for(&body, form, url.as_ref())
+    };
+    Ok(run_blocking(convert).await??)
 }
 
 /// Adds the warnings about a stored document: fields that may be misspelled, and doubtful cookies.
@@ -204,10 +274,15 @@ fn form_named(name: &str) -> Option<Form> {
         ("selenium", Form::Selenium),
         ("cdp", Form::Cdp),
         ("netscape", Form::Netscape),
+        ("cookie-header", Form::CookieHeader),
     ];
     forms
         .into_iter()
         .find_map(|(word, form)| name.eq_ignore_ascii_case(word).then_some(form))
+}
+
+fn address(url: &str) -> Result<Address, ApiError> {
+    Address::parse(url).ok_or_else(|| invalid(URL_EXPECTED))
 }
 
 fn encoding(version: &str) -> Result<Encoding, ApiError> {

@@ -10,7 +10,7 @@ use super::reads::timeout_error;
 use crate::answers::{self, Page};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
-use crate::respond::Answer;
+use crate::respond::{Answer, append_warning};
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let query = call.query()?;
@@ -63,5 +63,12 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
         .next
         .map(|after| call.app.tokens.seal_cursor(call.caller.tenant, after));
     let body = answers::list_reply(&reply, Page { limit, offset }, next);
-    Answer::json(StatusCode::OK, vec![body]).send(&call).await
+    let mut answer = Answer::json(StatusCode::OK, vec![body]);
+    for filter in ["tag", "name"] {
+        if query.get(filter) == Some("") {
+            let text = format!("the filter `{filter}` is ignored, because it is empty");
+            append_warning(&mut answer.headers, &text);
+        }
+    }
+    answer.send(&call).await
 }

@@ -243,8 +243,9 @@ mod tests {
     #[test]
     fn a_name_is_resolved_first_unless_the_store_takes_it() {
         for row in ROUTES {
-            let takes_name =
-                row.path == "/api/v2/sessions/{id}" || row.path == "/api/v2/sessions/{id}/clean";
+            let posts = ["/clean", "/erase", "/undelete"];
+            let takes_name = row.path == "/api/v2/sessions/{id}"
+                || row.method == Method::POST && posts.iter().any(|end| row.path.ends_with(end));
             let needs_id = row.path.contains("/sessions/{id}") && !takes_name;
             assert_eq!(matches!(row.handler, Handler::ById(_)), needs_id, "{row:?}");
         }

@@ -4,8 +4,9 @@
 //! |---|---|
 //! | `sessions` | version 2: create, change, delete, clean |
 //! | `reads`, `lists` | version 2: read, stats; list |
-//! | `forms`, `replaced` | for these routes: the forms of tools; what a `PUT` of a whole login removes |
+//! | `forms` | for these routes: the forms of tools |
 //! | `names` | gives a session a name |
+//! | `expiry` | warns that a restored or named session is expired |
 //! | `revisions` | older versions of a session |
 //! | `erase` | erases a session; restores a deleted one |
 //! | `home` | moves a session to another region |
@@ -32,6 +33,7 @@ mod browsers;
 mod conflicts;
 mod edges;
 mod erase;
+mod expiry;
 mod forms;
 mod handler;
 mod health;
@@ -42,7 +44,6 @@ mod names;
 pub mod openapi;
 mod operation;
 mod reads;
-mod replaced;
 mod revisions;
 mod route;
 mod sessions;

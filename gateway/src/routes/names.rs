@@ -24,12 +24,14 @@ pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     }
     let key = SessionKey::new(call.caller.tenant, session);
     let (policy, timeout) = (call.caller.access.policy(), call.deadline(0).time);
-    let given = by_name(&*call.app.sessions)?.give_name(key, &name, policy, timeout);
+    let tag = call.caller.access.tag.as_deref();
+    let given = by_name(&*call.app.sessions)?.give_name(key, &name, tag, policy, timeout);
     given.await?;
     let mut answer = Answer::ok(&Named {
         outcome: outcome(session, Status::Named),
         psp_name: name.as_str().into(),
     });
     insert_name(&mut answer.headers, &name);
+    super::expiry::warn_if_expired(&call, session, &mut answer.headers).await;
     answer.send(&call).await
 }

@@ -9,6 +9,7 @@ use model::tenant::service::Tenancy;
 use super::openapi::parts::{Header, Parameter};
 use super::openapi::schemas::Content;
 use crate::error::ApiError;
+use crate::query::Query;
 
 /// The status that stands for the messages of a WebSocket, for which OpenAPI has no place.
 pub(super) const MESSAGES: u16 = 0;
@@ -108,6 +109,19 @@ impl Operation {
         match self.since {
             Some(needed) if tenancy.format() < needed => Err(Failure::Upgrading.into()),
             _ => Ok(()),
+        }
+    }
+
+    /// The warnings for the parts of a query that the route ignores. Both listeners add them to a success.
+    pub(crate) fn query_warnings(&self, query: Option<&str>) -> Vec<String> {
+        match query.map(Query::parse) {
+            None => Vec::new(),
+            Some(Ok(query)) => {
+                let known = self.parameters.iter().filter_map(Parameter::name_in_query);
+                query.ignored(&known.collect::<Vec<_>>())
+            }
+            // A route that reads its query refuses this one.
+            Some(Err(error)) => vec![format!("the query is ignored: {error}")],
         }
     }
 }

@@ -10,21 +10,21 @@ use axum::response::Response;
 use document::forms::{Form, Imported};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, StatusCode};
-use interface::{Failure, NamedWrite, Refused, WriteOp, WriteReply, WriteRequest};
+use interface::{Failure, NamedWrite, Refused, WriteOp, WriteOptions, WriteReply, WriteRequest};
 use model::codec::Blob;
 use model::format::Format as DataFormat;
 use model::id::Version;
 use model::name::SessionName;
+use model::tagged::Added;
 use tokio::time::timeout_at;
 
 use super::birth;
 use super::forms::{self, render};
 use super::reads::fetch;
-use super::replaced::{self, Lookup};
 use crate::address::{Address, by_name};
 use crate::answers::{self, outcome};
 use crate::body::ReceivedBody;
-use crate::call::{CONSISTENCY, Call, new_request_id};
+use crate::call::{CONSISTENCY, Call, PREFER, new_request_id};
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Format};
 use crate::media::{self, Accepts};
@@ -32,7 +32,9 @@ use crate::respond::{Answer, empty, insert_name};
 
 const PREFERENCE_APPLIED: HeaderName = HeaderName::from_static("preference-applied");
 const LEADER: HeaderName = HeaderName::from_static("psp-leader");
-const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+/// The preference for writing nothing if the session has the content already.
+const SKIP_UNCHANGED: &str = "skip-unchanged";
 
 /// How long the store may still report the result after a write's deadline. Then the answer is 504.
 const RESULT_GRACE: std::time::Duration = std::time::Duration::from_millis(500);
@@ -60,7 +62,7 @@ pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Resp
     let (op, warnings) = match creation {
         Creation::V1 => (WriteOp::CreateV1(Blob(body.bytes.clone())), Vec::new()),
         Creation::V2 => {
-            let mut imported = forms::import(&body.bytes, named).await?;
+            let mut imported = forms::import(&call, &body.bytes, named).await?;
             if imported.is_empty {
                 imported
                     .warnings
@@ -74,8 +76,7 @@ pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Resp
     } else {
         Format::Psp
     };
-    let session = None;
-    let done = write(&call, Write { session, op, body }).await?;
+    let done = write(&call, Write::new(None, op, body)).await?;
     AppliedWrite { warnings, ..done }.created(&call, form).await
 }
 
@@ -97,6 +98,7 @@ async fn check_spending(call: &Call) -> Result<(), ApiError> {
 
 pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
     let address = call.address()?;
+    let asks_to_replace = asks_to_replace(&call)?;
     let named = forms::named_form(&call)?;
     let body = call.body().await?;
     let Imported {
@@ -104,32 +106,14 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
         mut warnings,
         storage,
         is_empty,
-    } = forms::import(&body.bytes, named).await?;
+    } = forms::import(&call, &body.bytes, named).await?;
     let (session, op) = (Some(address), WriteOp::Put(Blob(document)));
-    let change = Write { session, op, body };
-    let done = match storage.filter(|it| !(it.has_cookies && it.has_origins && it.has_databases)) {
-        Some(storage) => {
-            let is_state = named == Some(Form::Playwright) || storage.has_origins;
-            let lookup = if is_state && storage.has_cookies {
-                Lookup::Meanwhile
-            } else {
-                Lookup::Before
-            };
-            let written = Box::pin(write(&call, change));
-            let (earlier, done) = Box::pin(replaced::with_earlier(
-                &call,
-                call.address()?,
-                lookup,
-                written,
-            ))
-            .await;
-            let done = done?;
-            warnings.extend(replaced::warning(earlier, lookup, storage, &done.reply));
-            done
-        }
-        None => write(&call, change).await?,
+    let change = Write {
+        replaces_login: storage.is_some() || asks_to_replace,
+        ..Write::new(session, op, body)
     };
-    let has_created = done.reply.version == Version::FIRST;
+    let done = write(&call, change).await?;
+    let has_created = done.reply.version == Version::FIRST && !done.reply.report.is_skipped;
     if is_empty {
         warnings.push(Imported::empty_warning(has_created).to_owned());
     }
@@ -143,6 +127,18 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
         .await
 }
 
+/// Whether the query has `replace=login`.
+fn asks_to_replace(call: &Call) -> Result<bool, ApiError> {
+    match call.query()?.get("replace") {
+        None => Ok(false),
+        Some(value) if value.eq_ignore_ascii_case("login") => Ok(true),
+        Some(_) => Err(ApiError::new(
+            Code::InvalidQuery,
+            "replace must be `login`; leave it out to replace only the fields that the body has",
+        )),
+    }
+}
+
 pub(super) async fn patch(mut call: Call) -> Result<Response, ApiError> {
     let session = Some(call.address()?);
     media::check(&call.parts, Accepts::Json)?;
@@ -154,7 +150,7 @@ pub(super) async fn patch(mut call: Call) -> Result<Response, ApiError> {
     }
     let body = call.body().await?;
     let op = WriteOp::Patch(Blob(body.bytes.clone()));
-    let done = write(&call, Write { session, op, body }).await?;
+    let done = write(&call, Write::new(session, op, body)).await?;
     done.answer(StatusCode::OK, Status::Updated, Format::Psp)
         .await?
         .send(&call)
@@ -163,12 +159,8 @@ pub(super) async fn patch(mut call: Call) -> Result<Response, ApiError> {
 
 /// Deletes the session, if it has a version that `If-Match` permits.
 pub(super) async fn remove(call: &Call) -> Result<AppliedWrite, ApiError> {
-    let write_of = Write {
-        session: Some(call.address()?),
-        op: WriteOp::Delete,
-        body: ReceivedBody::default(),
-    };
-    write(call, write_of).await
+    let (session, body) = (Some(call.address()?), ReceivedBody::default());
+    write(call, Write::new(session, WriteOp::Delete, body)).await
 }
 
 pub(super) async fn delete(call: Call) -> Result<Response, ApiError> {
@@ -188,8 +180,7 @@ pub(super) async fn delete(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn clean(call: Call) -> Result<Response, ApiError> {
     let session = Some(call.address()?);
     let body = ReceivedBody::default();
-    let op = WriteOp::Clean;
-    let done = write(&call, Write { session, op, body }).await?;
+    let done = write(&call, Write::new(session, WriteOp::Clean, body)).await?;
     // There is no report for a repeated request whose versions are not kept any more.
     let report = done.reply.clean.unwrap_or_default();
     let cleaned = Cleaned {
@@ -212,6 +203,19 @@ struct Write {
     session: Option<Address>,
     op: WriteOp,
     body: ReceivedBody,
+    /// See [`WriteOptions::replaces_login`].
+    replaces_login: bool,
+}
+
+impl Write {
+    const fn new(session: Option<Address>, op: WriteOp, body: ReceivedBody) -> Self {
+        Self {
+            session,
+            op,
+            body,
+            replaces_login: false,
+        }
+    }
 }
 
 /// An applied write, with the headers for its answer.
@@ -245,10 +249,12 @@ impl AppliedWrite {
             session,
             version,
             stored,
+            report,
             ..
         } = self.reply;
         let deleted = word == Status::Deleted;
         let mut warnings = self.warnings;
+        warnings.extend(report.warnings);
         let (document, shown) = match stored.filter(|_| !self.minimal && !deleted) {
             Some(stored) => {
                 let shown = stored.version;
@@ -271,7 +277,7 @@ impl AppliedWrite {
     }
 }
 
-async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
+async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> {
     let only_creates = only_creates(call)?;
     let minimal = call.prefers_minimal()?;
     let seen = call.seen_versions()?;
@@ -283,23 +289,35 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
         Some(Address::Name(_)) => birth::new_session_id(call, None),
         None => birth::new_session_id(call, idempotency),
     };
-    let deadline = call.deadline(write.body.bytes.len());
+    // A converted body can be much larger than the one that was received.
+    let bytes = match &write.op {
+        WriteOp::Create(document) | WriteOp::Put(document) => document.0.len(),
+        _ => 0,
+    };
+    let share = call.app.admission.for_tenant(call.caller.tenant);
+    share.grow(&mut write.body.reservation, bytes)?;
+    let deadline = call.deadline(bytes.max(write.body.bytes.len()));
+    let has_body = !matches!(write.op, WriteOp::Delete | WriteOp::Clean);
     let request = WriteRequest {
         tenant: call.caller.tenant,
         session,
         request: new_request_id(),
         not_after: call.app.clock.now().plus(deadline.time),
-        if_match: if creates {
-            None
-        } else if only_creates {
-            Some(Vec::new())
-        } else {
-            call.if_match()?
+        if_match: match (creates, only_creates) {
+            (true, _) => None,
+            (false, true) => Some(Vec::new()),
+            (false, false) => call.if_match()?,
         },
         idempotency,
-        want_document: !minimal && !matches!(write.op, WriteOp::Delete | WriteOp::Clean),
+        want_document: !minimal && has_body,
         op: write.op,
         policy: call.caller.access.policy(),
+        options: Added(WriteOptions {
+            wants_report: has_body,
+            replaces_login: write.replaces_login,
+            predecessor: None,
+            skip_unchanged: has_body && prefers_skip(call)?,
+        }),
         tag: call.caller.access.tag.clone(),
     };
     let end = if creates {
@@ -330,25 +348,17 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
         let found = found.ok().and_then(Result::ok);
         reply.stored = found.and_then(|it| it.stored.ok()).map(|it| *it);
     }
-    let mut headers = HeaderMap::new();
+    let mut headers = session_headers(call, &reply);
     headers.insert(
         CONSISTENCY,
         call.consistency_token(&seen, reply.session, reply.version),
     );
-    let stored = reply.stored.as_ref();
-    let own_name = stored.and_then(|stored| stored.sections.summary().unique_name.as_ref());
-    if let Some(name) = call.name().or(own_name) {
-        insert_name(&mut headers, name);
-    }
-    let leader = call.app.sessions.leader_url(reply.session);
-    if let Some(leader) = leader.and_then(|url| HeaderValue::try_from(url).ok()) {
-        headers.insert(LEADER, leader);
-    }
-    if minimal {
-        headers.insert(
-            PREFERENCE_APPLIED,
-            HeaderValue::from_static("return=minimal"),
-        );
+    let preferences = [
+        (minimal, "return=minimal"),
+        (reply.report.is_skipped, SKIP_UNCHANGED),
+    ];
+    for (_, name) in preferences.iter().filter(|(is_applied, _)| *is_applied) {
+        headers.append(PREFERENCE_APPLIED, HeaderValue::from_static(name));
     }
     if idempotency.is_some() && reply.replayed {
         headers.insert(REPLAYED, HeaderValue::from_static("true"));
@@ -359,6 +369,28 @@ async fn write(call: &Call, write: Write) -> Result<AppliedWrite, ApiError> {
         minimal,
         warnings: Vec::new(),
     })
+}
+
+/// Whether `Prefer` has [`SKIP_UNCHANGED`].
+fn prefers_skip(call: &Call) -> Result<bool, ApiError> {
+    let value = call.header(&PREFER)?.unwrap_or_default();
+    let mut parts = value.split([',', ';']);
+    Ok(parts.any(|part| part.trim().eq_ignore_ascii_case(SKIP_UNCHANGED)))
+}
+
+/// The headers with the written session's name and leader.
+fn session_headers(call: &Call, reply: &WriteReply) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    let stored = reply.stored.as_ref();
+    let own_name = stored.and_then(|stored| stored.sections.summary().unique_name.as_ref());
+    if let Some(name) = call.name().or(own_name) {
+        insert_name(&mut headers, name);
+    }
+    let leader = call.app.sessions.leader_url(reply.session);
+    if let Some(leader) = leader.and_then(|url| HeaderValue::try_from(url).ok()) {
+        headers.insert(LEADER, leader);
+    }
+    headers
 }
 
 /// Whether the request is a `PUT` by name with `If-None-Match: *`. The header has no meaning for other changes.

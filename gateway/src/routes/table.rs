@@ -17,9 +17,9 @@ use http::Method;
 use super::handler::Handler;
 use super::openapi::parts::{
     AFTER_RECORD, CONSISTENCY, CURSOR, ETAG, EXPORT_FORMAT, FIRST_DAY, FROM_VERSION, IDEMPOTENCY,
-    IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER, LIMIT, LOCATION,
-    MEMBER, NAME, OF_MONTH, OFFSET, ONLY_CREATE, OUTPUT_FORMAT, PLAYWRIGHT, PREFER, SEEN,
-    STALENESS, TAG, TOKEN, URL, WARNING,
+    IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER,
+    LIMIT, LOCATION, MEMBER, NAME, OF_MONTH, OFFSET, ONLY_CREATE, OUTPUT_FORMAT, PLAYWRIGHT,
+    PREFER, REPLACE, SEEN, STALENESS, TAG, TOKEN, URL, WARNING,
 };
 use super::openapi::schemas::{
     events, input_forms, json, json_lines, ledger, merge_patch, messages, nothing, object,
@@ -107,10 +107,10 @@ pub const ROUTES: &[Route] = rows! {
 
     GET "/api/v2/sessions" READ_SESSIONS Direct plain!(lists::list),
         listSessions "Lists sessions, without the values of cookies and storage."
-        .parameters(&[TAG, LABEL, LIMIT, OFFSET, CURSOR]).ok(json::<List>);
+        .parameters(&[TAG, LABEL, LIMIT, OFFSET, CURSOR]).answer(200, json::<List>, &[WARNING]);
     POST "/api/v2/sessions" WRITE_SESSIONS Direct Handler::Create,
         createSession "Creates a session."
-        .parameters(&[INPUT_FORMAT, IDEMPOTENCY, PREFER, SEEN]).optional_body(input_forms)
+        .parameters(&[INPUT_FORMAT, INPUT_URL, IDEMPOTENCY, PREFER, SEEN]).optional_body(input_forms)
         .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, LEADER]).errors(&[402, 451]);
     GET "/api/v2/sessions/{id}" READ_SESSION Direct Handler::Read,
         readSession "Returns a session."
@@ -119,7 +119,7 @@ pub const ROUTES: &[Route] = rows! {
         .answer(304, nothing, &[ETAG, TOKEN, STALENESS]);
     PUT "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Put,
         updateSession "Replaces the fields that the body has, except null ones. With `@NAME`, it creates a missing session."
-        .parameters(&[INPUT_FORMAT, IF_MATCH, ONLY_CREATE, IDEMPOTENCY, PREFER, SEEN]).body(input_forms)
+        .parameters(&[INPUT_FORMAT, INPUT_URL, REPLACE, IF_MATCH, ONLY_CREATE, IDEMPOTENCY, PREFER, SEEN]).body(input_forms)
         .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER])
         .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, NAME, LEADER]).errors(&[451]);
     PATCH "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Patch,
@@ -148,20 +148,20 @@ pub const ROUTES: &[Route] = rows! {
     POST "/api/v2/sessions/{id}/move" WRITE_SESSION Waiting by_id!(home::relocate),
         moveSession "Moves a session to another region."
         .body(json::<MoveInput>).answer(200, outcome!(Moved, Moved), &[ETAG]).errors(&[451]);
-    POST "/api/v2/sessions/{id}/erase" WRITE_SESSION Control by_id!(erase::erase),
+    POST "/api/v2/sessions/{id}/erase" WRITE_SESSION Control plain!(erase::erase),
         eraseSession "Destroys a live or deleted session and its encryption key. This cannot be undone."
-        .parameters(&[IF_MATCH]).ok(json::<SessionReceipt>);
+        .parameters(&[IF_MATCH, IDEMPOTENCY]).ok(json::<SessionReceipt>);
     GET "/api/v2/sessions/{id}/erase" READ_SESSION Control by_id!(erase::show),
         showErasure "Returns the receipt of a session's erasure.".ok(json::<SessionReceipt>);
-    POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting by_id!(erase::undelete),
+    POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting plain!(erase::undelete),
         undeleteSession "Restores a session that was deleted in the last 7 days. Keys limited to a tag cannot use it."
-        .answer(200, outcome!(Outcome, Undeleted), &[ETAG]).errors(&[412]);
+        .answer(200, outcome!(Outcome, Undeleted), &[ETAG, WARNING]).errors(&[412]);
     // The name is not resolved first: a repeated request must find the session of its first try.
     POST "/api/v2/sessions/{id}/clean" WRITE_SESSION Direct plain!(sessions::clean),
         cleanSession "Removes the cookies that have expired.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN])
         .answer(200, outcome!(Cleaned, Cleaned), &[ETAG, TOKEN, LEADER]);
     GET "/api/v2/sessions/{id}/events" READ_SESSION Waiting by_id!(watch::events),
-        sessionEvents "Streams a session's changes as server-sent events. An event's id is the version."
+        sessionEvents "Streams a session's changes as server-sent events. An event's id is the version, by name `VERSION@ID`."
         .parameters(&[LAST_EVENT_ID, FROM_VERSION]).ok(events);
     POST "/api/v2/sessions/{id}/connect" WRITE_SESSION Direct by_id!(browsers::connect),
         connectSession "Answers 501: this server has no browser pool.".errors(&[501]);

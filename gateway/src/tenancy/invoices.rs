@@ -101,12 +101,13 @@ pub(crate) fn charges(made: &Invoice) -> Charges {
         pricing: made.price.clone().into(),
         periods: made.periods.iter().map(period).collect(),
         active_sessions: made.sessions,
-        lines: made.lines.iter().map(|it| line(made, it)).collect(),
+        lines: made.lines.iter().filter_map(|it| line(made, it)).collect(),
         total_micro_dollars: made.total,
     }
 }
 
-fn line(invoice: &Invoice, line: &Line) -> InvoiceLine {
+/// A line of an invoice, unless it is not shown.
+fn line(invoice: &Invoice, line: &Line) -> Option<InvoiceLine> {
     let mut details = LineDetails::default();
     let item = match &line.item {
         Item::Fee { per, days } => {
@@ -154,18 +155,21 @@ fn line(invoice: &Invoice, line: &Line) -> InvoiceLine {
             details.promised_ppm = invoice.promised_ppm;
             details.good_calls = invoice.calls.map(|calls| calls.good);
             details.total_calls = invoice.calls.map(|calls| calls.total);
+            details.missed_calls = invoice.outages().map(|cost| cost.missed_calls);
+            details.outage_ms = invoice.outages().map(|cost| cost.millis);
             InvoiceItem::SlaCredit
         }
         Item::CarriedOver => InvoiceItem::CarriedOver,
         Item::CarriedForward => InvoiceItem::CarriedForward,
+        Item::Outages(_) => return None,
     };
     details.days_of_month = details.days.map(|_| invoice.month.days());
-    InvoiceLine {
+    Some(InvoiceLine {
         item: item.into(),
         plan: line.plan.clone(),
         quantity: line.quantity,
         unit_micro_dollars: line.unit,
         micro_dollars: line.amount,
         details,
-    }
+    })
 }

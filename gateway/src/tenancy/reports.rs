@@ -12,7 +12,8 @@ use model::shard::{CallCounts, KeyCalls, MissedMinute, OTHER_KEYS, Outage};
 use model::tenant::analytics::{DAYS, SIZES, SessionAnalytics};
 use model::tenant::invoice::Calls;
 use model::tenant::service::Tenancy;
-use model::tenant::{DayUsage, KeyId, sla};
+use model::tenant::sla::Availability;
+use model::tenant::{DayUsage, KeyId};
 use model::time::UnixMillis;
 
 use super::RegionNames;
@@ -47,7 +48,22 @@ pub(crate) async fn sla_of(
     };
     // Counts that have arrived after the invoice was stored, or are no longer kept, change nothing.
     let Calls { good, total } = invoice.calls.unwrap_or(counted);
-    let kept = sla::evaluate(good, total, invoice.promised_ppm);
+    let outages = match invoice.calls {
+        Some(_) => invoice.outages().unwrap_or_default(),
+        None => missed.cost(),
+    };
+    let availability = Availability {
+        month,
+        good,
+        total,
+        outages,
+    };
+    let kept = availability.evaluate(invoice.promised_ppm);
+    // An invoice from before format 15 has missed calls among the failed ones.
+    let missed_calls = invoice.outages().map_or_else(
+        || missed.total.min(total.saturating_sub(good)),
+        |stored| stored.missed_calls,
+    );
     let mut bad = missed.minutes;
     for (minute, good, total) in tenancy.failed_minutes(tenant, month).await? {
         bad.entry(minute).or_default().counted = Calls { good, total };
@@ -76,7 +92,8 @@ pub(crate) async fn sla_of(
         promised_ppm: invoice.promised_ppm,
         good_calls: good,
         total_calls: total,
-        missed_calls: missed.total,
+        missed_calls,
+        outage_ms: outages.millis,
         good_ppm: kept.good_ppm,
         error_budget: ErrorBudget {
             calls: kept.budget,

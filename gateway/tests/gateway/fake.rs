@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use document::{CleanReport, DocumentError, PreparedDocument};
+use document::{CleanReport, DocumentError, LoginRule, PreparedDocument, Save};
 use futures::StreamExt;
 use gateway::{AdminHooks, AdminReply, AdminRequest};
 use interface::{
     Consistency, Cursor, Failure, ListReply, ListRequest, ListedSession, ReadReply, ReadRequest,
     Receipt, Refused, RegionOutages, RunPermit, Sessions, StoredSession, Watch, WatchEvent,
-    WriteOp, WriteReply, WriteRequest,
+    WriteOp, WriteReply, WriteReport, WriteRequest,
 };
 use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::time::{Clock, UnixMillis};
@@ -125,12 +125,22 @@ impl MemoryStore {
         &self,
         state: &State,
         request: &WriteRequest,
+        warnings: &mut Vec<String>,
     ) -> Result<(StoredSession, Option<CleanReport>), Failure> {
         let current = state.matching(request)?;
         let now = self.clock.now();
         let changed = match &request.op {
             WriteOp::Put(body) => {
-                document::put(&current.sections, &body.0).map(|input| (input, None))
+                let rule = if request.options.replaces_login {
+                    LoginRule::Replace
+                } else {
+                    LoginRule::Merge
+                };
+                let saved = Save::read(&body.0).and_then(|it| it.apply(&current.sections, rule));
+                saved.map(|saved| {
+                    warnings.extend(saved.warning);
+                    (saved.document, None)
+                })
             }
             WriteOp::Patch(body) => {
                 document::patch(&current.sections, &body.0).map(|input| (input, None))
@@ -169,6 +179,7 @@ impl MemoryStore {
             stored: None,
             clean: None,
             replayed: false,
+            report: WriteReport::default(),
         })
     }
 }
@@ -206,6 +217,7 @@ impl State {
             stored,
             clean: None,
             replayed: true,
+            report: WriteReport::default(),
         }))
     }
 
@@ -241,6 +253,7 @@ impl Sessions for MemoryStore {
         if request.op == WriteOp::Delete {
             return self.delete(&mut state, &request);
         }
+        let mut report = WriteReport::default();
         let (stored, clean) = match &request.op {
             WriteOp::Create(body) => (
                 self.fresh(&request, document::create(&body.0).map_err(|e| bad(&e))?),
@@ -251,7 +264,7 @@ impl Sessions for MemoryStore {
                 None,
             ),
             WriteOp::Put(_) | WriteOp::Patch(_) | WriteOp::Clean | WriteOp::Delete => {
-                self.change(&state, &request)?
+                self.change(&state, &request, &mut report.warnings)?
             }
         };
         let place = SessionKey::new(request.tenant, stored.session);
@@ -270,6 +283,7 @@ impl Sessions for MemoryStore {
             stored,
             clean,
             replayed: false,
+            report,
         })
     }
 

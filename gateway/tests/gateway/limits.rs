@@ -117,6 +117,24 @@ async fn bodies_above_the_memory_limit_are_503_at_once() {
     still_serves(setup.http()).await;
 }
 
+/// A storage state with an origin of `host_bytes` and so many empty databases.
+fn state_that_grows(host_bytes: usize, databases: usize) -> String {
+    let origin = format!("https://{}", "a".repeat(host_bytes));
+    let origins = [json!({"origin": origin, "indexedDB": vec![json!({}); databases]})];
+    json!({"cookies": [], "origins": origins}).to_string()
+}
+
+#[tokio::test]
+async fn a_short_state_counts_against_the_limits_with_its_converted_size() {
+    let setup = Setup::with_limits(|limits| limits.body_bytes = 256 * 1024).await;
+    let reply = post(setup.http(), SESSIONS, state_that_grows(2000, 500)).await;
+    reply.assert_error(503, "overloaded");
+    let reply = post(setup.http(), SESSIONS, state_that_grows(30_000, 3000)).await;
+    reply.assert_error(413, "body_too_large");
+    assert!(setup.fake.writes().is_empty());
+    still_serves(setup.http()).await;
+}
+
 #[tokio::test]
 async fn one_request_too_many_is_503_at_once_and_the_others_finish() {
     let setup = Setup::with_limits(|limits| limits.requests = 2).await;

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::Http;
 use environment::console;
 use environment::exit::{Exit, Problem};
@@ -15,13 +16,14 @@ use tokio::time::sleep;
 
 use super::cluster_tenants::{ClusterTenants, read_tenants};
 use super::keys::{self, KeyChanges, KeyFile, NAME_KEYS, current_keys};
+use super::lists::read_list;
 use super::moved_sessions::{MovedSessions, newest, without_older};
-use super::set::{self, BackupSet, FORMAT, FORMAT_WITH_LEDGERS, Group};
+use super::set::{self, BackupSet, Draft, FORMAT_WITH_LEDGERS, Group};
 use super::shard::ShardReader;
 use super::source::{SourceCluster, with_retries};
 use super::store::BackupStore;
-use super::verify::list_of;
-use super::{ledgers, proof};
+use super::tenants::Tenants;
+use super::{erased_tenants, ledgers, owner, proof};
 
 /// Sessions that left their shard up to this long before the backup began may still be moving. It also allows for
 /// clocks that differ.
@@ -36,6 +38,17 @@ pub struct CreateOptions {
     pub full: bool,
     /// Continue without shards that do not answer.
     pub partial: bool,
+    /// What happens if the place belongs to another cluster.
+    pub foreign: ForeignPlace,
+}
+
+/// What a command does in a place that belongs to another cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ForeignPlace {
+    /// It fails, and changes nothing.
+    Refuse,
+    /// It gives the place to this cluster.
+    Adopt,
 }
 
 /// Backs up a cluster. What its last backup in this place has is not stored again.
@@ -57,6 +70,7 @@ pub async fn create(
         }
         None => {}
     }
+    let owner = owner::claim(&source, place, wanted.foreign == ForeignPlace::Adopt).await?;
     let base = if wanted.full {
         None
     } else {
@@ -65,25 +79,24 @@ pub async fn create(
     let name = new_name(place).await?;
     let (mut groups, missing) = read_shards(&source, place, &name, base.as_ref()).await?;
     // Ledgers are read after the shards, so that they have all use of the sessions in the backup.
-    let has_ledgers = Format(source.cluster.format) >= Format::LEDGER_EVENTS;
-    if has_ledgers {
+    let format = set::format_for(Format(source.cluster.format));
+    if format >= FORMAT_WITH_LEDGERS {
         ledgers::back_up(&source, place, &name, base.as_ref(), &mut groups).await?;
     }
     // Tenants are read after the shards, so that every session's tenant is in the backup.
     let (found, _) = update_name_keys(&source, place).await?;
+    let tenants = Bytes::from(found.frames);
+    erased_tenants::purge(place, &owner, Tenants::read(tenants.clone())?).await?;
     let object = format!("tenants/{name}");
     let mut set = BackupSet {
-        format: if has_ledgers {
-            FORMAT_WITH_LEDGERS
-        } else {
-            FORMAT
-        },
-        tenants: place.put(&object, found.frames.into()).await?,
+        format,
+        tenants: place.put(&object, tenants).await?,
         name,
         cluster: source.cluster.cluster.clone(),
         proof: None,
         groups,
         missing,
+        draft: Draft::of(source.cluster.format),
     };
     set.proof = proof::make(servers, &set.hash()?).await?;
     if set.proof.is_none() {
@@ -105,9 +118,43 @@ async fn base_of(
     let Some(name) = set::list(place).await?.pop() else {
         return Ok(None);
     };
+    let found = BackupSet::find(place, &name).await?;
+    if found.is_none_or(|last| last.draft.is_some_and(|draft| !draft.is_readable())) {
+        console::note("the last backup cannot be read, so everything is stored again");
+        return Ok(None);
+    }
     let last = BackupSet::load(place, Some(&name)).await?;
     let fits = last.cluster == source.cluster.cluster && is_authentic(servers, &last).await?;
-    Ok(fits.then_some(last))
+    if !fits {
+        return Ok(None);
+    }
+    without_lost_packs(place, last).await.map(Some)
+}
+
+/// The last backup without the shards of which a pack is missing or has another size. A new backup would refer to that
+/// pack, so it stores these shards again.
+async fn without_lost_packs(
+    place: &BackupStore,
+    mut last: BackupSet,
+) -> Result<BackupSet, Problem> {
+    let of_sessions = last.groups.iter().flat_map(|group| &group.packs);
+    let mut lost = place.find_lost("data", of_sessions).await?;
+    let of_ledgers = last.ledgers().flat_map(|ledgers| &ledgers.packs);
+    lost.extend(place.find_lost("ledgers", of_ledgers).await?);
+    last.groups.retain(|group| {
+        let of_ledgers = group.ledgers.iter().flat_map(|ledgers| &ledgers.packs);
+        let mut packs = group.packs.iter().chain(of_ledgers);
+        let first = packs.find_map(|pack| lost.get_key_value(&pack.name));
+        if let Some((name, condition)) = first {
+            console::note(&format!(
+                "{name} {}, so all of {} is stored again: older backups may be damaged",
+                condition.text(),
+                group.group
+            ));
+        }
+        first.is_none()
+    });
+    Ok(last)
 }
 
 /// Reserves a name that no other backup has.
@@ -145,7 +192,8 @@ async fn read_shards(
     set: &str,
     base: Option<&BackupSet>,
 ) -> Result<(Vec<Group>, u64), Problem> {
-    let mut erased = KeyChanges::of_tenants(read_tenants(source).await?.erased);
+    let erased_tenants = read_tenants(source).await?.erased;
+    let mut erased = KeyChanges::default();
     let mut began = began(source);
     let (mut groups, mut moved) = (Vec::new(), MovedSessions::default());
     for status in source.shards() {
@@ -169,7 +217,7 @@ async fn read_shards(
         }?;
         moved.note(region_of(name), &shard);
         let mut change = std::mem::take(&mut shard.change);
-        change.tenants.clone_from(&erased.tenants);
+        change.tenants.clone_from(&erased_tenants);
         erased.erased.extend(change.erased.iter().copied());
         store_keys(source, status, file, change).await?;
         groups.push(shard.finish(name).await?);
@@ -215,7 +263,7 @@ async fn drop_older(place: &BackupStore, set: &str, groups: &mut [Group]) -> Res
         return Ok(());
     }
     for group in groups {
-        let list = list_of(place, group).await?;
+        let list = read_list(place, &group.list).await?;
         let rest = without_older(&list, &newest);
         if rest.len() < list.len() {
             group.store_list(place, set, rest).await?;
@@ -250,20 +298,30 @@ pub(crate) async fn store_keys(
 }
 
 /// Removes the keys of erased sessions and tenants from all backups in a place. Returns how many there were.
-pub async fn purge_erased(servers: &Http, place: &BackupStore) -> Result<u64, Problem> {
+pub async fn purge_erased(
+    servers: &Http,
+    place: &BackupStore,
+    foreign: ForeignPlace,
+) -> Result<u64, Problem> {
+    // A first backup that broke off has left keys, but no table of contents.
+    if set::list(place).await?.is_empty() && keys::shards(place).await?.is_empty() {
+        return Err(set::no_backup());
+    }
     let source = SourceCluster::open(servers).await?;
+    let owner = owner::claim(&source, place, foreign == ForeignPlace::Adopt).await?;
     let (found, mut gone) = update_name_keys(&source, place).await?;
-    let mut erased = KeyChanges::of_tenants(found.erased);
+    let mut erased = KeyChanges::default();
     for status in source.shards() {
         let ask = async || {
             let now = current_keys(&source, status).await?;
             erased.erased.extend(now.erased.iter().copied());
-            let tenants = erased.tenants.clone();
+            let tenants = found.erased.clone();
             Ok(KeyChanges { tenants, ..now })
         };
         gone += keys::update(place, &status.group, KeyChanges::default(), ask).await?;
     }
     gone += keys::purge(place, &erased).await?;
+    gone += erased_tenants::purge(place, &owner, Tenants::read(found.frames.into())?).await?;
     place.flush().await?;
     match source.missing() {
         None => Ok(gone),

@@ -4,9 +4,14 @@
 //! Every backup replaces these files, and several may do so at once. So a file is read before the cluster is asked, and
 //! replaced only if it has not changed since. No backup then drops the keys of another one, or brings back a key that
 //! `pspd backup forget` has removed meanwhile.
+//!
+//! A session without a key counts as erased. So a file has a checksum, which tells a lost key from a destroyed one.
 
 use std::collections::BTreeSet;
+use std::iter;
+use std::ops::Range;
 
+use bytes::Bytes;
 use http::Method;
 use model::backup::Frame;
 use model::codec::Blob;
@@ -14,17 +19,52 @@ use model::id::{SessionId, SessionKey, TenantId};
 use model::status::GroupStatus;
 
 use super::lists::KeyList;
+use super::set::{self, BackupSet, FORMAT_WITH_LEDGERS};
 use super::source::{SourceCluster, with_retries};
-use super::store::{BackupStore, ObjectVersion};
+use super::store::{BackupStore, Condition, ObjectVersion};
 use client::Call;
+use environment::console;
 use environment::exit::{Exit, Problem};
 
 /// The file with the name keys of tenants.
 pub(crate) const NAME_KEYS: &str = "names";
 /// How often a replacement is tried again because another backup was faster.
 const MAX_ATTEMPTS: usize = 20;
-/// A row with random content, so that each replacement changes the file. No tenant has this number.
-const GENERATION: SessionKey = SessionKey::new(TenantId::OPERATOR, SessionId::from_bytes([0; 16]));
+/// The first row of a file. No tenant has this number.
+///
+/// | bytes | content |
+/// |---|---|
+/// | 5 | [`MARK`] |
+/// | 19 | [`KeyFile::lost_until`], filled up with zeros |
+/// | 16 | random, so that each replacement changes the file |
+/// | 32 | BLAKE3 of these 40 bytes and of all other rows |
+///
+/// Up to 0.9.0, all of it is random. So those versions and this one read each other's files.
+const HEADER: SessionKey = SessionKey::new(TenantId::OPERATOR, SessionId::from_bytes([0; 16]));
+const MARK: &[u8] = b"sum/1";
+const LOST_UNTIL: Range<usize> = 5..24;
+const CHECKSUM_AT: usize = 40;
+
+fn checksum(header: &[u8; 72], rows: &KeyList) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&header[..CHECKSUM_AT]);
+    *hasher.update(rows.as_bytes()).finalize().as_bytes()
+}
+
+/// The content of a file with these rows.
+fn with_header(rows: &KeyList, lost_until: &str) -> Bytes {
+    let mut header: [u8; 72] = rand::random();
+    header[..MARK.len()].copy_from_slice(MARK);
+    let name = lost_until.bytes().chain(iter::repeat(0));
+    for (byte, of_name) in header[LOST_UNTIL].iter_mut().zip(name) {
+        *byte = of_name;
+    }
+    let checksum = checksum(&header, rows);
+    header[CHECKSUM_AT..].copy_from_slice(&checksum);
+    let mut first = KeyList::new();
+    first.push(HEADER, &header);
+    [first.as_bytes(), rows.as_bytes()].concat().into()
+}
 
 /// Changes of keys that a cluster reports.
 #[derive(Clone, Default)]
@@ -33,53 +73,89 @@ pub(crate) struct KeyChanges {
     pub(crate) keys: KeyList,
     /// The sessions whose keys were destroyed.
     pub(crate) erased: BTreeSet<SessionKey>,
-    /// The tenants whose keys were all destroyed.
+    /// The erased tenants, whose keys in `keys` are not stored. `erased_tenants.rs` removes those that a file has.
     pub(crate) tenants: BTreeSet<TenantId>,
 }
 
 impl KeyChanges {
-    /// All keys of these tenants were destroyed.
-    pub(crate) fn of_tenants(tenants: BTreeSet<TenantId>) -> Self {
-        Self {
-            tenants,
-            ..Self::default()
-        }
-    }
-
     /// Adds later changes.
     fn add(&mut self, later: Self) {
         self.keys = self.keys.merge(&later.keys);
         self.erased.extend(later.erased);
         self.tenants.extend(later.tenants);
     }
-
-    fn has_erased(&self, key: SessionKey) -> bool {
-        self.erased.contains(&key) || self.tenants.contains(&key.tenant)
-    }
 }
 
 /// A file with keys, and the version that was read.
 pub(crate) struct KeyFile<'a> {
     place: &'a BackupStore,
-    name: String,
+    pub(crate) name: String,
+    /// All rows but the header.
     keys: KeyList,
+    pub(crate) condition: Condition,
+    /// The name of the last backup at the time when a missing or damaged file was replaced. That backup and earlier
+    /// ones may lack keys that were not destroyed. Empty if there was none.
+    lost_until: String,
     /// The version of the file when it was read.
     seen: ObjectVersion,
 }
 
 impl<'a> KeyFile<'a> {
-    /// Reads the keys of a shard, or [`NAME_KEYS`]. Empty if the file does not exist yet.
+    /// Reads the keys of a shard, or [`NAME_KEYS`], as far as they are there.
     pub(crate) async fn read(place: &'a BackupStore, group: &str) -> Result<Self, Problem> {
         let name = format!("keys/{group}");
         let (bytes, seen) = place.read(&name).await?;
-        let keys = bytes.map_or_else(|| Some(KeyList::new()), |bytes| KeyList::read(&bytes));
-        let keys = keys.ok_or_else(|| Problem::new(Exit::Failed, format!("{name} is damaged")))?;
+        let bytes = bytes.unwrap_or_default();
+        let rows = KeyList::salvage(&bytes);
+        let keys = rows.without(|key| key == HEADER);
+        let header = rows.find(HEADER).filter(|header| header.starts_with(MARK));
+        let is_intact = rows.as_bytes() == &bytes[..]
+            && header.is_none_or(|header| header[CHECKSUM_AT..] == checksum(header, &keys));
+        let condition = if bytes.is_empty() {
+            Condition::Missing
+        } else if is_intact {
+            Condition::Intact
+        } else {
+            Condition::Damaged
+        };
+        let lost_until = header.map(|header| String::from_utf8_lossy(&header[LOST_UNTIL]));
+        let lost_until = lost_until.unwrap_or_default();
         Ok(Self {
             place,
             name,
             keys,
+            condition,
+            lost_until: lost_until.trim_end_matches('\0').to_owned(),
             seen,
         })
+    }
+
+    /// Whether a session of this backup that has no key here was erased. Otherwise its key may have been lost.
+    pub(crate) fn is_complete_for(&self, set: &BackupSet) -> bool {
+        self.condition.is_intact() && set.name > self.lost_until
+    }
+
+    /// Whether the file is damaged, or is missing although the last backup has written it.
+    pub(crate) async fn has_lost_keys(&self) -> Result<bool, Problem> {
+        if self.condition != Condition::Missing {
+            return Ok(self.condition == Condition::Damaged);
+        }
+        let last = set::list(self.place).await?.pop();
+        let Some(last) = last else { return Ok(false) };
+        let Some(last) = BackupSet::find(self.place, &last).await? else {
+            return Ok(true);
+        };
+        // Early releases wrote no name keys, and an empty file for a shard without sessions.
+        let is_gone = self.seen == ObjectVersion::Missing;
+        Ok(match self.name.trim_start_matches("keys/") {
+            NAME_KEYS => last.format >= FORMAT_WITH_LEDGERS,
+            shard => (last.groups.iter())
+                .any(|group| group.group == shard && (is_gone || group.sessions > 0)),
+        })
+    }
+
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = SessionKey> {
+        self.keys.iter().map(|(key, _)| key)
     }
 
     pub(crate) const fn place(&self) -> &'a BackupStore {
@@ -93,13 +169,25 @@ impl<'a> KeyFile<'a> {
     /// Adds the new keys to the file and removes destroyed ones. Returns how many of these it had, or `None` if another
     /// backup has replaced the file since it was read.
     pub(crate) async fn replace(&self, change: &KeyChanges) -> Result<Option<u64>, Problem> {
-        let is_gone = |key: SessionKey| change.has_erased(key);
-        let gone = self.keys.iter().filter(|(key, _)| is_gone(*key)).count();
-        let mut generation = KeyList::new();
-        generation.push(GENERATION, &rand::random());
-        let keys = self.keys.merge(&change.keys).merge(&generation);
-        let keys = keys.without(is_gone).into_bytes();
-        let is_replaced = self.place.replace(&self.name, keys, &self.seen).await?;
+        let is_gone = |key: SessionKey| change.erased.contains(&key);
+        let gone = self.sessions().filter(|key| is_gone(*key)).count();
+        let new = (change.keys).without(|key| change.tenants.contains(&key.tenant));
+        let keys = self.keys.merge(&new).without(is_gone);
+        let lost_until = if self.condition.is_intact() {
+            self.lost_until.clone()
+        } else {
+            set::list(self.place).await?.pop().unwrap_or_default()
+        };
+        let bytes = with_header(&keys, &lost_until);
+        let has_lost_keys = self.has_lost_keys().await?;
+        let is_replaced = self.place.replace(&self.name, bytes, &self.seen).await?;
+        if is_replaced && has_lost_keys {
+            console::note(&format!(
+                "{} {}, so the cluster's keys are stored again: older backups may lack the keys of sessions that have ended since",
+                self.name,
+                self.condition.text()
+            ));
+        }
         Ok(is_replaced.then_some(gone as u64))
     }
 }
@@ -123,15 +211,22 @@ pub(crate) async fn update(
     Err(Problem::new(Exit::Unavailable, text).hint("try again when the other backups have ended"))
 }
 
+/// The shards that have a file.
+pub(crate) async fn shards(place: &BackupStore) -> Result<Vec<String>, Problem> {
+    let mut names = place.list("keys").await?;
+    names.retain(|name| name != NAME_KEYS);
+    Ok(names)
+}
+
 /// Removes destroyed keys from the files of all shards, and returns how many there were. A session may have been in
 /// another shard when it was backed up: it has moved since, or was restored into a cluster with another number of
 /// shards.
 pub(crate) async fn purge(place: &BackupStore, erased: &KeyChanges) -> Result<u64, Problem> {
     let mut gone = 0;
-    for group in place.list("keys").await? {
+    for group in shards(place).await? {
         let file = KeyFile::read(place, &group).await?;
-        let has_any = file.keys.iter().any(|(key, _)| erased.has_erased(key));
-        if group != NAME_KEYS && has_any {
+        let has_any = file.sessions().any(|key| erased.erased.contains(&key));
+        if has_any {
             let ask = async || Ok(KeyChanges::default());
             gone += update(place, &group, erased.clone(), ask).await?;
         }
@@ -145,6 +240,18 @@ pub(crate) async fn current_keys(
     group: &GroupStatus,
 ) -> Result<KeyChanges, Problem> {
     with_retries(|| read_keys(source, group)).await
+}
+
+/// The sessions that live in the shards that answer.
+pub(crate) async fn live_sessions(
+    source: &SourceCluster<'_>,
+) -> Result<BTreeSet<SessionKey>, Problem> {
+    let mut live = BTreeSet::new();
+    for status in source.shards() {
+        let now = current_keys(source, status).await?;
+        live.extend(now.keys.iter().map(|(key, _)| key));
+    }
+    Ok(live)
 }
 
 async fn read_keys(source: &SourceCluster<'_>, group: &GroupStatus) -> Result<KeyChanges, Problem> {

@@ -11,7 +11,8 @@ use model::shard::{LedgerHead, LedgerPart, LedgerSummary};
 use model::status::GroupStatus;
 use model::tenant::Tenant;
 
-use super::restore::{BATCH, send, send_one};
+use super::findings::Findings;
+use super::send::{BATCH, send, send_one};
 use super::set::{BackupSet, Group, Ledgers};
 use super::source::{SourceCluster, with_retries};
 use super::store::{BackupStore, Object};
@@ -78,7 +79,12 @@ pub(crate) async fn back_up(
     for (shard, group) in source.shards().zip(groups) {
         let mut before = base.iter().flat_map(|base| &base.groups);
         let before = before.find(|before| before.group == group.group);
-        let before = before.and_then(|before| before.ledgers.as_ref());
+        let mut before = before.and_then(|before| before.ledgers.as_ref());
+        if let Some(ledgers) = before
+            && !place.salvage(&ledgers.summaries).await?.1.is_intact()
+        {
+            before = None;
+        }
         group.ledgers = Some(back_up_shard(source, shard, place, set, before).await?);
     }
     Ok(())
@@ -149,6 +155,21 @@ async fn read(
     }
 }
 
+/// Whether all objects of a shard's ledgers are as they were stored. The others are added to `findings`.
+pub(crate) async fn are_intact(
+    place: &BackupStore,
+    ledgers: &Ledgers,
+    findings: &mut Findings,
+) -> Result<bool, Problem> {
+    let mut are_intact = true;
+    for object in ledgers.packs.iter().chain([&ledgers.summaries]) {
+        let (_, condition) = place.salvage(object).await?;
+        findings.add_object(&object.name, condition);
+        are_intact &= condition.is_intact();
+    }
+    Ok(are_intact)
+}
+
 /// Checks that the packs have each ledger's records without a gap, up to the head in its summary.
 pub(crate) async fn verify(place: &BackupStore, ledgers: &Ledgers) -> Result<(), Problem> {
     let mut heads: BTreeMap<TenantId, LedgerHead> = BTreeMap::new();
@@ -209,7 +230,7 @@ pub(crate) async fn restore(
     }
     let mut left_out = Vec::new();
     for Tenant { id, name, .. } in tenants {
-        let mut why = "the backup does not have it".to_owned();
+        let mut why = "the backup does not have it, or it is damaged there".to_owned();
         if let Some(summary) = summaries.remove(id) {
             let origin = summary.origin.clone();
             match send_one(

@@ -4,19 +4,21 @@
 //! |---|---|
 //! | `sets/SET.json` | a backup: its groups, and the packs of each with their hashes. It is written last |
 //! | `data/SET/GROUP-N` | a pack: frames of encrypted sessions. It never changes, and later sets use it, too |
+//! | `sums/SET/GROUP-N` | a checksum for each session in that pack. It is read only if the pack is damaged |
 //! | `lists/SET/GROUP` | the sessions of a shard, with their versions and the hashes of their content |
 //! | `ledgers/SET/GROUP`, `ledgers/SET/GROUP-N` | the summaries of a shard's ledgers; a pack of their records and closed invoices, which later sets use, too |
 //! | `keys/GROUP` | the keys of all sessions of all sets, without erased ones. Each backup replaces it |
 //! | `keys/names` | the name keys of tenants that are pinned to regions, in the same way |
+//! | `owner.json` | the cluster that may write here |
 //! | `new/N` | in a folder only: an object that is being written. It is renamed when it is complete |
-//! | `lock` | in a folder only: a process locks it while it replaces an object below `keys` |
+//! | `lock` | in a folder only: a process locks it while it replaces `owner.json` or an object below `keys` |
 //! | `tenants/SET` | plans, tenants, and hashes of API keys |
 //!
 //! Guarantees:
 //!
 //! - Each group is in the state of one moment. A session that moves meanwhile is in one of them (`moved_sessions.rs`),
 //!   or the set counts it as missing.
-//! - A set that exists is complete. `verify` reads all of it.
+//! - A set that exists is complete. `verify` reads all of it, with its keys.
 //! - No session in it can be decrypted without the cluster's master key. That key also authenticates the set
 //!   (`proof.rs`).
 //! - The next backup, or `pspd backup forget`, removes the keys of erased sessions from `keys`. Then no older set can
@@ -24,14 +26,20 @@
 //!
 //! Audit logs are not part of a backup: they have their own exports.
 
+mod check;
 mod cluster_tenants;
 pub mod create;
+mod erased_tenants;
+pub mod findings;
 mod keys;
 mod ledgers;
 mod lists;
 mod moved_sessions;
+mod owner;
+mod packs;
 pub mod proof;
 pub mod restore;
+mod send;
 pub mod set;
 mod shard;
 mod source;

@@ -1,7 +1,10 @@
 //! Lists of sessions and of their keys. The rows have a fixed length and are ordered by tenant and session.
 
 use bytes::Bytes;
+use environment::exit::{Exit, Problem};
 use model::id::{RequestId, SessionId, SessionKey, TenantId, Version};
+
+use super::store::{BackupStore, Condition, Object};
 
 /// Length of a tenant's number and a session's id.
 const KEY_BYTES: usize = 20;
@@ -37,6 +40,19 @@ impl<const N: usize> Rows<N> {
             .len()
             .is_multiple_of(Self::ROW)
             .then(|| Self(bytes.to_vec()))
+    }
+
+    /// Reads the whole rows of an object that may be damaged, and puts them in order: one wrong id would otherwise hide
+    /// other rows from a search.
+    pub(crate) fn salvage(bytes: &[u8]) -> Self {
+        let mut rows: Vec<&[u8]> = bytes.chunks_exact(Self::ROW).collect();
+        rows.sort_by_key(|row| row.first_chunk::<KEY_BYTES>().copied());
+        rows.dedup_by_key(|row| row.first_chunk::<KEY_BYTES>().copied());
+        Self(rows.concat())
+    }
+
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.0
     }
 
     /// Appends a row. It must come after all others in the order.
@@ -100,6 +116,21 @@ impl<const N: usize> Rows<N> {
 
 /// The sessions of a shard, each with its version (12 bytes) and the hash of its content (32 bytes).
 pub(crate) type SessionList = Rows<44>;
+
+/// Reads the list of a shard.
+pub(crate) async fn read_list(place: &BackupStore, list: &Object) -> Result<SessionList, Problem> {
+    let rows = SessionList::read(&place.get(list).await?);
+    rows.ok_or_else(|| Problem::new(Exit::Failed, format!("{} is damaged", list.name)))
+}
+
+/// Reads what is left of the list of a shard.
+pub(crate) async fn salvage_list(
+    place: &BackupStore,
+    list: &Object,
+) -> Result<(SessionList, Condition), Problem> {
+    let (bytes, condition) = place.salvage(list).await?;
+    Ok((SessionList::salvage(&bytes), condition))
+}
 
 pub(crate) fn encode_entry(version: Version, hash: &[u8; 32]) -> [u8; 44] {
     let mut row = [0; 44];

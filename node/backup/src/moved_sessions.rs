@@ -17,12 +17,11 @@ use tokio::time::{Instant, sleep};
 
 use super::create::store_keys;
 use super::keys::KeyFile;
-use super::lists::{SessionList, decode_entry};
+use super::lists::{SessionList, decode_entry, read_list, salvage_list};
 use super::set::Group;
 use super::shard::ShardReader;
 use super::source::SourceCluster;
 use super::store::BackupStore;
-use super::verify::list_of;
 use environment::exit::Problem;
 
 /// How long moving sessions are looked for. A move ends within seconds, even if the node that carries it out fails.
@@ -114,7 +113,7 @@ impl MovedSessions {
         if here.peek().is_none() {
             return Ok(());
         }
-        let list = list_of(place, group).await?;
+        let list = read_list(place, &group.list).await?;
         let is_listed = |key: SessionKey, to: &Destination| {
             let row = list.find(key).map(decode_entry);
             row.is_some_and(|(version, _)| version.epoch >= to.epoch)
@@ -162,7 +161,7 @@ pub(crate) async fn newest(
     }
     let born_in = |key: &SessionKey| Some(format!("r{}", key.session.birth_region().get()));
     for group in groups {
-        let (list, region) = (list_of(place, group).await?, region_of(group));
+        let (list, region) = (salvage_list(place, &group.list).await?.0, region_of(group));
         for (key, row) in list.iter().filter(|(key, _)| born_in(key) != region) {
             let version = decode_entry(row).0;
             let known = newest.entry(key).or_insert(version);
@@ -170,7 +169,7 @@ pub(crate) async fn newest(
         }
     }
     for group in groups {
-        let (list, region) = (list_of(place, group).await?, region_of(group));
+        let (list, region) = (salvage_list(place, &group.list).await?.0, region_of(group));
         let born = newest.iter_mut().filter(|(key, _)| born_in(key) == region);
         for (key, known) in born {
             let row = list.find(*key).map(decode_entry);

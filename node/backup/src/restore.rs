@@ -1,34 +1,31 @@
 //! Restores a backup into any cluster with the master key that the backup was made under. Its nodes and shards may
-//! differ.
+//! differ. A restore goes on past what is damaged, except for the table of contents and the list of tenants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use http::Method;
 use model::backup::Frame;
-use model::codec::Blob;
 use model::id::{SessionKey, TenantId};
 use model::meta::history::BillingStart;
 use model::tenant::Tenant;
 
 use super::cluster_tenants::read_tenants;
 use super::create::sessions_of;
-use super::keys::{KeyFile, NAME_KEYS, current_keys};
-use super::ledgers;
-use super::lists::{KeyList, SessionList, decode_entry, name_key_row};
+use super::findings::{Findings, Unusable};
+use super::lists::{SessionList, salvage_list};
 use super::moved_sessions::{newest, without_older};
+use super::packs::{PackReader, StoredSession};
+use super::send::{BATCH, send, send_one};
 use super::set::{BackupSet, Group};
 use super::source::SourceCluster;
 use super::store::BackupStore;
 use super::tenants::Tenants;
-use super::verify::list_of;
-use client::{Call, Http, json_of, typed};
+use super::{check, ledgers, owner};
+use client::Http;
 use environment::console;
-use environment::exit::{Exit, OrProblem as _, Problem, chain};
+use environment::exit::{Exit, Problem, chain};
 
-/// The size of a batch, in bytes, from which it is sent.
-pub(crate) const BATCH: usize = 2 << 20;
 /// Most batches that are sent at a time.
 const MAX_CONCURRENT_BATCHES: usize = 4;
 
@@ -46,10 +43,9 @@ pub struct RestoreOptions {
 pub struct Restored {
     /// The number of restored sessions that the cluster did not have.
     pub sessions: u64,
-    /// The number of sessions without a key, because they were erased since the backup.
-    pub erased: u64,
-    /// The number of sessions that the backup lacks: they were moving whenever it looked for them, or are listed but in
-    /// no pack.
+    /// What was erased since the backup, and what is damaged.
+    pub findings: Findings,
+    /// The number of sessions that the backup lacks: they were moving whenever it looked for them.
     pub missing: u64,
     /// The names of restored tenants that did not get their ledgers.
     pub ledgers_left_out: Vec<String>,
@@ -77,6 +73,20 @@ impl Restored {
         self.left_out.insert(tenant, left_out);
     }
 
+    /// The list without the sessions of tenants that were left out. These sessions are counted.
+    fn of_taken_tenants(&mut self, list: &SessionList) -> SessionList {
+        for (SessionKey { tenant, .. }, _) in list.iter() {
+            if !self.known.contains(&tenant) && !self.left_out.contains_key(&tenant) {
+                let why = "the backup has no record of this tenant".to_owned();
+                self.leave_out(tenant, format!("tenant {}", tenant.0), why);
+            }
+            if let Some(left_out) = self.left_out.get_mut(&tenant) {
+                left_out.sessions += 1;
+            }
+        }
+        list.without(|key| self.left_out.contains_key(&key.tenant))
+    }
+
     /// The left-out tenants of which the backup has sessions.
     fn with_sessions(&self) -> impl Iterator<Item = &SkippedTenant> {
         self.left_out.values().filter(|tenant| tenant.sessions > 0)
@@ -89,6 +99,16 @@ impl Restored {
 
     /// Fails with a list of what was not restored, except erased sessions.
     pub fn check_complete(&self) -> Result<(), Problem> {
+        let hint = "all else is restored; an older backup may have the rest: `pspd backup ls` lists the backups, and --set chooses one";
+        let (taken, intact) = (self.check_taken(), self.findings.check(hint));
+        if let (Err(problem), Err(_)) = (&taken, &intact) {
+            console::note(&problem.to_string());
+        }
+        intact.and(taken)
+    }
+
+    /// Fails if tenants were left out, or the backup lacks sessions.
+    fn check_taken(&self) -> Result<(), Problem> {
         let shown =
             |it: &SkippedTenant| format!("{}, {} sessions ({})", it.name, it.sessions, it.why);
         let each: Vec<String> = self.with_sessions().map(shown).collect();
@@ -109,39 +129,24 @@ impl Restored {
     }
 }
 
-const PATH: &str = "/admin/v1/backup";
-
-/// Sends a batch to a node, and returns how many sessions were restored. `place`, the number of the batch, chooses the
-/// node.
-pub(crate) async fn send(servers: &Http, place: usize, frames: Vec<u8>) -> Result<u64, Problem> {
-    let call = Call {
-        body: frames,
-        ..Call::new(Method::POST, PATH)
-    };
-    // The nodes share the work. A batch that is sent twice is restored only once.
-    let all = servers.servers();
-    let answer = match all.get(place % all.len().max(1)) {
-        Some(server) => servers.call_server(server, &call).await,
-        None => servers.call(&call).await,
-    };
-    let answer = match answer {
-        // A shard without a leader, or a new cluster that does not write the newest format yet, takes the batch a
-        // moment later.
-        Err(problem) if matches!(problem.exit(), Exit::Unavailable | Exit::Unknown) => {
-            servers.call_with_retries(&call).await?
-        }
-        answer => answer?,
-    };
-    Ok(typed::<api::admin::Restored>(&json_of(&answer)?)?.restored)
-}
-
 /// Warns if the cluster cannot authenticate the backup.
-async fn check_proof(servers: &Http, set: &BackupSet) -> Result<(), Problem> {
+async fn check_proof(servers: &Http, place: &BackupStore, set: &BackupSet) -> Result<(), Problem> {
     let is_proved = match &set.proof {
-        Some(proof) => super::proof::check(proof, servers, &set.hash()?).await?,
-        None => false,
+        Some(proof) => super::proof::check(proof, servers, &set.hash()?).await,
+        None => Ok(false),
     };
-    if !is_proved {
+    let is_mismatch = matches!(&is_proved, Err(problem) if problem.exit() == Exit::Refused);
+    if is_mismatch
+        && matches!(
+            check::has_other_master_key(servers, place, set).await,
+            Ok(true)
+        )
+    {
+        let text = "the cluster has another master key than the backup";
+        let hint = "restore into a cluster with the backup's master key; if this one has it, the backup was changed in its place";
+        return Err(Problem::new(Exit::Refused, text).hint(hint));
+    }
+    if !is_proved? {
         console::note(
             "the backup is not authenticated, or the cluster lacks the master key of that time: restore it only if no other person could write to the backup store",
         );
@@ -156,26 +161,24 @@ pub async fn restore(
     set: &BackupSet,
     wanted: RestoreOptions,
 ) -> Result<Restored, Problem> {
-    check_proof(servers, set).await?;
+    check_proof(servers, place, set).await?;
     let source = SourceCluster::open(servers).await?;
     let kept = Tenants::read(place.get(&set.tenants).await?)?;
     let there = Tenants::read(read_tenants(&source).await?.frames.into())?;
     send_one(servers, &Frame::Plans(kept.plans.clone())).await?;
-    let is_same = source.cluster.cluster == set.cluster;
     // True for a new cluster, or one that was restored from this backup: it has no other tenants.
     let fits = there.is_subset_of(&kept);
     let is_new = fits && is_first_restore(&source, place, set).await?;
-    let mut restored = Restored::default();
+    let mut restored = Restored {
+        findings: Findings::of(&kept),
+        ..Restored::default()
+    };
     let mut new = BTreeSet::new();
+    let set = &without_damaged_ledgers(place, set, &mut restored.findings).await?;
     let summaries = ledgers::summaries(place, set).await?;
     for tenant in kept.all.values() {
         let taken = if tenant.id == TenantId::DEFAULT {
-            let own = match is_same || wanted.default {
-                true => Some(Vec::new()),
-                false if fits => Some(sessions_of(&source, tenant.id).await?),
-                false => None,
-            };
-            takes_default(place, set, own).await?
+            takes_default(&source, place, set, wanted, fits).await?
         } else if there.has(tenant) {
             Ok(())
         } else {
@@ -199,13 +202,59 @@ pub async fn restore(
         .filter(|tenant| !restored.left_out.contains_key(&tenant.id));
     restored.ledgers_left_out =
         ledgers::restore(servers, place, set, summaries, taken.collect()).await?;
-    restore_keys(servers, place, &kept, &restored, |tenant| {
+    // Name keys come before API keys, with which clients could change names.
+    restore_name_keys(servers, place, set, &kept, &mut restored).await?;
+    restore_keys(servers, &kept, &restored, |tenant| {
         wanted.keys || new.contains(tenant) || is_new
     })
     .await?;
     restored.missing = set.missing;
     restore_groups(servers, place, set, &mut restored).await?;
+    hand_over(&source, place, set, &restored).await;
     Ok(restored)
+}
+
+/// After a whole restore, the cluster may succeed the owner of the place.
+async fn hand_over(
+    source: &SourceCluster<'_>,
+    place: &BackupStore,
+    set: &BackupSet,
+    restored: &Restored,
+) {
+    let cluster = &source.cluster.cluster;
+    if *cluster == set.cluster {
+        return;
+    }
+    let why = if restored.findings.is_intact() && restored.left_out().is_empty() {
+        match owner::add_successor(place, set, cluster).await {
+            Ok(true) => return,
+            Ok(false) => "the backup is not one of the place's owner".to_owned(),
+            // A place that is read-only fails no restore.
+            Err(problem) => chain(&problem),
+        }
+    } else {
+        "the restore is not whole".to_owned()
+    };
+    console::note(&format!(
+        "{why}: unless this cluster has the place already, its first backup there needs --adopt"
+    ));
+}
+
+/// The backup without the ledgers of shards in which they are damaged. Their tenants are restored without a ledger.
+async fn without_damaged_ledgers(
+    place: &BackupStore,
+    set: &BackupSet,
+    findings: &mut Findings,
+) -> Result<BackupSet, Problem> {
+    let mut set = set.clone();
+    for group in &mut set.groups {
+        if let Some(ledgers) = &group.ledgers
+            && !ledgers::are_intact(place, ledgers, findings).await?
+        {
+            group.ledgers = None;
+        }
+    }
+    Ok(set)
 }
 
 /// Restores the newest version of each session.
@@ -218,23 +267,27 @@ async fn restore_groups(
     let newest = newest(place, &set.groups).await?;
     for group in &set.groups {
         environment::progress::say(&format!("restoring {}", group.group));
-        let list = without_older(&list_of(place, group).await?, &newest);
-        restore_group(servers, place, group, &list, restored).await?;
+        let (list, condition) = salvage_list(place, &group.list).await?;
+        restored.findings.add_list(group, &list, condition);
+        let list = restored.of_taken_tenants(&without_older(&list, &newest));
+        restore_group(servers, place, set, group, list, restored).await?;
     }
     Ok(())
 }
 
-/// Checks whether the tenant `default` can take the sessions of the backup's `default`: all of `own`, its present
-/// sessions, must be in the backup. `None` refuses. The inner error says why it cannot.
+/// Checks whether the tenant `default` can take the sessions of the backup's `default`. In another cluster, all its
+/// present sessions must be in the backup. The inner error says why it cannot.
 async fn takes_default(
+    source: &SourceCluster<'_>,
     place: &BackupStore,
     set: &BackupSet,
-    own: Option<Vec<SessionKey>>,
+    wanted: RestoreOptions,
+    has_no_other_tenants: bool,
 ) -> Result<Result<(), String>, Problem> {
-    let fits = match &own {
-        Some(own) => are_in(place, set, own).await?,
-        None => false,
-    };
+    let fits = wanted.default
+        || source.cluster.cluster == set.cluster
+        || has_no_other_tenants
+            && are_in(place, set, &sessions_of(source, TenantId::DEFAULT).await?).await?;
     let why = "this cluster's `default` has other sessions, or the cluster has other tenants";
     Ok(fits.then_some(()).ok_or_else(|| why.to_owned()))
 }
@@ -257,20 +310,21 @@ async fn make(
     }
 }
 
-/// Restores the name keys of tenants. This happens before the API keys are restored, because names could be changed
-/// with those.
+/// Restores the keys of the names of tenants that are pinned to regions.
 async fn restore_name_keys(
     servers: &Http,
     place: &BackupStore,
+    set: &BackupSet,
     kept: &Tenants,
-    restored: &Restored,
+    restored: &mut Restored,
 ) -> Result<(), Problem> {
-    let keys = KeyFile::read(place, NAME_KEYS).await?;
-    let taken = kept.all.values();
-    for tenant in taken.filter(|it| !restored.left_out.contains_key(&it.id)) {
-        if let Some(form) = keys.find(name_key_row(tenant.id, tenant.made_by)) {
-            let form = Blob(form.to_vec().into());
-            send_one(servers, &Frame::NameKey(tenant.id, form)).await?;
+    for (tenant, frame) in check::name_keys(place, set, kept, &mut restored.findings).await? {
+        if restored.left_out.contains_key(&tenant) {
+            continue;
+        }
+        match check::or_unchecked(check::name_key(servers, &frame).await)? {
+            Some(why) => restored.findings.add_name_key(tenant, why),
+            None => send_one(servers, &frame).await?,
         }
     }
     Ok(())
@@ -279,12 +333,10 @@ async fn restore_name_keys(
 /// Restores the API keys of the chosen tenants, and prints how many were skipped.
 async fn restore_keys(
     servers: &Http,
-    place: &BackupStore,
     kept: &Tenants,
     restored: &Restored,
     wants: impl Fn(&TenantId) -> bool,
 ) -> Result<(), Problem> {
-    restore_name_keys(servers, place, kept, restored).await?;
     let mut skipped = 0;
     for (tenant, key) in &kept.keys {
         if restored.left_out.contains_key(tenant) {
@@ -309,12 +361,6 @@ async fn restore_keys(
     Ok(())
 }
 
-pub(crate) async fn send_one(servers: &Http, frame: &Frame) -> Result<(), Problem> {
-    let mut one = Vec::new();
-    frame.write(&mut one);
-    send(servers, 0, one).await.map(drop)
-}
-
 /// Whether this is the first restore of the backup into another cluster, which then has none of its sessions. After an
 /// earlier restore, missing API keys were revoked since and must not come back.
 async fn is_first_restore(
@@ -322,21 +368,10 @@ async fn is_first_restore(
     place: &BackupStore,
     set: &BackupSet,
 ) -> Result<bool, Problem> {
-    if source.cluster.cluster == set.cluster {
-        return Ok(false);
-    }
-    let mut there = BTreeSet::new();
-    for status in source.shards() {
-        let now = current_keys(source, status).await?;
-        there.extend(now.keys.iter().map(|(key, _)| key));
-    }
-    for group in &set.groups {
-        let list = list_of(place, group).await?;
-        if there.iter().any(|key| list.find(*key).is_some()) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    Ok(
+        source.cluster.cluster != set.cluster
+            && !owner::has_sessions_of(source, place, set).await?,
+    )
 }
 
 /// Whether the backup has all of these sessions.
@@ -347,76 +382,57 @@ async fn are_in(
 ) -> Result<bool, Problem> {
     let mut left: BTreeSet<&SessionKey> = sessions.iter().collect();
     for group in &set.groups {
-        let list = list_of(place, group).await?;
+        let list = salvage_list(place, &group.list).await?.0;
         left.retain(|key| list.find(**key).is_none());
     }
     Ok(left.is_empty())
 }
 
-/// Removes the first frame from a pack and returns it.
-fn take(bytes: &mut bytes::Bytes) -> Result<Option<Frame>, Problem> {
-    Frame::read(bytes).or_problem(Exit::Failed, || "the backup is damaged")
-}
-
-/// Restores the listed sessions of a shard, except erased ones and those of tenants that were left out.
+/// Restores the listed sessions of a shard, except erased and damaged ones.
 async fn restore_group(
     servers: &Http,
     place: &BackupStore,
+    set: &BackupSet,
     group: &Group,
-    list: &SessionList,
+    list: SessionList,
     restored: &mut Restored,
 ) -> Result<(), Problem> {
-    let keys = place.find(&format!("keys/{}", group.group)).await?;
-    let keys = keys.as_ref().and_then(KeyList::read);
-    let keys = keys.ok_or_else(|| Problem::new(Exit::Failed, "a shard's keys are missing"))?;
-    let mut sent = FuturesUnordered::new();
-    let (mut batch, mut batches) = (Vec::new(), 0);
-    let mut done: BTreeSet<SessionKey> = BTreeSet::new();
-    for pack in group.packs.iter().rev() {
-        let (mut bytes, mut chunks) = (place.get(pack).await?, Vec::new());
-        while let Some(frame) = take(&mut bytes)? {
-            let Frame::Session(tenant, session, mut arrival) = frame else {
-                chunks.push(frame);
-                continue;
-            };
-            let session_key = SessionKey { tenant, session };
-            let own = std::mem::take(&mut chunks);
-            let listed = list.find(session_key).map(decode_entry);
-            if listed.is_none_or(|(version, _)| version != arrival.live.version)
-                || !done.insert(session_key)
-            {
-                continue;
-            }
-            if !restored.known.contains(&tenant) && !restored.left_out.contains_key(&tenant) {
-                let why = "the backup has no record of this tenant".to_owned();
-                restored.leave_out(tenant, format!("tenant {}", tenant.0), why);
-            }
-            if let Some(left_out) = restored.left_out.get_mut(&tenant) {
-                left_out.sessions += 1;
-                continue;
-            }
-            let Some(form) = keys.find(session_key) else {
-                restored.erased += 1;
-                continue;
-            };
-            arrival.key = Blob(form.to_vec().into());
-            batch = send_large(servers, own, batch).await?;
-            Frame::Session(tenant, session, arrival).write(&mut batch);
-            if batch.len() >= BATCH {
-                batches += 1;
-                sent.push(send(servers, batches, std::mem::take(&mut batch)));
-                if sent.len() >= MAX_CONCURRENT_BATCHES {
-                    restored.sessions += sent.next().await.unwrap_or(Ok(0))?;
-                }
-            }
+    let mut reader = PackReader::open(place, set, group, list, &mut restored.findings).await?;
+    let (mut sent, mut batches) = (FuturesUnordered::new(), 0);
+    loop {
+        while sent.len() < MAX_CONCURRENT_BATCHES
+            && let Some(batch) = reader.next_batch(&mut restored.findings).await?
+        {
+            batches += 1;
+            sent.push(restore_batch(servers, batches, batch));
+        }
+        let Some(answer) = sent.next().await else {
+            return Ok(());
+        };
+        let (count, unusable) = answer?;
+        restored.sessions += count;
+        for (key, why) in unusable {
+            restored.findings.add_session(key, why);
         }
     }
-    restored.missing += list.len().saturating_sub(done.len()) as u64;
-    sent.push(send(servers, 0, batch));
-    while let Some(count) = sent.next().await {
-        restored.sessions += count?;
+}
+
+/// Restores those of the sessions that open: a node refuses a whole batch for one that does not. Returns how many were
+/// restored, and the others.
+async fn restore_batch(
+    servers: &Http,
+    number: usize,
+    sessions: Vec<StoredSession>,
+) -> Result<(u64, BTreeMap<SessionKey, Unusable>), Problem> {
+    let unusable = check::or_unchecked(check::sessions(servers, number, &sessions).await)?;
+    let mut batch = Vec::new();
+    for session in sessions {
+        if !unusable.contains_key(&session.key) {
+            batch = send_large(servers, session.chunks, batch).await?;
+            session.frame.write(&mut batch);
+        }
     }
-    Ok(())
+    Ok((send(servers, number, batch).await?, unusable))
 }
 
 /// Adds the pieces of a session's body to a batch. Those of a large body are sent ahead.

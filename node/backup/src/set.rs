@@ -1,6 +1,9 @@
 //! The table of contents of a backup.
 
+use std::cmp::Ordering;
+
 use api::admin::Proof;
+use model::format::Format;
 use serde::{Deserialize, Serialize};
 
 use super::lists::{SessionList, decode_entry};
@@ -9,9 +12,21 @@ use environment::exit::{Exit, OrProblem as _, Problem};
 
 const FOLDER: &str = "sets";
 /// The format of backups without ledgers.
-pub(crate) const FORMAT: u32 = 1;
+const FORMAT: u32 = 1;
 /// The format of backups with ledgers, since pspd 0.9.0.
 pub(crate) const FORMAT_WITH_LEDGERS: u32 = 2;
+/// The format of backups of clusters from format 15 on. pspd 0.9.0 cannot decode all of their sessions, and refuses
+/// this number. It also writes no incremental backup after one, which would ignore the owner of the place.
+const FORMAT_SINCE_15: u32 = 3;
+
+/// The format of the backups of a cluster that writes this format.
+pub(crate) fn format_for(cluster: Format) -> u32 {
+    match cluster.cmp(&Format::LEDGER_EVENTS) {
+        Ordering::Less => FORMAT,
+        Ordering::Equal => FORMAT_WITH_LEDGERS,
+        Ordering::Greater => FORMAT_SINCE_15,
+    }
+}
 
 /// One backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -21,7 +36,7 @@ pub struct BackupSet {
     pub format: u32,
     /// The time when it began, as in `20261217T093000000Z`.
     pub name: String,
-    /// The name of the cluster.
+    /// The id of the cluster.
     pub cluster: String,
     /// Plans, tenants and API keys.
     pub tenants: Object,
@@ -33,6 +48,29 @@ pub struct BackupSet {
     /// The number of sessions that it lacks, because they were moving whenever they were looked for.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing: u64,
+    /// Set if the cluster wrote a format that was not released.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub draft: Option<Draft>,
+}
+
+/// A draft of a format. A program of another draft would misread its sessions and tenants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Draft {
+    /// The format of the cluster.
+    pub format: u16,
+    /// The number of the draft.
+    pub number: u16,
+}
+
+impl Draft {
+    /// The draft of this format that this program writes; `None` if the format is released.
+    pub(crate) fn of(format: u16) -> Option<Self> {
+        Format(format).draft().map(|number| Self { format, number })
+    }
+
+    pub(crate) fn is_readable(self) -> bool {
+        Self::of(self.format) == Some(self)
+    }
 }
 
 const fn is_zero(missing: &u64) -> bool {
@@ -74,27 +112,29 @@ impl BackupSet {
     pub async fn load(place: &BackupStore, name: Option<&str>) -> Result<Self, Problem> {
         let name = match name {
             Some(name) => name.to_owned(),
-            None => {
-                let last = list(place).await?.pop();
-                last.ok_or_else(|| {
-                    Problem::new(Exit::NotFound, "there is no backup in this place")
-                })?
-            }
+            None => list(place).await?.pop().ok_or_else(no_backup)?,
         };
         let found = place.find(&format!("{FOLDER}/{name}.json")).await?;
         let text =
             found.ok_or_else(|| Problem::new(Exit::NotFound, format!("no backup {name}")))?;
         let set: Self = serde_json::from_slice(&text)
             .or_problem(Exit::Failed, || format!("backup {name} is damaged"))?;
+        if let Some(Draft { format, number }) = set.draft.filter(|draft| !draft.is_readable()) {
+            let text = format!(
+                "backup {name} has draft {number} of the unreleased format {format}, which this version of pspd does not read"
+            );
+            let hint = "drafts are not migrated: use the build of pspd that made the backup";
+            return Err(Problem::new(Exit::Failed, text).hint(hint));
+        }
         match set.format {
-            FORMAT | FORMAT_WITH_LEDGERS if set.name != name => {
+            FORMAT..=FORMAT_SINCE_15 if set.name != name => {
                 let text = format!(
                     "the table of contents of backup {name} belongs to backup {}",
                     set.name
                 );
                 Err(Problem::new(Exit::Failed, text))
             }
-            FORMAT | FORMAT_WITH_LEDGERS => Ok(set),
+            FORMAT..=FORMAT_SINCE_15 => Ok(set),
             other => Err(Problem::new(
                 Exit::Failed,
                 format!(
@@ -102,6 +142,18 @@ impl BackupSet {
                 ),
             )),
         }
+    }
+
+    /// Reads a table of contents of any format, to learn its cluster and its lists. `None` if it is damaged.
+    pub(crate) async fn find(place: &BackupStore, name: &str) -> Result<Option<Self>, Problem> {
+        let text = place.find(&format!("{FOLDER}/{name}.json")).await?;
+        Ok(text.and_then(|text| serde_json::from_slice(&text).ok()))
+    }
+
+    /// The number of its sessions.
+    pub fn sessions(&self) -> u64 {
+        let counts = self.groups.iter().map(|group| group.sessions);
+        counts.fold(0, u64::saturating_add)
     }
 
     /// The ledgers of all shards.
@@ -155,6 +207,11 @@ impl BackupSet {
         }
         sum.text()
     }
+}
+
+/// The problem of a command that needs a backup in a place without any.
+pub(crate) fn no_backup() -> Problem {
+    Problem::new(Exit::NotFound, "there is no backup in this place")
 }
 
 /// The names of all backups, the oldest first.

@@ -11,7 +11,8 @@ use model::shard::Location;
 use model::status::GroupStatus;
 
 use super::keys::{KeyChanges, wrapped_key};
-use super::lists::{SessionList, decode_entry, encode_entry};
+use super::lists::{SessionList, decode_entry, encode_entry, salvage_list};
+use super::packs::{Checksums, checksum, checksums_name};
 use super::set::{ContentHash, Group};
 use super::source::{Frames, SourceCluster};
 use super::store::{BackupStore, Object};
@@ -43,12 +44,14 @@ pub(crate) struct ShardReader<'a> {
     pub(crate) new: BTreeMap<SessionKey, Version>,
     /// Frames that are not stored yet.
     pack: Vec<u8>,
+    /// The checksums of the sessions in `pack`.
+    checksums: Checksums,
     /// The stored packs, the oldest first.
     pub(crate) packs: Vec<Object>,
 }
 
 impl<'a> ShardReader<'a> {
-    /// Begins to read a shard, with the last backup as the base.
+    /// Begins to read a shard, with the last backup as the base, unless its list is damaged.
     pub(crate) async fn new(
         place: &'a BackupStore,
         set: &'a str,
@@ -57,8 +60,8 @@ impl<'a> ShardReader<'a> {
         let base = match base {
             None => None,
             Some(group) => {
-                let list = SessionList::read(&place.get(&group.list).await?);
-                list.map(|list| (group.clone(), list))
+                let (list, condition) = salvage_list(place, &group.list).await?;
+                condition.is_intact().then(|| (group.clone(), list))
             }
         };
         let packs = base.as_ref().map(|(base, _)| base.packs.clone());
@@ -81,6 +84,7 @@ impl<'a> ShardReader<'a> {
             locations: BTreeMap::new(),
             new: BTreeMap::new(),
             pack: Vec::new(),
+            checksums: Checksums::new(),
             packs,
         }
     }
@@ -142,6 +146,8 @@ impl<'a> ShardReader<'a> {
     /// Reads an export to its end.
     async fn take(&mut self, mut frames: Frames, group: &str) -> Result<(), Problem> {
         let mut chunks: Vec<Blob> = Vec::new();
+        // Where the frames of the next session begin in the pack.
+        let mut start = self.pack.len();
         loop {
             let frame = frames.next().await?;
             match &frame {
@@ -156,9 +162,11 @@ impl<'a> ShardReader<'a> {
                     self.list
                         .push(key, &encode_entry(arrival.live.version, &hash));
                     frame.write(&mut self.pack);
+                    self.checksums.push(key, &checksum([&self.pack[start..]]));
                     if self.pack.len() >= PACK {
                         self.store_pack(group).await?;
                     }
+                    start = self.pack.len();
                 }
                 Frame::Unchanged(tenant, session, version) => {
                     let key = SessionKey::new(*tenant, *session);
@@ -187,6 +195,7 @@ impl<'a> ShardReader<'a> {
                 | Frame::Tenant(_)
                 | Frame::ApiKey(..)
                 | Frame::NameKey(..)
+                | Frame::ChunkHash(..)
                 | Frame::Ledger(..)
                 | Frame::TenantBeforeLedger(..)
                 | Frame::RestoreLedger(..) => {
@@ -201,6 +210,8 @@ impl<'a> ShardReader<'a> {
             return Ok(());
         }
         let name = format!("data/{}/{group}-{}", self.set, self.packs.len());
+        let checksums = std::mem::take(&mut self.checksums).into_bytes();
+        self.place.put(&checksums_name(&name), checksums).await?;
         let pack = std::mem::take(&mut self.pack);
         self.packs.push(self.place.put(&name, pack.into()).await?);
         Ok(())

@@ -44,6 +44,7 @@ pspd cluster scale
 pspd cluster scale --admin http://10.0.0.1:7400 -o json
 pspd cluster upgrade
 pspd region status
+pspd region replicas eu 5
 pspd region failover us
 pspd region evacuate us
 pspd region return us

@@ -156,8 +156,6 @@ pub fn run(run_node: fn(NodeCommand) -> Result<(), Problem>) -> Result<(), Probl
     let matches = matches.unwrap_or_else(|error| without_destructive(error).exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     process::disable_core_dumps().or_problem(Exit::Failed, || "cannot disable core dumps")?;
-    // This fails only if a provider is already installed.
-    drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
     let given = &Invocation::of(&matches);
     match cli.command {
         Command::Serve(args) => run_node(NodeCommand::Serve(args)),

@@ -99,7 +99,7 @@ impl<'a> Call<'a> {
 impl Http {
     /// A client that tries these servers in order.
     pub fn new(servers: Vec<String>, key: Option<SecretString>) -> Result<Self, Problem> {
-        let client = Client::builder()
+        let client = crate::authorities::builder()
             .timeout(REQUEST_TIMEOUT)
             .connect_timeout(CONNECT_TIMEOUT)
             .no_proxy()

@@ -18,8 +18,8 @@ use bytes::Bytes;
 use gateway::{AdminHooks, AdminReply, AdminRequest, ByteStream};
 use http::Method;
 use interface::Failure;
-use model::backup::ExportRequest;
-use model::id::NodeId;
+use model::backup::{ExportRequest, Unopened};
+use model::id::{NodeId, RegionId};
 use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
 use raft::host::{CompactReport, ScrubReport};
 use serde::Serialize;
@@ -28,6 +28,7 @@ use crate::metrics::Registry;
 use crate::scale::ScaleStatus;
 
 mod membership;
+mod replicas;
 
 pub(crate) use membership::TokenTerms;
 
@@ -66,6 +67,9 @@ pub(crate) trait AdminApi: Send + Sync {
 
     /// Changes the state of a region, as an operator requests.
     async fn change_region(&self, request: RegionRequest) -> Result<(), AdminError>;
+
+    /// Sets the number of replicas of a region's groups.
+    async fn set_replicas(&self, region: RegionId, replicas: u16) -> Result<(), AdminError>;
 
     /// The autoscaler's present decision for this node's region.
     async fn scale(&self) -> Result<ScaleStatus, AdminError>;
@@ -114,6 +118,9 @@ pub(crate) trait AdminApi: Send + Sync {
 
     /// Restores sessions from the frames of a backup, and returns how many.
     async fn restore(&self, frames: Bytes) -> Result<u64, Failure>;
+
+    /// See [`AdminHooks::check_backup`].
+    async fn check_backup(&self, frames: Bytes) -> Result<Vec<Unopened>, Failure>;
 
     /// See [`AdminHooks::authenticate_backup`].
     fn prove(&self, hash: &[u8; 32], key: Option<u32>) -> Result<(u32, [u8; 32]), Failure>;
@@ -171,6 +178,7 @@ impl Hooks {
                 store.change_region(request).await?;
                 json_reply(200, &store.region_status().await?)
             }
+            ("regions/replicas", &Method::POST, _) => replicas::set(&**store, &request.body).await,
             ("master-key", &Method::POST, _) => {
                 let wanted: MasterKeyInput =
                     serde_json::from_slice(&request.body).map_err(|_json| {
@@ -294,6 +302,11 @@ impl AdminHooks for Hooks {
         store.restore(frames).await
     }
 
+    async fn check_backup(&self, frames: Bytes) -> Result<Vec<Unopened>, Failure> {
+        let store = self.store.get().ok_or_else(starting)?;
+        store.check_backup(frames).await
+    }
+
     async fn admin(&self, request: AdminRequest) -> AdminReply {
         let method = request.method.clone();
         let path = request.path.clone();
@@ -304,7 +317,7 @@ impl AdminHooks for Hooks {
         let grants =
             method == Method::POST && matches!(path.as_str(), "join-tokens" | "master-key");
         // Changes of regions write their own audit record, with the region and the act.
-        let is_audited = path == "regions";
+        let is_audited = matches!(path.as_str(), "regions" | "regions/replicas");
         let store = self.store.get();
         if let Some(store) = store.filter(|_| grants) {
             store.write_audit_record("admin", &act).await;

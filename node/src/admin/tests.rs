@@ -40,6 +40,10 @@ impl AdminApi for Fake {
         Ok(())
     }
 
+    async fn set_replicas(&self, _: RegionId, _: u16) -> Result<(), AdminError> {
+        Ok(())
+    }
+
     async fn region_status(&self) -> Result<RegionsReport, AdminError> {
         Ok(RegionsReport::default())
     }
@@ -114,6 +118,10 @@ impl AdminApi for Fake {
 
     fn prove(&self, _: &[u8; 32], _: Option<u32>) -> Result<(u32, [u8; 32]), Failure> {
         Err(starting())
+    }
+
+    async fn check_backup(&self, _: Bytes) -> Result<Vec<Unopened>, Failure> {
+        Ok(Vec::new())
     }
 
     async fn restore(&self, _: Bytes) -> Result<u64, Failure> {

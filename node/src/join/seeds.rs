@@ -83,7 +83,13 @@ where
         if let Some(refusal) = failures.refusal {
             let text = "the cluster refuses to let this node join";
             let hint = "a token admits a limited number of nodes, for a limited time: make another one with `pspd node join-token`";
-            return Err(Problem::new(Exit::Config, text).because(refusal).hint(hint));
+            let is_of_token = refusal.to_string().contains("token");
+            let problem = Problem::new(Exit::Config, text).because(refusal);
+            return Err(if is_of_token {
+                problem.hint(hint)
+            } else {
+                problem
+            });
         }
         let Some(last) = failures.transient else {
             let text = "no node in cluster.join.seeds has the authority's key, ca.key";

@@ -57,18 +57,16 @@ impl Kubernetes {
         let url = self.0.api.clone().or_else(url_in_pod).ok_or(
             "KUBERNETES_SERVICE_HOST and _PORT are not set: set scale.kubernetes.api outside a pod",
         )?;
-        let mut client = Client::builder()
+        let mut authorities = Vec::new();
+        if !url.starts_with("http:") {
+            authorities = Certificate::from_pem_bundle(read("ca.crt").await?.as_bytes())
+                .map_err(|error| format!("cannot use ca.crt: {}", chain(&error)))?;
+        }
+        let client = Client::builder()
             .timeout(REQUEST_TIMEOUT)
             .redirect(redirect::Policy::none())
             .no_proxy()
-            .tls_built_in_root_certs(false);
-        if !url.starts_with("http:") {
-            let authorities = Certificate::from_pem_bundle(read("ca.crt").await?.as_bytes())
-                .map_err(|error| format!("cannot use ca.crt: {}", chain(&error)))?;
-            for authority in authorities {
-                client = client.add_root_certificate(authority);
-            }
-        }
+            .tls_certs_only(authorities);
         let namespace = match &self.0.namespace {
             Some(namespace) => namespace.clone(),
             None => read("namespace").await?.trim().to_owned(),

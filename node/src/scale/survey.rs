@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::format::Format;
+use model::rebalance::REPLICAS;
 use model::scale::{Edges, Nodes, Share, Usage};
 use model::status::{ClusterStatus, GroupPlacement, NodeStatus};
 use tokio::time::Instant;
@@ -80,6 +81,9 @@ impl Survey {
         survey.failure = failure(status, &survey.in_service);
         let shards = groups.iter().filter(|it| it.is_shard());
         let voters = shards.map(|it| it.target_replicas.len()).max();
+        // A region of one node may stay so. One that was given more than the usual replicas needs nodes for them.
+        let replicas = usize::from(status.wanted_replicas(status.region));
+        let voters = voters.max(Some(replicas).filter(|replicas| *replicas > REPLICAS));
         let reported = |node: &NodeStatus| loads.get(&node.id);
         let stores = &survey.in_service;
         survey.nodes = Nodes {

@@ -164,6 +164,11 @@ pub(super) fn fatal_problem(reason: Option<Fatal>, config: &Config) -> Problem {
                 .because(Fatal::DataMissing { cluster })
                 .hint(hint)
         }
+        Some(fatal @ Fatal::FirstNodesDiffer { .. }) => {
+            let text = "the configurations of the first nodes describe different clusters";
+            let hint = "nothing was created: correct the configurations, and start the nodes again";
+            Problem::new(Exit::Config, text).because(fatal).hint(hint)
+        }
         Some(Fatal::Removed) => {
             Problem::new(Exit::Config, "this node was removed from the cluster")
         }

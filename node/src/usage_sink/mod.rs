@@ -15,12 +15,12 @@ mod webhook;
 
 pub(crate) use webhook::Credentials;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
 use model::id::TenantId;
+use model::lru::Lru;
 use model::shard::SinkStream;
 use model::tenant::service::Tenancy as _;
 use service::{Service, SinkBatch};
@@ -38,7 +38,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BATCH_EVENTS: usize = 500;
 /// How often the sink refuses a single event before it is set aside.
 const MAX_REFUSALS: u32 = 4;
-/// Upper bound of streams that are slowed. Past it, none is any more.
+/// Upper bound of streams that are slowed. Past it, the one that was offered longest ago is not any more.
 const MAX_SLOWED_STREAMS: usize = 10_000;
 
 /// The state of a stream since the sink refused one of its batches, or its progress could not be written to the log.
@@ -76,7 +76,7 @@ pub(crate) struct UsageSink {
     failed_with: Option<TenantId>,
     /// Whether outboxes are sent before records, because the sink last failed with records.
     is_outbox_first: bool,
-    slowed: HashMap<(TenantId, SinkStream), Slowed>,
+    slowed: Lru<(TenantId, SinkStream), Slowed, MAX_SLOWED_STREAMS>,
 }
 
 impl UsageSink {
@@ -101,7 +101,7 @@ impl UsageSink {
             backoff: None,
             failed_with: None,
             is_outbox_first: false,
-            slowed: HashMap::new(),
+            slowed: Lru::default(),
         }))
     }
 
@@ -248,9 +248,6 @@ impl UsageSink {
         if slowed.backoff.is_none() && slowed.most == MAX_BATCH_EVENTS {
             self.slowed.remove(&stream);
             return;
-        }
-        if self.slowed.len() >= MAX_SLOWED_STREAMS && !self.slowed.contains_key(&stream) {
-            self.slowed.clear();
         }
         self.slowed.insert(stream, slowed);
     }

@@ -62,7 +62,7 @@ pub(super) struct Webhook {
 
 impl Webhook {
     pub(super) fn new(url: String, credentials: Credentials) -> Result<Self, Problem> {
-        let client = Client::builder()
+        let client = client::builder()
             .timeout(REQUEST_TIMEOUT)
             .connect_timeout(CONNECT_TIMEOUT)
             .redirect(redirect::Policy::none())

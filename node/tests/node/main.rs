@@ -8,7 +8,9 @@
 
 mod admission;
 mod api_of_releases;
+mod authorities;
 mod backup;
+mod backup_places;
 mod bill;
 mod certificates;
 mod command_line;
@@ -21,6 +23,7 @@ mod erase;
 mod failover;
 mod failover_operator;
 mod far;
+mod founding;
 mod growth;
 mod histories;
 mod identity;

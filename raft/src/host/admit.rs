@@ -27,7 +27,7 @@ use super::inner::Inner;
 use super::join_attempt::{self, JoinAttempt};
 use super::meta_change::{META_TIMEOUT, propose};
 use super::token::{JoinToken, TokenScope};
-use super::{placement, probe};
+use super::{placement, probe, replacement};
 use crate::kinds;
 use crate::node_files::{self, ClusterMap};
 use crate::transport::ca::{ClusterName, Identity, Validity};
@@ -310,6 +310,29 @@ pub(super) async fn check_rebuild(
     }
 }
 
+/// The node that leaves for one that joins with a token, if any. `tokens` has the hashes that this token may have.
+async fn check_join(
+    inner: &Arc<Inner>,
+    request: &AdmissionRequest,
+    id: RequestId,
+    tokens: &[[u8; 32]],
+) -> Result<Option<NodeId>, ClusterChangeError> {
+    let is_retry = inner.map().admissions.iter().any(|(known, _)| *known == id);
+    let Some(old) = request.replaces.filter(|_| !is_retry) else {
+        return Ok(None);
+    };
+    let checked = replacement::node_to_remove(inner, old, request.role, request.region).await;
+    checked.map_err(|reason| {
+        // A request without a valid token learns nothing about the nodes.
+        let map = inner.map();
+        if tokens.iter().any(|token| map.tokens.contains_key(token)) {
+            ClusterChangeError::Refused(reason)
+        } else {
+            ClusterChangeError::Refused(INVALID_TOKEN.to_owned())
+        }
+    })
+}
+
 async fn grant(
     inner: &Arc<Inner>,
     from: Option<NodeId>,
@@ -327,28 +350,32 @@ async fn grant(
         true => request.request,
         false => join_attempt::admission_id(&request, rebuilt, &inner.map()),
     };
-    let tokens = match rebuilt {
-        // The old certificate counts as a token, but only for a rebuild of this node, and not if the node was removed.
-        Some(node) => {
-            check_rebuild(inner, node, id).await?;
-            let any = TokenScope::default();
-            vec![
-                create_join_token(inner, META_TIMEOUT, any, 1)
-                    .await?
-                    .hash(any),
-            ]
-        }
-        None => {
-            let all = TokenScope::matching(request.role, request.region);
-            all.map(|lets_in| lets_in.hash(&request.secret)).to_vec()
-        }
-    };
     // An edge can only be rebuilt as an edge.
     let was_edge = rebuilt.is_some_and(|node| inner.is_edge(node));
     let role = if was_edge {
         NodeRole::Edge
     } else {
         request.role
+    };
+    let (tokens, replaces) = match rebuilt {
+        // The old certificate counts as a token, but only for a rebuild of this node, and not if the node was removed.
+        Some(node) => {
+            let replaces = Some(node).filter(|old| !inner.is_removed(*old));
+            if let Some(old) = replaces {
+                replacement::check_kind(inner, old, role, request.region)
+                    .map_err(ClusterChangeError::Refused)?;
+            }
+            check_rebuild(inner, node, id).await?;
+            let any = TokenScope::default();
+            let token = create_join_token(inner, META_TIMEOUT, any, 1).await?;
+            (vec![token.hash(any)], replaces)
+        }
+        None => {
+            let all = TokenScope::matching(role, request.region);
+            let tokens = all.map(|lets_in| lets_in.hash(&request.secret));
+            let replaces = check_join(inner, &request, id, &tokens).await?;
+            (tokens.to_vec(), replaces)
+        }
     };
     let mut end = Err(ClusterChangeError::BadAnswer);
     for token in tokens {
@@ -357,7 +384,7 @@ async fn grant(
             token,
             region: request.region,
             address: request.address.clone(),
-            replaces: request.replaces.filter(|old| !inner.is_removed(*old)),
+            replaces,
             role,
         };
         end = propose(inner, command).await;

@@ -1,9 +1,9 @@
 //! Creates a cluster: once, and only if no node has data of one. Each group is initialized by the first voter that
 //! should lead it, so the leaders of a new region are spread from the beginning.
 //!
-//! Before that, this node asks all others which groups they have used, and does not initialize those. So a wiped disk
-//! never starts a second cluster. Then the leader of the meta group gives the cluster its id and its regions. All steps
-//! can be repeated.
+//! Before that, this node compares its configuration with the others' (`founding.rs`). It also asks them which groups
+//! they have used, and does not initialize those. So a wiped disk never starts a second cluster. Then the leader of the
+//! meta group gives the cluster its id and its regions. All steps can be repeated.
 //!
 //! A node that belongs to a cluster and has empty disks creates nothing, and answers that it has used all groups. If no
 //! other first node has data of a cluster either, their volumes are probably not mounted, and the node ends.
@@ -15,11 +15,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use model::id::{GroupId, NodeId};
 use model::leadership::preferred_leader;
-use model::meta::{MetaCommand, MetaOutcome, NodeAddress, RegionRecord};
-use model::rebalance::first_meta_voters;
+use model::meta::{MetaCommand, MetaOutcome};
 use tokio::time::Instant;
 
 use super::config::FirstNodes;
+use super::founding::{self, Agreement};
 use super::inner::Inner;
 use super::{first_plans, groups, probe};
 use crate::error::Fatal;
@@ -28,8 +28,7 @@ use crate::{kinds, reads};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a node without its data keeps answering after all others have answered it, so that they get its answer as
-/// well.
+/// How long a node that cannot create the cluster keeps answering, so that the others get its answer as well.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// Whether the cluster exists, with all regions of its first configuration.
@@ -39,31 +38,11 @@ pub(super) fn is_created(inner: &Inner) -> bool {
     map.is_bootstrapped() && inner.other_regions.iter().all(is_there)
 }
 
-/// The regions of a new cluster, in order.
-fn regions(inner: &Inner) -> Vec<FirstNodes> {
-    let own = FirstNodes {
-        region: inner.region,
-        record: RegionRecord {
-            name: inner.region_name.clone(),
-            shards: inner.shards,
-        },
-        nodes: inner.seed.clone(),
-    };
-    let mut regions = inner.other_regions.clone();
-    regions.push(own);
-    regions.sort_by_key(|first| first.region);
-    regions
-}
-
 /// The first voters of a group that this node has.
 fn first_voters(inner: &Inner, group: GroupId) -> Vec<NodeId> {
-    let ids = |nodes: &[(NodeId, NodeAddress)]| nodes.iter().map(|(node, _)| *node).collect();
     match group {
-        GroupId::Meta => {
-            let regions: Vec<_> = regions(inner).iter().map(|it| ids(&it.nodes)).collect();
-            first_meta_voters(&regions)
-        }
-        GroupId::Shard(..) => ids(&inner.seed),
+        GroupId::Meta => founding::meta_voters(inner),
+        GroupId::Shard(..) => inner.seed.iter().map(|(node, _)| *node).collect(),
     }
 }
 
@@ -79,7 +58,14 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         || !first_plans::propose_retention(&inner).await
     {
         if !are_groups_initialized {
-            are_groups_initialized = initialize_groups(&inner).await;
+            match founding::compare(&inner).await {
+                Agreement::Reached => are_groups_initialized = initialize_groups(&inner).await,
+                Agreement::Pending => {}
+                Agreement::Refused(reason) => {
+                    inner.pause(GRACE).await;
+                    return inner.fail(Fatal::FirstNodesDiffer { reason });
+                }
+            }
         }
         name_cluster(&inner).await;
         if !inner.pause(RETRY_INTERVAL).await {
@@ -187,7 +173,7 @@ async fn name_cluster(inner: &Arc<Inner>) {
         return;
     }
     let known = Arc::clone(&meta.state().borrow());
-    for (at, first) in regions(inner).into_iter().enumerate() {
+    for (at, first) in founding::regions(inner).into_iter().enumerate() {
         let FirstNodes {
             region,
             record,

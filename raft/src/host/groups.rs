@@ -11,7 +11,7 @@ use storage::state::TabletStore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::inner::{Inner, OpenReplica, OpenReplicaKind};
-use super::repair;
+use super::{quarantine, repair};
 use crate::blocking::blocking;
 use crate::error::{Fatal, StartError};
 use crate::group::{MetaReplica, ShardReplica};
@@ -143,9 +143,7 @@ async fn start_or_repair(
     match opened {
         Ok(()) => {
             // A repair that a crash interrupted may have left a quarantined state.
-            if let Err(error) = repair::remove_quarantined(inner, group).await {
-                tracing::warn!(%group, %error, "a damaged state is still on the disk");
-            }
+            quarantine::remove(inner, group);
             // If the host began to stop before this replica was open, it has not closed it.
             if stops() {
                 close(inner, group).await;

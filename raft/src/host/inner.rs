@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::id::{GroupId, NodeId, RegionId, TenantId};
-use model::meta::{GroupTarget, MetaState, NodeAddress, NodePhase, NodeRole};
+use model::meta::{GroupTarget, MetaState, NodeAddress, NodePhase, NodeRole, RegionSettings};
 use model::shard::Event;
 use parking_lot::{Mutex, RwLock};
 use storage::log::LogEngine;
@@ -243,6 +243,14 @@ impl Inner {
         let view = view_of(&self.meta()?.replica).ok()?;
         // A damaged value has the replica rebuilt. Until then, the group counts as one without a target.
         GroupTarget::load(&view, group).ok()?
+    }
+
+    /// The number of replicas that a region's groups should have, as last applied here. `None` while the meta group's
+    /// state cannot be read.
+    pub(crate) fn region_replicas(&self, region: RegionId) -> Option<u16> {
+        let view = view_of(&self.meta()?.replica).ok()?;
+        let settings = RegionSettings::load(&view, &self.map(), region).ok()?;
+        Some(settings.replicas)
     }
 
     /// Whether a node's disk is short of space, as far as is known here.

@@ -303,6 +303,11 @@ impl Host {
 
 #[cfg(test)]
 impl Host {
+    /// The transport, by which a test sends what another version would.
+    pub(crate) fn transport_for_test(&self) -> &transport::Transport {
+        self.inner.transport()
+    }
+
     /// A replica's state, which a test can change without a log entry.
     pub(crate) fn store_for_test(&self, group: GroupId) -> TabletStore {
         let opened = self

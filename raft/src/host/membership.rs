@@ -1,9 +1,10 @@
-//! The operations of [`Host`] that admit nodes to the cluster, drain them and remove them.
+//! The operations of [`Host`] that admit nodes to the cluster, drain them and remove them, and that set the number of
+//! replicas.
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use model::id::NodeId;
+use model::id::{NodeId, RegionId};
 use model::meta::{MetaCommand, NodePhase};
 use model::placement::directory_group;
 
@@ -60,6 +61,22 @@ impl Host {
         })
     }
 
+    /// Sets the number of replicas of a region's groups. The planner adds or removes replicas afterwards.
+    ///
+    /// # Errors
+    /// When the meta group does not accept it. [`ClusterChangeError::Upgrading`] while the cluster writes a format
+    /// before 15.
+    pub fn set_region_replicas(
+        &self,
+        region: RegionId,
+        replicas: u16,
+    ) -> BoxFuture<'_, Result<(), ClusterChangeError>> {
+        Box::pin(async move {
+            let command = MetaCommand::SetRegionReplicas { region, replicas };
+            propose(&self.inner, command).await.map(drop)
+        })
+    }
+
     /// This node's phase; `None` until it knows the cluster.
     #[must_use]
     pub fn phase(&self) -> Option<NodePhase> {
@@ -103,7 +120,7 @@ impl Host {
     pub fn admit_for_test(
         &self,
         request: model::id::RequestId,
-        region: model::id::RegionId,
+        region: RegionId,
         address: model::meta::NodeAddress,
         replaces: Option<NodeId>,
     ) -> BoxFuture<'_, Result<(NodeId, model::meta::MetaState), ClusterChangeError>> {

@@ -8,7 +8,7 @@
 //! | `hello.rs`, `copy_detection.rs` | which peers are accepted; detection of copied nodes |
 //! | `open.rs`, `startup_stores.rs` | what a start reads from the disk before it contacts a peer |
 //! | `groups.rs` | opening and closing replicas |
-//! | `bootstrap.rs`, `first_plans.rs` | creating a cluster; the plans that it begins with |
+//! | `bootstrap.rs`, `founding.rs`, `first_plans.rs` | creating a cluster; whether its first nodes agree on it; the plans that it begins with |
 //! | `heartbeat.rs` | heartbeats of all groups; which replicas run openraft's timers |
 //! | `probe.rs`, `round_trips.rs` | probes between nodes: restart counters, clocks, read indices; round-trip times |
 //! | `relay.rs` | calls that are relayed, because this node does not reach their target |
@@ -16,6 +16,7 @@
 //! | `balance.rs` | which node leads which group; draining |
 //! | `health.rs`, `relief.rs`, `space.rs` | whether disk and processor are fast enough to lead; the disk's reserve |
 //! | `repair.rs` | damaged replicas, which are rebuilt from other nodes |
+//! | `quarantine.rs` | deleting their damaged states |
 //! | `retained.rs`, `retained_log.rs` | replicas and logs of the ids that this node had before a rebuild |
 //! | `planner.rs`, `load.rs`, `silence.rs` | where each group should be; what groups cost; which nodes are lost |
 //! | `placement.rs`, `copies.rs` | moving replicas to the nodes that should have them, one step at a time |
@@ -27,6 +28,7 @@
 //! | `membership.rs`, `meta_change.rs` | admitting, draining and removing nodes; proposing a change of the meta group |
 //! | `removal.rs`, `recovery.rs` | removing nodes; continuing with one node after a majority is lost for good |
 //! | `admit.rs`, `join_attempt.rs`, `token.rs` | joining; what a joining node saves; join tokens |
+//! | `replacement.rs` | which node a joining one may replace |
 //! | `permission.rs`, `upgrade.rs` | what an edge may change in the meta group; raising the cluster's format |
 //! | `status.rs`, `hashes.rs`, `inspect.rs` | the cluster's status; hashes of the replicas; what a simulation sees |
 //!
@@ -45,6 +47,7 @@ mod copies;
 mod copy_detection;
 mod departure;
 mod first_plans;
+mod founding;
 mod groups;
 mod hashes;
 mod health;
@@ -65,12 +68,16 @@ mod placement;
 mod planner;
 mod probe;
 mod purge_erased;
+mod quarantine;
 pub mod recovery;
 mod relay;
 mod release;
 mod relief;
 mod removal;
 mod repair;
+mod replacement;
+#[cfg(test)]
+mod replacement_tests;
 mod retained;
 mod retained_log;
 mod round_trips;

@@ -77,6 +77,7 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
         | MetaCommand::Drain { .. }
         | MetaCommand::Undrain { .. }
         | MetaCommand::AddSharedToken { .. }
+        | MetaCommand::SetRegionReplicas { .. }
         | MetaCommand::Region(_) => false,
     }
 }
@@ -196,6 +197,10 @@ mod tests {
             },
             MetaCommand::Undrain { node: STORE },
             MetaCommand::SetTargets(Vec::new()),
+            MetaCommand::SetRegionReplicas {
+                region: region(),
+                replicas: 3,
+            },
             set_replicas,
             MetaCommand::Remove { node: STORE },
             MetaCommand::Tenants(TenantCommand::RestorePlans(Plans::load(state).unwrap())),

@@ -14,7 +14,9 @@ use std::time::Duration;
 use model::format::Format;
 use model::id::{GroupId, NodeId, ShardId};
 use model::meta::{GroupTarget, MetaCommand, MetaState, NodePhase, NodeRole};
-use model::rebalance::{GroupView, PlacementStep, is_usable, next_steps, step_towards};
+use model::rebalance::{
+    GroupView, PlacementStep, is_usable, next_steps, replicas_of, step_towards,
+};
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, timeout};
@@ -32,8 +34,6 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it may take to learn whether a target is the newest one.
 const TARGET_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many voters a group has of which every node has a replica. The other nodes are learners.
-const MAX_VOTERS: usize = model::rebalance::REPLICAS;
 /// Entries that a replica may lack and still count as caught up.
 const MAX_LAG: u64 = 64;
 
@@ -123,7 +123,8 @@ fn step(map: &MetaState, view: &GroupView, target: Option<&GroupTarget>) -> Opti
         }
     }
     let mut kept = view.clone();
-    let enough = view.voters.iter().filter(|node| stays(node)).count() >= MAX_VOTERS;
+    let staying = view.voters.iter().filter(|node| stays(node)).count();
+    let enough = staying >= replicas_of(view.voters.len());
     let may_vote = |node: &NodeId| match target {
         Some(target) => target.voters.contains(node),
         None => !enough && !is_edge(map, *node),

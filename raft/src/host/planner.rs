@@ -12,6 +12,7 @@ use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId};
 use model::meta::{MetaCommand, MetaState, NodePhase, NodeRecord, NodeRole};
 use model::placement::{directory_group, shard_groups};
+use model::rebalance::REPLICAS;
 use model::rebalance::plan::{Balance, NodeState, PlanGroup, PlanNode, plan};
 use tokio::time::Instant;
 
@@ -35,7 +36,8 @@ pub(crate) async fn run(inner: Arc<Inner>) {
         let lost = silence::lost_nodes(&inner);
         is_odd_round = !is_odd_round;
         if is_odd_round {
-            metrics::set_placement(status::moving_groups(&inner), lost.len());
+            let lacking = status::under_replicated_shards(&inner);
+            metrics::set_placement(status::moving_groups(&inner), lacking, lost.len());
         }
         let leads = inner
             .meta()
@@ -89,14 +91,23 @@ fn commands(
     };
     let mut targets = Vec::new();
     let mut all_nodes = Vec::new();
+    // With several regions, each further voter of the meta group would be far away.
+    let mut meta_replicas = REPLICAS;
     for (region, record) in &map.regions {
+        let Some(replicas) = inner.region_replicas(*region).map(usize::from) else {
+            return Vec::new();
+        };
+        if map.regions.len() == 1 {
+            meta_replicas = replicas;
+        }
         let of_region = map.nodes.iter().filter(|(_, it)| it.region == *region);
         let nodes: Vec<PlanNode> = of_region.filter_map(node).collect();
         let shards: Vec<PlanGroup> = shard_groups(*region, record.shards).map(group).collect();
-        targets.extend(plan(&nodes, &shards, balance));
+        targets.extend(plan(&nodes, &shards, replicas, balance));
         targets.extend(plan(
             &nodes,
             &[group(directory_group(*region))],
+            replicas,
             Balance::Counts,
         ));
         // The meta group must survive the loss of a region, so with several regions each is one zone for it.
@@ -112,7 +123,12 @@ fn commands(
         replicas: meta.replica.voters(),
         ..group(GroupId::Meta)
     };
-    targets.extend(plan(&all_nodes, &[meta_group], Balance::Counts));
+    targets.extend(plan(
+        &all_nodes,
+        &[meta_group],
+        meta_replicas,
+        Balance::Counts,
+    ));
     let limit = inner.tuning.remove_edges_after;
     let edges = limit
         .into_iter()

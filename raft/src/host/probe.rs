@@ -196,14 +196,17 @@ async fn raise(inner: Arc<Inner>) {
     }
 }
 
-/// Slews the log time of the groups that this node leads.
+/// Brings the log time of the groups that this node leads towards the voters' clocks.
 fn steer(inner: &Inner) {
     for opened in inner.open_replicas() {
-        if opened.replica.role().is_ready_leader
-            && let Some(median) = inner.clocks.trusted_median(&opened.replica.voters())
-        {
-            opened.replica.time.slew_towards(median);
+        let replica = &opened.replica;
+        if !replica.role().is_ready_leader {
+            continue;
         }
+        if let Some(median) = inner.clocks.trusted_median(&replica.voters()) {
+            replica.time.slew_towards(median);
+        }
+        replica.time.keep_up_with(replica.earliest_time());
     }
 }
 

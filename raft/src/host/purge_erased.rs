@@ -25,7 +25,7 @@ use storage::log::LogEngine;
 use tokio::time::Instant;
 
 use super::inner::{Inner, OpenReplica, OpenReplicaKind};
-use super::{departure, maintenance};
+use super::{departure, maintenance, quarantine};
 use crate::blocking::blocking;
 use crate::group::view_of;
 use crate::metrics;
@@ -60,7 +60,7 @@ pub(crate) fn purged_erasures(inner: &Inner, group: GroupId) -> Option<u64> {
         let is_there = there.contains(&group.to_raw()) || inner.departures.request_purge(group);
         return is_there.then_some(0);
     };
-    if !opened.replica.is_in_service() {
+    if !opened.replica.is_in_service() || quarantine::may_exist(inner, group) {
         return Some(0);
     }
     Some(purged_up_to(inner, &opened))

@@ -15,7 +15,7 @@
 //! after a restart, because a state that ends before its log begins counts as damaged. This module does not repair the
 //! log: `storage::log` finds damage there, and the node is rebuilt under a new id.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,9 +28,9 @@ use storage::state::TabletStore;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::balance;
 use super::groups::{self, OpenFailure};
 use super::inner::{Inner, OpenReplica};
+use super::{balance, quarantine};
 use crate::error::Fatal;
 use crate::fetch::{self, FetchRequest};
 use crate::kinds;
@@ -57,7 +57,9 @@ pub(crate) struct Repairs {
     begun: Mutex<BTreeMap<GroupId, Vec<Instant>>>,
     /// Held during one attempt of one repair. A replica that cannot be rebuilt yet releases it between its attempts, so
     /// it does not block the others.
-    turn: tokio::sync::Mutex<()>,
+    pub(super) turn: tokio::sync::Mutex<()>,
+    /// The groups that are known to have no quarantined state. Changed only under `turn`.
+    pub(super) without_quarantine: Mutex<BTreeSet<GroupId>>,
 }
 
 impl Repairs {
@@ -230,12 +232,15 @@ impl Repair {
         counter!("psp_replica_repairs_total").increment(1);
         tracing::info!(%group, took = ?began.elapsed(), "a replica is rebuilt");
         inner.repairs.leave(group);
+        quarantine::remove(&inner, group);
         if inner.stop.is_cancelled() {
             groups::close(&inner, group).await;
         }
     }
 
     async fn repair_once(&mut self) -> io::Result<()> {
+        let repairs = &self.inner.repairs;
+        repairs.without_quarantine.lock().remove(&self.group);
         let log = self
             .inner
             .log
@@ -268,7 +273,7 @@ impl Repair {
         }
         // Watchers must start again from the new state.
         self.inner.snapshot_installed(self.group);
-        remove_quarantined(&self.inner, self.group).await
+        Ok(())
     }
 
     /// Opens the state. A damaged one is quarantined, and an empty one takes its place.
@@ -314,13 +319,6 @@ impl Repair {
             fetched = fetch::fetch(ask, store.clone(), stream) => fetched,
         }
     }
-}
-
-/// Deletes the quarantined states of a group. Only for a group that is open: its state and its log then have everything
-/// that this replica has acknowledged.
-pub(super) async fn remove_quarantined(inner: &Inner, group: GroupId) -> io::Result<()> {
-    let (engine, folder) = (inner.state.clone(), inner.folder.clone());
-    blocking(move || engine.remove_quarantined(&folder, group.to_raw())).await
 }
 
 /// Truncates log entries that contradict a committed state, whose last entry is `last`. If the log has another entry at
@@ -382,6 +380,44 @@ mod tests {
         assert!(inner.repairs.has(unknown));
         drop(inner);
         cluster.stop_all().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_repair_ends_although_the_damaged_state_cannot_be_deleted_at_first() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut cluster = Cluster::new(48, 3, 1);
+        cluster.rocksdb = Some(folder.path().to_owned());
+        cluster.start_and_elect().await;
+        cluster.write(shard(0), 1, b"whole").await;
+        let node = NodeId(cluster.wait_for_leader(shard(0)).await.0 % 3 + 1);
+        let inner = Arc::clone(&cluster.host(node).inner);
+        // A file cannot be removed as a directory.
+        let name = format!("{:08x}.damaged", shard(0).to_raw());
+        let quarantined = inner.folder.join(name);
+        std::fs::write(&quarantined, "").unwrap();
+        assert!(start_repair(&inner, shard(0), "a test", None));
+        let has_ended = |_: &Cluster| !inner.repairs.has(shard(0));
+        cluster.until("the repair ends", has_ended).await;
+        assert!(cluster.replica(node, shard(0)).is_some());
+        assert!(quarantine::may_exist(&inner, shard(0)));
+        std::fs::remove_file(&quarantined).unwrap();
+        std::fs::create_dir(&quarantined).unwrap();
+        let is_gone = |_: &Cluster| !quarantine::may_exist(&inner, shard(0));
+        cluster.until("it is deleted later", is_gone).await;
+        assert!(!quarantined.exists());
+        drop(inner);
+        cluster.stop_all().await;
+    }
+
+    #[test]
+    fn the_gauge_counts_a_repair_that_began_before_the_other_metrics() {
+        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || {
+            Repairs::default().enter(shard(0), "found at the start");
+            crate::metrics::LogMetrics::new();
+        });
+        let page = recorder.handle().render();
+        assert!(page.contains("\npsp_replicas_in_repair 1\n"), "{page}");
     }
 
     #[tokio::test]

@@ -14,7 +14,9 @@ use tokio::time::Instant;
 
 use super::inner::Inner;
 use super::relay::{self, RelayedCall};
-use super::{admit, copy_detection, groups, hello, load, permission, probe, release, upgrade};
+use super::{
+    admit, copy_detection, founding, groups, hello, load, permission, probe, release, upgrade,
+};
 use crate::error::Fatal;
 use crate::group::MetaReplica;
 use crate::shard::ProposeError;
@@ -240,6 +242,7 @@ impl InboundHandler for Router {
             kinds::READ_INDEX => host.read_index(request, reply),
             kinds::PROBE => probe::answer(&host.0, &request, reply),
             kinds::USED_GROUPS => host.used_groups(reply),
+            kinds::FOUNDING => reply.send(Ok(founding::answer(&host.0))),
             kinds::META => host.meta(&request, reply),
             kinds::PROCESS_AGE => copy_detection::answer_process_age(&host.0, &request, reply),
             kinds::UPGRADE => host.upgrade(request.from, reply),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use model::id::{GroupId, NodeId, RegionId};
 use model::leadership::preferred_leader;
 use model::meta::{NodePhase, NodeRecord, NodeRole, RegionRecord};
+use model::placement::shard_groups;
 use model::service::GatewayInfo;
 use model::status::{
     ClusterStatus, GroupPlacement, GroupStatus, NodeStatus, RegionStatus, ReplicaStatus,
@@ -43,6 +44,7 @@ pub(crate) fn status(inner: &Arc<Inner>) -> ClusterStatus {
         region: number.get(),
         name: record.name.clone(),
         shards: record.shards,
+        replicas: inner.region_replicas(*number).unwrap_or(0),
         standing: map.region_state(*number).name().to_owned(),
         losses: map.region_state(*number).losses,
     };
@@ -106,6 +108,15 @@ pub(super) fn moving_groups(inner: &Inner) -> usize {
         .iter()
         .filter(|group| group.is_moving())
         .count()
+}
+
+/// How many shards of this node's region have fewer replicas on record than they should have.
+pub(super) fn under_replicated_shards(inner: &Inner) -> usize {
+    let map = inner.map();
+    let wanted = inner.region_replicas(inner.region).map_or(0, usize::from);
+    let shards = shard_groups(inner.region, inner.shards_of_region());
+    let recorded = shards.filter_map(|group| map.replicas.get(&group));
+    recorded.filter(|nodes| nodes.len() < wanted).count()
 }
 
 /// The gateways of all nodes that are not leaving.

@@ -99,3 +99,21 @@ async fn a_node_whose_data_alone_is_missing_is_refused_by_the_others() {
     cluster.wait_for_leaders().await;
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn first_nodes_that_differ_in_their_shards_create_nothing_until_that_is_corrected() {
+    let mut cluster = Cluster::new(94, 3, 3);
+    cluster.start(NodeId(1)).await.unwrap();
+    cluster.shards = 2;
+    cluster.start_all().await;
+    for node in nodes() {
+        let reason = cluster.until_fatal(node, LIMIT).await.to_string();
+        assert!(reason.contains("shards here, and"), "{reason}");
+        assert_eq!(cluster_of(&cluster, node), None);
+    }
+    cluster.stop_all().await;
+    cluster.start_and_elect().await;
+    cluster.until_bootstrapped().await;
+    assert_eq!(cluster.host(NodeId(1)).status().shards, 2);
+    cluster.stop_all().await;
+}

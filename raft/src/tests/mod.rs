@@ -1,5 +1,7 @@
 //! The crate's own tests of groups: openraft's suite on our stores, and clusters on simulated machines.
 
+mod clocks;
+mod commits;
 mod conformance;
 mod creation;
 mod damage;
@@ -13,6 +15,7 @@ mod pipeline;
 mod rebuild;
 mod recovery;
 mod relays;
+mod replicas;
 mod snapshots;
 mod space;
 mod upgrade;

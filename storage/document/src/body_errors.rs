@@ -5,7 +5,7 @@
 
 use super::error::DocumentError;
 use super::field::Field;
-use super::members::members;
+use super::object::Object;
 use super::parse::GENERATED_FIELDS;
 use super::token::Kind;
 use super::tokenizer::Reader;
@@ -22,14 +22,14 @@ fn no_session(what: String) -> DocumentError {
 /// The error for a body that is a list. The reader is before its first element.
 pub(crate) fn list_error(reader: &mut Reader<'_>) -> DocumentError {
     let first = match reader.kind() {
-        Ok(Kind::Object) => reader.capture().and_then(|raw| members(raw.text)),
-        _ => Ok(Vec::new()),
+        Ok(Kind::Object) => reader.capture().and_then(|raw| Object::read(raw.text)),
+        _ => Ok(Object::default()),
     };
     let first = match first {
         Ok(first) => first,
         Err(malformed) => return malformed,
     };
-    let has = |name: &str| first.iter().any(|(key, _)| key.is(name));
+    let has = |name: &str| first.get(name).is_some();
     no_session(if has("name") && has("value") {
         r#"the body is a list of cookies; send it as the field `cookies` of an object: {"cookies": [...]}"#.to_owned()
     } else {
@@ -39,13 +39,13 @@ pub(crate) fn list_error(reader: &mut Reader<'_>) -> DocumentError {
 
 /// The error for an object without any known field.
 pub(crate) fn unknown_fields_error(object: &[u8]) -> DocumentError {
-    let fields = match members(object) {
+    let fields = match Object::read(object) {
         Ok(fields) => fields,
         Err(malformed) => return malformed,
     };
     if fields
-        .iter()
-        .any(|(key, value)| key.is("session") && value.starts_with(b"{"))
+        .get("session")
+        .is_some_and(|value| value.starts_with(b"{"))
     {
         return no_session(
             "the body has a session in its field `session`: send only that".to_owned(),
@@ -70,21 +70,22 @@ pub(crate) fn no_state_error(object: &[u8]) -> DocumentError {
 
 /// The first fields of an object that the server does not generate, each in backticks.
 pub(crate) fn unknown_field_names(object: &[u8]) -> Vec<String> {
-    let fields = members(object).unwrap_or_default();
-    let unknown = fields
-        .iter()
-        .filter(|(key, _)| !GENERATED_FIELDS.iter().any(|name| key.is(name)));
-    let name = |text: &str| -> String {
-        let shown = text.chars().take(MAX_CHARS);
-        format!(
-            "`{}`",
-            shown.flat_map(char::escape_debug).collect::<String>()
-        )
-    };
-    unknown
-        .take(MAX_FIELDS)
-        .map(|(key, _)| name(&key.lossy()))
-        .collect()
+    let mut names = Vec::new();
+    if !object.starts_with(b"{") {
+        return names;
+    }
+    let mut reader = Reader::for_checked_text(object, "");
+    let mut goes_on = reader.enter_object().is_ok();
+    while goes_on && let Ok(Some(key)) = reader.next_key() {
+        let text = key.lossy();
+        let shown = text.chars().take(MAX_CHARS).flat_map(char::escape_debug);
+        let name = format!("`{}`", shown.collect::<String>());
+        if !GENERATED_FIELDS.iter().any(|it| key.is(it)) && !names.contains(&name) {
+            names.push(name);
+        }
+        goes_on = names.len() < MAX_FIELDS && reader.skip().is_ok();
+    }
+    names
 }
 
 /// The error for a body that is not JSON. If the body is a `cookies.txt` file, it says so.

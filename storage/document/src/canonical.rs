@@ -3,22 +3,23 @@
 //! The output is a stream: each element of the outermost array is passed on as soon as it is complete. An object is
 //! rearranged after it was written, and only if it has array indexes or duplicate keys. It does not recurse.
 
-use std::collections::BTreeMap;
+use sha2::{Digest, Sha256};
 
 use super::error::DocumentError;
 use super::keys::{KeyPosition, array_index, has_duplicate};
 use super::number;
+use super::object::{Member, remove_duplicates, sort_by_position};
 use super::token::Kind;
 use super::tokenizer::Reader;
 
-/// The canonical form of an accepted JSON text.
+/// The SHA-256 of the canonical form of an accepted JSON text. It is equal for texts with the same value in JavaScript.
 ///
 /// # Errors
 /// When the text is not JSON.
-pub(crate) fn canonical(json: &[u8]) -> Result<Vec<u8>, DocumentError> {
-    let mut whole = Vec::with_capacity(json.len());
-    stream(json, |part| whole.extend_from_slice(part))?;
-    Ok(whole)
+pub(crate) fn canonical_hash(json: &[u8]) -> Result<[u8; 32], DocumentError> {
+    let mut hash = Sha256::new();
+    stream(json, |part| hash.update(part))?;
+    Ok(hash.finalize().into())
 }
 
 /// Passes the canonical form of an accepted JSON text to `sink`, in parts.
@@ -145,9 +146,8 @@ fn rearrange(json: &[u8], out: &[u8], members: &[(KeyPosition, u32)]) -> Option<
     let indexes = members
         .iter()
         .any(|(key, _)| array_index(key.text(json)).is_some());
-    let escaped = members.iter().any(|(key, _)| key.text(json).is_escaped());
-    let mut marks: Vec<KeyPosition> = members.iter().map(|(key, _)| *key).collect();
-    if !indexes && !has_duplicate(json, &mut marks, escaped) {
+    let keys = || -> Vec<KeyPosition> { members.iter().map(|(key, _)| *key).collect() };
+    if !indexes && !has_duplicate(json, &mut keys()) {
         return None;
     }
     let starts = members.iter().map(|(_, start)| *start as usize);
@@ -157,32 +157,35 @@ fn rearrange(json: &[u8], out: &[u8], members: &[(KeyPosition, u32)]) -> Option<
         .skip(1)
         .map(|next| next.saturating_sub(1))
         .chain([out.len()]);
-    let mut places = BTreeMap::new();
-    for (place, ((key, _), range)) in members.iter().zip(starts.zip(ends)).enumerate() {
-        let text = key.text(json);
-        places
-            .entry(text.content())
-            .and_modify(|(_, _, last)| *last = range)
-            .or_insert_with(|| (array_index(text), place, range));
-    }
-    let mut ordered: Vec<_> = places.into_values().collect();
-    ordered.sort_unstable_by_key(|(index, place, _)| (index.is_none(), *index, *place));
-    let mut rearranged = Vec::new();
-    for (_, _, (start, end)) in ordered {
+    // Here the range of a member includes its key.
+    let mut ordered: Vec<Member> = members
+        .iter()
+        .zip(starts.zip(ends))
+        .map(|((key, _), (start, end))| Member::new(*key, start..end))
+        .collect();
+    remove_duplicates(json, &mut ordered);
+    sort_by_position(&mut ordered);
+    // No index is `u32::MAX`, and this sort is stable.
+    ordered.sort_by_cached_key(|member| array_index(member.key.text(json)).unwrap_or(u32::MAX));
+    let length: usize = ordered.iter().map(|member| member.range().len()).sum();
+    let mut rearranged = Vec::with_capacity(length.saturating_add(ordered.len()));
+    for member in ordered {
         if !rearranged.is_empty() {
             rearranged.push(b',');
         }
-        rearranged.extend_from_slice(out.get(start..end).unwrap_or_default());
+        rearranged.extend_from_slice(member.value(out));
     }
     Some(rearranged)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::canonical;
+    use super::stream;
 
     fn of(json: &str) -> String {
-        String::from_utf8(canonical(json.as_bytes()).unwrap()).unwrap()
+        let mut whole = Vec::new();
+        stream(json.as_bytes(), |part| whole.extend_from_slice(part)).unwrap();
+        String::from_utf8(whole).unwrap()
     }
 
     #[test]

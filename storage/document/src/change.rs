@@ -3,6 +3,8 @@
 //! An unchanged section is neither read nor copied. Its counts come from the summary, and the checksum is computed
 //! again only if one of its three sections has changed.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use primitives::date::format_date;
 use primitives::limits::MAX_DOCUMENT_BYTES;
@@ -12,20 +14,19 @@ use primitives::time::UnixMillis;
 use super::compact::part;
 use super::error::DocumentError;
 use super::field::Field;
-use super::members::{begin_member, end_object, members, members_text, push_key};
+use super::members::{begin_member, end_object, members_text, push_key};
 use super::merge::{MergeRule, merge_objects};
+use super::object::Object;
 use super::parse::{
     BodyOrigin, Cookies, FieldValue, GENERATED_FIELDS, Parsed, Times, is_encrypted,
 };
 use super::sections::{Part, Sections};
 use super::serve::{DEFAULT_BROWSER_CONTEXT, DEFAULT_SOURCE};
+use super::size_limit::MAX_CONVERTED_BYTES;
 use super::summary::{DEFAULT_NAME, Summary};
 use super::text::push_json;
 use super::token::Kind;
 use super::tokenizer::Reader;
-
-/// Bytes that a conversion may add to a body of the largest size.
-const CONVERSION_BYTES: usize = 1024 * 1024;
 
 /// A document ready to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,11 +71,20 @@ pub fn put(current: &Sections, body: &Bytes) -> Result<PreparedDocument, Documen
 /// # Errors
 /// As [`put`]. An empty body and one that is no object are refused, too.
 pub fn patch(current: &Sections, body: &Bytes) -> Result<PreparedDocument, DocumentError> {
+    let (base, parsed) = read_patch(current, body)?;
+    patched(base, parsed)
+}
+
+/// The document with the patch's unknown members, and the new values of the known fields that the patch changes.
+pub(crate) fn read_patch(
+    current: &Sections,
+    body: &Bytes,
+) -> Result<(Sections, Parsed), DocumentError> {
     let body = checked_patch(body)?;
     // Changed fields with their new values, and members that the protocol does not define.
     let mut known = Vec::with_capacity(body.len());
     let mut unknown = Vec::new();
-    for (key, value) in members(&body)? {
+    for (key, value) in Object::read(&body)?.iter() {
         let field = Field::of_key(key);
         let times = key.is("timestamps");
         if GENERATED_FIELDS.iter().any(|name| key.is(name)) {
@@ -107,7 +117,7 @@ pub fn patch(current: &Sections, body: &Bytes) -> Result<PreparedDocument, Docum
         let rest = merge_objects(&sections.rest, &unknown, MergeRule::Merge)?;
         sections.rest = stored_object(rest);
     }
-    patched(sections, Parsed::read(&known.into(), BodyOrigin::Made)?)
+    Ok((sections, Parsed::read(&known.into(), BodyOrigin::Made)?))
 }
 
 /// The document of a parsed body.
@@ -131,9 +141,21 @@ pub(crate) fn create_from(mut parsed: Parsed) -> Result<PreparedDocument, Docume
 /// A document that is changed by a parsed body by the rules of `PUT`.
 pub(crate) fn replace_from(
     current: Sections,
+    parsed: Parsed,
+) -> Result<PreparedDocument, DocumentError> {
+    remove_and_replace(current, &[], parsed)
+}
+
+/// Like [`replace_from`], after the removal of these fields.
+pub(crate) fn remove_and_replace(
+    current: Sections,
+    removed: &[Field],
     mut parsed: Parsed,
 ) -> Result<PreparedDocument, DocumentError> {
     let mut change = Change::of(current);
+    for field in removed {
+        change.set(*field, None, &parsed);
+    }
     for field in Field::ALL
         .into_iter()
         .filter(|field| *field != Field::Source)
@@ -163,7 +185,11 @@ pub(crate) fn replace_from(
     change.finish(&parsed)
 }
 
-fn patched(current: Sections, mut parsed: Parsed) -> Result<PreparedDocument, DocumentError> {
+/// The document after the changes that [`read_patch`] has found.
+pub(crate) fn patched(
+    current: Sections,
+    mut parsed: Parsed,
+) -> Result<PreparedDocument, DocumentError> {
     let mut change = Change::of(current);
     for field in Field::ALL {
         match parsed.take(field) {
@@ -228,7 +254,7 @@ impl Change {
                 summary.set_name(text.and_then(string).as_deref().unwrap_or(DEFAULT_NAME));
             }
             Field::Description => summary.set_description(text.and_then(string).as_deref()),
-            Field::Tags => summary.set_tags(text.map(strings).unwrap_or_default().iter()),
+            Field::Tags => summary.set_tags(text.into_iter().flat_map(strings)),
             Field::Cookies => {
                 let cookies = if text.is_some() {
                     parsed.cookies.clone()
@@ -280,7 +306,7 @@ impl Change {
         }
         self.check_decrypted()?;
         self.complete_source()?;
-        if self.sections.len() > MAX_DOCUMENT_BYTES.saturating_add(CONVERSION_BYTES) {
+        if self.sections.len() > MAX_CONVERTED_BYTES {
             return Err(DocumentError::TooLarge {
                 limit: MAX_DOCUMENT_BYTES,
             });
@@ -308,12 +334,9 @@ impl Change {
             self.sections.summary.set_source(None);
             return Ok(());
         };
-        let given = members(source)?;
+        let given = Object::read(source)?;
         let has = |name: &str| {
-            let value = given
-                .iter()
-                .find(|(key, _)| key.is(name))
-                .map(|(_, value)| *value);
+            let value = given.get(name);
             value.is_some_and(|value| value != b"null" && value != b"\"\"")
         };
         let defaults = match (has("type"), has("captureMethod")) {
@@ -411,14 +434,11 @@ fn string(text: &[u8]) -> Option<String> {
 }
 
 /// The strings of a JSON array, up to the first element of another type.
-fn strings(list: &[u8]) -> Vec<String> {
-    let mut strings = Vec::new();
+fn strings(list: &[u8]) -> impl Iterator<Item = Cow<'_, str>> {
     let mut reader = Reader::for_checked_text(list, "");
-    if reader.enter_array().is_ok() {
-        while reader.next_item() == Ok(true) {
-            let Ok(text) = reader.text() else { break };
-            strings.push(text.lossy().into_owned());
-        }
-    }
-    strings
+    let is_list = reader.enter_array().is_ok();
+    std::iter::from_fn(move || {
+        let has_next = is_list && reader.next_item() == Ok(true);
+        Some(has_next.then(|| reader.text())?.ok()?.lossy())
+    })
 }

@@ -1,6 +1,7 @@
 //! The expiry of cookies, and the removal of expired ones.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
@@ -9,8 +10,8 @@ use primitives::time::UnixMillis;
 use super::change::{PreparedDocument, replace_from};
 use super::error::DocumentError;
 use super::field::Field;
-use super::members::members;
 use super::number;
+use super::object::Object;
 use super::parse::{BodyOrigin, Parsed};
 use super::sections::Sections;
 use super::text::Text;
@@ -25,6 +26,12 @@ pub(crate) const EXPIRY_FIELDS: [&str; 3] = ["expires", "expiry", "expirationDat
 const LATEST: f64 = 253_402_300_799.0;
 /// The same in milliseconds.
 const LATEST_MILLIS: f64 = 253_402_300_799_000.0;
+/// The years 2010 to 2200 in microseconds. A row of nines, which means "never", is outside.
+const MICROS: Range<f64> = 1_262_304_000e6..7_289_654_400e6;
+/// The microseconds from 1601, where the times in Chrome's database begin, to 1970.
+const CHROME_EPOCH: u64 = 11_644_473_600_000_000;
+/// The years 1970 to 2200 in Chrome's database.
+const CHROME_MICROS: Range<f64> = 11_644_473_601e6..18_934_128_000e6;
 
 /// The expiry of a cookie. Its unit follows from the size of the number.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -88,12 +95,19 @@ pub fn clean(
 
 /// A cookie's expiry in seconds; `None` for one that is valid until the browser closes.
 pub(crate) fn expiry_seconds(cookie: &[u8]) -> Result<Option<f64>, DocumentError> {
-    Ok(expiry_text(&members(cookie)?).map(|end| number::value(&end)))
+    let ends: Vec<_> = Object::read(cookie)?
+        .iter()
+        .filter(|(key, _)| EXPIRY_FIELDS.iter().any(|name| key.is(name)))
+        .collect();
+    Ok(expiry_text(&ends).map(|end| number::value(&end)))
 }
 
 /// Like [`expiry_seconds`], as the text of a number. An expiry in seconds keeps its text.
 pub(crate) fn expiry_text<'a>(cookie: &[(Text<'_>, &'a [u8])]) -> Option<Cow<'a, [u8]>> {
     let sent = raw_expiry(cookie)?;
+    if let Some(seconds) = from_micros(sent, 6) {
+        return Some(Cow::Owned(seconds.to_string().into_bytes()));
+    }
     Some(match parse_expiry(sent)? {
         Expiry::Seconds(_) => Cow::Borrowed(sent),
         Expiry::Millis(millis) if millis < LATEST_MILLIS => Cow::Owned(from_millis(sent)),
@@ -122,8 +136,25 @@ pub(crate) fn parse_expiry(value: &[u8]) -> Option<Expiry> {
     } else if number <= LATEST {
         Some(Expiry::Seconds(number))
     } else {
-        Some(Expiry::Millis(number.min(LATEST_MILLIS)))
+        let millis = from_micros(value, 3).unwrap_or(number);
+        Some(Expiry::Millis(millis.min(LATEST_MILLIS)))
     }
+}
+
+/// If a JSON value counts microseconds since 1970 or 1601: those since 1970, with the decimal point moved `digits` to
+/// the left.
+fn from_micros(value: &[u8], digits: u8) -> Option<f64> {
+    let number: f64 = std::str::from_utf8(value).ok()?.parse().ok()?;
+    let epoch = if CHROME_MICROS.contains(&number) {
+        CHROME_EPOCH
+    } else if MICROS.contains(&number) {
+        0
+    } else {
+        return None;
+    };
+    let micros: u64 = format!("{number:.0}").parse().ok()?;
+    let micros = micros.saturating_sub(epoch);
+    format!("{micros}e-{digits}").parse().ok()
 }
 
 /// Converts milliseconds with at least twelve digits to seconds. Only the decimal point moves, so no digit changes.
@@ -158,6 +189,7 @@ pub(crate) fn seconds(time: UnixMillis) -> f64 {
 mod tests {
     use super::*;
     use crate::create;
+    use crate::members::members;
 
     fn end(cookie: &str) -> Option<String> {
         let members = members(cookie.as_bytes()).unwrap();

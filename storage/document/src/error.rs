@@ -62,6 +62,23 @@ pub enum DocumentError {
         /// The largest accepted size in bytes.
         limit: usize,
     },
+    /// The session would be too large in the form that the client has asked for.
+    #[error(
+        "in this form the session would be larger than {limit} bytes; read it from /api/v2 without `format`"
+    )]
+    ExportTooLarge {
+        /// The size of the largest export in bytes.
+        limit: usize,
+    },
+    /// An object has too many fields to be converted from or to the form of a tool.
+    #[error(
+        "a cookie, an origin or another object has more than {limit} fields; such a login can be saved and read only \
+         with `format=psp`"
+    )]
+    TooManyFields {
+        /// The most fields of an object.
+        limit: usize,
+    },
     /// Stored bytes do not decode: they are damaged or have a newer format. A client's request never causes it.
     #[error("stored document cannot be read: {what}")]
     Stored {
@@ -91,6 +108,15 @@ impl DocumentError {
         !matches!(self, Self::Stored { .. })
     }
 
+    /// Whether a limit of size refuses the document or its conversion.
+    #[must_use]
+    pub const fn is_too_large(&self) -> bool {
+        matches!(
+            self,
+            Self::TooLarge { .. } | Self::ExportTooLarge { .. } | Self::TooManyFields { .. }
+        )
+    }
+
     /// The wrong field, as in `cookies[3].expires`, if the error is in a field.
     #[must_use]
     pub fn path(&self) -> Option<&str> {
@@ -102,6 +128,8 @@ impl DocumentError {
             Self::NotASession { .. }
             | Self::InvalidUtf8 { .. }
             | Self::TooLarge { .. }
+            | Self::ExportTooLarge { .. }
+            | Self::TooManyFields { .. }
             | Self::Stored { .. } => None,
         }
     }

@@ -4,8 +4,10 @@
 //! decimals up to 2^32 - 2) come first, in ascending order. A duplicate key keeps its first position and its last
 //! value. The tokenizer must only know whether either happens, which is very rare.
 
+use std::cmp::Ordering;
+
 use super::scan::plain_prefix;
-use super::text::{Text, read_escape};
+use super::text::{Text, code_points, read_escape};
 
 /// The position and fingerprint of a key: eight bytes for each key of the open objects.
 #[derive(Clone, Copy, Debug)]
@@ -19,32 +21,42 @@ pub(crate) struct KeyPosition {
 const FEW_KEYS: usize = 16;
 
 impl KeyPosition {
-    pub(crate) fn new(start: usize, raw: &[u8]) -> Self {
+    pub(crate) fn new(start: usize, key: Text<'_>) -> Self {
         Self {
             start: u32::try_from(start).unwrap_or(u32::MAX),
-            fingerprint: fingerprint(raw),
+            fingerprint: if key.is_escaped() {
+                fingerprint(&key.content())
+            } else {
+                fingerprint(key.raw())
+            },
         }
+    }
+
+    /// The offset of the first byte after the opening quote.
+    pub(crate) const fn offset(self) -> usize {
+        self.start as usize
     }
 
     /// The key at this position. `input` is the text in which it was found.
     pub(crate) fn text(self, input: &[u8]) -> Text<'_> {
-        string_at(input, self.start as usize)
+        string_at(input, self.offset())
+    }
+
+    /// An order in which keys with the same content are equal. It reads two keys only as far as they agree, so one long
+    /// key does not slow down the comparisons with many short ones.
+    pub(crate) fn compare(self, input: &[u8], other: Self, other_input: &[u8]) -> Ordering {
+        self.fingerprint.cmp(&other.fingerprint).then_with(|| {
+            let one = input.get(self.offset()..).unwrap_or_default();
+            let other = other_input.get(other.offset()..).unwrap_or_default();
+            code_points(one).cmp(code_points(other))
+        })
     }
 }
 
-/// Whether an object has duplicate keys. It changes the order of `marks`. `escaped` tells whether a key has an escape,
-/// so that equal keys may have different bytes.
-pub(crate) fn has_duplicate(input: &[u8], marks: &mut [KeyPosition], escaped: bool) -> bool {
-    if escaped {
-        let mut contents: Vec<_> = marks
-            .iter()
-            .map(|mark| mark.text(input).content())
-            .collect();
-        contents.sort_unstable();
-        return contents.array_windows().any(|[one, next]| one == next);
-    }
+/// Whether an object has duplicate keys. It changes the order of `marks`.
+pub(crate) fn has_duplicate(input: &[u8], marks: &mut [KeyPosition]) -> bool {
     let same = |one: &KeyPosition, other: &KeyPosition| {
-        one.fingerprint == other.fingerprint && one.text(input).raw() == other.text(input).raw()
+        one.fingerprint == other.fingerprint && one.compare(input, *other, input).is_eq()
     };
     if marks.len() <= FEW_KEYS {
         let mut rest = &*marks;
@@ -56,11 +68,7 @@ pub(crate) fn has_duplicate(input: &[u8], marks: &mut [KeyPosition], escaped: bo
         }
         return false;
     }
-    marks.sort_unstable_by(|one, other| {
-        one.fingerprint
-            .cmp(&other.fingerprint)
-            .then_with(|| one.text(input).raw().cmp(other.text(input).raw()))
-    });
+    marks.sort_unstable_by(|one, other| one.compare(input, *other, input));
     marks.array_windows().any(|[one, next]| same(one, next))
 }
 
@@ -131,15 +139,12 @@ mod tests {
         let mut marks = Vec::new();
         for key in keys {
             input.push(b'"');
-            marks.push(KeyPosition::new(input.len(), key.as_bytes()));
+            let text = Text::new(key.as_bytes(), key.contains('\\'));
+            marks.push(KeyPosition::new(input.len(), text));
             input.extend_from_slice(key.as_bytes());
             input.push(b'"');
         }
-        has_duplicate(
-            &input,
-            &mut marks,
-            keys.iter().any(|key| key.contains('\\')),
-        )
+        has_duplicate(&input, &mut marks)
     }
 
     #[test]
@@ -153,6 +158,8 @@ mod tests {
             assert!(duplicate(&keys), "{count}");
         }
         assert!(duplicate(&["name".into(), r"n\u0061me".into()]));
+        assert!(duplicate(&["é😀".into(), r"\u00e9\ud83d\ude00".into()]));
+        assert!(!duplicate(&[r"\ud800".into(), r"\ud801".into()]));
         assert!(!duplicate(&["name".into(), r"n\u0062me".into()]));
     }
 

@@ -2,46 +2,29 @@
 //!
 //! Values are copied as sent. A duplicate key counts once, at its first position with its last value, as in JavaScript.
 
-use std::collections::BTreeMap;
-
 use super::error::DocumentError;
+use super::object::Object;
+use super::size_limit::check_field_count;
 use super::text::Text;
-use super::token::Kind;
-use super::tokenizer::Reader;
 
-/// The members of an object's text, each key once. Empty for a value of another type.
+/// The members of an object that is converted, such as a cookie, each key once. Empty for a value of another type.
+///
+/// A conversion copies this list several times, so its length is limited. Use [`Object`] for a map such as
+/// localStorage, and for a document that is not converted.
 ///
 /// # Errors
-/// When the text is not JSON.
+/// When the text is not JSON, or the object has too many members.
 pub(crate) fn members(object: &[u8]) -> Result<Vec<(Text<'_>, &[u8])>, DocumentError> {
-    let mut reader = Reader::for_checked_text(object, "");
-    let mut members: Vec<(Text<'_>, &[u8])> = Vec::new();
-    if object.is_empty() || reader.kind()? != Kind::Object {
-        return Ok(members);
-    }
-    reader.enter_object()?;
-    while let Some(key) = reader.next_key()? {
-        members.push((key, reader.capture()?.text));
-    }
-    // The reader has noted whether there can be duplicate keys.
-    if reader.flags().is_non_canonical {
-        members = without_duplicates(members);
-    }
-    Ok(members)
+    let object = Object::read(object)?;
+    check_field_count(object.iter().len())?;
+    Ok(object.iter().collect())
 }
 
-/// Removes duplicate keys: each key stays at its first position with its last value.
-pub(crate) fn without_duplicates<V>(members: Vec<(Text<'_>, V)>) -> Vec<(Text<'_>, V)> {
-    let mut places = BTreeMap::new();
-    let mut kept: Vec<(Text<'_>, V)> = Vec::new();
-    for (key, value) in members {
-        let place = *places.entry(key.content()).or_insert(kept.len());
-        match kept.get_mut(place) {
-            Some(first) => first.1 = value,
-            None => kept.push((key, value)),
-        }
+/// Appends a comma, unless `out` is empty or an array or object has just begun.
+pub(crate) fn separate(out: &mut Vec<u8>) {
+    if !matches!(out.last(), None | Some(b'[' | b'{')) {
+        out.push(b',');
     }
-    kept
 }
 
 /// Appends a key as it was sent, and a colon.

@@ -1,15 +1,13 @@
 //! Merges two objects: JSON merge patch (RFC 7396), and the shallow rule of `PUT`.
 //!
-//! It works on text and copies unchanged values as sent. Each text is read once, however deeply it is nested, so the
-//! cost grows only with the length of the texts. Recursion is limited by the depth of documents.
+//! It works on text and copies unchanged values as sent. Each text is read once, however deeply it is nested, and each
+//! member costs the same memory. Recursion is limited by the depth of documents.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::error::DocumentError;
-use super::members::{push_key, without_duplicates};
-use super::text::Text;
-use super::token::Kind;
+use super::members::{push_key, separate};
+use super::object::{Depth, Member, index_members, remove_duplicates, sort_by_position};
 use super::tokenizer::Reader;
 
 /// The rule for merging members.
@@ -21,86 +19,6 @@ pub(crate) enum MergeRule {
     Merge,
 }
 
-/// A value, with its members if it is an object that may be merged.
-struct Value<'a> {
-    text: &'a [u8],
-    members: Members<'a>,
-}
-
-/// An object's members.
-#[derive(Default)]
-struct Members<'a> {
-    all: Vec<(Text<'a>, Value<'a>)>,
-    /// The positions of the members that are objects, by key. Only the changing object has them. They are computed
-    /// once, because many texts may be read by them.
-    objects: BTreeMap<Cow<'a, [u8]>, usize>,
-}
-
-/// Which nested objects' members are read, too.
-#[derive(Clone, Copy)]
-enum NestedObjects<'b, 'a> {
-    None,
-    All,
-    /// Those that will be merged with these members.
-    Like(&'b Members<'a>),
-}
-
-impl NestedObjects<'_, '_> {
-    /// The setting for the value of `key`.
-    fn of(self, key: Text<'_>) -> Self {
-        let Self::Like(members) = self else {
-            return self;
-        };
-        let at = members.objects.get(&*key.content());
-        let value = at.and_then(|at| members.all.get(*at));
-        value.map_or(Self::None, |(_, value)| Self::Like(&value.members))
-    }
-}
-
-/// The members of an object's text. Empty for a value of another type.
-fn read<'a>(object: &'a [u8], deeper: NestedObjects<'_, '_>) -> Result<Members<'a>, DocumentError> {
-    let mut reader = Reader::for_checked_text(object, "");
-    if object.is_empty() || reader.kind()? != Kind::Object {
-        return Ok(Members::default());
-    }
-    read_members(&mut reader, deeper)
-}
-
-fn read_members<'a>(
-    reader: &mut Reader<'a>,
-    deeper: NestedObjects<'_, '_>,
-) -> Result<Members<'a>, DocumentError> {
-    let mut all = Vec::new();
-    reader.enter_object()?;
-    while let Some(key) = reader.next_key()? {
-        let deeper = deeper.of(key);
-        let goes_on = !matches!(deeper, NestedObjects::None) && reader.kind()? == Kind::Object;
-        let (raw, members_of) = reader.capture_with(|reader| {
-            if goes_on {
-                return read_members(reader, deeper);
-            }
-            reader.skip()?;
-            Ok(Members::default())
-        })?;
-        let value = Value {
-            text: raw.text,
-            members: members_of,
-        };
-        all.push((key, value));
-    }
-    // The reader has noted whether there can be duplicate keys.
-    if reader.flags().is_non_canonical {
-        all = without_duplicates(all);
-    }
-    let mut objects = BTreeMap::new();
-    if matches!(deeper, NestedObjects::All) {
-        let places = all.iter().enumerate();
-        let places = places.filter(|(_, (_, value))| value.text.starts_with(b"{"));
-        objects.extend(places.map(|(at, (key, _))| (key.content(), at)));
-    }
-    Ok(Members { all, objects })
-}
-
 /// The object `under` after the changes in `over`. It has no whitespace if both have none. Both are objects or empty.
 ///
 /// # Errors
@@ -110,61 +28,106 @@ pub(crate) fn merge_objects(
     over: &[u8],
     rule: MergeRule,
 ) -> Result<Vec<u8>, DocumentError> {
+    let merge = Merge {
+        under: Tree::read(under, rule)?,
+        over: Tree::read(over, rule)?,
+        rule,
+    };
     let mut out = Vec::with_capacity(under.len().saturating_add(over.len()));
-    let deeper = match rule {
-        MergeRule::Replace => NestedObjects::None,
-        MergeRule::Merge => NestedObjects::All,
-    };
-    let over = read(over, deeper)?;
-    let deeper = match rule {
-        MergeRule::Replace => NestedObjects::None,
-        MergeRule::Merge => NestedObjects::Like(&over),
-    };
-    push_laid_over(&mut out, &read(under, deeper)?, &over, rule);
+    merge.push_object(&mut out, 0..under.len(), 0..over.len());
     Ok(out)
 }
 
-/// Appends the object `under` after the changes in `over`.
-fn push_laid_over(out: &mut Vec<u8>, under: &Members<'_>, over: &Members<'_>, rule: MergeRule) {
-    let mut changes = BTreeMap::new();
-    for (key, value) in &over.all {
-        changes.insert(key.content(), value);
-    }
-    let mut separator = b'{';
-    let mut push = |out: &mut Vec<u8>, key| {
-        out.push(std::mem::replace(&mut separator, b','));
-        push_key(out, key);
-    };
-    for (key, old) in &under.all {
-        match changes.remove(&key.content()) {
-            Some(new) if new.text == b"null" && rule == MergeRule::Merge => {}
-            Some(new) if new.text != b"null" => {
-                push(out, *key);
-                push_value(out, &old.members, new, rule);
-            }
-            Some(_) | None => {
-                push(out, *key);
-                out.extend_from_slice(old.text);
-            }
-        }
-    }
-    for (key, value) in &over.all {
-        if value.text != b"null" && changes.contains_key(&key.content()) {
-            push(out, *key);
-            push_value(out, &Members::default(), value, rule);
-        }
-    }
-    if separator == b'{' {
-        out.push(b'{');
-    }
-    out.push(b'}');
+/// A text with the members of all objects that may be merged.
+struct Tree<'a> {
+    text: &'a [u8],
+    /// In the order of the text, so each member is followed by those of its value.
+    all: Vec<Member>,
 }
 
-fn push_value(out: &mut Vec<u8>, old: &Members<'_>, new: &Value<'_>, rule: MergeRule) {
-    if rule == MergeRule::Merge && new.text.starts_with(b"{") {
-        push_laid_over(out, old, &new.members, rule);
-    } else {
-        out.extend_from_slice(new.text);
+impl<'a> Tree<'a> {
+    fn read(text: &'a [u8], rule: MergeRule) -> Result<Self, DocumentError> {
+        let depth = match rule {
+            MergeRule::Replace => Depth::Outermost,
+            MergeRule::Merge => Depth::Nested,
+        };
+        let mut all = Vec::new();
+        if !text.is_empty() {
+            index_members(&mut Reader::for_checked_text(text, ""), depth, &mut all)?;
+        }
+        all.shrink_to_fit();
+        Ok(Self { text, all })
+    }
+
+    /// The members of the value at these offsets, each key once, sorted by key. Empty if it is no object.
+    fn members(&self, value: Range<usize>) -> Vec<Member> {
+        let all = self.all.as_slice();
+        let first_from = |offset: usize| all.partition_point(|member| member.key.offset() < offset);
+        let next_sibling = |place: &usize| {
+            let (member, next) = (all.get(*place)?, place.saturating_add(1));
+            let end = member.range().end;
+            let is_nested = all.get(next)?.key.offset() < end;
+            Some(if is_nested { first_from(end) } else { next })
+        };
+        let found = std::iter::successors(Some(first_from(value.start)), next_sibling)
+            .map_while(|place| all.get(place).filter(|it| it.key.offset() < value.end));
+        let mut members = Vec::with_capacity(found.clone().count());
+        members.extend(found.copied());
+        remove_duplicates(self.text, &mut members);
+        members
+    }
+}
+
+struct Merge<'a> {
+    under: Tree<'a>,
+    over: Tree<'a>,
+    rule: MergeRule,
+}
+
+impl Merge<'_> {
+    /// Appends the value at the offsets `under` after the changes of the object at the offsets `over`.
+    fn push_object(&self, out: &mut Vec<u8>, under: Range<usize>, over: Range<usize>) {
+        let (old_text, new_text) = (self.under.text, self.over.text);
+        let (mut members, mut changes) = (self.under.members(under), self.over.members(over));
+        sort_by_position(&mut members);
+        out.push(b'{');
+        for old in members {
+            let place =
+                changes.binary_search_by(|new| new.key.compare(new_text, old.key, old_text));
+            let new = place.ok().and_then(|place| changes.get_mut(place));
+            // An empty value marks a change as done.
+            let new = new.map(|new| {
+                let done = Member::new(new.key, 0..0);
+                std::mem::replace(new, done)
+            });
+            let is_null = new.is_some_and(|new| new.value(new_text) == b"null");
+            if is_null && self.rule == MergeRule::Merge {
+                continue;
+            }
+            separate(out);
+            push_key(out, old.key.text(old_text));
+            match new.filter(|_| !is_null) {
+                Some(new) => self.push_value(out, old.range(), new),
+                None => out.extend_from_slice(old.value(old_text)),
+            }
+        }
+        changes.retain(|new| !matches!(new.value(new_text), b"" | b"null"));
+        sort_by_position(&mut changes);
+        for new in changes {
+            separate(out);
+            push_key(out, new.key.text(new_text));
+            self.push_value(out, 0..0, new);
+        }
+        out.push(b'}');
+    }
+
+    fn push_value(&self, out: &mut Vec<u8>, under: Range<usize>, new: Member) {
+        let value = new.value(self.over.text);
+        if self.rule == MergeRule::Merge && value.starts_with(b"{") {
+            self.push_object(out, under, new.range());
+        } else {
+            out.extend_from_slice(value);
+        }
     }
 }
 

@@ -157,6 +157,11 @@ impl Parsed {
         }
     }
 
+    /// Whether the body has a field that is not null.
+    pub(crate) fn has(&self, field: Field) -> bool {
+        matches!(self.fields.get(field as usize), Some(FieldValue::Value(_)))
+    }
+
     /// Takes the value of a field.
     pub(crate) fn take(&mut self, field: Field) -> FieldValue<Part> {
         self.fields
@@ -280,33 +285,28 @@ impl Times {
 
 /// Whether the client has encrypted a field or a part of it, according to `encryption` (JSON text).
 pub(crate) fn is_encrypted(encryption: Option<&[u8]>, field: Field) -> bool {
-    let Some(encryption) = encryption else {
-        return false;
-    };
-    let names = |text: Cow<'_, str>| {
-        let inside = text.strip_prefix(field.name())?;
-        Some(inside.is_empty() || inside.starts_with(['.', '[']))
-    };
-    encrypted_fields(encryption)
-        .is_ok_and(|fields| fields.into_iter().any(|name| names(name) == Some(true)))
+    encryption.is_some_and(|encryption| names_field(encryption, field) == Ok(true))
 }
 
-fn encrypted_fields(encryption: &[u8]) -> Result<Vec<Cow<'_, str>>, DocumentError> {
-    let mut fields = Vec::new();
+/// Whether the last `encryptedFields` has the field or a part of it.
+fn names_field(encryption: &[u8], field: Field) -> Result<bool, DocumentError> {
+    let mut is_named = false;
     let mut reader = Reader::for_checked_text(encryption, "encryption");
     reader.enter_object()?;
     while let Some(key) = reader.next_key()? {
         if key.is("encryptedFields") && reader.kind()? == Kind::Array {
-            fields.clear();
+            is_named = false;
             reader.enter_array()?;
             while reader.next_item()? {
-                fields.push(reader.text()?.lossy());
+                let path = reader.text()?.lossy();
+                let inside = path.strip_prefix(field.name());
+                is_named |= inside.is_some_and(|it| it.is_empty() || it.starts_with(['.', '[']));
             }
         } else {
             reader.skip()?;
         }
     }
-    Ok(fields)
+    Ok(is_named)
 }
 
 /// Fields that the server generates. They are ignored in bodies.

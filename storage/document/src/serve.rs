@@ -4,6 +4,7 @@
 use primitives::id::{SessionId, Version};
 use primitives::time::UnixMillis;
 
+use super::error::DocumentError;
 use super::field::Field;
 use super::members::members_text;
 use super::sections::Sections;
@@ -53,8 +54,10 @@ pub fn serve(served: &Served<'_>) -> Vec<u8> {
 }
 
 /// The document in version 2 of the API, with the additional fields of version 1.
-#[must_use]
-pub fn serve_v1(served: &Served<'_>) -> Vec<u8> {
+///
+/// # Errors
+/// When the stored document cannot be read, or these fields are too large.
+pub fn serve_v1(served: &Served<'_>) -> Result<Vec<u8>, DocumentError> {
     let room = served
         .sections
         .len()
@@ -62,9 +65,9 @@ pub fn serve_v1(served: &Served<'_>) -> Vec<u8> {
         .saturating_add(GENERATED_FIELDS_CAPACITY);
     let mut out = Vec::with_capacity(room);
     push_document(&mut out, served);
-    push_v1(&mut out, served);
+    push_v1(&mut out, served)?;
     push_checksum(&mut out, served.sections);
-    out
+    Ok(out)
 }
 
 fn push_document(out: &mut Vec<u8>, served: &Served<'_>) {

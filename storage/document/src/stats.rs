@@ -1,16 +1,18 @@
 //! Statistics about a document, with the fields of the protocol's reference server and of its lite version.
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use primitives::time::UnixMillis;
 
 use super::clean::expiry_seconds;
 use super::error::DocumentError;
 use super::field::Field;
-use super::members::members;
+use super::members::separate;
+use super::object::Object;
 use super::sections::Sections;
 use super::serve::{DEFAULT_SOURCE, Served};
-use super::summary::{push_list, push_number};
+use super::summary::push_number;
 use super::text::push_json;
 use super::token::Kind;
 use super::tokenizer::Reader;
@@ -26,8 +28,10 @@ struct CookieStats {
     persistent: u64,
     /// The number of different domains as sent.
     raw_domains: u64,
-    /// The domains without leading dots and duplicates, in order.
-    domains: Vec<String>,
+    /// The number of different domains without leading dots.
+    domain_count: u64,
+    /// These domains in order, as a JSON list without its closing bracket.
+    domains: Vec<u8>,
 }
 
 #[derive(Default)]
@@ -67,13 +71,14 @@ pub fn stats(served: &Served<'_>, now: UnixMillis) -> Result<Vec<u8>, DocumentEr
     push_number(&mut out, "totalEntries", storage.entries);
     push_number(&mut out, "totalSize", storage.size);
     out.extend_from_slice(b"},\"domains\":");
-    push_list(&mut out, &cookies.domains);
+    out.extend_from_slice(&cookies.domains);
+    out.push(b']');
     let expired = served.expires.is_some_and(|expires| expires <= now);
     push_flag(&mut out, "expired", expired);
     push_flag(&mut out, "checksumValid", checksum_is_valid(sections)?);
     push_number(&mut out, "cookieCount", cookies.total);
     push_number(&mut out, "originCount", storage.origins);
-    push_number(&mut out, "domainCount", cookies.domains.len() as u64);
+    push_number(&mut out, "domainCount", cookies.domain_count);
     push_number(&mut out, "localStorageCount", storage.entries);
     push_number(&mut out, "size", sections.len() as u64);
     out.extend_from_slice(b",\"source\":");
@@ -98,9 +103,12 @@ pub fn stats(served: &Served<'_>, now: UnixMillis) -> Result<Vec<u8>, DocumentEr
 }
 
 fn cookie_stats(cookies: &[u8]) -> Result<CookieStats, DocumentError> {
-    let mut stats = CookieStats::default();
-    let mut raw = BTreeSet::new();
-    let mut bare = BTreeSet::new();
+    let mut stats = CookieStats {
+        domains: vec![b'['],
+        ..CookieStats::default()
+    };
+    // For each domain, whether it was sent without and with a leading dot.
+    let mut seen: BTreeMap<Cow<'_, str>, (bool, bool)> = BTreeMap::new();
     let mut reader = Reader::for_checked_text(cookies, Field::Cookies.name());
     if reader.kind()? != Kind::Array {
         return Ok(stats);
@@ -112,22 +120,29 @@ fn cookie_stats(cookies: &[u8]) -> Result<CookieStats, DocumentError> {
         let persistent = expiry_seconds(cookie)?.is_some();
         count(&mut stats.persistent, persistent);
         count(&mut stats.session, !persistent);
-        for (key, value) in members(cookie)? {
+        for (key, value) in Object::read(cookie)?.iter() {
             if key.is("httpOnly") {
                 count(&mut stats.http_only, value == b"true");
             } else if key.is("secure") {
                 count(&mut stats.secure, value == b"true");
             } else if key.is("domain") && value.starts_with(b"\"") {
                 let domain = Reader::for_checked_text(value, "").text()?.lossy();
-                let dotless = domain.strip_prefix('.').unwrap_or(&domain).to_owned();
-                if bare.insert(dotless.clone()) {
-                    stats.domains.push(dotless);
+                let has_dot = domain.starts_with('.');
+                let bare = match domain {
+                    Cow::Borrowed(text) => Cow::Borrowed(text.strip_prefix('.').unwrap_or(text)),
+                    Cow::Owned(text) => text.strip_prefix('.').unwrap_or(&text).to_owned().into(),
+                };
+                if !seen.contains_key(&bare) {
+                    separate(&mut stats.domains);
+                    push_json(&mut stats.domains, &bare);
                 }
-                raw.insert(domain);
+                let (plain, dotted) = seen.entry(bare).or_default();
+                let was_seen = std::mem::replace(if has_dot { dotted } else { plain }, true);
+                count(&mut stats.raw_domains, !was_seen);
             }
         }
     }
-    stats.raw_domains = raw.len() as u64;
+    stats.domain_count = seen.len() as u64;
     Ok(stats)
 }
 
@@ -140,11 +155,8 @@ fn storage_stats(origins: &[u8]) -> Result<StorageStats, DocumentError> {
     reader.enter_array()?;
     while reader.next_item()? {
         count(&mut stats.origins, true);
-        for (key, value) in members(reader.capture()?.text)? {
-            if key.is("localStorage") {
-                count_storage(&mut stats, value)?;
-            }
-        }
+        let storage = Object::read(reader.capture()?.text)?.get("localStorage");
+        count_storage(&mut stats, storage.unwrap_or(b"null"))?;
     }
     Ok(stats)
 }
@@ -153,7 +165,7 @@ fn count_storage(stats: &mut StorageStats, storage: &[u8]) -> Result<(), Documen
     let mut reader = Reader::for_checked_text(storage, "");
     match reader.kind()? {
         Kind::Object => {
-            for (key, value) in members(storage)? {
+            for (key, value) in Object::read(storage)?.iter() {
                 count(&mut stats.entries, true);
                 stats.size = stats
                     .size
@@ -165,16 +177,13 @@ fn count_storage(stats: &mut StorageStats, storage: &[u8]) -> Result<(), Documen
             reader.enter_array()?;
             while reader.next_item()? {
                 count(&mut stats.entries, true);
-                let entry = members(reader.capture()?.text)?;
-                let field = |name: &str| {
-                    entry
-                        .iter()
-                        .find(|(key, _)| key.is(name))
-                        .map(|(_, value)| *value)
-                };
-                for text in [field("key").or_else(|| field("name")), field("value")]
-                    .into_iter()
-                    .flatten()
+                let entry = Object::read(reader.capture()?.text)?;
+                for text in [
+                    entry.get("key").or_else(|| entry.get("name")),
+                    entry.get("value"),
+                ]
+                .into_iter()
+                .flatten()
                 {
                     stats.size = stats.size.saturating_add(units(text)?);
                 }

@@ -50,6 +50,8 @@ pub struct Summary {
     pub login_expires: Option<UnixMillis>,
     /// The name by which the tenant addresses the session. It is no field of the document, so no body changes it.
     pub unique_name: Option<SessionName>,
+    /// The tag to which the API key that created or named the session was limited. No body changes it. Since format 15.
+    pub creator_tag: Option<String>,
 }
 
 impl Default for Summary {
@@ -66,6 +68,7 @@ impl Default for Summary {
             captured: None,
             login_expires: None,
             unique_name: None,
+            creator_tag: None,
         }
     }
 }
@@ -173,7 +176,7 @@ pub fn write_list_entry(out: &mut Vec<u8>, line: &ListEntry<'_>) {
 }
 
 /// Appends a list of strings.
-pub(crate) fn push_list(out: &mut Vec<u8>, texts: &[String]) {
+fn push_list(out: &mut Vec<u8>, texts: &[String]) {
     out.push(b'[');
     for (place, text) in texts.iter().enumerate() {
         if place > 0 {

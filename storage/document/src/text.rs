@@ -41,7 +41,7 @@ impl<'a> Text<'a> {
     /// Whether the string equals `expected`.
     pub(crate) fn is(self, expected: &str) -> bool {
         if self.escaped {
-            *self.content() == *expected.as_bytes()
+            code_points(self.raw).eq(expected.chars().map(u32::from))
         } else {
             self.raw == expected.as_bytes()
         }
@@ -110,6 +110,30 @@ impl<'a> Text<'a> {
     fn parts(self) -> Parts<'a> {
         Parts { rest: self.raw }
     }
+}
+
+/// The code points of a string's content. `rest` begins after the opening quote, and may go on after the closing one.
+pub(crate) fn code_points(mut rest: &[u8]) -> impl Iterator<Item = u32> {
+    std::iter::from_fn(move || {
+        let (point, length) = match *rest.first()? {
+            b'"' => return None,
+            b'\\' => {
+                let escape = read_escape(rest)?;
+                match escape.meaning {
+                    CodePoint::Char(char) => (u32::from(char), escape.length),
+                    CodePoint::Surrogate(unit) => (u32::from(unit), escape.length),
+                }
+            }
+            ascii @ 0..0x80 => (u32::from(ascii), 1),
+            _ => {
+                let chunk = rest.get(..4).unwrap_or(rest).utf8_chunks().next()?;
+                let char = chunk.valid().chars().next()?;
+                (u32::from(char), char.len_utf8())
+            }
+        };
+        rest = rest.get(length..)?;
+        Some(point)
+    })
 }
 
 /// Writes a Rust string as a JSON string, as `JSON.stringify` would.

@@ -1,6 +1,7 @@
 //! Types of the tokenizer: types of values, raw values, and open containers.
 
 use super::keys::KeyPosition;
+use super::text::Text;
 
 /// The type of a JSON value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +41,6 @@ pub(crate) enum Container {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Frame {
     pub(crate) container: Container,
-    /// Whether a key of the object has an escape.
-    pub(crate) escaped: bool,
     /// Whether the object has a key that is no array index.
     pub(crate) named: bool,
     /// One more than the highest array index among the keys.
@@ -68,12 +67,11 @@ impl Frame {
     pub(crate) fn new(container: Container, keys_before: usize) -> Self {
         Self {
             container,
-            escaped: false,
             named: false,
             next_index: 0,
             count: 0,
             keys_before,
-            key: KeyPosition::new(0, b""),
+            key: KeyPosition::new(0, Text::new(b"", false)),
         }
     }
 }

@@ -346,7 +346,7 @@ impl<'a> Reader<'a> {
     }
 
     fn note_key(&mut self, start: usize, key: Text<'a>) {
-        let mark = KeyPosition::new(start, key.raw());
+        let mark = KeyPosition::new(start, key);
         self.keys.push(mark);
         let index = array_index(key);
         let Some(frame) = self.frames.last_mut() else {
@@ -354,7 +354,6 @@ impl<'a> Reader<'a> {
         };
         frame.count = frame.count.saturating_add(1);
         frame.key = mark;
-        frame.escaped |= key.is_escaped();
         match index.map(u64::from) {
             Some(index) => {
                 self.marks.is_non_canonical |= frame.named || index < frame.next_index;
@@ -372,7 +371,7 @@ impl<'a> Reader<'a> {
             && let Some(marks) = self.keys.get_mut(frame.keys_before..)
             && marks.len() > 1
         {
-            self.marks.is_non_canonical = has_duplicate(self.input, marks, frame.escaped);
+            self.marks.is_non_canonical = has_duplicate(self.input, marks);
         }
         self.keys.truncate(frame.keys_before);
     }

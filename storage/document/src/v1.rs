@@ -11,16 +11,20 @@ use super::change::{PreparedDocument, create_from};
 use super::compact::push_raw;
 use super::error::DocumentError;
 use super::field::{Field, VIEWPORT, ValueType};
-use super::members::{begin_member, end_object, members, push_key};
+use super::members::{begin_member, end_object, push_key, separate};
 use super::merge::{MergeRule, merge_objects};
+use super::object::Object;
 use super::parse::{BodyOrigin, Parsed};
 use super::serve::{DEFAULT_BROWSER_CONTEXT, Served};
+use super::size_limit::{MAX_CONVERTED_BYTES, check_export_size, check_import_size};
 use super::text::{Text, push_json};
 use super::token::Kind;
 use super::tokenizer::Reader;
 use primitives::date::format_date;
 
 const SCHEME: &str = "https://";
+/// `localStorage` has less than this many times the bytes of `origins`: `{}` becomes `{"domain":"","data":{}}`.
+const MAX_STORAGE_GROWTH: usize = 10;
 
 /// A new document from a version 1 body: `{name, cookies, localStorage[{domain, data}], userAgent, viewport}`, and all
 /// fields of version 2.
@@ -42,7 +46,13 @@ pub fn create_v1(body: &Bytes) -> Result<PreparedDocument, DocumentError> {
         v1.shared.push(b'}');
         return Err(body_errors::unknown_fields_error(&v1.shared));
     }
-    create_from(Parsed::read(&v1.into_v2()?.into(), BodyOrigin::Made)?)
+    let created = create_from(Parsed::read(&v1.into_v2()?.into(), BodyOrigin::Made)?)?;
+    // The answer has the fields of version 1. They must fit before the session is stored.
+    let origins = created.sections.text(Field::Origins).unwrap_or_default();
+    if origins.len() > MAX_CONVERTED_BYTES / MAX_STORAGE_GROWTH {
+        push_storage(&mut Vec::new(), origins)?;
+    }
+    Ok(created)
 }
 
 /// The parts of a version 1 body.
@@ -190,6 +200,7 @@ fn read_storage(reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), Docume
         }
         out.extend_from_slice(&unknown);
         out.push(b'}');
+        check_import_size(out.len())?;
     }
     Ok(())
 }
@@ -202,17 +213,17 @@ fn origin_of(domain: &str) -> String {
 }
 
 /// Appends the fields of version 1, each with a comma before it.
-pub(crate) fn push_v1(out: &mut Vec<u8>, served: &Served<'_>) {
-    out.extend_from_slice(b",\"localStorage\":[");
-    if let Some(origins) = served.sections.text(Field::Origins) {
-        push_storage(out, origins);
-    }
-    out.push(b']');
+pub(crate) fn push_v1(out: &mut Vec<u8>, served: &Served<'_>) -> Result<(), DocumentError> {
+    out.extend_from_slice(b",\"localStorage\":");
+    push_storage(
+        out,
+        served.sections.text(Field::Origins).unwrap_or_default(),
+    )?;
     let context = served
         .sections
         .text(Field::BrowserContext)
         .unwrap_or(DEFAULT_BROWSER_CONTEXT.as_bytes());
-    for (key, value) in members(context).unwrap_or_default() {
+    for (key, value) in Object::read(context).unwrap_or_default().iter() {
         if key.is("userAgent") || key.is("viewport") {
             out.push(b',');
             push_key(out, key);
@@ -223,70 +234,56 @@ pub(crate) fn push_v1(out: &mut Vec<u8>, served: &Served<'_>) {
         out.extend_from_slice(format!(",\"{name}\":").as_bytes());
         push_json(out, &format_date(time));
     }
+    Ok(())
 }
 
-fn push_storage(out: &mut Vec<u8>, origins: &[u8]) {
+/// Appends the list `localStorage`. It repeats a part of the document, so the limit of an export is for it alone.
+fn push_storage(out: &mut Vec<u8>, origins: &[u8]) -> Result<(), DocumentError> {
+    let start = out.len();
+    out.push(b'[');
     let mut reader = Reader::for_checked_text(origins, "origins");
-    if reader.enter_array().is_err() {
-        return;
-    }
-    let mut first = true;
-    while reader.next_item() == Ok(true) {
-        let Ok(origin) = reader.capture() else { break };
-        let members = members(origin.text).unwrap_or_default();
-        let field = |name: &str| {
-            members
-                .iter()
-                .find(|(key, _)| key.is(name))
-                .map(|(_, value)| *value)
-        };
-        let name = field("origin")
+    let is_list = reader.enter_array().is_ok();
+    while is_list && reader.next_item()? {
+        let origin = Object::read(reader.capture()?.text)?;
+        let name = origin
+            .get("origin")
             .and_then(|text| Reader::for_checked_text(text, "").text().ok())
             .map(Text::lossy);
         let name = name.unwrap_or_default();
-        if !std::mem::replace(&mut first, false) {
-            out.push(b',');
-        }
+        separate(out);
         out.extend_from_slice(b"{\"domain\":");
         push_json(
             out,
             name.split_once("://").map_or(&*name, |(_, domain)| domain),
         );
         out.extend_from_slice(b",\"data\":");
-        match field("localStorage") {
-            Some(storage) if storage.starts_with(b"[") => push_entries(out, storage),
+        match origin.get("localStorage") {
+            Some(storage) if storage.starts_with(b"[") => push_entries(out, storage)?,
             Some(storage) if storage.starts_with(b"{") => out.extend_from_slice(storage),
             _ => out.extend_from_slice(b"{}"),
         }
         out.push(b'}');
+        check_export_size(out.len().saturating_sub(start))?;
     }
+    out.push(b']');
+    Ok(())
 }
 
 /// Appends entries with key and value as an object.
-fn push_entries(out: &mut Vec<u8>, entries: &[u8]) {
-    let mut object = Vec::with_capacity(entries.len());
+fn push_entries(out: &mut Vec<u8>, entries: &[u8]) -> Result<(), DocumentError> {
+    out.push(b'{');
     let mut reader = Reader::for_checked_text(entries, "");
-    if reader.enter_array().is_ok() {
-        while reader.next_item() == Ok(true) {
-            let Ok(entry) = reader.capture() else { break };
-            let members = members(entry.text).unwrap_or_default();
-            let field = |name: &str| {
-                members
-                    .iter()
-                    .find(|(key, _)| key.is(name))
-                    .map(|(_, value)| *value)
-            };
-            let key = field("key")
-                .or_else(|| field("name"))
-                .filter(|key| key.starts_with(b"\""));
-            if let (Some(key), Some(value)) = (key, field("value")) {
-                begin_member(&mut object);
-                object.extend_from_slice(key);
-                object.push(b':');
-                object.extend_from_slice(value);
-            }
+    reader.enter_array()?;
+    while reader.next_item()? {
+        let entry = Object::read(reader.capture()?.text)?;
+        let key = entry.get("key").or_else(|| entry.get("name"));
+        if let (Some(key @ [b'"', ..]), Some(value)) = (key, entry.get("value")) {
+            separate(out);
+            out.extend_from_slice(key);
+            out.push(b':');
+            out.extend_from_slice(value);
         }
     }
-    end_object(&mut object);
-    out.extend_from_slice(if object.is_empty() { b"{}" } else { &object });
+    out.push(b'}');
+    Ok(())
 }

@@ -13,11 +13,13 @@
 mod list;
 mod names;
 mod permit;
+mod write_options;
 
 pub use list::{Cursor, ListReply, ListRequest, ListedSession};
-pub use model::service::{Failure, GatewayInfo, NameState, Receipt, Refused};
-pub use names::{NamedRead, NamedSessions, NamedWrite};
+pub use model::service::{ExpiredSession, Failure, GatewayInfo, NameState, Receipt, Refused};
+pub use names::{LastSession, NamedRead, NamedSessions, NamedWrite};
 pub use permit::{LOCAL_WORK_TIME, NoPermit, Released, RunPermit, release_after, wait_released};
+pub use write_options::{WriteOptions, WriteReport};
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -29,6 +31,7 @@ use futures::Stream;
 use model::codec::Blob;
 use model::id::{RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
 use model::shard::{IdempotencyTag, Revision};
+use model::tagged::Added;
 use model::tenant::Policy;
 use model::time::UnixMillis;
 
@@ -70,6 +73,8 @@ pub struct WriteRequest {
     pub want_document: bool,
     /// The settings of the tenant that `apply` needs.
     pub policy: Policy,
+    /// What a leader of release 0.9.0 or earlier does not know. It gets the request without them.
+    pub options: Added<WriteOptions>,
     /// If set, the caller can only see sessions with this tag.
     pub tag: Option<String>,
 }
@@ -88,6 +93,7 @@ impl WriteRequest {
             idempotency: None,
             want_document: false,
             policy: Policy::default(),
+            options: Added::default(),
             tag: None,
         }
     }
@@ -123,6 +129,8 @@ pub struct WriteReply {
     pub clean: Option<CleanReport>,
     /// Whether an earlier attempt, or an earlier request with the same idempotency key, made the change.
     pub replayed: bool,
+    /// What else the client should know, if [`WriteOptions::wants_report`] is set.
+    pub report: WriteReport,
 }
 
 /// Which writes a read must show.
@@ -235,6 +243,17 @@ pub struct ConflictChoice {
     pub take_lost: bool,
     /// If set, the choice is refused unless the session has one of these versions now.
     pub if_match: Option<Vec<Version>>,
+}
+
+/// The result of restoring a deleted session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Undeleted {
+    /// The session's version now.
+    pub version: Version,
+    /// Whether the session was live already, so that nothing was restored.
+    pub was_live: bool,
+    /// Whether it came back without its name, which another session has taken, or may have.
+    pub has_lost_name: bool,
 }
 
 /// A conflict: a version of a session on a branch that was lost with a region.
@@ -377,6 +396,15 @@ pub trait Sessions: Send + Sync + 'static {
         Err(Refused::Invalid("nothing can be erased here".to_owned()).into())
     }
 
+    /// Checks the condition of an erasure of a session that is not live: it must have had one of these versions last. The
+    /// condition holds if no version of the session is known any more.
+    ///
+    /// # Errors
+    /// See [`Failure`]; [`Refused::VersionMismatch`] if it had another one.
+    async fn check_deleted(&self, _key: SessionKey, _versions: &[Version]) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// The state of a session's erasure; `None` if it was not erased.
     ///
     /// # Errors
@@ -392,14 +420,14 @@ pub trait Sessions: Send + Sync + 'static {
     /// Restores a session that was deleted less than `limits::TOMBSTONE_TTL` ago, with its content, in a new epoch.
     ///
     /// # Errors
-    /// See [`Failure`]; [`Refused::NotFound`] when it was not deleted, or erased.
+    /// See [`Failure`]; [`Refused::NotFound`] when it is unknown, or erased.
     async fn undelete(
         &self,
         _tenant: TenantId,
         _session: SessionId,
         _policy: Policy,
         _timeout: Duration,
-    ) -> Result<Version, Failure> {
+    ) -> Result<Undeleted, Failure> {
         Err(Refused::NotFound.into())
     }
 

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use super::{Failure, ReadReply, ReadRequest, RunPermit, WriteReply, WriteRequest};
 use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::name::SessionName;
+use model::shard::IdempotencyTag;
 use model::tenant::Policy;
 
 /// A write to the session that has a name.
@@ -39,6 +40,15 @@ pub struct NamedRead {
     pub known: Vec<(SessionId, Version)>,
     /// If set, the caller can only see this session.
     pub only: Option<SessionId>,
+}
+
+/// The session that has a name, or had it last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastSession {
+    /// The session.
+    pub session: SessionId,
+    /// Whether an earlier request with the same idempotency key has found it.
+    pub replayed: bool,
 }
 
 /// Sessions by name. Every method fails with [`Failure::Upgrading`] until the cluster writes
@@ -78,8 +88,21 @@ pub trait NamedSessions: Send + Sync {
         timeout: Duration,
     ) -> Result<SessionId, Failure>;
 
+    /// The same for an erasure or an undeletion. It also finds a session whose region does not answer. With an
+    /// idempotency key, a repeated call finds the session of the first one, also after its erasure.
+    ///
+    /// # Errors
+    /// As for [`Self::resolve`]; [`Refused::KeyReused`](super::Refused::KeyReused).
+    async fn resolve_last(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        idempotency: Option<IdempotencyTag>,
+        timeout: Duration,
+    ) -> Result<LastSession, Failure>;
+
     /// Gives a name to a session that has none. The call can be repeated. The caller must have checked that the client
-    /// may change the session.
+    /// may change the session. `tag`: the tag to which the client's API key is limited.
     ///
     /// # Errors
     /// See [`Failure`]; [`Refused::NameTaken`](super::Refused::NameTaken) and
@@ -88,6 +111,7 @@ pub trait NamedSessions: Send + Sync {
         &self,
         key: SessionKey,
         name: &SessionName,
+        tag: Option<&str>,
         policy: Policy,
         timeout: Duration,
     ) -> Result<(), Failure>;

@@ -56,6 +56,17 @@ pub enum Frame {
     TenantBeforeLedger(Box<Tenant>, BillingStart),
     /// For a restore: a part of a ledger, with the origin from the backup's summary. Since format 14.
     RestoreLedger(TenantId, LedgerPart, LedgerOrigin),
+    /// For a check, in place of a [`Frame::Chunk`]: the BLAKE3 hash of its data. No backup stores it.
+    ChunkHash(ChunkId, [u8; 32]),
+}
+
+/// A session or name key of a backup that a node cannot open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unopened {
+    /// Its position among the sessions and name keys that were checked, from 0.
+    pub position: usize,
+    /// The number of the master key that it needs, if the node lacks that key.
+    pub missing_master_key: Option<u32>,
 }
 
 /// Maximum number of sessions in [`ExportRequest::only`].
@@ -109,6 +120,7 @@ impl Frame {
             | Self::Located(..)
             | Self::Ledger(..)
             | Self::RestoreLedger(..)
+            | Self::ChunkHash(..)
             | Self::TenantBeforeLedger(..) => 0,
         };
         let bytes = codec::encode_with_capacity(self, about.saturating_add(256));

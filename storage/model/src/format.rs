@@ -12,7 +12,7 @@
 //! | 12 | pspd 0.7.0 | targets of groups, draining nodes, join tokens for several nodes |
 //! | 13 | pspd 0.8.0 | periods of plans, stored invoices, exact spending caps |
 //! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
-//! | 15 | pspd 0.10.0, not released | none yet |
+//! | 15 | pspd 0.10.0, not released | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -33,7 +33,7 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 const BEFORE_ENTRIES: u16 = 5;
 
 /// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
-pub const DRAFT: Option<u16> = Some(1);
+pub const DRAFT: Option<u16> = Some(2);
 
 /// The number of a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -81,6 +81,20 @@ impl Format {
     /// The first format in which ledgers can be restored and have an outbox ([`Key::Outbox`]), regions record their
     /// outages and count their own calls, API keys can be seats, and a limit of live sessions counts all shards.
     pub const LEDGER_EVENTS: Self = Self(14);
+    /// The first format that stores the number of replicas of each region ([`Key::RegionSettings`]).
+    pub const REGION_SETTINGS: Self = Self(15);
+    /// The first format in which a closed invoice has the time of its month's outages.
+    pub const OUTAGE_TIME: Self = Self(15);
+    /// The first format in which a name remembers its former sessions ([`Key::FormerSessions`]) and the idempotency keys
+    /// of erasures, the claim of a refused save can be ended, and a session that gives up its name is not billed.
+    pub const NAME_HISTORY: Self = Self(15);
+    /// The first format in which a birth region learns of each deletion of a session that was undeleted elsewhere.
+    pub const REPEATED_DELETIONS: Self = Self(15);
+    /// The first format in which a write of equal content stores no body
+    /// ([`Command::Touch`](crate::shard::Command::Touch)).
+    pub const EQUAL_VERSIONS: Self = Self(15);
+    /// The first format in which a session's summary says that an API key for a tag has created it.
+    pub const CREATOR_TAGS: Self = Self(15);
 
     /// The draft of this format that this program writes; `None` if the format is released.
     #[must_use]

@@ -60,4 +60,6 @@ pub mod tenant;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-pub use primitives::{calendar, codec, date, id, limits, name, tagged_fields, time, units};
+pub use primitives::{
+    calendar, codec, date, id, limits, lru, name, tagged, tagged_fields, time, units,
+};

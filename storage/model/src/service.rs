@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
+use crate::codec::Blob;
 use crate::id::{NodeId, RegionId, Version};
 use crate::name::SessionName;
 use crate::time::UnixMillis;
@@ -141,7 +142,23 @@ pub enum NameState {
     Ended,
     /// There is no such session, and the binding can no longer create it.
     Missing,
+    /// The session has the name, but the login that is being saved would not be readable in it. The name must pass to a
+    /// new session. Only a request that asks for a report gets this answer.
+    Expired(Box<ExpiredSession>),
 }
+
+/// An expired session, and what the next session of its name inherits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpiredSession {
+    /// Its version.
+    pub version: Version,
+    /// A document with its `name`, `description` and `tags`.
+    pub labels: Blob,
+    /// The tag to which the API key that created it was limited.
+    pub creator_tag: Option<String>,
+}
+
+crate::tagged_fields!(ExpiredSession { 1: version, 2: labels, 3: creator_tag } optional {});
 
 /// The state of an erasure. It is complete when no region and no node is missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -166,6 +166,11 @@ pub enum Key {
     Outage(UnixMillis),
     /// A day's calls of a tenant by the region of their gateway (a `BTreeMap<RegionId, u64>`).
     RegionCalls(TenantId, Day),
+    /// What an operator can set for a region (`meta::RegionSettings`), in the meta group.
+    RegionSettings(RegionId),
+    /// The sessions that names have lost within a day, by the first bytes of the names' keyed hashes (a
+    /// `Vec<shard::FormerSession>`).
+    FormerSessions(TenantId, [u8; 2]),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.
@@ -187,6 +192,8 @@ pub enum Due {
     Revision(TenantId, SessionId, Version),
     /// A prepared move that may still be undecided.
     AbortMove(TenantId, SessionId),
+    /// A former session of a name whose idempotency keys have all expired.
+    FormerSession(TenantId, [u8; 2]),
 }
 
 /// The state cannot be read: the disk failed, or a checksum is wrong. A client's request never causes it.

@@ -54,6 +54,22 @@ impl DrainProgress {
 }
 
 impl ClusterStatus {
+    /// The number of replicas that a region's shards should have; zero if it is not known.
+    #[must_use]
+    pub fn wanted_replicas(&self, region: u16) -> u16 {
+        let found = self.regions.iter().find(|it| it.region == region);
+        found.map_or(0, |region| region.replicas)
+    }
+
+    /// The fewest replicas that a shard of a region has; zero if it is not known.
+    #[must_use]
+    pub fn fewest_replicas(&self, region: u16) -> usize {
+        let prefix = format!("r{region}-s");
+        let groups = self.placement.iter();
+        let shards = groups.filter(|it| it.group.starts_with(&prefix));
+        shards.map(|it| it.replicas.len()).min().unwrap_or(0)
+    }
+
     /// What a node that is draining or leaving still has.
     #[must_use]
     pub fn drain_progress(&self, node: u64) -> DrainProgress {
@@ -128,6 +144,10 @@ pub struct RegionStatus {
     pub name: String,
     /// Number of its shards.
     pub shards: u16,
+    /// Number of replicas that each shard should have. With fewer nodes, it has fewer: see `placement`. Zero while it
+    /// is not known, and from programs before 0.10.0.
+    #[serde(default)]
+    pub replicas: u16,
     /// Its state: `well`, `lost`, `returning` or `evacuated`.
     #[serde(default)]
     pub standing: String,

@@ -1,5 +1,5 @@
-//! Ids, names, times and limits: the small types that documents and the replicated state share. Like `model`, this
-//! crate has no I/O, no clock and no randomness.
+//! Ids, names, times, limits and the bounded cache: the small types that all crates share. Like `model`, this crate has
+//! no I/O and no clock, and no result is random.
 
 #![warn(
     clippy::float_arithmetic,
@@ -13,6 +13,7 @@ pub mod codec;
 pub mod date;
 pub mod id;
 pub mod limits;
+pub mod lru;
 pub mod name;
 pub mod tagged;
 pub mod time;

@@ -3,9 +3,18 @@
 //! A value is the tag and the bincode of each field, in the order of their declaration, and then the tag 0. An optional
 //! field with its default value is left out: adding one changes no bytes that exist. An unknown tag is refused, because
 //! a replica that skipped it would differ from the others.
+//!
+//! A released type without tags gets a further field as [`Added`].
 
-use bincode::de::{Decode, Decoder};
-use bincode::error::DecodeError;
+use std::ops::{Deref, DerefMut};
+
+use bincode::de::read::Reader as _;
+use bincode::de::{BorrowDecode, BorrowDecoder, Decode, Decoder};
+use bincode::enc::{Encode, Encoder};
+use bincode::error::{DecodeError, EncodeError};
+
+/// Precedes the value of an [`Added`] field. No `Option` and no `bool` begins with it.
+const ADDED: u8 = 0xFF;
 
 /// Implements bincode's traits for a struct with tagged fields. Tags ascend from 1 and are never used again. A field that
 /// is added to a released type is `optional`, and comes last.
@@ -96,9 +105,67 @@ impl<'a, D: Decoder> Fields<'a, D> {
     }
 }
 
+/// A field that is added to a released type without tags. With its default value it has no bytes, so the released bytes
+/// stay. An older program refuses any other value. The next field must be an `Option` or a `bool`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Added<T>(pub T);
+
+impl<T> Deref for Added<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> DerefMut for Added<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.0
+    }
+}
+
+impl<T: Encode + Default + PartialEq> Encode for Added<T> {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        if is_default(&self.0) {
+            return Ok(());
+        }
+        ADDED.encode(encoder)?;
+        self.0.encode(encoder)
+    }
+}
+
+impl<C, T: Decode<C> + Default> Decode<C> for Added<T> {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        if !matches!(decoder.reader().peek_read(1), Some([ADDED])) {
+            return Ok(Self::default());
+        }
+        decoder.reader().consume(1);
+        T::decode(decoder).map(Self)
+    }
+}
+
+impl<'de, C, T: Decode<C> + Default> BorrowDecode<'de, C> for Added<T> {
+    fn borrow_decode<D: BorrowDecoder<'de, Context = C>>(
+        decoder: &mut D,
+    ) -> Result<Self, DecodeError> {
+        Decode::decode(decoder)
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use super::Added;
     use crate::codec::{decode, encode};
+
+    #[test]
+    fn an_added_field_has_no_bytes_until_it_is_used_and_an_older_program_refuses_it_then() {
+        for (added, bytes) in [(0_u8, &[6, 7, 1][..]), (5, &[6, 7, 0xFF, 5, 1])] {
+            let value = (7_u8, Added(added), true);
+            assert_eq!(encode(&value).as_ref(), bytes);
+            assert_eq!(decode::<(u8, Added<u8>, bool)>(bytes).unwrap(), value);
+            assert_eq!(decode::<(u8, bool)>(bytes).is_ok(), added == 0);
+        }
+    }
 
     #[derive(Debug, PartialEq)]
     struct Before {

@@ -100,6 +100,8 @@ mod kind {
     pub(super) const HEARTBEAT: u8 = 0x42;
     pub(super) const OUTAGE: u8 = 0x43;
     pub(super) const REGION_CALLS: u8 = 0x44;
+    pub(super) const REGION_SETTINGS: u8 = 0x45;
+    pub(super) const FORMER_SESSIONS: u8 = 0x46;
 
     pub(super) const DUE_EXPIRE: u8 = 0x01;
     pub(super) const DUE_PURGE: u8 = 0x02;
@@ -109,6 +111,7 @@ mod kind {
     pub(super) const DUE_API_KEY: u8 = 0x06;
     pub(super) const DUE_REVISION: u8 = 0x07;
     pub(super) const DUE_ABORT_MOVE: u8 = 0x08;
+    pub(super) const DUE_FORMER_SESSION: u8 = 0x09;
 }
 
 /// Bytes that are no valid key, because they are damaged.
@@ -238,9 +241,8 @@ pub fn encode(key: &Key) -> KeyBytes {
             .and(&region.get().to_be_bytes())
             .and(&shard.0.to_be_bytes()),
         Key::Conflict(tenant, id, at) => versioned(KeyBytes::new(kind::CONFLICT), *tenant, id, *at),
-        Key::TakeoverState(region) => {
-            KeyBytes::new(kind::TAKEOVER_STATE).and(&region.get().to_be_bytes())
-        }
+        Key::TakeoverState(region) => of_region(kind::TAKEOVER_STATE, *region),
+        Key::RegionSettings(region) => of_region(kind::REGION_SETTINGS, *region),
         Key::SessionIdempotency(tenant, id, Reverse(until), hash) => {
             let newest_first = (!until.0).to_be_bytes();
             of_session(kind::SESSION_IDEMPOTENCY, *tenant, id)
@@ -256,6 +258,9 @@ pub fn encode(key: &Key) -> KeyBytes {
             of_session(kind::NAME_OF_SESSION, *tenant, id).and(token)
         }
         Key::NameErasure(tenant, id) => of_session(kind::NAME_ERASURE, *tenant, id),
+        Key::FormerSessions(tenant, prefix) => {
+            of_tenant(kind::FORMER_SESSIONS, *tenant).and(prefix)
+        }
         Key::Target(group) => KeyBytes::new(kind::TARGET).and(&group.to_raw().to_be_bytes()),
         Key::TokenUses(hash) => KeyBytes::new(kind::TOKEN_USES).and(hash),
         Key::Revision(tenant, id, at) => versioned(KeyBytes::new(kind::REVISION), *tenant, id, *at),
@@ -284,6 +289,10 @@ fn due(out: KeyBytes, due: &Due) -> KeyBytes {
         Due::Chunk(chunk) => out.and(&[kind::DUE_CHUNK]).and(&chunk.0),
         Due::Credential(hash) => out.and(&[kind::DUE_API_KEY]).and(&hash.0),
         Due::AbortMove(tenant, id) => session(out.and(&[kind::DUE_ABORT_MOVE]), *tenant, id),
+        Due::FormerSession(tenant, prefix) => out
+            .and(&[kind::DUE_FORMER_SESSION])
+            .and(&tenant.0.to_be_bytes())
+            .and(prefix),
         Due::Revision(tenant, id, at) => {
             versioned(out.and(&[kind::DUE_REVISION]), *tenant, id, *at)
         }
@@ -293,6 +302,10 @@ fn due(out: KeyBytes, due: &Due) -> KeyBytes {
 /// Encodes a key that begins with a tenant, or its first part.
 fn of_tenant(kind: u8, tenant: TenantId) -> KeyBytes {
     KeyBytes::new(kind).and(&tenant.0.to_be_bytes())
+}
+
+fn of_region(kind: u8, region: RegionId) -> KeyBytes {
+    KeyBytes::new(kind).and(&region.get().to_be_bytes())
 }
 
 fn numbered(kind: u8, tenant: TenantId, number: u64) -> KeyBytes {
@@ -328,7 +341,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
-pub fn first_of_kinds() -> [Key; 68] {
+pub fn first_of_kinds() -> [Key; 70] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version::ZERO;
@@ -402,6 +415,8 @@ pub fn first_of_kinds() -> [Key; 68] {
         Key::Heartbeat,
         Key::Outage(UnixMillis(0)),
         Key::RegionCalls(tenant, Day(0)),
+        Key::RegionSettings(region),
+        Key::FormerSessions(tenant, [0; 2]),
     ]
 }
 

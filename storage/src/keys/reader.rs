@@ -152,6 +152,7 @@ impl Reader<'_> {
                 Key::NameOfSession(self.tenant()?, self.session()?, self.take()?)
             }
             kind::NAME_ERASURE => self.of_session(Key::NameErasure)?,
+            kind::FORMER_SESSIONS => Key::FormerSessions(self.tenant()?, self.take()?),
             kind::TARGET => Key::Target(GroupId::from_raw(u32::from_be_bytes(self.take()?))?),
             kind::TOKEN_USES => Key::TokenUses(self.take()?),
             kind => return self.billing_key(kind),
@@ -176,6 +177,7 @@ impl Reader<'_> {
             kind::HEARTBEAT => Key::Heartbeat,
             kind::OUTAGE => Key::Outage(self.time()?),
             kind::REGION_CALLS => Key::RegionCalls(self.tenant()?, self.day()?),
+            kind::REGION_SETTINGS => Key::RegionSettings(self.region()?),
             _ => return None,
         })
     }
@@ -210,6 +212,7 @@ impl Reader<'_> {
             kind::DUE_CHUNK => Due::Chunk(self.chunk()?),
             kind::DUE_API_KEY => Due::Credential(KeyHash(self.take()?)),
             kind::DUE_ABORT_MOVE => self.of_session(Due::AbortMove)?,
+            kind::DUE_FORMER_SESSION => Due::FormerSession(self.tenant()?, self.take()?),
             kind::DUE_REVISION => self.of_version(Due::Revision)?,
             _ => return None,
         })

@@ -165,6 +165,7 @@ fn the_bytes_of_replication_keys_are_those_of_version_one() {
             format!("28{session_hex}000001020000000000000103"),
         ),
         (Key::TakeoverState(region), "290102".to_owned()),
+        (Key::RegionSettings(region), "450102".to_owned()),
         (Key::Format, "2b".to_owned()),
         (
             Key::SessionIdempotency(tenant, id, Reverse(UnixMillis(258)), [0xCD; 32]),
@@ -204,6 +205,14 @@ fn the_bytes_of_the_keys_of_names_stay() {
             format!("3101020304{id_hex}{token_hex}"),
         ),
         (Key::NameErasure(tenant, id), format!("3201020304{id_hex}")),
+        (
+            Key::FormerSessions(tenant, [5, 6]),
+            "46010203040506".to_owned(),
+        ),
+        (
+            Key::Due(UnixMillis(258), Due::FormerSession(tenant, [5, 6])),
+            "0c000000000000010209010203040506".to_owned(),
+        ),
     ]);
 }
 

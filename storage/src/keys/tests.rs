@@ -30,6 +30,7 @@ fn any_due() -> impl Strategy<Value = Due> {
         any::<[u8; 32]>().prop_map(|hash| Due::Credential(KeyHash(hash))),
         versioned().prop_map(|(t, id, at)| Due::Revision(t, id, at)),
         session_key().prop_map(|(t, id)| Due::AbortMove(t, id)),
+        any::<(u32, [u8; 2])>().prop_map(|(t, prefix)| Due::FormerSession(TenantId(t), prefix)),
     ]
 }
 
@@ -75,6 +76,7 @@ fn any_replication_key() -> impl Strategy<Value = Key> {
             .prop_map(|(region, shard)| Key::FeedProgress(region, ShardId(shard))),
         versioned().prop_map(|(t, id, at)| Key::Conflict(t, id, at)),
         region().prop_map(Key::TakeoverState),
+        region().prop_map(Key::RegionSettings),
         (session_key(), any::<u64>(), any::<[u8; 32]>()).prop_map(|((t, id), until, hash)| {
             Key::SessionIdempotency(t, id, Reverse(UnixMillis(until)), hash)
         }),
@@ -97,6 +99,7 @@ fn any_counter_key() -> impl Strategy<Value = Key> {
         (session_key(), any::<[u8; 16]>())
             .prop_map(|((t, id), token)| Key::NameOfSession(t, id, token)),
         session_key().prop_map(|(t, id)| Key::NameErasure(t, id)),
+        any::<(u32, [u8; 2])>().prop_map(|(t, prefix)| Key::FormerSessions(TenantId(t), prefix)),
         any::<u32>().prop_map(|raw| Key::Target(GroupId::from_raw(raw).unwrap_or(GroupId::Meta))),
         any::<[u8; 32]>().prop_map(Key::TokenUses),
     ]

@@ -189,6 +189,7 @@ impl User {
             idempotency: None,
             want_document: self.dice.random_ratio(1, 2),
             policy: Policy::default(),
+            options: Default::default(),
             tag: None,
         }
     }

@@ -14,6 +14,9 @@ export interface Target {
   version?: string;
 }
 
+const DATA_ADVICE =
+  '`save` also takes data that is not empty: a list of cookies, a plain object, or the text or bytes of a file.';
+
 /** The parts by which the tools' objects are told apart. */
 interface Known {
   storageState?: unknown;
@@ -56,7 +59,7 @@ async function addressOf(browser: Known): Promise<string | undefined> {
   }
   throw invalid(
     'This is no browser: pass a Playwright context, a Puppeteer browser, a Selenium driver or a CDP address. ' +
-      'Did you forget `await`? To save data, name its `format`.',
+      `Did you forget \`await\`? ${DATA_ADVICE}`,
   );
 }
 
@@ -64,7 +67,7 @@ async function connect(address: string | undefined, timeoutMs: number): Promise<
   if (!address || !/^(http|ws)s?:\/\//i.test(address) || !URL.canParse(address)) {
     throw invalid(
       'There is no CDP address (http://HOST:PORT or ws://...) here. Start Chromium with a debugging port, ' +
-        'not a pipe. For other browsers, and to save the content of a file, use cookies with `format`.',
+        `not a pipe. For other browsers, save and load their cookies. ${DATA_ADVICE}`,
     );
   }
   const playwright = newest();

@@ -6,6 +6,7 @@ import { apply, capture, originOf } from './browser.js';
 import { invalid, members, unexpected } from './errors.js';
 import { lostOnCapture, lostOnRestore } from './losses.js';
 import { installed } from './playwright.js';
+import { encode, formatOf, isDetectable } from './sources.js';
 import { type Answer, Transport } from './transport.js';
 import type {
   Browser, Format, Formats, LoadOptions, Loaded, Options, SaveOptions, Saved, StorageState,
@@ -14,6 +15,7 @@ import type {
 /** Asked for if no Playwright is found: later versions read its encoding of IndexedDB, too. */
 const FALLBACK_VERSION = '1.65';
 const MAX_REMEMBERED_NAMES = 1_000;
+const TEXT_FORMATS: Format[] = ['netscape', 'cookie-header'];
 
 function checkName(name: unknown): void {
   if (typeof name !== 'string') throw invalid('The first argument must be the name of the session, as a string.');
@@ -33,24 +35,16 @@ function conditionOf({ ifMatch, createOnly }: SaveOptions): Record<string, strin
   return { ...key, 'If-Match': ifMatch };
 }
 
-/** The format of data that needs no `format`; undefined for a browser. */
-function formatOf(source: unknown): SaveOptions['format'] {
-  if (Array.isArray(source)) return 'puppeteer';
-  const { cookies, origins } = Object(source) as Record<string, unknown>;
-  return Array.isArray(cookies) && Array.isArray(origins) ? 'playwright' : undefined;
+/** A storage state with both of its lists. A server may leave out one that the session lacks. */
+function wholeState(state: unknown, answer: Answer): StorageState {
+  if (typeof state !== 'object' || state === null || Array.isArray(state)) throw unexpected(answer.node, answer.status);
+  const { cookies, origins } = state as Partial<StorageState>;
+  return { ...state, cookies: cookies ?? [], origins: origins ?? [] };
 }
 
-function encode(data: unknown): string | Uint8Array {
-  if (typeof data === 'string' || data instanceof Uint8Array) return data;
-  if (Array.isArray(data) || isPlain(data)) return JSON.stringify(data);
-  throw invalid('With `format`, pass data: text, bytes, a list of cookies or a plain object. Did you forget `await`?');
-}
-
-function isPlain(data: unknown): boolean {
-  if (typeof data !== 'object' || data === null) return false;
-  // By shape, because test runners make objects in realms of their own.
-  const prototype = Object.getPrototypeOf(data) as object | null;
-  return prototype === null || Object.getPrototypeOf(prototype) === null;
+function contentTypeOf(format: Format | undefined): string {
+  if (!format) return 'application/octet-stream';
+  return TEXT_FORMATS.includes(format) ? 'text/plain' : 'application/json';
 }
 
 function etagOf(answer: Answer): string {
@@ -77,20 +71,31 @@ export class PSP {
 
   /**
    * Saves a login under a name, and replaces the one that the name had. The source is a running browser, a storage
-   * state, a list of cookies, or other data with its `format`.
+   * state, a list of cookies, or other data: text, bytes or a plain object, whose form the server detects.
    */
   async save(name: string, source: Browser, options: SaveOptions = {}): Promise<Saved> {
     checkName(name);
     const condition = conditionOf(options);
-    const format = options.format ?? formatOf(source);
-    const { body, lost } = format ? { body: encode(source), lost: [] } : await this.#capture(name, source, options);
-    const type = format === 'netscape' ? 'text/plain' : 'application/json';
+    const named = options.format ?? formatOf(source);
+    const isData = Boolean(named) || isDetectable(source);
+    const { body, lost } = isData ? { body: encode(source), lost: [] } : await this.#capture(name, source, options);
+    const format = isData ? named : 'playwright';
+    const mayBeDocument = !format || format === 'psp';
+    const query: Record<string, string> = format ? { format } : {};
+    // The server would merge a PSP document with the earlier login.
+    if (mayBeDocument) query.replace = 'login';
+    if (options.url !== undefined) query.url = options.url;
+    const type = contentTypeOf(format);
+    const prefer = [
+      // The short answer to a PSP document would lack its warnings.
+      ...(mayBeDocument ? [] : ['return=minimal']),
+      ...(Object.keys(condition).length > 0 ? [] : ['skip-unchanged']),
+    ];
     const answer = await this.#transport.send({
       method: 'PUT',
       name,
-      query: { format: format ?? 'playwright' },
-      // The short answer to a PSP document would lack its warnings.
-      headers: { ...condition, 'Content-Type': type, ...(format !== 'psp' && { Prefer: 'return=minimal' }) },
+      query,
+      headers: { ...condition, 'Content-Type': type, ...(prefer.length > 0 && { Prefer: prefer.join(', ') }) },
       body,
     });
     const { id, warnings } = members(answer.text);
@@ -122,10 +127,11 @@ export class PSP {
     const etag = isHeader ? '' : etagOf(answer);
     let state: unknown = answer.text;
     try {
-      if (format !== 'netscape' && format !== 'cookie-header') state = JSON.parse(answer.text);
+      if (!TEXT_FORMATS.includes(format)) state = JSON.parse(answer.text);
     } catch {
       throw unexpected(answer.node, answer.status);
     }
+    if (format === 'playwright') state = wholeState(state, answer);
     // fetch joins all headers of this name.
     const warning = answer.headers.get('psp-warning');
     const warnings = [...(warning ? [warning] : []), ...lostOnRestore(answer.text, query.version)];

@@ -29,14 +29,15 @@ export type Browser = object | string;
 export interface Formats {
   playwright: StorageState;
   puppeteer: Cookie[];
-  selenium: (Omit<Cookie, 'expires'> & { expiry?: number })[];
+  /** A host-only cookie for the open page has `host` in place of `domain`. */
+  selenium: (Omit<Cookie, 'expires' | 'domain'> & { expiry?: number; domain?: string; host?: string })[];
   cdp: { cookies: Cookie[] };
   psp: Record<string, unknown>;
   netscape: string;
   'cookie-header': string;
 }
 
-/** The name of a form in which the server gives out a login. */
+/** The name of a form in which the server takes and gives out a login. */
 export type Format = keyof Formats;
 
 /** The settings of a client. */
@@ -59,8 +60,10 @@ export interface SaveOptions {
   ifMatch?: string;
   /** Saves only if no session has the name. */
   createOnly?: boolean;
-  /** Says that the source is data in this form, and no browser. */
-  format?: Exclude<Format, 'cookie-header'>;
+  /** Says that the source is data in this form, and no browser. Default: the server detects the form of data. */
+  format?: Format;
+  /** For a `Cookie` header, and for a list of cookies without domains: the address that the cookies are for. */
+  url?: string;
   /** More origins whose storage is saved, if the browser is not Playwright's and no tab shows or has shown them. */
   origins?: string[];
 }
@@ -69,7 +72,7 @@ export interface SaveOptions {
 export interface LoadOptions<F extends Format = Format> {
   /** Default: `playwright`. */
   format?: F;
-  /** For `cookie-header`: the address of the request that will carry the header. */
+  /** For `cookie-header`: the address of the request. For `selenium`: that of the open page. */
   url?: string;
   /** The version of the Playwright that will read the state. Default: the oldest one that is installed. */
   playwrightVersion?: string;

@@ -6,6 +6,7 @@ import traceback
 from collections.abc import Callable
 from importlib import metadata
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from conftest import KEY, MakeClient, MakeNode, Reply
@@ -34,6 +35,83 @@ def test_a_save_names_its_format_and_sends_no_idempotency_key(client: MakeClient
     [seen] = only.requests
     assert (seen.target, json.loads(seen.body)) == ("PUT /api/v2/sessions/@Shop?format=playwright", STATE)
     assert (seen.headers["authorization"], seen.headers["idempotency-key"]) == (f"Bearer {KEY}", None)
+    assert seen.headers["prefer"] == "return=minimal, skip-unchanged"
+
+
+def test_a_save_of_a_psp_document_replaces_the_login_too(client: MakeClient, node: MakeNode) -> None:
+    only = node(CREATED)
+    client(only).save("shop", STATE, format="psp")
+    assert only.requests[0].target.endswith("?format=psp&replace=login")
+
+
+def test_data_without_a_format_is_left_to_the_server_to_detect(client: MakeClient, node: MakeNode) -> None:
+    only = node(CREATED)
+    texts = ["a=b", "# Netscape HTTP Cookie File\n", '{"cookies":[]}']
+    values: list[object] = [{"log": {"entries": []}}, {"storeType": "Memory", "cookies": []}, {"origins": []}]
+    for source in [*texts, b"a=b", *values]:
+        client(only).save("shop", source)
+    bodies = [seen.body.decode() for seen in only.requests]
+    assert (bodies[:4], list(map(json.loads, bodies[4:]))) == ([*texts, "a=b"], values)
+    sent = {(seen.target, seen.headers["prefer"]) for seen in only.requests}
+    assert sent == {("PUT /api/v2/sessions/@shop?replace=login", "skip-unchanged")}
+
+
+def test_a_save_sends_its_url_and_a_list_keeps_its_format(client: MakeClient, node: MakeNode) -> None:
+    only = node(CREATED)
+    url = "https://a.example/?b&c"
+    client(only).save("shop", "a=b", url=url)
+    client(only).save("shop", "a=b", url=url, format="cookie-header")
+    client(only).save("shop", [], url=url)
+    queries = [seen.target.partition("?")[2].split("&") for seen in only.requests]
+    assert [first for first, _ in queries] == ["replace=login", "format=cookie-header", "format=selenium"]
+    assert {second for _, second in queries} == {"url=https%3A%2F%2Fa.example%2F%3Fb%26c"}
+
+
+def test_what_stands_for_a_browser_is_not_sent_as_data(client: MakeClient, node: MakeNode) -> None:
+    class Session(dict[str, str]):
+        cdp_url = None
+
+    only = node(CREATED)
+    for source in [f" {only.url}/?token=1", Session(id="1")]:
+        assert "no CDP address" in str(failure(client(only).save, "shop", source))
+    assert only.requests == []
+
+
+def test_a_source_that_is_neither_a_browser_nor_data_is_refused(client: MakeClient, node: MakeNode) -> None:
+    only = node(CREATED)
+    sources: list[object] = [object(), {"a"}, {}, 7, b"", "", " \n", "state.json"]
+    for source in sources:
+        assert "text or bytes" in str(failure(client(only).save, "shop", source))
+    assert "as JSON" in str(failure(client(only).save, "shop", {"log": object()}))
+    assert only.requests == []
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        {"cookies": [{"name": "a", "value": "b", "domain": "a.example", "path": "/"}]},
+        {"origins": [{"origin": "https://a.example", "localStorage": [{"name": "a", "value": "b"}]}]},
+        {},
+        {"cookies": None, "origins": None},
+    ],
+)
+def test_a_state_is_loaded_and_restored_with_both_lists(
+    client: MakeClient, node: MakeNode, body: dict[str, Any]
+) -> None:
+    psp = client(node(Reply(200, body, {"ETag": ETAG})))
+    whole = {"cookies": body.get("cookies") or [], "origins": body.get("origins") or []}
+    context = Mock(pages=[], storage_state=(Mock if isinstance(psp, PSP) else AsyncMock)(return_value=STATE))
+    assert psp.restore("shop", context).state == psp.load("shop") == whole
+    if whole["origins"]:
+        context.set_storage_state.assert_called_once_with(whole)
+    else:
+        context.add_cookies.assert_called_once_with(whole["cookies"])
+    assert psp.load("shop", format="psp") == body
+
+
+@pytest.mark.parametrize("body", [None, []])
+def test_a_state_that_is_no_object_is_unexpected(client: MakeClient, node: MakeNode, body: object) -> None:
+    assert failure(client(node(Reply(200, body, {"ETag": ETAG}))).load, "shop").code == "unexpected_answer"
 
 
 def test_no_proxy_sees_a_key(client: MakeClient, node: MakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -65,6 +143,7 @@ def test_a_conditional_save_is_repeated_with_the_same_key(client: MakeClient, no
     client(only).save("shop", STATE, create_only=True)
     first, second, third = (seen.headers for seen in only.requests)
     assert (second["if-match"], third["if-none-match"]) == (ETAG, "*")
+    assert second["prefer"] == third["prefer"] == "return=minimal"
     assert first["idempotency-key"] == second["idempotency-key"]
     assert len({second["idempotency-key"], third["idempotency-key"], None}) == 3
 

@@ -92,7 +92,10 @@ impl Generator {
             (has_input, &[400]),
             (operation.body.is_some(), &[408, 413, 415]),
             (route.path.contains('{'), &[400, 404]),
-            (route.path.contains("/sessions/{id}"), &[402, 409, 410, 422]),
+            (
+                route.path.contains("/sessions/{id}"),
+                &[402, 409, 410, 413, 422],
+            ),
             (parameters.any(|one| one.name == IF_MATCH.name), &[412]),
             (route.method != Method::GET, &[422, 507]),
             (route.control, &[404, 422, 507]),

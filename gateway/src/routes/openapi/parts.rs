@@ -14,6 +14,13 @@ pub(crate) struct Parameter {
     pub(super) description: &'static str,
 }
 
+impl Parameter {
+    /// Its name, if it is a parameter of the query.
+    pub(crate) fn name_in_query(&self) -> Option<&'static str> {
+        (self.location == "query").then_some(self.name)
+    }
+}
+
 /// A header of an answer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Header {
@@ -83,7 +90,8 @@ parameters! {
     IF_NONE_MATCH: header "If-None-Match" as IfNoneMatch, TEXT;
     /// With `*`, a request by name succeeds only if no session has the name.
     ONLY_CREATE: header "If-None-Match" as OnlyCreate, TEXT;
-    /// With `return=minimal`, the answer has no document, and a deletion answers 204.
+    /// With `return=minimal`, the answer has no document, and a deletion answers 204. With `skip-unchanged`, a change
+    /// that leaves the content as it is may be answered with the current version.
     PREFER: header "Prefer" as Prefer, TEXT;
     /// For 24 hours, a repetition with this key changes nothing and gets the first outcome. A different request with
     /// the same key gets 422.
@@ -101,13 +109,17 @@ parameters! {
     /// The form of the body, in any letter case. Without it, the form is detected.
     /// A tool's form replaces the session's cookies and storage.
     INPUT_FORMAT: query "format" as Format, r#"{"type": "string", "default": "psp",
-        "enum": ["psp", "playwright", "puppeteer", "selenium", "cdp", "netscape"]}"#;
+        "enum": ["psp", "playwright", "puppeteer", "selenium", "cdp", "netscape", "cookie-header"]}"#;
+    /// The URL that a `Cookie` header in the body was sent to. Cookies without a domain in a list get its host, too.
+    INPUT_URL: query "url" as InputUrl, TEXT;
+    /// With `login`, a document that has `cookies`, `origins` or `indexedDB` replaces the whole login, as other forms do.
+    REPLACE: query "replace" as Replace, r#"{"type": "string", "enum": ["login"]}"#;
     /// The form of the answer, in any letter case.
     OUTPUT_FORMAT: query "format" as OutputFormat, r#"{"type": "string", "default": "psp",
         "enum": ["psp", "playwright", "puppeteer", "selenium", "cdp", "netscape", "cookie-header"]}"#;
     /// With `format=playwright`: the client's version, as in `1.66`. It selects the encoding of IndexedDB's values.
     PLAYWRIGHT: query "version" as PlaywrightVersion, TEXT;
-    /// Required with `format=cookie-header`: the URL that the cookies are for.
+    /// The URL that the cookies are for. `format=cookie-header` needs it. With `format=selenium`, it is the open page.
     URL: query "url" as Url, TEXT;
     /// Lists only sessions with this tag.
     TAG: query "tag", TEXT;
@@ -153,7 +165,8 @@ headers! {
     LOCATION: "Location" as Location, TEXT;
     /// The session's name without the `@`, if it has one.
     NAME: "PSP-Name" as Name, TEXT;
-    /// What the form has changed or left out: one header for each kind, at most eight.
+    /// What was ignored, changed or left out: one header for each kind, at most eight. The success of any route
+    /// has it for query parameters that the route does not take.
     WARNING: "PSP-Warning" as Warning, TEXT;
     /// The URL of the node that leads the session's shard, if that is another node in this region. Writes
     /// there save a hop.

@@ -20,7 +20,7 @@ use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::limits::Reservation;
 use crate::streams::KeyInvalidation;
-use crate::watch::version;
+use crate::watch::EventId;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 const HEARTBEAT: &[u8] = b": still here\n\n";
@@ -28,25 +28,21 @@ const HEARTBEAT: &[u8] = b": still here\n\n";
 /// `GET /api/v2/sessions/{id}/events`.
 pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
-    let last = match call.header(&LAST_EVENT_ID)?.filter(|last| !last.is_empty()) {
-        Some(last) => Some(last),
-        None => call.query()?.get("from").map(str::to_owned),
-    };
-    let from = last.as_deref().map(version).transpose();
-    let from = from.map_err(|error| ApiError::new(Code::InvalidRequest, error.to_string()))?;
+    let from = last_version(&call, session)?;
     let place = WatchPermit::take(&call.app, &call.caller)?;
     let watch = changes(&call.app, &call.caller, session, from).await?;
     let feed = Feed {
         key_end: call.app.streams.open(&call.caller),
         heartbeat: heartbeat(&call.app),
         app: Arc::clone(&call.app),
+        is_by_name: call.name().is_some(),
         caller: call.caller,
         session,
         changes: Some(watch.changes),
         _place: place,
         _hold: Reservation::default(),
     };
-    let hello = stream::once(future::ready(Ok(greeting(watch.after))));
+    let hello = stream::once(future::ready(Ok(greeting(feed.id_of(watch.after)))));
     let body = Body::from_stream(hello.chain(stream::unfold(feed, Feed::next)));
     let mut response = Response::new(body);
     let headers = response.headers_mut();
@@ -60,9 +56,27 @@ pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> 
     Ok(response)
 }
 
-/// The first event: how long a client waits before it reconnects, in milliseconds, and the version from which it then
+/// The version of `session` after which the client wants to continue.
+fn last_version(call: &Call, session: SessionId) -> Result<Option<Version>, ApiError> {
+    let parse = |text: &str| {
+        EventId::parse(text).map_err(|error| ApiError::new(Code::InvalidRequest, error.to_string()))
+    };
+    let Some(last) = call.header(&LAST_EVENT_ID)?.filter(|last| !last.is_empty()) else {
+        let from = call.query()?.get("from").map(parse).transpose()?;
+        return Ok(from.map(|from| from.version_in(session)));
+    };
+    let last = parse(&last)?;
+    let mut version = last.version_in(session);
+    if last.session.is_none() && call.name().is_some() {
+        // Releases before 0.10.0 sent this id, perhaps for an earlier session of the name. So its version is sent again.
+        version.revision = version.revision.saturating_sub(1);
+    }
+    Ok(Some(version))
+}
+
+/// The first event: how long a client waits before it reconnects, in milliseconds, and the id from which it then
 /// continues if it has received nothing else.
-fn greeting(after: Version) -> Bytes {
+fn greeting(after: EventId) -> Bytes {
     format!("retry: 2000\nid: {after}\n: watching\n\n").into()
 }
 
@@ -72,6 +86,7 @@ struct Feed {
     caller: Identity,
     key_end: KeyInvalidation,
     session: SessionId,
+    is_by_name: bool,
     /// `None` after the last event.
     changes: Option<WatchStream>,
     heartbeat: Interval,
@@ -81,6 +96,11 @@ struct Feed {
 }
 
 impl Feed {
+    fn id_of(&self, version: Version) -> EventId {
+        let session = self.is_by_name.then_some(self.session);
+        EventId { version, session }
+    }
+
     async fn next(mut self) -> Option<(Result<Bytes, ApiErrorText>, Self)> {
         let changes = self.changes.as_mut()?;
         let change = tokio::select! {
@@ -99,8 +119,8 @@ impl Feed {
         }
         match change_message(&self.app, &self.caller, change).await {
             Ok((news, hold)) => {
-                let mut event =
-                    format!("event: {}\nid: {}\ndata: ", news.kind(), news.version()).into_bytes();
+                let (kind, id) = (news.kind(), self.id_of(news.version()));
+                let mut event = format!("event: {kind}\nid: {id}\ndata: ").into_bytes();
                 event.extend_from_slice(&news.message(self.session));
                 event.extend_from_slice(b"\n\n");
                 self._hold = hold;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use http::header::{self, HeaderValue};
 use interface::WatchEvent;
-use model::id::{SessionId, Version};
+use model::id::SessionId;
 use model::name::SessionName;
 use tokio::time::{Instant, Interval, timeout};
 use tokio_stream::StreamMap;
@@ -24,7 +24,7 @@ use crate::auth::Identity;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::streams::KeyInvalidation;
-use crate::watch::{BadMessage, ClientMessage, MAX_MESSAGE, parse};
+use crate::watch::{BadMessage, ClientMessage, EventId, MAX_MESSAGE, parse};
 
 /// How long a client may take to accept a message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -241,7 +241,7 @@ impl Watcher {
         }
     }
 
-    async fn subscribe(&mut self, address: Address, from: Option<Version>) -> Result<(), Closed> {
+    async fn subscribe(&mut self, address: Address, from: Option<EventId>) -> Result<(), Closed> {
         // A subscription counts as a request.
         let resolved = match self.app.call_limits.check_rate(&self.caller) {
             Ok(()) => self.app.resolve(&address, &self.caller).await,
@@ -257,6 +257,7 @@ impl Watcher {
             let error = ApiError::new(Code::TooManyRequests, text);
             return self.refuse_subscription(error, &address).await;
         }
+        let from = from.map(|from| from.version_in(session));
         match changes(&self.app, &self.caller, session, from).await {
             Ok(watch) => {
                 let changes = watch

@@ -17,8 +17,8 @@ use object_store::client::{
 };
 use object_store::path::Path;
 use object_store::{
-    BackoffConfig, ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreScheme, RetryConfig,
-    parse_url,
+    BackoffConfig, Certificate, ClientConfigKey, ClientOptions, ObjectStore, ObjectStoreScheme,
+    RetryConfig, parse_url,
 };
 use tokio::time::timeout;
 use url::Url;
@@ -93,9 +93,13 @@ pub(super) fn open(
         let (store, within) = parse_url(url)?;
         return Ok((store.into(), within));
     };
+    let mut options = ClientOptions::new().with_timeout_disabled();
+    for authority in client::public_authorities() {
+        options = options.with_root_certificate(Certificate::from_der(authority)?);
+    }
     let builder = AmazonS3Builder::new()
         .with_url(url.as_str())
-        .with_client_options(ClientOptions::new().with_timeout_disabled())
+        .with_client_options(options)
         .with_retry(limits.retry.clone())
         .with_http_connector(TimedConnector(limits.clone()));
     let settings = settings(variables).into_iter();

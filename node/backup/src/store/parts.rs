@@ -9,8 +9,8 @@ use futures::TryStreamExt as _;
 use futures::stream::{FuturesOrdered, FuturesUnordered};
 use object_store::path::Path;
 use object_store::{
-    Error, GetOptions, GetRange, MultipartUpload, ObjectMeta, ObjectStore, Result, UpdateVersion,
-    UploadPart,
+    Error, GetOptions, GetRange, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt as _,
+    Result, UpdateVersion, UploadPart,
 };
 use tokio::time::timeout;
 

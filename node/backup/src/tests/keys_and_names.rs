@@ -58,7 +58,7 @@ async fn an_erased_session_leaves_the_keys_of_every_shard_that_ever_had_it() {
         [0, 1, 2].map(|number| keys.find(session(number)).is_some())
     };
     erase(session(1));
-    let purged = purge_erased(&cluster.http, &place).await;
+    let purged = purge_erased(&cluster.http, &place, ForeignPlace::Refuse).await;
     assert_eq!(purged.expect("forgotten"), 2);
     assert_eq!(left("r0-s7").await, [true, false, true]);
     assert_eq!(left("r5-s0").await, [true, false, true]);

@@ -21,14 +21,16 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::{JoinSet, block_in_place};
 
-use super::create::{CreateOptions, create, purge_erased};
+use super::create::{CreateOptions, ForeignPlace, create, purge_erased};
 use super::keys::{self, KeyChanges, KeyFile};
 use super::set::BackupSet;
 use super::store::BackupStore;
 use super::{restore, verify};
 use client::Http;
 
+mod damage;
 mod keys_and_names;
+mod owners;
 
 const TENANT: TenantId = TenantId(7);
 
@@ -66,6 +68,14 @@ pub(super) struct World {
     is_old: bool,
     /// Whether the tenant has its API key.
     has_api_key: bool,
+    /// The id of the cluster.
+    id: String,
+    /// Its only tenant, if that is not [`tenant`].
+    tenant: Option<Tenant>,
+    /// The format that it writes.
+    format: u16,
+    /// Fixed answers, by method and path.
+    answers: BTreeMap<String, Vec<u8>>,
 }
 
 impl World {
@@ -110,6 +120,9 @@ impl World {
     }
 
     fn answer(&mut self, method: &Method, path: &str, body: &Bytes) -> Option<Vec<u8>> {
+        if let Some(answer) = self.answers.get(&format!("{method} {path}")) {
+            return Some(answer.clone());
+        }
         let mut out = Vec::new();
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let since = query
@@ -119,7 +132,7 @@ impl World {
         let since = since.map_or(0, |it| it.parse().expect("a number"));
         let shard = match path.strip_prefix("/admin/v1/")? {
             "backup/meta" => {
-                Frame::Tenant(Box::new(tenant())).write(&mut out);
+                Frame::Tenant(Box::new(self.tenant.clone().unwrap_or_else(tenant))).write(&mut out);
                 if self.has_api_key {
                     Frame::ApiKey(KeyHash([1; 32]), api_key(TENANT)).write(&mut out);
                 }
@@ -182,6 +195,7 @@ fn arrival(version: Version) -> SessionTransfer {
         plain_bytes: 1,
         chunks: 0,
         revisions: 0,
+        equal_versions: Default::default(),
         moving: None,
         highest_epoch: version.epoch,
         active_months: MonthSet::default(),
@@ -223,7 +237,7 @@ fn tenant() -> Tenant {
     }
 }
 
-fn status(address: &str) -> ClusterStatus {
+fn status(world: &World, address: &str) -> ClusterStatus {
     let shards = [0, 1].map(|number| GroupStatus {
         group: format!("r{number}-s0"),
         leader: Some(1),
@@ -239,7 +253,8 @@ fn status(address: &str) -> ClusterStatus {
         ..RegionStatus::default()
     });
     ClusterStatus {
-        cluster: "test".to_owned(),
+        cluster: world.id.clone(),
+        format: world.format,
         node: 1,
         regions: regions.to_vec(),
         nodes: vec![NodeStatus {
@@ -261,7 +276,6 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) async fn start(sessions: u8) -> Self {
-        drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
         let mut world = World::default();
         for number in 0..sessions {
             let lives = State::Lives(u16::from(number % 2), Version::FIRST);
@@ -292,9 +306,11 @@ impl Server {
         let wanted = CreateOptions {
             full: false,
             partial: false,
+            foreign: ForeignPlace::Refuse,
         };
         let set = create(&self.http, place, wanted).await.expect("a backup");
-        verify::verify(place, &set).await.expect("whole");
+        let verified = verify::verify(Ok(&self.http), place, &set).await;
+        verified.expect("read").check_intact().expect("whole");
         set
     }
 
@@ -361,7 +377,7 @@ async fn serve(stream: TcpStream, address: &str, world: &Mutex<World>) {
         let mut world = world.lock();
         world.requests.push(format!("{method} {path}"));
         let answer = match path.as_str() {
-            "/admin/v1/cluster" => serde_json::to_vec(&status(address)).ok(),
+            "/admin/v1/cluster" => serde_json::to_vec(&status(&world, address)).ok(),
             path => world.answer(&method, path, &body),
         };
         let is_due = |(of, _): &Event| path.starts_with(of);
@@ -473,5 +489,6 @@ async fn a_key_that_is_erased_during_a_backup_does_not_come_back() {
     let keys = KeyFile::read(&place, "r0-s0").await.expect("read");
     assert!(keys.find(session(0)).is_none());
     assert!(keys.find(session(2)).is_some());
-    assert_eq!(purge_erased(&cluster.http, &place).await.expect("done"), 0);
+    let purged = purge_erased(&cluster.http, &place, ForeignPlace::Refuse).await;
+    assert_eq!(purged.expect("done"), 0);
 }

@@ -28,6 +28,9 @@ pub(crate) enum BackupCommand {
         /// them over.
         #[arg(long)]
         partial: bool,
+        /// Take a place that belongs to another cluster. That one can then no longer write there.
+        #[arg(long)]
+        adopt: bool,
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
@@ -38,6 +41,9 @@ pub(crate) enum BackupCommand {
         /// Folder or bucket of the backups.
         #[arg(long, value_name = "FOLDER|URL")]
         to: String,
+        /// Take a place that belongs to another cluster. That one can then no longer write there.
+        #[arg(long)]
+        adopt: bool,
     },
     /// List backups, the oldest first.
     Ls {
@@ -45,7 +51,7 @@ pub(crate) enum BackupCommand {
         #[arg(long, value_name = "FOLDER|URL")]
         from: String,
     },
-    /// Read a whole backup and check it.
+    /// Check that a backup has all that a restore needs. A cluster with its master key also opens each session.
     Verify {
         /// Folder or bucket of the backup.
         #[arg(long, value_name = "FOLDER|URL")]
@@ -53,6 +59,9 @@ pub(crate) enum BackupCommand {
         /// Name of the backup, as `ls` shows it. Default: the last one.
         #[arg(long)]
         set: Option<String>,
+        /// Send nothing to a cluster. Sessions are then not opened.
+        #[arg(long)]
+        offline: bool,
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,

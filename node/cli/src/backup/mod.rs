@@ -4,15 +4,17 @@ pub(crate) mod args;
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::commands::output::{self, Output, print};
 use crate::commands::{Context, Table};
+use ::backup::create::ForeignPlace;
+use ::backup::findings::Findings;
 use ::backup::set::{self, BackupSet};
 use ::backup::store::BackupStore;
 use ::backup::{create, restore, verify};
 use args::BackupCommand;
-use client::storage_nodes;
+use client::{Http, storage_nodes};
 use environment::exit::Problem;
 
 /// `pspd backup ...`
@@ -33,16 +35,25 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             to,
             full,
             partial,
+            adopt,
             output,
         } => {
-            let place = BackupStore::open(&to)?;
-            let wanted = create::CreateOptions { full, partial };
+            let place = BackupStore::create(&to)?;
+            let wanted = create::CreateOptions {
+                full,
+                partial,
+                foreign: foreign_place(adopt),
+            };
             let set = create::create(servers(), &place, wanted).await?;
-            show(&set, output)?;
+            match output {
+                Output::Json => print(&summary(&set).to_string())?,
+                Output::Table => print_table(&set)?,
+            }
             set.check_complete()
         }
-        BackupCommand::Forget { to } => {
-            let keys = create::purge_erased(servers(), &BackupStore::open(&to)?).await?;
+        BackupCommand::Forget { to, adopt } => {
+            let place = BackupStore::open(&to)?;
+            let keys = create::purge_erased(servers(), &place, foreign_place(adopt)).await?;
             output::compact(&json!({"keysDestroyed": keys}), output)
         }
         BackupCommand::Ls { from } => {
@@ -52,12 +63,26 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             }
             names.iter().try_for_each(|name| print(name))
         }
-        BackupCommand::Verify { from, set, output } => {
+        BackupCommand::Verify {
+            from,
+            set,
+            offline,
+            output,
+        } => {
             let place = BackupStore::open(&from)?;
             let set = BackupSet::load(&place, set.as_deref()).await?;
-            verify::verify(&place, &set).await?;
-            show(&set, output)?;
-            set.check_complete()
+            let cluster = if offline {
+                Err("--offline was given".to_owned())
+            } else {
+                cluster_if_any(context).await
+            };
+            run_verify(
+                cluster.as_ref().map_err(String::clone),
+                &place,
+                &set,
+                output,
+            )
+            .await
         }
         BackupCommand::Restore {
             from,
@@ -69,37 +94,84 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             let set = BackupSet::load(&place, set.as_deref()).await?;
             let wanted = restore::RestoreOptions { default, keys };
             let restored = restore::restore(servers(), &place, &set, wanted).await?;
-            let shape = json!({
+            let mut shape = json!({
                 "set": set.name,
                 "restored": restored.sessions,
-                "erased": restored.erased,
                 "leftOut": restored.left_out(),
                 "ledgersLeftOut": restored.ledgers_left_out,
                 "missing": restored.missing,
             });
+            add_findings(&mut shape, &restored.findings);
             output::compact(&shape, output)?;
             restored.check_complete()
         }
     }
 }
 
-fn show(set: &BackupSet, output: Output) -> Result<(), Problem> {
-    let sessions: u64 = set.groups.iter().map(|group| group.sessions).sum();
+const fn foreign_place(adopt: bool) -> ForeignPlace {
+    if adopt {
+        ForeignPlace::Adopt
+    } else {
+        ForeignPlace::Refuse
+    }
+}
+
+fn summary(set: &BackupSet) -> Value {
     let packs = set.groups.iter().flat_map(|group| &group.packs);
     let bytes: BTreeMap<&str, u64> = packs.map(|it| (it.name.as_str(), it.bytes)).collect();
-    let bytes: u64 = bytes.values().sum();
-    if output == Output::Json {
-        return print(
-            &json!({
-                "set": set.name,
-                "sessions": sessions,
-                "missing": set.missing,
-                "bytes": bytes,
-                "content": set.content(),
-            })
-            .to_string(),
-        );
+    json!({
+        "set": set.name,
+        "sessions": set.sessions(),
+        "missing": set.missing,
+        "bytes": bytes.values().sum::<u64>(),
+        "content": set.content(),
+    })
+}
+
+fn add_findings(shape: &mut Value, findings: &Findings) {
+    shape["erased"] = json!(findings.erased.len());
+    shape["damaged"] = json!(findings.damaged);
+    shape["damagedSessions"] = json!(findings.sessions);
+    shape["damagedObjects"] = json!(findings.objects);
+}
+
+/// The nodes that may open a backup's sessions, or why there are none.
+async fn cluster_if_any(context: &Context) -> Result<Http, String> {
+    match context.operator() {
+        Ok(servers) => Ok(storage_nodes(servers).await),
+        Err(problem) => Err(format!("only a cluster has the master key, and {problem}")),
     }
+}
+
+async fn run_verify(
+    cluster: Result<&Http, String>,
+    place: &BackupStore,
+    set: &BackupSet,
+    output: Output,
+) -> Result<(), Problem> {
+    let verified = verify::verify(cluster, place, set).await?;
+    let findings = &verified.findings;
+    if output == Output::Json {
+        let mut shape = summary(set);
+        shape["opened"] = json!(verified.opened);
+        shape["notOpened"] = json!(verified.not_opened);
+        add_findings(&mut shape, findings);
+        print(&shape.to_string())?;
+    } else {
+        print_table(set)?;
+        print(&format!(
+            "{} opened, {} not opened, {} erased since, {} damaged",
+            verified.opened,
+            verified.not_opened,
+            findings.erased.len(),
+            findings.damaged
+        ))?;
+    }
+    verified.check_intact()?;
+    set.check_complete()
+}
+
+fn print_table(set: &BackupSet) -> Result<(), Problem> {
     let mut table = Table::new(["GROUP", "SESSIONS", "PACKS", "BYTES"]);
     for group in &set.groups {
         let bytes: u64 = group.packs.iter().map(|pack| pack.bytes).sum();
@@ -112,8 +184,9 @@ fn show(set: &BackupSet, output: Output) -> Result<(), Problem> {
     }
     print(&table.text())?;
     print(&format!(
-        "\n{}: {sessions} sessions, content {}",
+        "\n{}: {} sessions, content {}",
         set.name,
+        set.sessions(),
         set.content()
     ))
 }

@@ -59,6 +59,10 @@ pub(crate) async fn region(context: &Context, command: RegionCommand) -> Result<
     let servers = context.admin()?;
     let (region, act) = match command {
         RegionCommand::Status { output } => return region::status(&servers, output).await,
+        RegionCommand::Replicas { region, count } => {
+            let servers = storage_nodes(servers).await;
+            return region::set_replicas(&servers, region, count, context.output()).await;
+        }
         RegionCommand::Failover { region, force } => {
             if !force {
                 region::check_unreachable(&servers, &region).await?;

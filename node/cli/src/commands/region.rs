@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use api::admin::{ReplicasChanged, ReplicasInput};
 use futures::future::join_all;
 use http::Method;
 use model::status::{ClusterStatus, RegionAction, RegionRequest, RegionsReport, ReplicationLag};
@@ -13,8 +14,10 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::output::Output;
+use super::status_tables::replicas_text;
 use super::table::Table;
 use client::{CLUSTER, Call, Http, collect_reports, reports};
+use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
 
 /// How long to wait until most nodes see the new state of a region, and how often to check.
@@ -30,6 +33,10 @@ struct Region {
     region: u16,
     name: String,
     shards: u16,
+    /// The number of replicas that each shard should have; zero if no node knows.
+    replicas: u16,
+    /// The fewest replicas that a shard has.
+    fewest_replicas: usize,
     /// Its state: `well`, `lost`, `returning` or `evacuated`.
     standing: String,
     /// How far other regions are behind it, by their names. Only its own nodes know.
@@ -81,6 +88,14 @@ fn regions(reports: &[ClusterStatus]) -> Vec<Region> {
         for node in &report.nodes {
             found.entry(node.region).or_default().nodes.insert(node.id);
         }
+        // A region's own nodes know best, and any other node will do.
+        for region in found.values_mut() {
+            let replicas = report.wanted_replicas(region.region);
+            if region.replicas == 0 || replicas > 0 && region.region == report.region {
+                region.replicas = replicas;
+                region.fewest_replicas = report.fewest_replicas(region.region);
+            }
+        }
         let own = found.entry(report.region).or_default();
         own.answered.insert(report.node);
         let leads = report
@@ -111,6 +126,7 @@ fn table(regions: &[Region]) -> String {
         "NODES",
         "ANSWERED",
         "SHARDS",
+        "REPLICAS",
         "LED",
         "SESSIONS BORN IN",
         "LEFT FOR",
@@ -131,6 +147,7 @@ fn table(regions: &[Region]) -> String {
             region.nodes.len().to_string(),
             region.answered.len().to_string(),
             region.shards.to_string(),
+            replicas_text(region.fewest_replicas, region.replicas),
             region.led.to_string(),
             format_counts(&region.sessions),
             format_counts(&region.left),
@@ -249,6 +266,28 @@ pub(super) async fn change(
     status(servers, output).await
 }
 
+/// `pspd region replicas`.
+pub(super) async fn set_replicas(
+    servers: &Http,
+    region: String,
+    replicas: u16,
+    output: Option<Output>,
+) -> Result<(), Problem> {
+    let body = ReplicasInput { region, replicas };
+    let call = Call::new(Method::POST, "/admin/v1/regions/replicas").json(&body);
+    let changed: ReplicasChanged = serde_json::from_slice(&servers.call(&call).await?)
+        .or_problem(Exit::Failed, || "the answer is not JSON")?;
+    let ReplicasChanged { region, nodes, .. } = &changed;
+    console::note(&if *nodes < usize::from(replicas) {
+        format!(
+            "region {region} gets {replicas} replicas once it has as many nodes: it has {nodes}"
+        )
+    } else {
+        format!("region {region} gets {replicas} replicas: `pspd cluster status` shows the moves")
+    });
+    super::output::if_asked(&api::to_json(&changed), output)
+}
+
 /// Whether a region has the state that the command asked for.
 fn has_state(act: RegionAction, standing: &str) -> bool {
     match act {
@@ -295,6 +334,7 @@ mod tests {
             region,
             name: name.to_owned(),
             shards: 1,
+            replicas: 3,
             standing: "well".to_owned(),
             losses: 0,
         };

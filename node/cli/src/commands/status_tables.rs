@@ -8,8 +8,12 @@ use client::unreported;
 
 /// `positions` has the number in `pspd dev` of each node, if it has one.
 pub(super) fn tables(whole: &ClusterStatus, positions: &[Option<u16>]) -> String {
+    let replicas = replicas_text(
+        whole.fewest_replicas(whole.region),
+        whole.wanted_replicas(whole.region),
+    );
     let head = format!(
-        "cluster {}, region {}, {} shards, format {}",
+        "cluster {}, region {}, {} shards, format {}, replicas {replicas}",
         whole.cluster, whole.region, whole.shards, whole.format
     );
     let mut nodes = node_table(whole);
@@ -18,6 +22,17 @@ pub(super) fn tables(whole: &ClusterStatus, positions: &[Option<u16>]) -> String
         nodes.insert_column(1, "DEV NODE", cells.collect());
     }
     format!("{head}\n\n{}\n{}", nodes.text(), group_table(whole).text())
+}
+
+/// A region's number of replicas, as in `5`, or `3 of 5` while a shard has fewer. `wanted` is zero if it is not known.
+pub(super) fn replicas_text(fewest: usize, wanted: u16) -> String {
+    if wanted == 0 {
+        "-".to_owned()
+    } else if fewest < usize::from(wanted) {
+        format!("{fewest} of {wanted}")
+    } else {
+        wanted.to_string()
+    }
 }
 
 fn node_table(whole: &ClusterStatus) -> Table {

@@ -210,6 +210,8 @@ struct Cluster {
 struct Region {
     id: usize,
     name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shards: Option<u16>,
 }
 
 #[derive(Serialize)]
@@ -243,12 +245,22 @@ struct Log<'a> {
     filter: &'a str,
 }
 
-/// Writes a node's configuration.
+/// The number of shards that `--set` gives to every node. The node itself refuses an invalid one.
+fn shards_in(settings: &[String]) -> Option<u16> {
+    let mut pairs = settings
+        .iter()
+        .filter_map(|setting| setting.split_once('='));
+    let (_, value) = pairs.rfind(|(key, _)| key.trim() == "cluster.shards")?;
+    value.trim().parse().ok()
+}
+
+/// Writes a node's configuration. The node is started with `settings` on top of it.
 pub(super) fn write_config(
     layout: &Layout,
     relays: &Relays,
     node: u16,
     log: &str,
+    settings: &[String],
 ) -> Result<(), Problem> {
     let (region, names) = (layout.region_of(node), layout.regions());
     let other_regions = || names.iter().enumerate().filter(|(id, _)| *id != region);
@@ -284,6 +296,7 @@ pub(super) fn write_config(
                 let region = |(id, name): (usize, &String)| Region {
                     id,
                     name: name.clone(),
+                    shards: shards_in(settings),
                 };
                 other_regions().map(region).collect()
             },
@@ -344,7 +357,7 @@ mod tests {
         make(&layout).unwrap();
         assert_eq!(fs::read(layout.secret("api-key")).unwrap(), key);
         for node in layout.positions() {
-            write_config(&layout, &Relays::default(), node, "info").unwrap();
+            write_config(&layout, &Relays::default(), node, "info", &[]).unwrap();
             let source = Source {
                 file: layout.config(node),
                 ..Source::default()
@@ -369,7 +382,7 @@ mod tests {
         make(&layout).unwrap();
         assert!(is_wiped(&layout, 1), "no certificate of the old id is made");
         secrets::write_private(&layout.join_token(1), b"token").unwrap();
-        write_config(&layout, &Relays::default(), 1, "info").unwrap();
+        write_config(&layout, &Relays::default(), 1, "info", &[]).unwrap();
         let source = Source {
             file: layout.config(1),
             ..Source::default()

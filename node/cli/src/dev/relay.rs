@@ -9,7 +9,6 @@
 //! cut ([`Links`]).
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::str::FromStr;
@@ -18,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use model::lru::Lru;
 use socket2::SockRef;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
@@ -196,34 +196,27 @@ struct RelayPath {
 
 /// Relays datagrams from a socket to a node, and the answers back to their clients.
 async fn relay(socket: Arc<UdpSocket>, to: SocketAddr, path: RelayPath) {
-    let mut clients: BTreeMap<SocketAddr, mpsc::Sender<Delayed>> = BTreeMap::new();
-    let mut tasks = JoinSet::new();
+    // A client's tasks end with its entry.
+    let mut clients =
+        Lru::<SocketAddr, (mpsc::Sender<Delayed>, JoinSet<()>), MAX_CLIENTS>::default();
     let mut buffer = vec![0; MAX_DATAGRAM];
     loop {
         // An error concerns a datagram that was sent earlier.
         let Ok((length, from)) = socket.recv_from(&mut buffer).await else {
             continue;
         };
-        if clients.len() >= MAX_CLIENTS {
-            clients.clear();
-            tasks = JoinSet::new();
+        if let Some((there, _)) = clients.get(&from) {
+            path.send(there, &buffer[..length]);
+        } else if let Ok(own) = connected(to).await {
+            let (own, mut tasks) = (Arc::new(own), JoinSet::new());
+            let (there, waiting) = mpsc::channel(MAX_IN_FLIGHT);
+            tasks.spawn(deliver(waiting, Arc::clone(&own), None));
+            let (back, waiting) = mpsc::channel(MAX_IN_FLIGHT);
+            tasks.spawn(deliver(waiting, Arc::clone(&socket), Some(from)));
+            tasks.spawn(answers(own, back, path.clone()));
+            path.send(&there, &buffer[..length]);
+            clients.insert(from, (there, tasks));
         }
-        let client = match clients.entry(from) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                let Ok(own) = connected(to).await else {
-                    continue;
-                };
-                let own = Arc::new(own);
-                let (there, waiting) = mpsc::channel(MAX_IN_FLIGHT);
-                tasks.spawn(deliver(waiting, Arc::clone(&own), None));
-                let (back, waiting) = mpsc::channel(MAX_IN_FLIGHT);
-                tasks.spawn(deliver(waiting, Arc::clone(&socket), Some(from)));
-                tasks.spawn(answers(own, back, path.clone()));
-                new.insert(there)
-            }
-        };
-        path.send(client, &buffer[..length]);
     }
 }
 

@@ -272,7 +272,7 @@ impl Supervisor {
 
     fn start(&mut self, node: u16) -> Result<(), Problem> {
         let failed = || format!("cannot start node {node}");
-        cluster::write_config(&self.layout, &self.relays, node, &self.log)?;
+        cluster::write_config(&self.layout, &self.relays, node, &self.log, &self.settings)?;
         let (handle, started) =
             child::start(&self.layout, node, &self.settings).or_problem(Exit::Failed, failed)?;
         self.slots.started(node, handle.pid);

@@ -91,7 +91,7 @@ pub struct OtherRegion {
     pub id: u16,
     /// Name of the region, for people.
     pub name: String,
-    /// Number of shards of the region, 1 to 64. Default: `6`.
+    /// Number of shards of the region, 1 to 64: the `cluster.shards` of its nodes. Default: `6`.
     #[serde(default = "default_shards")]
     pub shards: u16,
 }
@@ -157,7 +157,7 @@ pub struct Join {
     /// in this order, for up to a minute; one of them must have `ca.key`.
     pub seeds: Vec<String>,
     /// Id of a node whose disk is lost and whose place this node takes. That id is removed from the cluster for good.
-    /// Default: the node replaces no other.
+    /// The node must be silent, and have this node's role and region. Default: the node replaces no other.
     pub replaces: Option<u64>,
 }
 

@@ -84,7 +84,6 @@ async fn serve(stream: TcpStream, state: &Mutex<State>) {
 }
 
 async fn mock(replicas: u64) -> Mock {
-    drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
     let account = tempfile::tempdir().unwrap();
     std::fs::write(account.path().join("token"), "first-token\n").unwrap();
     std::fs::write(account.path().join("namespace"), "shop").unwrap();

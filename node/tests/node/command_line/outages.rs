@@ -28,13 +28,16 @@ fn a_timeout_ends_a_read_with_4_and_a_write_with_5() {
 #[test]
 fn a_broken_connection_ends_a_read_with_4_and_a_write_with_5() {
     let (listener, user) = silent_server();
-    for (line, requests, code) in [
-        ("session get @shop", 1, 4),
+    for (line, requests, has_key, code) in [
+        ("session get @shop", 1, false, 4),
         // Repeating this one could create a second session.
-        ("session put state.json", 1, 5),
-        ("session save shop state.json", 2, 5),
+        ("session put state.json", 1, false, 5),
+        // Without a condition, a repetition stores the same login.
+        ("session save shop state.json", 2, false, 5),
+        ("session save shop state.json --if-absent", 2, true, 5),
+        ("session save shop state.json --if-match 1.1", 2, true, 5),
         // And this one could erase a later session of the name.
-        ("session erase @shop", 1, 5),
+        ("session erase @shop", 1, false, 5),
     ] {
         std::thread::scope(|scope| {
             scope.spawn(|| user.ends(line, code));
@@ -42,7 +45,7 @@ fn a_broken_connection_ends_a_read_with_4_and_a_write_with_5() {
                 let mut head = [0; 4096];
                 let length = listener.accept().unwrap().0.read(&mut head).unwrap();
                 let head = String::from_utf8_lossy(&head[..length]);
-                assert_eq!(head.contains("idempotency-key"), requests == 2, "{line}");
+                assert_eq!(head.contains("idempotency-key"), has_key, "{line}");
             }
         });
     }

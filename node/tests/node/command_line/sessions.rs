@@ -52,6 +52,11 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
         );
         assert_eq!(user.text(&line), "sid=secret", "{format}");
     }
+    user.write("header", "Cookie: sid=secret; cart=3\n");
+    user.complains("session save header header", 7, "--url");
+    user.text("session save header header --url https://shop.example/cart?a&format=psp");
+    let line = "session load header --format cookie-header --url https://shop.example/";
+    assert_eq!(user.text(line), "sid=secret; cart=3");
     let mode = user.path("out").metadata().unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let table = user.text("session get @shop -o table");
@@ -75,7 +80,7 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
 
     user.write(
         "homeless.json",
-        r#"{"cookies": [{"name": "a", "value": "1"}]}"#,
+        r#"{"cookies": [{"name": "a", "value": "1"}, {"name": "b", "value": "2", "domain": "b.test"}]}"#,
     );
     user.text("session save homeless homeless.json");
     user.complains("session load homeless out --format cdp", 0, "warning");
@@ -97,11 +102,50 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
 
     user.complains("session rm shop", 6, "@shop");
     assert_eq!(user.text("session rm @shop"), id);
-    user.text(&format!("session undelete {id}"));
+    let said = user.ends(&format!("session undelete {id}"), 0);
+    assert!(!said.contains("warning"), "{said}");
+    user.complains("session restore @shop", 0, "nothing was restored");
     assert_eq!(
         user.json("session erase @shop --wait")["status"],
         "complete"
     );
+}
+
+#[tokio::test]
+async fn a_save_replaces_the_login_if_the_file_has_one() {
+    let cluster = start().await;
+    let user = User::of(&cluster);
+    let state = |value: &str, origin: Value| {
+        let cookie = json!({"name": "sid", "value": value, "domain": "shop.test", "path": "/"});
+        json!({"cookies": [cookie], "origins": [origin]}).to_string()
+    };
+    let store =
+        json!({"name": "s", "records": [{"key": "token", "value": "first-token"}], "indexes": []});
+    let database = json!({"name": "auth", "version": 1, "stores": [store]});
+    let mut origin = json!({"origin": "https://shop.test", "localStorage": []});
+    user.write("second.json", state("second-cookie", origin.clone()));
+    origin["indexedDB"] = json!([database]);
+    user.write("first.json", state("first-cookie", origin));
+    user.write("title.json", r#"{"name": "Shop"}"#);
+    user.text("session save shop first.json");
+    user.text("session save shop title.json");
+    user.prints("session load shop", "first-token");
+    user.text("session save shop second.json");
+    let loaded = user.text("session load shop");
+    assert!(
+        loaded.contains("second-cookie") && !loaded.contains("first"),
+        "{loaded}"
+    );
+    assert_eq!(user.json("session get @shop")["name"], "Shop");
+
+    let first = user.json("session get @shop")["id"].clone();
+    user.text("session rm @shop");
+    let expired = r#"{"timestamps": {"expires": "2020-01-01T00:00:00Z"}}"#;
+    user.write("expired.json", expired);
+    user.text("session save shop expired.json");
+    user.complains("session ls", 0, "@shop has expired");
+    let undelete = format!("session undelete {}", first.as_str().unwrap());
+    user.complains(&undelete, 0, "without its name");
 }
 
 #[tokio::test]
@@ -112,9 +156,12 @@ async fn a_list_has_the_newest_session_first_and_shows_names() {
     let id = user.text("session put state.json");
     user.text(&format!("session name {id} first"));
     user.ends(&format!("session name {id} other"), 7);
-    for name in ["b", "c", "d", "b"] {
+    for name in ["b", "c", "d"] {
         user.text(&format!("session save {name} state.json"));
     }
+    let unchanged = user.json("session save c state.json -o json");
+    assert_members(&unchanged, &json!({"status": "updated", "version": "1.1"}));
+    user.text("session save b state.json --if-match 1.1");
     assert_eq!(names(&user, ""), ["b", "d", "c", "first"]);
     assert_eq!(names(&user, " --limit 2 --newest"), ["b", "d"]);
     assert_eq!(names(&user, " --name @c"), ["c"]);
@@ -139,9 +186,11 @@ async fn a_watch_prints_each_change_and_outlives_its_node() {
     let mut watch = watch.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(watch.stdout.take().unwrap()).lines();
     let mut next = || serde_json::from_str::<Value>(&lines.next().unwrap().unwrap()).unwrap();
+    user.write("state.json", r#"{"name": "second"}"#);
     user.text("session save shop state.json");
     assert_eq!(next()["version"], "1.2");
     cluster.dev_node("kill", 0);
+    user.write("state.json", r#"{"name": "third"}"#);
     user.text("session save shop state.json");
     assert_eq!(next()["version"], "1.3");
     user.text("session rm @shop");

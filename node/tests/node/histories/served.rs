@@ -1,16 +1,16 @@
-//! A gateway in front of a region in memory.
+//! A gateway in front of a service in memory.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use gateway::{Gateway, GatewayConfig, Secrets};
-use model::time::Clock;
+use interface::Sessions as _;
 use reqwest::{Client, Method};
 use secrecy::SecretBox;
 use serde_json::Value;
-use service::ServiceConfig;
-use service::testing::FakeRegion;
+use service::testing::{FakeClock, FakeRegion};
+use service::{Service, ServiceConfig};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
@@ -34,15 +34,30 @@ impl Answer {
 /// See the module.
 pub(super) struct Served {
     gateway: Gateway,
-    region: FakeRegion,
+    clock: Arc<FakeClock>,
+    /// The cluster, if it is this gateway's own.
+    _region: Option<FakeRegion>,
     http: Client,
     tasks: JoinSet<()>,
 }
 
 impl Served {
+    /// Starts a cluster of one node.
     pub(super) async fn start() -> Self {
         let region = FakeRegion::new(1, 1, SHARDS, &ServiceConfig::default());
         let service = region.service(1);
+        let mut served = Self::in_front_of(&service, Arc::clone(&region.clock)).await;
+        served
+            .tasks
+            .spawn(async move { Box::pin(service.run_background()).await });
+        Self {
+            _region: Some(region),
+            ..served
+        }
+    }
+
+    /// Starts a gateway for a node of another cluster.
+    pub(super) async fn in_front_of(service: &Arc<Service>, clock: Arc<FakeClock>) -> Self {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let config = GatewayConfig {
             http: any,
@@ -54,36 +69,31 @@ impl Served {
             operator_key: Some(OPERATOR.into()),
             cluster: SecretBox::new(Box::new([7; 32])),
         };
-        let clock: Arc<dyn Clock> = Arc::clone(&region.clock) as _;
-        let stores = (
-            Arc::clone(&service) as _,
-            Arc::clone(service.tenancy()) as _,
-        );
-        let hooks = Arc::new(Hooks::new(Arc::clone(&service), region.region()));
+        let stores = (Arc::clone(service) as _, Arc::clone(service.tenancy()) as _);
+        let hooks = Arc::new(Hooks::new(Arc::clone(service), service.own_region()));
         let gateway = Gateway::start(
             config,
             secrets,
             stores.0,
             stores.1,
-            clock,
+            Arc::clone(&clock) as _,
             Arc::clone(&hooks) as _,
         )
         .await;
         let gateway = gateway.expect("it starts");
         hooks.listen_on(gateway.addresses().admin);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(async move { Box::pin(service.run_background()).await });
         Self {
             gateway,
-            region,
+            clock,
+            _region: None,
             http: Client::new(),
-            tasks,
+            tasks: JoinSet::new(),
         }
     }
 
     /// Moves the clock of the cluster ahead.
     pub(super) fn pass(&self, time: Duration) {
-        self.region.clock.advance(time);
+        self.clock.advance(time);
     }
 
     /// Sends a request whose answer may not end, such as that for an event stream.

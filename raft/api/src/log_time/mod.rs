@@ -2,16 +2,16 @@
 //!
 //! A leader starts from the last log time or the median of the voters' wall clocks, whichever is later. Then log time
 //! runs on the leader's monotonic clock, and is slewed towards the median by at most 0.1 % of the time that has passed.
-//! It never goes back, whatever any wall clock does. It steps forward only to the first trusted median after the leader
-//! began, or after its machine slept.
+//! It never goes back, whatever any wall clock does. It steps forward to the first trusted median after the leader
+//! began or its machine slept, and to a majority of clocks that stays ahead for [`STEP_AFTER`].
 //!
 //! Probes tell a node the wall clocks of the others, to within their round trip ([`Sample`]). Of an even number of
 //! clocks, the earlier of the two in the middle counts, so that one wrong clock of two does not hurry log time.
 //!
 //! The median is *trusted* if a minority of wrong clocks cannot decide it: all clocks are known, or a majority of all
-//! clocks agrees to within a second. A leader without a trusted median starts from the last log time
-//! ([`NodeClocks::continue_from`]), and steps to the first median that it learns. Until then it does not say whether a
-//! session has expired if that depends on which clock is right ([`TimeStatus`]).
+//! clocks agrees to within a second. A leader without a trusted median keeps log time at or above the earliest clock
+//! of a majority ([`NodeClocks::earliest`]), and takes no write before it knows a majority. Until it has a median, it
+//! does not say whether a session has expired if that depends on which clock is right ([`TimeStatus`]).
 //!
 //! [`ClusterClock`] stamps the requests that a node sends to others. It follows the median at once, but never falls
 //! below the newest known log time.
@@ -35,6 +35,9 @@ const SLEW_DIVISOR: u32 = 1000;
 pub const MAX_OFFSET: Duration = Duration::from_millis(500);
 /// How far apart two correct clocks may be.
 const MAX_SPREAD: Duration = MAX_OFFSET.saturating_mul(2);
+/// How long a majority of clocks must be ahead before a running leader steps to them. Log time cannot go back, so a
+/// brief jump of all clocks, or old samples of corrected ones, must not move it.
+const STEP_AFTER: Duration = Duration::from_secs(10);
 
 /// What another node's wall clock showed, at an unknown moment between `asked` and `answered`.
 struct Sample {
@@ -160,6 +163,14 @@ impl NodeClocks {
         Some(self.ahead(self.trusted_offset(nodes)?))
     }
 
+    /// The time that a majority of these nodes' wall clocks has reached, now. `None` unless a majority is known. One of
+    /// these clocks is right, so the true time is not earlier.
+    pub fn earliest(&self, nodes: &[NodeId]) -> Option<UnixMillis> {
+        let offsets = self.offsets(nodes);
+        let earliest = offsets.get(offsets.len().checked_sub(majority(nodes))?);
+        earliest.map(|offset| self.ahead(*offset))
+    }
+
     /// The latest of these nodes' wall clocks, now. `None` unless a majority is known, so that one of them is right.
     pub fn latest(&self, nodes: &[NodeId]) -> Option<UnixMillis> {
         let offsets = self.offsets(nodes);
@@ -242,6 +253,10 @@ struct Running {
     last_issued: UnixMillis,
     /// Whether log time has taken a trusted median into account.
     has_median: bool,
+    /// When log time was first compared with a majority of clocks. `None` after a sleep, until it is compared again.
+    compared: Option<Instant>,
+    /// Since when a majority of clocks is clearly ahead.
+    behind_since: Option<Instant>,
 }
 
 /// Whether a point in time has passed, as far as a leader can say.
@@ -262,8 +277,9 @@ impl Running {
 }
 
 impl LogTime {
-    /// Starts when this node begins to lead. `last` is the log time of the newest entry, and `median` is the trusted
-    /// median of the wall clocks. Without a median, log time steps to the first one that [`Self::slew_towards`] gets.
+    /// Starts when this node begins to lead. `last` is the log time of the newest entry or [`NodeClocks::earliest`],
+    /// whichever is later. `median` is the trusted median of the wall clocks. Without a median, log time steps to the
+    /// first one that [`Self::slew_towards`] gets.
     pub fn start(&self, last: UnixMillis, median: Option<UnixMillis>) {
         let base = median.map_or(last, |median| last.max(median));
         let since = Instant::now();
@@ -272,6 +288,8 @@ impl LogTime {
             since,
             last_issued: base,
             has_median: median.is_some(),
+            compared: Some(since),
+            behind_since: None,
         });
     }
 
@@ -315,7 +333,36 @@ impl LogTime {
     /// median, as a new leader does.
     pub fn woke(&self) {
         if let Some(running) = &mut *self.0.lock() {
-            running.has_median = false;
+            (running.has_median, running.compared) = (false, None);
+        }
+    }
+
+    /// When log time was first compared with a majority of clocks. If the machine has slept since, it is behind.
+    pub fn compared_at(&self) -> Option<Instant> {
+        self.0.lock().as_ref()?.compared
+    }
+
+    /// Steps forward to `earliest`, which is [`NodeClocks::earliest`]: at once while no median was trusted, and
+    /// otherwise when it has been ahead for [`STEP_AFTER`]. Sessions that are dated in the past would expire at the
+    /// next step.
+    pub fn keep_up_with(&self, earliest: Option<UnixMillis>) {
+        let mut running = self.0.lock();
+        let Some(running) = running.as_mut() else {
+            return;
+        };
+        let Some(earliest) = earliest else {
+            running.behind_since = None;
+            return;
+        };
+        let (now, instant) = (running.now(), Instant::now());
+        running.compared.get_or_insert(instant);
+        let is_behind = now.plus(MAX_SPREAD) < earliest;
+        running.behind_since = is_behind.then(|| running.behind_since.unwrap_or(instant));
+        let stays_behind = running
+            .behind_since
+            .is_some_and(|since| since.elapsed() >= STEP_AFTER);
+        if now < earliest && (stays_behind || !running.has_median) {
+            (running.base, running.since, running.behind_since) = (earliest, instant, None);
         }
     }
 

@@ -203,3 +203,28 @@ async fn a_node_with_a_clearly_wrong_clock_errs_by_half_a_round_trip_at_most() {
         assert_eq!(median_after_slow_probes(own).await, 10_100, "{own}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_earliest_time_is_that_which_a_majority_of_clocks_has_reached() {
+    let clocks = NodeClocks::new(NodeId(1), Arc::new(Wall(AtomicU64::new(50_000))));
+    let nodes = [1, 2, 3, 4, 5].map(NodeId);
+    let mut seen = Vec::new();
+    for (node, wall) in [(2, 90_000), (3, 10), (4, 40_000), (5, 70_000)] {
+        clocks.record_sample(NodeId(node), UnixMillis(wall), Instant::now());
+        seen.push(clocks.earliest(&nodes).map(|time| time.0));
+    }
+    assert_eq!(seen, [None, Some(10), Some(40_000), Some(50_000)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_sleep_log_time_is_in_doubt_until_a_majority_of_clocks_is_known() {
+    let time = LogTime::default();
+    time.start(UnixMillis(0), Some(UnixMillis(0)));
+    assert!(time.compared_at().is_some());
+    time.woke();
+    time.keep_up_with(None);
+    assert_eq!(time.compared_at(), None);
+    time.keep_up_with(Some(UnixMillis(28_800_000)));
+    assert_eq!(time.compared_at(), Some(Instant::now()));
+    assert_eq!(time.next(), Some(UnixMillis(28_800_000)));
+}

@@ -182,6 +182,10 @@ impl Backups {
         part: LedgerPart,
         origin: LedgerOrigin,
     ) -> Result<(), TryError> {
+        // Nodes of an older format could not read the entry.
+        if matches!(&part, LedgerPart::Invoice(invoice) if invoice.outages().is_some()) {
+            self.node.needs_format(Format::OUTAGE_TIME)?;
+        }
         let now = self.node.clock.now();
         // A tenant with closed months of its own must keep their invoices.
         let may_extend = self.node.read_meta(|view| {

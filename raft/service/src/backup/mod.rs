@@ -1,9 +1,10 @@
-//! Restores backups. `export.rs` has the other direction, and `ledgers.rs` both for ledgers.
+//! Restores backups. `export.rs` has the other direction, `ledgers.rs` both for ledgers, and `check.rs` a trial.
 //!
 //! Content is restored as it was sealed. Keys arrive wrapped by the master key (`wrap.rs`). A session is proposed like
 //! any other write. If the cluster knows anything of the session, nothing happens, and an erased session stays erased.
 //! The names of restored sessions are then bound again.
 
+mod check;
 mod export;
 mod ledgers;
 
@@ -115,6 +116,9 @@ impl Backups {
                     if self.may_have_name(key, &arrival)? {
                         named.push(key);
                     }
+                    if arrival.has_equal_versions() {
+                        self.node.needs_format(Format::EQUAL_VERSIONS)?;
+                    }
                     arrival.prepare_restore(self.node.clock.now());
                     let home = session.birth_region();
                     let restore = Command::Restore(tenant, session, home, arrival);
@@ -161,7 +165,8 @@ impl Backups {
         Ok(restored)
     }
 
-    /// Whether a session in a backup has a name, or this node cannot tell. Fails if the cluster knows no names yet.
+    /// Whether a session in a backup has a name, or this node cannot tell. Fails if the cluster's format lacks
+    /// a field of the session's summary.
     fn may_have_name(&self, key: SessionKey, arrival: &SessionTransfer) -> Result<bool, TryError> {
         // A key in transport form needs none of the tenant's keys.
         let opened = self
@@ -171,6 +176,9 @@ impl Backups {
         let summary = opened
             .ok()
             .and_then(|opened| open_summary(&opened, key, &arrival.live.summary).ok());
+        if summary.as_ref().is_some_and(|it| it.creator_tag.is_some()) {
+            self.node.needs_format(Format::CREATOR_TAGS)?;
+        }
         match summary.map(|summary| summary.unique_name) {
             None => Ok(true),
             Some(None) => Ok(false),
@@ -182,11 +190,8 @@ impl Backups {
     async fn restore_names(&self, sessions: Vec<SessionKey>) -> Result<(), TryError> {
         let each = stream::iter(sessions).map(Ok);
         each.try_for_each_concurrent(CONCURRENT_COMMANDS, |key| async move {
-            match self
-                .names
-                .reconcile_name(key, Instant::now() + STEP_TIMEOUT)
-                .await
-            {
+            let until = Instant::now() + STEP_TIMEOUT;
+            match Box::pin(self.names.reconcile_name(key, until)).await {
                 Ok(_) => Ok(()),
                 // The batch is sent again.
                 Err(_undecided) => Err(TryError::NotReady(NotReadyReason::NoQuorum)),

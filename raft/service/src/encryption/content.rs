@@ -4,6 +4,7 @@
 //! chunks, each sealed under a random key of its own. The session's key then seals a manifest with the ids, lengths,
 //! keys and hashes of the chunks. Nothing here is asynchronous: callers choose the thread for large documents.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bincode::{Decode, Encode};
@@ -169,19 +170,44 @@ pub(crate) fn open_body(
 ) -> Result<Sections, ContentError> {
     let owner = Owner::session(tenant, session);
     let plain = match body {
-        Body::Inline(blob) => {
-            let packed = seal::open_packed(&key.0, Kind::Body, SESSION_KEY_ID, owner, &blob.0)?;
-            pack::unpack(packed).ok_or(SealError::Damaged)?
-        }
+        Body::Inline(blob) => open_inline(key, owner, blob)?,
         Body::Chunked { manifest, .. } => {
-            let bytes = seal::open(&key.0, Kind::Manifest, SESSION_KEY_ID, owner, &manifest.0)?;
-            let bytes = zeroize::Zeroizing::new(bytes);
-            let manifest: Manifest =
-                codec::decode(&bytes).map_err(|_content| ContentError::Unreadable)?;
-            join_chunks(state, tenant, &manifest)?
+            join_chunks(state, tenant, &open_manifest(key, owner, manifest)?)?
         }
     };
     Sections::decode(&plain).map_err(|_content| ContentError::Unreadable)
+}
+
+/// Checks that a body opens. Its chunks need not be here: it is enough that their hashes are those in its manifest.
+pub(crate) fn check_body(
+    key: &SealingKey,
+    SessionKey { tenant, session }: SessionKey,
+    body: &Body,
+    hashes: &BTreeMap<ChunkId, [u8; 32]>,
+) -> Result<(), ContentError> {
+    let owner = Owner::session(tenant, session);
+    match body {
+        Body::Inline(blob) => open_inline(key, owner, blob).map(drop),
+        Body::Chunked { manifest, .. } => {
+            let manifest = open_manifest(key, owner, manifest)?;
+            let is_there = |entry: &ChunkEntry| hashes.get(&entry.id) == Some(&entry.hash);
+            let is_whole = manifest.chunks.iter().all(is_there);
+            is_whole
+                .then_some(())
+                .ok_or(ContentError::Missing("a chunk"))
+        }
+    }
+}
+
+fn open_inline(key: &SealingKey, owner: Owner, sealed: &Blob) -> Result<Bytes, ContentError> {
+    let packed = seal::open_packed(&key.0, Kind::Body, SESSION_KEY_ID, owner, &sealed.0)?;
+    Ok(pack::unpack(packed).ok_or(SealError::Damaged)?)
+}
+
+fn open_manifest(key: &SealingKey, owner: Owner, sealed: &Blob) -> Result<Manifest, ContentError> {
+    let bytes = seal::open(&key.0, Kind::Manifest, SESSION_KEY_ID, owner, &sealed.0)?;
+    let bytes = zeroize::Zeroizing::new(bytes);
+    codec::decode(&bytes).map_err(|_content| ContentError::Unreadable)
 }
 
 fn join_chunks(

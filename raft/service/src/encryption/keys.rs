@@ -11,12 +11,13 @@
 //! wrapped by them (`key_rotation/`). Keys are wiped when they are dropped, and print as `***`. Opened keys of tenants stay
 //! in memory for [`OPENED_KEY_TTL`] at most.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::hkdf;
 use bytes::Bytes;
+use model::lru::Lru;
 use model::meta::MasterKeyId;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
@@ -99,7 +100,7 @@ pub struct KeyRing {
 /// Opened keys of tenants, by their wrapped forms.
 #[derive(Debug, Default)]
 pub(crate) struct OpenedKeys {
-    keys: HashMap<Bytes, Secret>,
+    keys: Lru<Bytes, Secret, MAX_OPENED_KEYS>,
     /// When the first of them was opened.
     since: Option<Instant>,
 }
@@ -117,9 +118,6 @@ impl OpenedKeys {
     }
 
     pub(crate) fn keep(&mut self, form: &Bytes, key: &Secret) {
-        if self.keys.len() >= MAX_OPENED_KEYS {
-            *self = Self::default();
-        }
         self.since.get_or_insert_with(Instant::now);
         self.keys.insert(form.clone(), key.clone());
     }

@@ -108,11 +108,11 @@ impl Parts {
                     .await
             }
             Request::Binding(request, budget) => {
-                let binding = self
+                let record = self
                     .names
                     .binding_here(local, &request, until(budget))
                     .await?;
-                Ok(Reply::Binding(binding))
+                Ok(Reply::Binding(record))
             }
             Request::AwaitReplicated(key, version, budget) => {
                 self.shard_writer.check_has_version(local, key, version)?;

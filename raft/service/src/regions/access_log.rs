@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use model::id::{GroupId, NodeId, RegionId, SessionKey};
+use model::lru::Lru;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -75,7 +76,7 @@ pub(crate) struct PendingMove {
 
 #[derive(Default)]
 struct State {
-    uses: HashMap<SessionKey, SessionUsage>,
+    uses: Lru<SessionKey, SessionUsage, MAX_SESSIONS>,
     pending: BTreeMap<SessionKey, PendingMove>,
     /// The regions of nodes, from the cluster map.
     regions: HashMap<NodeId, RegionId>,
@@ -89,10 +90,7 @@ impl AccessTracker {
     /// Notes a request from another region, or from the home region (`None`).
     fn note(&self, key: SessionKey, from: Option<RegionId>) {
         let mut known = self.0.lock();
-        if known.uses.len() >= MAX_SESSIONS && !known.uses.contains_key(&key) {
-            known.uses.clear();
-        }
-        let uses = known.uses.entry(key).or_default();
+        let uses = known.uses.get_or_insert_with(key, SessionUsage::default);
         let now = Instant::now();
         if from.is_none() {
             uses.near = Some(now);
@@ -115,7 +113,7 @@ impl AccessTracker {
     /// not within [`LOCAL_USE_TTL`].
     fn near(&self, key: SessionKey) -> u32 {
         let known = self.0.lock();
-        let near = known.uses.get(&key).and_then(|uses| uses.near);
+        let near = known.uses.peek(&key).and_then(|uses| uses.near);
         near.map(|at| at.elapsed())
             .filter(|ago| *ago < LOCAL_USE_TTL)
             .map_or(0, |ago| {

@@ -5,7 +5,6 @@
 //! epoch. "Not found" counts only from the birth region, or from a home that the birth region has just named. If the
 //! asked region does not answer for [`SEARCH_DELAY`], all others are asked, and the latest epoch wins.
 
-use std::collections::HashMap;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,8 +14,9 @@ use bincode::{Decode, Encode};
 use futures::future::join_all;
 use interface::{NameState, Refused};
 use model::id::{GroupId, RegionId, SessionId, SessionKey};
+use model::lru::Lru;
 use model::shard::{Live, Location, Record, SessionTransfer};
-use parking_lot::RwLock;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{NotReadyReason, TryError};
@@ -39,23 +39,19 @@ const MAX_HOMES: usize = 100_000;
 
 /// The homes that this node has learned, with their epochs.
 #[derive(Default)]
-pub(crate) struct HomeCache(RwLock<HashMap<SessionId, (RegionId, u32)>>);
+pub(crate) struct HomeCache(Mutex<Lru<SessionId, (RegionId, u32), MAX_HOMES>>);
 
 impl HomeCache {
     /// The cached home of a session.
     pub(crate) fn of(&self, session: SessionId) -> Option<RegionId> {
-        let known = self.0.read();
-        known.get(&session).map(|(home, _)| *home)
+        self.0.lock().get(&session).map(|(home, _)| *home)
     }
 
     /// Learns that a session lives in a region since an epoch. Returns whether that is new.
     pub(crate) fn learn(&self, session: SessionId, home: RegionId, epoch: u32) -> bool {
-        let mut known = self.0.write();
+        let mut known = self.0.lock();
         if known.get(&session).is_some_and(|(_, old)| *old >= epoch) {
             return false;
-        }
-        if known.len() >= MAX_HOMES {
-            known.clear();
         }
         known.insert(session, (home, epoch));
         true
@@ -63,8 +59,7 @@ impl HomeCache {
 
     /// Drops a session's cached home. Returns whether there was one.
     fn drop_home(&self, session: SessionId) -> bool {
-        let known = self.0.read().contains_key(&session);
-        known && self.0.write().remove(&session).is_some()
+        self.0.lock().remove(&session).is_some()
     }
 }
 
@@ -275,20 +270,20 @@ impl Homes {
         )
     }
 
-    /// See [`interface::Sessions::is_known`].
-    pub(crate) async fn knows(
+    /// What each region knows of a session, or why it has not answered.
+    pub(crate) async fn locations(
         &self,
-        SessionKey { tenant, session }: SessionKey,
-    ) -> Result<bool, TryError> {
-        let groups = self
-            .regions
-            .groups_for_session(&self.node.links()?, SessionKey { tenant, session })?;
+        key: SessionKey,
+    ) -> Result<Vec<Result<Location, TryError>>, TryError> {
+        let groups = self.regions.groups_for_session(&self.node.links()?, key)?;
         let until = Instant::now() + ALL_REGIONS_TIMEOUT;
-        let query = |group: &GroupId| {
-            self.router
-                .query(*group, LocationQuery(SessionKey { tenant, session }), until)
-        };
-        let queried = join_all(groups.iter().map(query)).await;
+        let query = |group: &GroupId| self.router.query(*group, LocationQuery(key), until);
+        Ok(join_all(groups.iter().map(query)).await)
+    }
+
+    /// See [`interface::Sessions::is_known`].
+    pub(crate) async fn knows(&self, key: SessionKey) -> Result<bool, TryError> {
+        let queried = self.locations(key).await?;
         let unknown = |queried| matches!(queried, Ok(Location::Unknown));
         // A region that does not answer may know the session.
         Ok(!queried.into_iter().all(unknown))

@@ -4,12 +4,12 @@
 //! session and is returned only for that version, so the cache never serves stale data. It holds plaintext, which is
 //! never written to a disk. [`Cache::clear`] empties it.
 
-use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use document::Sections;
 use metrics::Gauge;
 use model::id::{SessionKey, Version};
+use model::lru::Lru;
 use parking_lot::Mutex;
 
 use crate::encryption::keys::SealingKey;
@@ -24,8 +24,6 @@ pub(crate) struct DecryptedDocument {
 struct Entry {
     version: Version,
     plain: Arc<DecryptedDocument>,
-    /// When the entry was last used, as a number of uses of its part.
-    stamp: u64,
     /// The document's length and [`ENTRY_BYTES`].
     bytes: usize,
 }
@@ -33,24 +31,16 @@ struct Entry {
 /// One part of the cache, with its own lock.
 #[derive(Default)]
 struct Part {
-    entries: HashMap<SessionKey, Entry>,
-    /// The least recently used first.
-    by_stamp: BTreeMap<u64, SessionKey>,
+    /// Their bytes are limited, not their number.
+    entries: Lru<SessionKey, Entry, { usize::MAX }>,
     bytes: usize,
-    next_stamp: u64,
 }
 
 impl Part {
     fn remove(&mut self, key: &SessionKey) {
         if let Some(old) = self.entries.remove(key) {
-            self.by_stamp.remove(&old.stamp);
             self.bytes -= old.bytes;
         }
-    }
-
-    fn stamp(&mut self) -> u64 {
-        self.next_stamp += 1;
-        self.next_stamp
     }
 }
 
@@ -97,24 +87,15 @@ impl Cache {
     /// The document in this version, if it is cached.
     pub(crate) fn get(&self, key: &SessionKey, version: Version) -> Option<Arc<DecryptedDocument>> {
         let mut part = self.part(key).lock();
-        let stamp = part.stamp();
-        let entry = part.entries.get_mut(key)?;
-        if entry.version != version {
-            return None;
-        }
-        let old = std::mem::replace(&mut entry.stamp, stamp);
-        let plain = Arc::clone(&entry.plain);
-        part.by_stamp.remove(&old);
-        part.by_stamp.insert(stamp, *key);
-        drop(part);
-        Some(plain)
+        let entry = part.entries.get(key)?;
+        (entry.version == version).then(|| Arc::clone(&entry.plain))
     }
 
     /// The length of the session's cached document, in any version.
     pub(crate) fn bytes_of(&self, key: &SessionKey) -> Option<usize> {
         let part = self.part(key).lock();
         part.entries
-            .get(key)
+            .peek(key)
             .map(|entry| entry.plain.sections.len())
     }
 
@@ -126,25 +107,21 @@ impl Cache {
         }
         self.change(self.part(&key), |part| {
             let newer = |old: &Entry| old.version > version;
-            if part.entries.get(&key).is_some_and(newer) {
+            if part.entries.peek(&key).is_some_and(newer) {
                 return;
             }
             part.remove(&key);
-            let stamp = part.stamp();
             let entry = Entry {
                 version,
                 plain: Arc::clone(plain),
-                stamp,
                 bytes,
             };
             part.entries.insert(key, entry);
-            part.by_stamp.insert(stamp, key);
             part.bytes += bytes;
             while part.bytes > self.part_bytes
-                && let Some((_, oldest)) = part.by_stamp.first_key_value()
+                && let Some(oldest) = part.entries.evict()
             {
-                let oldest = *oldest;
-                part.remove(&oldest);
+                part.bytes -= oldest.bytes;
             }
         });
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use interface::{
     ConflictChoice, ConflictSummary, Failure, GatewayInfo, ListReply, ListRequest, NamedSessions,
-    ReadReply, ReadRequest, Receipt, RegionOutages, RunPermit, Sessions, Watch, WriteReply,
-    WriteRequest,
+    ReadReply, ReadRequest, Receipt, RegionOutages, RunPermit, Sessions, Undeleted, Watch,
+    WriteReply, WriteRequest,
 };
 use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::placement;
@@ -116,6 +116,11 @@ impl Sessions for Service {
         erased.await.map_err(|error| error.into_failure(false))
     }
 
+    async fn check_deleted(&self, key: SessionKey, versions: &[Version]) -> Result<(), Failure> {
+        let checked = self.parts.erasures.check_deleted(key, versions).await;
+        checked.map_err(|error| error.into_failure(false))
+    }
+
     async fn erasure(
         &self,
         tenant: TenantId,
@@ -131,7 +136,7 @@ impl Sessions for Service {
         session: SessionId,
         policy: Policy,
         timeout: Duration,
-    ) -> Result<Version, Failure> {
+    ) -> Result<Undeleted, Failure> {
         let deadline = deadline_in(timeout);
         let key = SessionKey { tenant, session };
         let undeleted = self.parts.erasures.undelete(key, policy, deadline).await;
@@ -142,9 +147,12 @@ impl Sessions for Service {
         } else {
             self.parts.names.reconcile_undeleted(key, deadline).await
         };
-        Ok(renamed
-            .map_err(|_undecided| Failure::Unknown)?
-            .unwrap_or(version))
+        let renamed = renamed.map_err(|_undecided| Failure::Unknown)?;
+        Ok(Undeleted {
+            version: renamed.unwrap_or(version),
+            was_live: was_back,
+            has_lost_name: renamed.is_some(),
+        })
     }
 
     async fn conflicts(
@@ -188,7 +196,7 @@ impl Sessions for Service {
         // counts whatever becomes of the name.
         let mut named = names.reconcile_name(key, deadline).await.map(drop);
         if let Some(name) = name {
-            named = names.give_name(key, &name, policy, deadline).await;
+            named = names.give_name_back(key, &name, policy, deadline).await;
         }
         if let Err(error) = named {
             tracing::warn!(%error, "the name of a session was not bound again after a conflict");

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use document::Sections;
 use model::id::{SessionKey, Version};
-use model::shard::{Conflict, Live, Revision};
+use model::shard::{Conflict, Live, Record, Revision};
+use model::time::UnixMillis;
 
 use crate::encryption::content::{self, ContentError};
 use crate::error::TryError;
@@ -51,25 +52,32 @@ impl Documents {
         Ok(plain)
     }
 
-    /// An older version of a session, if it is kept.
+    /// An older version of a session, if it is kept, and when its content was last written.
     pub(crate) async fn open_revision(
         &self,
         view: &View,
         session_key: SessionKey,
         version: Version,
-    ) -> Result<Option<(Revision, Sections)>, TryError> {
-        let Some(revision) = Revision::load(view, session_key, version)? else {
+    ) -> Result<Option<(UnixMillis, Sections)>, TryError> {
+        if let Some(Record::Live(live)) =
+            Record::load(view, session_key.tenant, session_key.session)?
+            && live.equal_versions.contains(version)
+        {
+            let plain = self.open(view, session_key, &live).await?;
+            return Ok(Some((live.updated, plain.sections.clone())));
+        }
+        let Some((kept, revision)) = Revision::with_content_of(view, session_key, version)? else {
             return self.open_lost(view, session_key, version).await;
         };
         let (view, keys) = (view.clone(), Arc::clone(&self.node.keys));
         let job = move || -> Result<Sections, ContentError> {
             let key = content::load_key(&view, &keys, session_key)?;
-            let body = content::load_old_body(&view, session_key, version)?;
+            let body = content::load_old_body(&view, session_key, kept)?;
             content::open_body(&view, &key, session_key, &body)
         };
         let size = job_size(revision.plain_bytes);
         let sections = self.node.worker_threads.run(size, job).await??;
-        Ok(Some((revision, sections)))
+        Ok(Some((revision.written, sections)))
     }
 
     /// A conflicting version that was lost with a region, until a client or an operator has chosen.
@@ -78,17 +86,10 @@ impl Documents {
         view: &View,
         session_key: SessionKey,
         version: Version,
-    ) -> Result<Option<(Revision, Sections)>, TryError> {
+    ) -> Result<Option<(UnixMillis, Sections)>, TryError> {
         let conflict = Conflict::load(view, session_key, version)?;
         let Some((live, body)) = conflict.and_then(|conflict| conflict.content) else {
             return Ok(None);
-        };
-        let revision = Revision {
-            written: live.updated,
-            replaced: live.updated,
-            until: None,
-            plain_bytes: live.plain_bytes,
-            chunks: Vec::new(),
         };
         let (view, keys) = (view.clone(), Arc::clone(&self.node.keys));
         let job = move || -> Result<Sections, ContentError> {
@@ -97,6 +98,6 @@ impl Documents {
         };
         let size = job_size(live.plain_bytes);
         let sections = self.node.worker_threads.run(size, job).await??;
-        Ok(Some((revision, sections)))
+        Ok(Some((live.updated, sections)))
     }
 }

@@ -18,7 +18,7 @@ use interface::{Receipt, Refused};
 use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::placement;
-use model::shard::{self, Command, Erase, Outcome, Rejection};
+use model::shard::{self, Command, Erase, Location, MoveStep, Outcome, Rejection};
 use model::tenant::Policy;
 use tokio::time::Instant;
 
@@ -28,6 +28,7 @@ use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::regions::homes::{ALL_REGIONS_TIMEOUT, Homes};
 use crate::regions::states::Regions;
+use crate::routing::links::group_in_region;
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, NodeRequest, Queried};
@@ -101,6 +102,34 @@ impl Erasures {
             .receipt(key.tenant, Some(key.session))
             .await?
             .unwrap_or_default())
+    }
+
+    /// See [`interface::Sessions::check_deleted`].
+    pub(crate) async fn check_deleted(
+        &self,
+        key: SessionKey,
+        versions: &[Version],
+    ) -> Result<(), TryError> {
+        let (mut deletion, mut silent) = (Version::ZERO, None);
+        for location in self.homes.locations(key).await? {
+            match location {
+                Ok(Location::Deleted(None)) => return Ok(()),
+                Ok(Location::Deleted(Some(version))) => deletion = deletion.max(version),
+                // It was undeleted a moment ago.
+                Ok(Location::Here(..)) => return Err(TryError::NotReady(NotReadyReason::Stale)),
+                Ok(Location::Moved(_) | Location::Unknown) => {}
+                Err(error) => silent = Some(error),
+            }
+        }
+        // A tombstone that a redirect has made has the revision 0.
+        let Some(revision) = deletion.revision.checked_sub(1) else {
+            return silent.map_or(Ok(()), Err);
+        };
+        let current = Version::new(deletion.epoch, revision);
+        if versions.contains(&current) || versions.contains(&deletion) {
+            return Ok(());
+        }
+        Err(Refused::VersionMismatch { current }.into())
     }
 
     /// The receipt for the erasure of a session, or of a whole tenant. `None` if nothing was erased. It first
@@ -214,6 +243,7 @@ impl Erasures {
                         self.homes
                             .home_cache
                             .learn(key.session, region, version.epoch);
+                        self.redirect_birth_region(key, region, version.epoch).await;
                     }
                     return Ok((version, replayed));
                 }
@@ -227,6 +257,30 @@ impl Erasures {
             }
         }
         Err(end)
+    }
+
+    /// Tells a session's birth region that the session lives again in `home`. Until it knows, it answers "not found" to
+    /// all other nodes. If it does not answer now, it learns this later (`moves/redirects.rs`).
+    async fn redirect_birth_region(&self, key: SessionKey, home: RegionId, epoch: u32) {
+        let birth = key.session.birth_region();
+        if birth == home || self.regions.is_lost(birth) {
+            return;
+        }
+        let step = MoveStep::Redirect {
+            home: Some(home),
+            epoch,
+            expires: false,
+            lost: Vec::new(),
+        };
+        let command = Command::Move(key.tenant, key.session, step);
+        let sent = async {
+            let group = group_in_region(&self.node.links()?, key.session, birth)?;
+            let until = Instant::now() + ALL_REGIONS_TIMEOUT;
+            self.proposer.propose_accepted(group, command, until).await
+        };
+        if let Err(error) = Box::pin(sent).await {
+            tracing::debug!(%error, "the birth region does not know of an undeletion yet");
+        }
     }
 
     /// Undeletes a session in one group. `slot_shard` enforces the tenant's limit of live sessions, if it has to count

@@ -8,6 +8,7 @@
 //! | `session_sizes.rs` | `SessionSizes` gives requests for large sessions more time |
 //! | `shard_writer/` | `ShardWriter`: a write on the leader's node: read, modify, seal, propose |
 //! | `writes.rs` | `Writes`: a client's write, sent to the leader's node and retried until it has an outcome |
+//! | `older_leader.rs` | a write for a leader of an earlier release |
 //! | `reads/` | `Reads`: linearizable and local reads, older versions |
 //! | `list/` | `Lists`: lists over all shards |
 //! | `watch/` | `Watches`: the changes of a session, in order |
@@ -21,6 +22,7 @@ pub(crate) mod documents;
 pub(crate) mod erase;
 pub(crate) mod list;
 pub(crate) mod names;
+mod older_leader;
 pub(crate) mod queue;
 pub(crate) mod reads;
 pub(crate) mod session_sizes;

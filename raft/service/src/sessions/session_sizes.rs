@@ -3,15 +3,15 @@
 //! The request may be short, but the whole document is written anew. A node with a replica of the session knows its
 //! size. Another node asks for the size after a slow try, allows more time for the next one, and remembers the size.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use interface::{WriteOp, WriteReply, WriteRequest};
 use model::id::{SessionId, SessionKey};
+use model::lru::Lru;
 use model::shard::Record;
 use model::time::UnixMillis;
-use parking_lot::RwLock;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::TryError;
@@ -25,7 +25,7 @@ use crate::sessions::documents::Documents;
 
 /// Documents of this size and more are remembered.
 const LARGE_BYTES: usize = 1 << 20;
-/// Remembered sessions, at most. Past that, all are dropped.
+/// Remembered sessions, at most.
 const MAX_SESSIONS: usize = 10_000;
 /// A write gets one more second for this many bytes of the stored document, as it does for its own body.
 const BYTES_PER_SECOND: usize = 1 << 20;
@@ -36,26 +36,21 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sizes of large documents, for sessions without a replica on this node.
 #[derive(Default)]
-pub(crate) struct LargeSessions(RwLock<HashMap<SessionId, usize>>);
+pub(crate) struct LargeSessions(Mutex<Lru<SessionId, usize, MAX_SESSIONS>>);
 
 impl LargeSessions {
     /// Bytes of a session's document if it is known to be large, else 0.
     pub(crate) fn bytes_of(&self, session: SessionId) -> usize {
-        self.0.read().get(&session).copied().unwrap_or(0)
+        self.0.lock().get(&session).copied().unwrap_or(0)
     }
 
     fn learn(&self, session: SessionId, bytes: usize) {
+        let mut known = self.0.lock();
         if bytes < LARGE_BYTES {
-            if self.bytes_of(session) > 0 {
-                self.0.write().remove(&session);
-            }
-            return;
+            known.remove(&session);
+        } else {
+            known.insert(session, bytes);
         }
-        let mut known = self.0.write();
-        if known.len() >= MAX_SESSIONS {
-            known.clear();
-        }
-        known.insert(session, bytes);
     }
 }
 

@@ -16,10 +16,11 @@ use interface::{
 };
 use model::id::{GroupId, NodeId, SessionId, SessionKey, Version};
 use model::limits::MAX_NOT_AFTER;
+use model::tagged::is_default;
 use tokio::time::{Instant, sleep};
 
 use crate::core_parts::Core;
-use crate::error::TryError;
+use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::node::permits::{release_if_far, release_when_slow};
 use crate::regions::access_log::AccessLog;
@@ -33,6 +34,7 @@ use crate::routing::wire::name_check::NameCheck;
 use crate::routing::wire::payloads::body_bytes;
 use crate::routing::wire::{MAX_BODY_BYTES, Reply, Request};
 use crate::sessions::admission::{ByteLimit, busy_failure};
+use crate::sessions::older_leader;
 use crate::sessions::session_sizes::{SessionSizes, WriteTime};
 use crate::sessions::shard_writer::{ShardWriter, WriteJob};
 
@@ -146,6 +148,8 @@ impl Writes {
                 Err(error) => error,
             };
             uncertain |= error == TryError::Unknown;
+            // The earlier try may still arrive. Only a request id that the session remembers keeps it from being applied.
+            request.options.skip_unchanged &= !uncertain;
             let is_slow = error.may_retry() && begun.elapsed() >= self.node.config.try_timeout;
             if is_slow && let Some(bytes) = self.sizes.ask_size(&request, &mut time).await {
                 if uncertain {
@@ -265,22 +269,37 @@ impl Writes {
         name: Option<&NameCheck>,
         deadline: Instant,
     ) -> Result<WriteReply, TryError> {
-        let time = deadline.saturating_duration_since(Instant::now());
-        // The leader has less time than this node waits, so it can still report that nothing was applied.
-        let (copy, budget) = (request.clone(), time * 4 / 5);
-        let write = match name {
-            None => Request::Write(copy, budget),
-            Some(name) => Request::WriteNamed(copy, Box::new(name.clone()), budget),
-        };
-        let (reply, replicated) = match self.router.ask(links, node, group, write, deadline).await {
-            Ok(Reply::Written(reply, replicated)) => (*reply, replicated),
-            Ok(_) => return Err(TryError::Unknown),
-            Err(error) => return Err(error.into_write_error()),
+        let (mut copy, mut is_older) = (request.clone(), false);
+        let (reply, replicated) = loop {
+            // The leader has less time than this node waits, so it can still report that nothing was applied.
+            let budget = deadline.saturating_duration_since(Instant::now()) * 4 / 5;
+            let write = match name {
+                None => Request::Write(copy, budget),
+                Some(name) => Request::WriteNamed(copy, Box::new(name.clone()), budget),
+            };
+            match self.router.ask(links, node, group, write, deadline).await {
+                Ok(Reply::Written(reply, replicated)) => break (*reply, replicated),
+                Ok(_) => return Err(TryError::Unknown),
+                Err(RemoteCallError::Failed(TryError::NotReady(NotReadyReason::NotUnderstood)))
+                    if !is_older && !is_default(&request.options) => {}
+                Err(error) => return Err(error.into_write_error()),
+            }
+            let (bytes, request) = (body_bytes(&request.op), request.clone());
+            let work = move || older_leader::without_options(request);
+            copy = Box::pin(self.node.worker_threads.run(bytes, work)).await?;
+            is_older = true;
         };
         if !replicated {
             let key = SessionKey::new(request.tenant, reply.session);
             self.until_replicated_there(links, node, group, key, reply.version, deadline)
                 .await?;
+        }
+        if is_older {
+            return Ok(older_leader::with_report(
+                reply,
+                request,
+                self.node.clock.now(),
+            ));
         }
         Ok(reply)
     }

@@ -6,11 +6,12 @@
 //!   node was notified.
 //! - A node that has not heard from a directory leader for `auth_max_age` accepts no key.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::{RegionId, TenantId};
+use model::lru::Lru;
 use model::meta::tenants;
 use model::tenant::service::{Access, KeyLookup};
 use model::tenant::{ApiKey, KeyEnd, KeyHash, KeyId, Plans, Retention, Role};
@@ -75,7 +76,7 @@ struct AccessCache {
     generation: u64,
     /// When all cached permissions expire together.
     until: Option<Instant>,
-    keys: HashMap<KeyHash, Arc<Access>>,
+    keys: Lru<KeyHash, Arc<Access>, MAX_CACHED>,
 }
 
 impl Identities {
@@ -139,7 +140,7 @@ impl Identities {
     fn find(&self, hash: &KeyHash, now: Instant) -> Option<Arc<Access>> {
         let known = self.known.read();
         let fresh = known.until.is_some_and(|until| now < until);
-        fresh.then(|| known.keys.get(hash).cloned()).flatten()
+        fresh.then(|| known.keys.peek(hash).cloned()).flatten()
     }
 
     pub(super) fn generation(&self) -> u64 {
@@ -152,7 +153,7 @@ impl Identities {
         if known.generation != begun {
             return;
         }
-        if known.until.is_none_or(|until| until <= now) || known.keys.len() >= MAX_CACHED {
+        if known.until.is_none_or(|until| until <= now) {
             known.keys.clear();
             known.until = Some(now + CACHE_TTL);
         }

@@ -1,10 +1,10 @@
 //! What other regions have answered about API keys. A revocation takes effect at once, also against an answer that is
 //! still on its way.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use model::id::TenantId;
+use model::lru::Lru;
 use model::tenant::{ApiKey, KeyHash, KeyId};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -27,13 +27,14 @@ struct CachedKey {
 
 /// What other regions have answered.
 pub(crate) struct RemoteKeyCache {
-    known: Mutex<HashMap<KeyHash, CachedKey>>,
-    /// Keys that do not exist or were revoked, and when this node learned that.
-    invalid: Mutex<HashMap<KeyHash, Instant>>,
+    known: Mutex<Lru<KeyHash, CachedKey, MAX_CACHED>>,
+    /// Keys that do not exist or were revoked, and when this node learned that. Reading does not count as a use,
+    /// so the newest denials stay: an answer that they must overrule may still be on its way.
+    invalid: Mutex<Lru<KeyHash, Instant, MAX_CACHED>>,
     /// The records of revoked and expired keys. They only explain a refusal, and never admit a request.
-    ended: Mutex<HashMap<KeyHash, ApiKey>>,
+    ended: Mutex<Lru<KeyHash, ApiKey, MAX_CACHED>>,
     /// The hashes of keys that were named by their ids. A hash never changes.
-    hashes: Mutex<HashMap<(TenantId, KeyId), KeyHash>>,
+    hashes: Mutex<Lru<(TenantId, KeyId), KeyHash, MAX_CACHED>>,
     pub(super) lookups: Semaphore,
 }
 
@@ -61,7 +62,7 @@ pub(super) enum Found {
 impl RemoteKeyCache {
     /// Looks for a key. Records that are older than `max_age` do not count.
     pub(super) fn find(&self, hash: &KeyHash, max_age: Duration) -> Found {
-        let none = self.invalid.lock().get(hash).copied();
+        let none = self.invalid.lock().peek(hash).copied();
         if none.is_some_and(|at| at.elapsed() < REFRESH_AFTER) {
             return Found::Fresh(None);
         }
@@ -86,7 +87,7 @@ impl RemoteKeyCache {
         key: Option<ApiKey>,
         asked: Instant,
     ) -> Option<ApiKey> {
-        let denied = self.invalid.lock().get(&hash).copied();
+        let denied = self.invalid.lock().peek(&hash).copied();
         let key = key.filter(|_| denied.is_none_or(|at| at < asked));
         let Some(key) = key else {
             self.deny(hash);
@@ -97,11 +98,7 @@ impl RemoteKeyCache {
             at: Instant::now(),
             tried: Instant::now(),
         };
-        let mut known = self.known.lock();
-        if known.len() >= MAX_CACHED {
-            known.clear();
-        }
-        known.insert(hash, cached);
+        self.known.lock().insert(hash, cached);
         Some(key)
     }
 
@@ -116,9 +113,6 @@ impl RemoteKeyCache {
         let mut ended = self.ended.lock();
         ended.remove(&hash);
         if let Some(key) = key {
-            if ended.len() >= MAX_CACHED {
-                ended.clear();
-            }
             ended.insert(hash, key);
         }
     }
@@ -128,25 +122,13 @@ impl RemoteKeyCache {
     }
 
     pub(super) fn remember_hash(&self, tenant: TenantId, id: KeyId, hash: KeyHash) -> KeyHash {
-        let mut hashes = self.hashes.lock();
-        if hashes.len() >= MAX_CACHED {
-            hashes.clear();
-        }
-        hashes.insert((tenant, id), hash);
+        self.hashes.lock().insert((tenant, id), hash);
         hash
     }
 
     /// Treats the key as invalid from now on.
     pub(super) fn deny(&self, hash: KeyHash) {
-        let mut none = self.invalid.lock();
-        if none.len() >= MAX_CACHED {
-            none.retain(|_, at| at.elapsed() < REFRESH_AFTER);
-        }
-        if none.len() >= MAX_CACHED {
-            none.clear();
-        }
-        none.insert(hash, Instant::now());
-        drop(none);
+        self.invalid.lock().insert(hash, Instant::now());
         self.known.lock().remove(&hash);
     }
 }
@@ -156,6 +138,38 @@ mod tests {
     use model::testing::api_key;
 
     use super::*;
+
+    fn numbered(number: usize) -> KeyHash {
+        let mut hash = [0; 32];
+        hash[..size_of::<usize>()].copy_from_slice(&number.to_le_bytes());
+        KeyHash(hash)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_cache_drops_only_the_key_that_was_unused_longest() {
+        let (cache, age) = (RemoteKeyCache::default(), Duration::from_mins(15));
+        let store = |number| {
+            cache.store_answer(numbered(number), Some(api_key(TenantId(7))), Instant::now())
+        };
+        let is_missing = |number| matches!(cache.find(&numbered(number), age), Found::Nothing);
+        for number in 0..MAX_CACHED {
+            store(number);
+        }
+        assert!(!is_missing(0));
+        store(MAX_CACHED);
+        let missing: Vec<usize> = (0..=MAX_CACHED).filter(|it| is_missing(*it)).collect();
+        assert!(missing == [1], "{} keys are missing", missing.len());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_denial_outlasts_the_filling_of_the_cache() {
+        let (cache, asked) = (RemoteKeyCache::default(), Instant::now());
+        for number in 0..=MAX_CACHED {
+            cache.deny(numbered(number));
+        }
+        let (revoked, key) = (numbered(MAX_CACHED - 1), api_key(TenantId(7)));
+        assert_eq!(cache.store_answer(revoked, Some(key), asked), None);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_that_was_on_its_way_does_not_restore_a_denied_key() {

@@ -10,7 +10,7 @@
 //! room at once. The limit can be exceeded by what other leaders admit at the same time. The bytes of a region that
 //! does not answer do not count.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,6 +21,7 @@ use futures::stream::{self, StreamExt as _};
 use interface::Refused;
 use model::id::{GroupId, TenantId};
 use model::limits::MAX_DOCUMENT_BYTES;
+use model::lru::Lru;
 use model::meta::tenants;
 use model::shard::{self, Command, Outcome, TenantCounters};
 use model::tenant::{Limits, Plans};
@@ -46,7 +47,7 @@ const CACHE_TTL_BELOW_HALF: Duration = Duration::from_mins(1);
 /// How long a shard may take to report its bytes. A refusal may wait for several such answers, and must still be given
 /// within one try of a write.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(350);
-/// Cached tenants, at most. Past that, all are dropped.
+/// Cached tenants, at most.
 const MAX_TENANTS: usize = 10_000;
 /// Waiting tasks, at most, and how many run at a time.
 const MAX_TASKS: usize = 10_000;
@@ -82,7 +83,7 @@ enum Task {
 /// What is cached of tenants that write.
 #[derive(Default)]
 pub(crate) struct StoredBytes {
-    tenants: Mutex<HashMap<TenantId, TenantUsage>>,
+    tenants: Mutex<Lru<TenantId, TenantUsage, MAX_TENANTS>>,
     /// How many changes of tenants and plans this node has learned of.
     changes: AtomicU64,
     tasks: Mutex<BTreeSet<Task>>,
@@ -131,11 +132,8 @@ impl StoredBytes {
 
     fn learn_limits(&self, tenant: TenantId, limits: Limits, changes_seen: u64) {
         let mut tenants = self.tenants.lock();
-        if tenants.len() >= MAX_TENANTS && !tenants.contains_key(&tenant) {
-            tenants.clear();
-        }
         let limits_read = Instant::now();
-        let known = tenants.entry(tenant).or_insert_with(|| TenantUsage {
+        let known = tenants.get_or_insert_with(tenant, || TenantUsage {
             limits,
             limits_read,
             changes_seen,

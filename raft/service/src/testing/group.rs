@@ -279,6 +279,7 @@ impl ShardGroup for Handle {
             command,
             Command::Create { .. }
                 | Command::Update { .. }
+                | Command::Touch(_)
                 | Command::Delete { .. }
                 | Command::Activate { .. }
         );

@@ -41,6 +41,8 @@ pub enum CallFault {
     AnswerLost,
     /// The request is lost on its way, so the caller cannot tell whether it was handled.
     RequestLost,
+    /// The node answers as one of an earlier release that does not know the request.
+    NotUnderstood,
 }
 
 struct Link {
@@ -72,6 +74,9 @@ impl Peers for Link {
         match fault {
             Some(CallFault::NotSent) => return Err(PeerError::NotSent),
             Some(CallFault::RequestLost) => return Err(PeerError::OutcomeUnknown),
+            Some(CallFault::NotUnderstood) => {
+                return Ok(service.handle(self.from, group, Bytes::new()).await);
+            }
             Some(CallFault::AnswerLost) | None => {}
         }
         let answer = service.handle(self.from, group, body);

@@ -8,11 +8,12 @@ use model::format::Format;
 use model::id::{NodeId, SessionKey};
 use model::limits::{NAME_CLAIM_TTL, TOMBSTONE_TTL};
 use model::name::SessionName;
+use model::placement;
 use model::shard::{Command, IdempotencyTag, NameToken, name_bindings};
 
 use super::*;
-use crate::testing::CallFault;
 use crate::testing::requests::named_write;
+use crate::testing::{CallFault, Fault};
 
 const LIMIT: Duration = Duration::from_secs(5);
 
@@ -63,14 +64,14 @@ async fn unique_name(region: &FakeRegion, session: SessionId) -> Option<SessionN
 async fn undelete(region: &FakeRegion, session: SessionId) -> Version {
     let service = region.service(1);
     let undeleted = service.undelete(TENANT, session, Policy::default(), LIMIT);
-    undeleted.await.unwrap()
+    undeleted.await.unwrap().version
 }
 
 async fn give(region: &FakeRegion, session: SessionId, name: &str) -> Result<(), Failure> {
     let (key, name) = (SessionKey::new(TENANT, session), name.parse().unwrap());
     let service = region.service(2);
     service
-        .give_name(key, &name, Policy::default(), LIMIT)
+        .give_name(key, &name, None, Policy::default(), LIMIT)
         .await
 }
 
@@ -237,8 +238,9 @@ async fn a_session_that_comes_back_unnoticed_gives_way_to_the_one_that_has_its_n
 }
 
 #[tokio::test]
-async fn a_claim_without_a_session_is_used_by_the_next_save_or_runs_out() {
+async fn before_format_15_a_claim_without_a_session_holds_the_name_until_it_runs_out() {
     let region = region(2, 2);
+    region.write_format(Format::LEDGER_EVENTS);
     let other = create_session(&region, "{}").await;
     let refused = send(&region, 1, WriteOp::Put(blob("{"))).await;
     assert!(matches!(
@@ -343,6 +345,56 @@ async fn only_old_bindings_without_a_session_are_removed() {
 }
 
 #[tokio::test]
+async fn the_claim_of_a_refused_save_stays_while_it_leads_to_a_deleted_session() {
+    let region = region(1, 1);
+    let old = save(&region, 1, "old").await;
+    send(&region, 1, WriteOp::Delete).await.unwrap();
+    send(&region, 1, WriteOp::Put(blob("{"))).await.unwrap_err();
+    region.clock.advance(Duration::from_hours(1));
+    let service = region.service(1);
+    for group in service.parts.core.node.led_shards().unwrap() {
+        let removed = service.parts.names.remove_unused_bindings_of(&group);
+        removed.await.unwrap();
+    }
+    assert_eq!(service.resolve(TENANT, &github(), LIMIT).await, Ok(old));
+}
+
+#[tokio::test]
+async fn a_naming_and_first_saves_that_race_leave_the_name_to_one_session() {
+    let region = region(2, 2);
+    let other = create_session(&region, "{}").await;
+    let saves = join_all([1, 2, 1].map(|node| save(&region, node, "x")));
+    let (saved, given) = tokio::join!(saves, give(&region, other, "github"));
+    assert_eq!(BTreeSet::from_iter(&saved).len(), 1);
+    assert_eq!(given.is_ok(), saved[0] == other, "{given:?}");
+    assert_eq!(unique_name(&region, other).await.is_some(), given.is_ok());
+}
+
+#[tokio::test]
+async fn the_silent_session_of_a_failed_naming_is_not_taken_for_the_last_one_of_the_name() {
+    let region = region(2, 2);
+    // In this format, the claim of a failed naming stays.
+    region.write_format(Format::LEDGER_EVENTS);
+    let bindings = placement::name_group(TENANT, &github(), region.region(), 3);
+    let unrelated = loop {
+        let session = create_session(&region, "{}").await;
+        if placement::birth_group(session, 3) != bindings {
+            break session;
+        }
+    };
+    region.group(unrelated).fault(Fault::DiskFull);
+    assert_eq!(
+        give(&region, unrelated, "github").await,
+        Err(Failure::DiskFull)
+    );
+    region.write_format(Format::NEWEST);
+    region.group(unrelated).lead(None);
+    let (service, name) = (region.service(1), github());
+    let last = service.resolve_last(TENANT, &name, None, Duration::from_millis(600));
+    assert!(matches!(last.await, Err(Failure::Unavailable { .. })));
+}
+
+#[tokio::test]
 async fn names_wait_for_the_upgrade() {
     let region = region(1, 1);
     let session = create_session(&region, "{}").await;
@@ -353,7 +405,7 @@ async fn names_wait_for_the_upgrade() {
     );
     let (key, service) = (SessionKey::new(TENANT, session), region.service(1));
     let given = service
-        .give_name(key, &github(), Policy::default(), LIMIT)
+        .give_name(key, &github(), None, Policy::default(), LIMIT)
         .await;
     assert_eq!(given, Err(Failure::Upgrading));
 }

@@ -77,7 +77,7 @@ async fn a_deleted_session_comes_back_as_it_was() {
     let limit = Duration::from_secs(5);
     let back = region.service(2);
     let version = back.undelete(TENANT, session, Policy::default(), limit);
-    let version = version.await.unwrap();
+    let version = version.await.unwrap().version;
     let stored = read(&region, 1, session).await.unwrap();
     assert_eq!(stored.sections.summary().name, "kept");
     assert_eq!(stored.version, version);

@@ -6,9 +6,11 @@ mod erase;
 mod large;
 mod list;
 mod names;
+mod older_leader;
 mod read;
 mod scope;
 mod stored;
+mod unchanged;
 mod watch;
 mod write;
 

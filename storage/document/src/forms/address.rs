@@ -1,40 +1,41 @@
-//! The parts of a URL that decide which cookies a browser sends (RFC 6265, section 5.4).
+//! The parts of a URL that decide which cookies a browser sends (RFC 6265, section 5.4), spelled as Chromium does.
+
+use std::borrow::Cow;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use url::{Host, Url};
 
 /// Most bytes of a host name (RFC 1035).
-const MAX_HOST: usize = 255;
+pub(super) const MAX_HOST: usize = 255;
+/// Most bytes of a URL before its query. The parser can need many times as much memory.
+const MAX_URL: usize = 32 * 1024;
 
 /// An `http`, `https`, `ws` or `wss` URL without port, query and fragment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     pub(super) is_secure: bool,
-    /// In lower case.
+    /// As [`canonical_host`] spells it.
     pub(super) host: String,
+    /// As [`canonical_path`] spells it.
     pub(super) path: String,
 }
 
 impl Address {
-    /// Parses an absolute URL. `None` for another scheme, or a host that is not ASCII.
+    /// Parses an absolute URL. `None` for another scheme, or a host that can have no cookies.
     #[must_use]
     pub fn parse(url: &str) -> Option<Self> {
-        let (scheme, rest) = url.trim().split_once("://")?;
-        let is_secure = match scheme.to_ascii_lowercase().as_str() {
+        let url = parse_url(url)?;
+        let is_secure = match url.scheme() {
             "https" | "wss" => true,
             "http" | "ws" => false,
             _ => return None,
         };
-        // Browsers read a backslash as a slash.
-        let rest = rest.split(['?', '#']).next()?.replace('\\', "/");
-        let (authority, path) = rest.split_once('/').unwrap_or((&rest, ""));
-        let authority = authority.rsplit('@').next()?;
-        let (host, port) = match authority.rsplit_once(':') {
-            Some((host, port)) if !port.ends_with(']') => (host, port),
-            Some(_) | None => (authority, ""),
-        };
-        let is_valid = host.is_ascii() && is_host(host);
-        (is_valid && port.bytes().all(|byte| byte.is_ascii_digit())).then(|| Self {
+        let host = url.host_str().filter(|host| can_have_cookies(host))?;
+        Some(Self {
             is_secure,
-            host: host.to_ascii_lowercase(),
-            path: without_dot_segments(path),
+            host: host.to_owned(),
+            // Chromium escapes two characters more than the library.
+            path: url.path().replace('^', "%5E").replace('|', "%7C"),
         })
     }
 
@@ -46,7 +47,7 @@ impl Address {
         }
     }
 
-    /// Whether a cookie with this path is for the URL's path.
+    /// Whether a cookie with this [`canonical_path`] is for the URL's path.
     pub(super) fn has_path(&self, path: &str) -> bool {
         let below = self.path.strip_prefix(path);
         below.is_some_and(|below| below.is_empty() || below.starts_with('/') || path.ends_with('/'))
@@ -54,27 +55,62 @@ impl Address {
 
     /// Whether browsers send secure cookies here. They trust the local machine.
     pub(super) fn is_trusted(&self) -> bool {
-        let is_local = matches!(self.host.as_str(), "127.0.0.1" | "[::1]");
-        self.is_secure || is_local || is_within(&self.host, "localhost")
+        let host = self.host.trim_end_matches('.');
+        self.is_secure
+            || ip_address(host).is_some_and(|address| address.is_loopback())
+            || is_within(host, "localhost")
     }
 }
 
-/// The absolute path with `.` and `..` resolved. `path` lacks the first slash. Browsers also read `%2e` as a dot here.
-fn without_dot_segments(path: &str) -> String {
-    let (mut resolved, mut is_folder) = (String::new(), false);
-    for segment in path.split('/') {
-        let dots = segment.to_ascii_lowercase().replace("%2e", ".");
-        is_folder = dots == "." || dots == "..";
-        if dots == ".." {
-            resolved.truncate(resolved.rfind('/').unwrap_or(0));
-        } else if !is_folder {
-            resolved.extend(["/", segment]);
-        }
+fn parse_url(url: &str) -> Option<Url> {
+    let url = url.trim().split(['?', '#']).next()?;
+    if url.len() > MAX_URL || !url.contains("://") {
+        return None;
     }
-    if is_folder {
-        resolved.push('/');
+    Url::parse(url).ok()
+}
+
+/// A host as a browser spells it: in lower case, with `xn--` labels, and an IP address in its usual form. `None` if a
+/// browser refuses it, such as `999.1.1.1`.
+pub(super) fn canonical_host(host: &str) -> Option<String> {
+    if host.len() > MAX_URL {
+        return None;
     }
-    resolved
+    // curl writes an IPv6 address without brackets.
+    let host = match host.parse::<Ipv6Addr>() {
+        Ok(address) => Host::Ipv6(address),
+        Err(_no_address) => Host::parse(host).ok()?,
+    };
+    Some(host.to_string()).filter(|host| can_have_cookies(host))
+}
+
+/// The path of a cookie as a browser spells it: with percent escapes, and `.` and `..` resolved. It must begin with a
+/// slash. One that is too long for a URL stays as it is.
+pub(super) fn canonical_path(path: &str) -> Cow<'_, str> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-' | b'_');
+    if path.len() > MAX_URL || path.bytes().all(is_plain) {
+        return Cow::Borrowed(path);
+    }
+    let escaped = path.replace('?', "%3F").replace('#', "%23");
+    match Address::parse(&format!("http://localhost{escaped}")) {
+        Some(url) => Cow::Owned(url.path),
+        None => Cow::Borrowed(path),
+    }
+}
+
+/// Whether Chromium takes this site as the partition of a cookie. Its own pages and extensions can embed sites, too.
+pub(super) fn is_partition_site(site: &str) -> bool {
+    parse_url(site).is_some_and(|url| match url.scheme() {
+        "file" => true,
+        "http" | "https" | "ws" | "wss" | "ftp" | "chrome" | "chrome-extension"
+        | "chrome-search" | "chrome-untrusted" | "devtools" | "isolated-app" => url.has_host(),
+        _ => false,
+    })
+}
+
+/// The address, if the host is an IP address.
+pub(super) fn ip_address(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse().ok()
 }
 
 /// Whether `host` shares the cookies of `parent`. A name without a dot, such as `com`, shares them with no other host.
@@ -83,23 +119,20 @@ pub(super) fn is_of_site(host: &str, parent: &str) -> bool {
         || (parent.trim_matches('.').contains('.') && is_within(host, parent))
 }
 
-/// Whether the text has only characters of a host name or an IP address.
-pub(super) fn is_host(host: &str) -> bool {
-    match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
-        Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
-        None => {
-            let is_allowed = |char: char| char.is_alphanumeric() || matches!(char, '.' | '-' | '_');
-            (1..=MAX_HOST).contains(&host.len())
-                && !host.starts_with('.')
-                && host.chars().all(is_allowed)
-        }
-    }
+/// Whether a parsed host is an IP address or a name that DNS can have. Chromium refuses two dots at its end.
+fn can_have_cookies(host: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
+    let is_name = (1..=MAX_HOST).contains(&host.len())
+        && !host.starts_with('.')
+        && !host.ends_with("..")
+        && host.bytes().all(is_allowed);
+    is_name || ip_address(host).is_some()
 }
 
 /// Whether `host` is `parent` or one of its subdomains.
 pub(super) fn is_within(host: &str, parent: &str) -> bool {
     let (host, parent) = (host.to_ascii_lowercase(), parent.to_ascii_lowercase());
-    let is_name = host.parse::<std::net::Ipv4Addr>().is_err();
+    let is_name = host.parse::<Ipv4Addr>().is_err();
     let before = host.strip_suffix(&parent);
     before.is_some_and(|before| before.is_empty() || (is_name && before.ends_with('.')))
 }

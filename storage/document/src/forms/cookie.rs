@@ -84,6 +84,17 @@ const FIELDS: [&str; 15] = [
     "host",
 ];
 
+/// The names that tough-cookie and the databases of Chrome and Firefox have for some of [`FIELDS`].
+const ALIASES: [(&str, &str); 7] = [
+    ("key", "name"),
+    ("host_key", "domain"),
+    ("expires_utc", "expires"),
+    ("isSecure", "secure"),
+    ("isHttpOnly", "httpOnly"),
+    ("top_frame_site_key", "partitionKey"),
+    ("has_cross_site_ancestor", "_crHasCrossSiteAncestor"),
+];
+
 /// The values of [`FIELDS`] that are not null.
 struct Sent<'a>(Vec<(&'static str, &'a [u8])>);
 
@@ -121,11 +132,11 @@ impl<'a> Sent<'a> {
             .transpose()
     }
 
-    fn expires(&self, of_number: fn(&[u8]) -> String) -> Result<String, BadField> {
+    fn expires(&self) -> Result<String, BadField> {
         let mut names = ["expires", "expiry", "expirationDate"].into_iter();
         match names.find_map(|field| Some((field, self.get(field)?))) {
             None => Ok(NO_END.to_owned()),
-            Some((_, number @ [b'-' | b'0'..=b'9', ..])) => Ok(of_number(number)),
+            Some((_, number @ [b'-' | b'0'..=b'9', ..])) => Ok(expiry::of_number(number)),
             Some((field, json)) => {
                 let expected = expiry::EXPECTED;
                 let end = scalar(json).and_then(|text| expiry::of_text(&text));
@@ -162,21 +173,10 @@ impl<'a> Sent<'a> {
 }
 
 impl<'a> Cookie<'a> {
-    /// Reads the members of a cookie in a tool's form.
+    /// Reads the members of a cookie in a tool's form or in a document.
     pub(super) fn read(members: &[(Text<'a>, &'a [u8])]) -> Result<Self, BadField> {
-        Self::read_with(members, expiry::of_number)
-    }
-
-    /// Reads the members of a cookie in a document. Its expiry means what it means to the store.
-    pub(super) fn read_stored(members: &[(Text<'a>, &'a [u8])]) -> Result<Self, BadField> {
-        Self::read_with(members, expiry::of_stored_number)
-    }
-
-    fn read_with(
-        members: &[(Text<'a>, &'a [u8])],
-        of_number: fn(&[u8]) -> String,
-    ) -> Result<Self, BadField> {
-        let (mut sent, mut rest) = (Sent(Vec::new()), Vec::new());
+        let mut sent = Sent(Vec::new());
+        let mut rest: Vec<(Text<'a>, &'a [u8])> = Vec::new();
         for (key, value) in members.iter().filter(|(_, value)| *value != b"null") {
             let exact = FIELDS.into_iter().find(|name| key.is(name));
             match exact.or_else(|| FIELDS.into_iter().find(|name| is_named(*key, name))) {
@@ -186,6 +186,16 @@ impl<'a> Cookie<'a> {
                 Some(_) | None => rest.push((*key, *value)),
             }
         }
+        rest.retain(|(key, value)| {
+            let alias = ALIASES.into_iter().find(|(alias, _)| is_named(*key, alias));
+            let name = alias.map(|(_, name)| name);
+            let missing = name.filter(|name| sent.get(name).is_none());
+            sent.0.extend(missing.map(|name| (name, *value)));
+            missing.is_none()
+        });
+        // Go's cookies number `SameSite` otherwise than browsers do.
+        let is_of_go = rest.iter().any(|(key, _)| key.is("RawExpires"));
+        let word = sent.text("sameSite")?;
         // Puppeteer's cookies have a size. Its default differs from Playwright's.
         let is_of_puppeteer = rest.iter().any(|(key, _)| key.is("size"));
         let mut cookie = Self {
@@ -197,10 +207,10 @@ impl<'a> Cookie<'a> {
                 "host"
             })?,
             path: sent.text("path")?,
-            expires: sent.expires(of_number)?,
+            expires: sent.expires()?,
             http_only: sent.flag("httpOnly")?.unwrap_or(false),
             secure: sent.flag("secure")?.unwrap_or(false),
-            same_site: same_site(&sent.text("sameSite")?),
+            same_site: same_site(&word).or_else(|| same_site_number(&word).filter(|_| !is_of_go)),
             partition: sent.partition(!is_of_puppeteer)?,
             rest,
         };
@@ -382,11 +392,21 @@ pub(super) fn flag(text: &str) -> Option<bool> {
 }
 
 /// Browsers treat a cookie without `SameSite` as `Lax`.
-fn same_site(text: &str) -> Option<&'static str> {
+pub(super) fn same_site(text: &str) -> Option<&'static str> {
     match text.to_ascii_lowercase().as_str() {
         "strict" => Some("Strict"),
         "none" | "no_restriction" => Some("None"),
         "lax" | "unspecified" | "default" | "null" | "" => Some("Lax"),
+        _ => None,
+    }
+}
+
+/// `SameSite` in the databases of Chrome and Firefox. For a cookie without it, they have -1 and 256.
+fn same_site_number(text: &str) -> Option<&'static str> {
+    match text {
+        "0" => Some("None"),
+        "1" | "-1" | "256" => Some("Lax"),
+        "2" => Some("Strict"),
         _ => None,
     }
 }

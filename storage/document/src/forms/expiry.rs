@@ -7,6 +7,7 @@ use std::ops::Range;
 use super::super::clean::{expiry_text, seconds};
 use super::super::text::Text;
 use primitives::date::parse_date;
+use primitives::time::UnixMillis;
 
 /// What an expiry may be, for errors.
 pub(super) const EXPECTED: &str = "seconds or milliseconds since 1970, 0 for a session cookie, or a date that \
@@ -17,8 +18,6 @@ pub(super) const NO_END: &str = "-1";
 
 /// The years 1990 to 2200, in seconds. Another expiry is probably a mistake.
 const LIKELY_SECONDS: Range<f64> = 631_152_000.0..7_289_654_400.0;
-/// The years 2010 to 2200, in microseconds. A row of nines, which means "never", is outside.
-const MICROSECONDS: Range<f64> = 1_262_304_000e6..7_289_654_400e6;
 
 /// The years 1990 to 2200, in days since 1900, as spreadsheets count them.
 const SPREADSHEET_DAYS: Range<f64> = 32_874.0..109_940.0;
@@ -49,23 +48,8 @@ pub(super) fn doubt(end: f64) -> Option<&'static str> {
     })
 }
 
-/// The seconds of a JSON number that counts microseconds.
-pub(super) fn of_microseconds(number: &[u8]) -> Option<f64> {
-    let number: f64 = std::str::from_utf8(number).ok()?.parse().ok()?;
-    MICROSECONDS
-        .contains(&number)
-        .then(|| format!("{number}e-6"))?
-        .parse()
-        .ok()
-}
-
-/// A JSON number in seconds, milliseconds or microseconds, as seconds or [`NO_END`].
+/// A JSON number in any unit that a document may have, as seconds or [`NO_END`].
 pub(super) fn of_number(number: &[u8]) -> String {
-    of_microseconds(number).map_or_else(|| of_stored_number(number), |seconds| seconds.to_string())
-}
-
-/// A JSON number in a document, where it counts seconds or milliseconds, as seconds or [`NO_END`].
-pub(super) fn of_stored_number(number: &[u8]) -> String {
     let seconds = expiry_text(&[(Text::new(b"expires", false), number)]);
     seconds.map_or_else(
         || NO_END.to_owned(),
@@ -73,12 +57,40 @@ pub(super) fn of_stored_number(number: &[u8]) -> String {
     )
 }
 
+/// A point in time as seconds. 1970 becomes its first second, because 0 would mean a session cookie.
+pub(super) fn of_time(time: UnixMillis) -> String {
+    let latest = UnixMillis(253_402_300_799_000);
+    seconds(time.clamp(UnixMillis(1000), latest)).to_string()
+}
+
+/// The end of a cookie that arrived at `time` with this `Max-Age`.
+pub(super) fn after(time: UnixMillis, max_age: i64) -> UnixMillis {
+    match u64::try_from(max_age) {
+        Ok(age @ 1..) => UnixMillis(time.0.saturating_add(age.saturating_mul(1000))),
+        Ok(0) | Err(_) => UnixMillis(0),
+    }
+}
+
+/// The `Expires` of a `Set-Cookie` header as seconds. Its year may have two digits (RFC 6265, section 5.1.1).
+pub(super) fn of_cookie_date(text: &str) -> Option<String> {
+    let with_century = || {
+        let words = text.split([' ', ',', '-']).filter(|it| !it.is_empty());
+        let words: Vec<&str> = words.take(5).collect();
+        let [_weekday, day, month, year, time]: [&str; 5] = words.try_into().ok()?;
+        let century = if year >= "70" { "19" } else { "20" };
+        date(&format!("{day} {month} {century}{year} {time}"))
+    };
+    let end = date(text).or_else(with_century)?;
+    Some(of_number(end.to_string().as_bytes()))
+}
+
 /// A number or a date in a text, as seconds or [`NO_END`]. `None` if the text is neither.
 pub(super) fn of_text(text: &str) -> Option<String> {
     // Spreadsheets mark a number as text with an apostrophe.
     let text = text.trim().trim_start_matches('\'');
-    let words = ["", "session", "null", "none"];
-    if words.iter().any(|word| text.eq_ignore_ascii_case(word)) {
+    let words = ["", "session", "null", "none", "infinity"];
+    // Scripts turn the 0 of a session cookie in Chrome's database into the start of its clock.
+    if words.iter().any(|word| text.eq_ignore_ascii_case(word)) || text.starts_with("1601-01-01") {
         return Some(NO_END.to_owned());
     }
     let number = number(text).or_else(|| date(text))?;

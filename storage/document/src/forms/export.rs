@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
 use primitives::time::UnixMillis;
+use sha2::{Digest, Sha256};
 
 use super::super::clean::seconds;
 use super::super::error::DocumentError;
@@ -17,13 +18,16 @@ use super::super::playwright::{
     Encoding, Members, field, for_each_cookie, push_members, state_with,
 };
 use super::super::sections::Sections;
+use super::super::size_limit::check_export_size;
 use super::super::text::Text;
-use super::address::{Address, is_of_site, is_within};
+use super::address::{Address, canonical_path, is_of_site};
 use super::browser::accepted;
 use super::cookie::{Cookie, Fields, push_item, quoted, scalar};
-use super::import::Storage;
+use super::omissions::{
+    has_only_expired_cookies, warn_of_encrypted, warn_of_session_storage, warn_of_storage,
+};
 use super::warnings::Warnings;
-use super::{expiry, netscape};
+use super::{expiry, netscape, selenium};
 
 /// A form in which a login is given out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -51,10 +55,39 @@ pub struct Exported {
 /// The login of a document in the given form.
 ///
 /// # Errors
-/// When the stored document cannot be read.
+/// When the stored document cannot be read, or the result is too large.
 pub fn export(sections: &Sections, output: Output) -> Result<Exported, DocumentError> {
+    export_for(sections, output, None)
+}
+
+/// The cookies that WebDriver can add while the page at `url` is open, as [`Output::Selenium`].
+///
+/// # Errors
+/// As [`export`].
+pub fn selenium_cookies(sections: &Sections, url: &Address) -> Result<Exported, DocumentError> {
+    export_for(sections, Output::Selenium, Some(url))
+}
+
+fn export_for(
+    sections: &Sections,
+    output: Output,
+    page: Option<&Address>,
+) -> Result<Exported, DocumentError> {
     let mut warnings = Warnings::default();
-    let is_one_site = output == Output::Selenium && has_one_site(sections)?;
+    // These come first, because an answer has room for few warnings.
+    if matches!(output, Output::Playwright(_)) {
+        warn_of_encrypted(sections, &[Field::Origins, Field::IndexedDb], &mut warnings);
+    } else {
+        warn_of_storage(sections, &mut warnings);
+    }
+    warn_of_session_storage(sections, &mut warnings)?;
+    let known = if page.is_some() {
+        selenium::Page::Named
+    } else if output == Output::Selenium && has_one_host(sections)? {
+        selenium::Page::Assumed
+    } else {
+        selenium::Page::Unknown
+    };
     let mut list = if output == Output::Netscape {
         netscape::HEADER.into()
     } else {
@@ -72,33 +105,23 @@ pub fn export(sections: &Sections, output: Output) -> Result<Exported, DocumentE
             Output::Selenium | Output::Netscape if cookie.name().is_empty() => {
                 warnings.add("this format needs a name, so cookies without one are left out for", cookie.host());
             }
-            Output::Selenium => selenium_fields(&cookie, is_one_site, warnings).push(&[], &mut list),
-            Output::Netscape => list.extend(netscape::line(&cookie).bytes()),
-        }
-        Ok(())
-    })?;
-    let body = match output {
-        Output::Playwright(encoding) => {
-            state_with(sections, &[&list[..], b"]"].concat(), encoding)?
-        }
-        Output::Puppeteer | Output::Selenium => [&list[..], b"]"].concat(),
-        Output::Cdp => [b"{\"cookies\":", &list[..], b"]}"].concat(),
-        Output::Netscape => list,
-    };
-    if !matches!(output, Output::Playwright(_)) {
-        let storage = Storage::of(sections);
-        for (has, name) in [
-            (storage.has_origins, "localStorage"),
-            (storage.has_databases, "indexedDB"),
-        ] {
-            if has {
-                warnings.add(
-                    "this format has only cookies; format=playwright also has",
-                    name,
-                );
+            Output::Selenium if page.is_some_and(|page| !page.has_domain(&cookie.domain)) => {
+                warnings.add("the page at `url` cannot set the cookies of other hosts, so they are left out", cookie.host());
             }
+            Output::Selenium => selenium::fields(&cookie, known, warnings).push(&[], &mut list),
+            Output::Netscape => netscape::push_cookie(&cookie, warnings, &mut list),
         }
+        check_export_size(list.len())
+    })?;
+    if output != Output::Netscape {
+        list.push(b']');
     }
+    let body = match output {
+        Output::Playwright(encoding) => state_with(sections, &list, encoding)?,
+        Output::Cdp => [b"{\"cookies\":", &list[..], b"}"].concat(),
+        Output::Puppeteer | Output::Selenium | Output::Netscape => list,
+    };
+    check_export_size(body.len())?;
     let warnings = warnings.finish();
     Ok(Exported { body, warnings })
 }
@@ -113,34 +136,39 @@ pub fn cookie_header(
     now: UnixMillis,
 ) -> Result<Exported, DocumentError> {
     let (mut warnings, mut jar) = (Warnings::default(), BTreeMap::new());
+    warn_of_storage(sections, &mut warnings);
+    warn_of_session_storage(sections, &mut warnings)?;
+    // Why cookies are not sent: those of the host, and the others.
+    let (mut of_host, mut of_others) = (Warnings::default(), Warnings::default());
     for_each_accepted(sections, &mut warnings, |cookie, _, warnings| {
         let name = cookie.name();
-        if !cookie.domain.is_ascii() {
-            warnings.add(
-                "cookies whose domain is not ASCII match no URL; save them with its xn-- form",
-                name,
-            );
-        }
-        if !url.has_domain(&cookie.domain)
-            || !url.has_path(&cookie.path)
-            || !is_in_partition(&cookie, &url.host)
-        {
+        let path = canonical_path(&cookie.path);
+        if !url.has_domain(&cookie.domain) {
+            let text = "the header is empty, because the login has cookies only for other hosts";
+            of_others.add(text, &cookie.domain);
             return Ok(());
         }
-        let is_alive = cookie.end().is_none_or(|end| end > seconds(now));
+        if !url.has_path(&path) || !is_in_partition(&cookie, &url.host) {
+            let text = "the header is empty, because cookies of this host are for other paths or partitions";
+            of_host.add(text, name);
+            return Ok(());
+        }
+        let refusal = if cookie.end().is_some_and(|end| end <= seconds(now)) {
+            Some("the header is empty, because cookies for `url` have expired, such as")
+        } else if cookie.secure && !url.is_trusted() {
+            Some("the header is empty, because `url` is not https, and its cookies are secure")
+        } else {
+            None
+        };
+        if let Some(text) = refusal {
+            of_host.add(text, name);
+        }
         let equals = if name.is_empty() { "" } else { "=" };
-        let pair = (is_alive && (url.is_trusted() || !cookie.secure))
-            .then(|| [name, equals, cookie.value()].concat());
-        let partition = cookie.partition.as_ref();
-        let identity = (
-            name.to_owned(),
-            cookie.domain.to_ascii_lowercase(),
-            cookie.path.clone(),
-            partition.map(|it| (it.site.to_ascii_lowercase(), it.has_cross_site_ancestor)),
-        );
+        let pair = (refusal.is_none()).then(|| [name, equals, cookie.value()].concat());
+        let identity = jar_key(&cookie, &path);
         // As in a browser, a later cookie takes the place of an earlier one, even if it is not sent itself.
         let count = jar.len();
-        let order = (Reverse(cookie.path.len()), count);
+        let order = (Reverse(path.len()), count);
         jar.entry(identity).or_insert((order, None)).1 = pair;
         if jar.len() == count {
             warnings.add(
@@ -153,10 +181,34 @@ pub fn cookie_header(
     let mut pairs: Vec<_> = jar.into_values().collect();
     pairs.sort_by_key(|(order, _)| *order);
     let pairs: Vec<String> = pairs.into_iter().filter_map(|(_, pair)| pair).collect();
+    // The caller warns if the cookies of all sites have expired.
+    let mut reasons = Vec::new();
+    if pairs.is_empty() && !has_only_expired_cookies(sections, now) {
+        reasons = of_host.finish();
+        if reasons.is_empty() {
+            reasons = of_others.finish();
+        }
+    }
+    reasons.extend(warnings.finish());
     Ok(Exported {
         body: pairs.join("; ").into(),
-        warnings: warnings.finish(),
+        warnings: reasons,
     })
+}
+
+/// What tells the cookies in a browser apart. It is a hash, which takes a fraction of the memory of its parts.
+fn jar_key(cookie: &Cookie<'_>, path: &str) -> [u8; 32] {
+    let mut hash = Sha256::new();
+    // An accepted cookie has no control character in these.
+    for part in [cookie.name(), &cookie.domain.to_ascii_lowercase(), path] {
+        hash.update(part);
+        hash.update([0]);
+    }
+    if let Some(partition) = &cookie.partition {
+        hash.update([u8::from(partition.has_cross_site_ancestor)]);
+        hash.update(partition.site.to_ascii_lowercase());
+    }
+    hash.finalize().into()
 }
 
 /// Whether a cookie of the document seems to have no domain, or the login an unlikely expiry. This counts a word and
@@ -195,24 +247,16 @@ fn for_each_accepted(
     warnings: &mut Warnings,
     mut each: impl FnMut(Cookie<'_>, &[u8], &mut Warnings) -> Result<(), DocumentError>,
 ) -> Result<(), DocumentError> {
-    if sections
-        .text(Field::Cookies)
-        .is_some_and(|cookies| !cookies.starts_with(b"["))
-    {
-        warnings.add(
-            "the client has encrypted a field, so it is left out",
-            "cookies",
-        );
-    }
+    warn_of_encrypted(sections, &[Field::Cookies], warnings);
     for_each_cookie(sections, |stored, usual| {
         // A document can have any value in a field that the protocol does not define.
-        let cookie = Cookie::read_stored(stored).or_else(|_unreadable| {
+        let cookie = Cookie::read(stored).or_else(|_unreadable| {
             let name = field(stored, "name").and_then(scalar).unwrap_or_default();
             warnings.add(
                 "cookies with an unreadable expiry or flag are given out without it",
                 &name,
             );
-            Cookie::read_stored(&protocol_fields(stored))
+            Cookie::read(&protocol_fields(stored))
         });
         match cookie.ok().and_then(|cookie| accepted(cookie, warnings)) {
             Some(cookie) => each(cookie, usual, warnings),
@@ -294,41 +338,16 @@ fn devtools_fields(cookie: &Cookie<'_>, site_key: &str) -> Fields {
     fields
 }
 
-/// WebDriver wants whole seconds, and none for a session cookie.
-///
-/// ChromeDriver adds a dot to every domain, which browsers refuse for a cookie with the prefix `__Host-`. Without a
-/// domain, it sets the cookie for the open page. That could give it to another site, unless the login has only one.
-fn selenium_fields(cookie: &Cookie<'_>, is_one_site: bool, warnings: &mut Warnings) -> Fields {
-    let mut fields = cookie.fields();
-    fields.remove("expires");
-    let end = cookie.end().map(|end| end.floor().max(1.0));
-    fields
-        .0
-        .extend(end.map(|end| ("expiry", end.to_string().into())));
-    if cookie.name().to_ascii_lowercase().starts_with("__host-") {
-        if is_one_site {
-            fields.remove("domain");
-            fields.0.push(("host", quoted(cookie.host())));
-        } else {
-            let text = "ChromeDriver takes cookies with the prefix __Host- only without `domain`: remove it on their page";
-            warnings.add(text, cookie.name());
-        }
-    }
-    fields
-}
-
-/// Whether one page can set all cookies: each domain is the longest one or a parent of it.
-fn has_one_site(sections: &Sections) -> Result<bool, DocumentError> {
-    let (mut longest, mut is_one) = (String::new(), true);
+/// Whether the page of one host can set all cookies that Selenium gets.
+fn has_one_host(sections: &Sections) -> Result<bool, DocumentError> {
+    let mut hosts = selenium::Hosts::default();
     for_each_accepted(sections, &mut Warnings::default(), |cookie, _, _| {
-        if longest.is_empty() || is_within(cookie.host(), &longest) {
-            cookie.host().clone_into(&mut longest);
-        } else {
-            is_one &= is_within(&longest, cookie.host());
+        if !is_of_another_site(&cookie) && !cookie.name().is_empty() {
+            hosts.add(&cookie);
         }
         Ok(())
     })?;
-    Ok(is_one)
+    Ok(hosts.is_one())
 }
 
 fn is_of_another_site(cookie: &Cookie<'_>) -> bool {

@@ -1,27 +1,27 @@
 //! Finds the form of a body, and converts it to the body of a document.
 //!
-//! The order of detection: `cookies.txt`, a list of cookies, the answer of a write, a storage state, a PSP document.
-//! A PSP document is only converted to UTF-8; the store checks it.
+//! The first character tells a JSON list, a JSON object and a text apart. [`kind_of`] knows the objects. A PSP document
+//! is only converted to UTF-8; the store checks its types.
 
 use bytes::Bytes;
-use primitives::limits::MAX_DOCUMENT_BYTES;
 
 use super::super::compact::part;
 use super::super::error::DocumentError;
-use super::super::field::{COOKIE, Field, ValueType, check_field};
+use super::super::field::{COOKIE, Field, ValueType};
 use super::super::members::members;
-use super::super::playwright::{Members, field, from_playwright, push_members};
+use super::super::playwright::{Members, field, from_playwright, is_of_state, push_members};
 use super::super::sections::Sections;
+use super::super::size_limit::check_import_size;
 use super::super::text::Text;
-use super::super::token::Kind;
 use super::super::tokenizer::Reader;
-use super::browser::accepted;
-use super::cookie::{Cookie, is_named, push_item};
-use super::kind::{ObjectKind, is_of_document, kind_of};
+use super::address::Address;
+use super::cookie::{is_named, push_item};
+use super::kind::{ObjectKind, Tool, is_of_document, kind_of, tool_of};
+use super::list::{CookieList, all_encrypted, check_document, drop_mistyped, none_usable, review};
 use super::sniff::ANSWER_FIELDS;
 use super::unicode::to_utf8;
 use super::warnings::Warnings;
-use super::{expiry, netscape, refused};
+use super::{har, header, jar, netscape, refused, steel, stores, table};
 
 /// A form that a client can name for its body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +38,8 @@ pub enum Form {
     Cdp,
     /// `cookies.txt`.
     Netscape,
+    /// The value of a `Cookie` header.
+    CookieHeader,
 }
 
 /// A body for the store.
@@ -94,50 +96,65 @@ impl Storage {
     }
 }
 
-const FORMS: &str = "send a session as a JSON object, a storage state of Playwright, a JSON list of cookies, or a \
-     cookies.txt";
-/// Members that repeat others, or that number a cookie within one browser.
-const BOOKKEEPING: [&str; 4] = ["size", "session", "storeId", "id"];
+const FORMS: &str = "send a session as a JSON object, a storage state of Playwright, a JSON list of cookies, a \
+     cookies.txt, a HAR, a cookie jar, rows of the developer tools, or a `Cookie` header as in `a=1; b=2`";
 
 /// Converts a body in the given form, or in the detected one.
 ///
 /// # Errors
-/// When the body is in no form or not in the given one, a value cannot be understood, or the result is too large.
+/// When the body is in no form or not in the given one, a value cannot be understood, none of its cookies can be used,
+/// or the result is too large.
 pub fn import(body: &Bytes, form: Option<Form>) -> Result<Imported, DocumentError> {
+    import_for(body, form, None)
+}
+
+/// Like [`import`]. The cookies of a `Cookie` header, and those without a domain in a list, are for the host of `url`.
+///
+/// # Errors
+/// As [`import`].
+pub fn import_for(
+    body: &Bytes,
+    form: Option<Form>,
+    url: Option<&Address>,
+) -> Result<Imported, DocumentError> {
     let text = to_utf8(body)?;
     let mut warnings = Warnings::default();
+    let list = &mut CookieList::new(form, url);
     let login = match (form, text.trim_ascii_start().first()) {
+        (Some(Form::Psp), Some(b'{')) => {
+            check_document(&checked(&text)?, false)?;
+            None
+        }
         (Some(Form::Psp), _) | (None, None) => None,
         (Some(_), None) => return Err(refused(format!("the body is empty; {FORMS}"))),
-        (Some(Form::Netscape), _) => Some(from_netscape(utf8(&text)?, &mut warnings)?),
-        (_, Some(b'[')) => {
-            let list = checked(&text)?;
-            let is_empty_session = form.is_none() && list == b"[]"[..];
+        (Some(Form::Netscape), _) => {
+            from_netscape(utf8(&text)?, list, &mut warnings)?;
+            Some(cookie_login(list, form, b"[]")?)
+        }
+        (Some(Form::CookieHeader), _) => {
+            header::read(utf8(&text)?, list, &mut warnings)?;
+            Some(cookie_login(list, form, b"[]")?)
+        }
+        (_, Some(b'[')) if !begins_with_address(&text) => {
+            let cookies = checked_list(&text)?;
+            list.push_all(&cookies, &mut warnings)?;
+            let is_empty_session = form.is_none() && cookies == b"[]"[..];
             (!is_empty_session)
-                .then(|| from_list(&list, form, &mut warnings))
+                .then(|| cookie_login(list, form, b"[]"))
                 .transpose()?
         }
-        (None, Some(b'{')) => from_object(&checked(&text)?, &mut warnings)?,
-        (Some(Form::Playwright), Some(b'{')) => {
-            Some(from_state(members(&checked(&text)?)?, &mut warnings)?)
-        }
-        (Some(_), Some(b'{')) => Some(from_wrapped(&checked(&text)?, form, &mut warnings)?),
-        (None, Some(_)) if netscape::is_cookie_file(&String::from_utf8_lossy(&text)) => {
-            Some(from_netscape(utf8(&text)?, &mut warnings)?)
-        }
-        (_, Some(_)) => {
-            return Err(refused(format!(
-                "the body is {}; {FORMS}",
-                found(&text, form)
-            )));
-        }
+        (None, Some(b'{')) => from_object(&checked(&text)?, list, &mut warnings)?,
+        (Some(form), Some(b'{')) => Some(from_named(&checked(&text)?, form, list, &mut warnings)?),
+        (None, Some(_)) => Some(from_text(&text, list, &mut warnings)?),
+        (Some(_), Some(_)) => return Err(unknown_form(&text, form)),
     };
+    list.review_url(&mut warnings);
     let storage = login.as_deref().map(members).transpose()?;
     let storage = storage.map(|login| Storage::with(|part| field(&login, part.name())));
     let tokens = || text.iter().filter(|byte| !byte.is_ascii_whitespace());
     let is_empty = login.is_none() && (tokens().next().is_none() || tokens().eq(b"[]"));
     let body = login.map_or(text, Bytes::from);
-    within_limit(&body)?;
+    check_import_size(body.len())?;
     let warnings = warnings.finish();
     Ok(Imported {
         body,
@@ -147,13 +164,48 @@ pub fn import(body: &Bytes, form: Option<Form>) -> Result<Imported, DocumentErro
     })
 }
 
+/// Whether a text begins with an IPv6 address in brackets, as a `cookies.txt` without its header may.
+fn begins_with_address(text: &[u8]) -> bool {
+    let mut parts = text.trim_ascii_start().split(|byte| *byte == b']');
+    let host = parts.next().and_then(|it| std::str::from_utf8(it).ok());
+    host.and_then(|host| host.strip_prefix('['))
+        .is_some_and(|address| address.parse::<std::net::Ipv6Addr>().is_ok())
+}
+
+/// The login in a body that is no JSON object or list.
+fn from_text(
+    body: &[u8],
+    list: &mut CookieList<'_>,
+    warnings: &mut Warnings,
+) -> Result<Vec<u8>, DocumentError> {
+    let text = String::from_utf8_lossy(body);
+    if table::is_table(&text) {
+        table::read(utf8(body)?, list, warnings)?;
+    } else if text.starts_with(header::LWP_HEADER) {
+        header::read_lwp(utf8(body)?, list, warnings)?;
+    } else if netscape::is_cookie_file(&text) {
+        from_netscape(utf8(body)?, list, warnings)?;
+    } else if header::is_cookie_header(&text) {
+        header::read(utf8(body)?, list, warnings)?;
+    } else {
+        return Err(unknown_form(body, None));
+    }
+    cookie_login(list, None, b"[]")
+}
+
+fn unknown_form(body: &[u8], form: Option<Form>) -> DocumentError {
+    refused(format!("the body is {}; {FORMS}", found(body, form)))
+}
+
 /// What a body that is no JSON object or list seems to be.
 fn found(body: &[u8], form: Option<Form>) -> &'static str {
     match body.trim_ascii_start() {
         [0x1F, 0x8B, ..] => "compressed with gzip, but has no `Content-Encoding: gzip`",
         [b'P', b'K', 3, 4, ..] => "a ZIP archive or a spreadsheet's own file",
         [b'<', ..] => "XML or HTML",
-        text if text.starts_with(b"SQLite format") => "an SQLite database",
+        text if text.starts_with(b"SQLite format") => {
+            "an SQLite database, whose rows can be sent as `sqlite3 -json` prints them"
+        }
         text if text.contains(&0) => "binary data",
         _ if checked(&Bytes::copy_from_slice(body)).is_ok() => {
             "a single JSON value, no object or list"
@@ -177,13 +229,16 @@ fn checked(text: &Bytes) -> Result<Bytes, DocumentError> {
     Ok(part(text, raw).text)
 }
 
-fn within_limit(text: &[u8]) -> Result<(), DocumentError> {
-    let limit = MAX_DOCUMENT_BYTES;
-    if text.len() > limit {
-        Err(DocumentError::TooLarge { limit })
-    } else {
-        Ok(())
-    }
+/// Like [`checked`], for a list of cookies. `sqlite3 -json` prints Chrome's encrypted values as raw bytes.
+fn checked_list(text: &Bytes) -> Result<Bytes, DocumentError> {
+    checked(text).map_err(|error| match error {
+        DocumentError::InvalidUtf8 { .. }
+            if memchr::memmem::find(text, b"\"encrypted_value\"").is_some() =>
+        {
+            all_encrypted()
+        }
+        other => other,
+    })
 }
 
 /// Passes the position and the text of each element of a list to `each`.
@@ -202,22 +257,80 @@ pub(super) fn for_each<'a>(
     Ok(())
 }
 
-/// The login in the answer of a write or in a storage state. `None` for a PSP document.
-fn from_object(object: &[u8], warnings: &mut Warnings) -> Result<Option<Vec<u8>>, DocumentError> {
-    let object = members(object)?;
+/// The login in an object of any form. `None` for a PSP document.
+fn from_object(
+    text: &[u8],
+    list: &mut CookieList<'_>,
+    warnings: &mut Warnings,
+) -> Result<Option<Vec<u8>>, DocumentError> {
+    let object = members(text)?;
     match kind_of(&object)? {
         ObjectKind::Answer(session) => from_answer(&object, session, warnings).map(Some),
         ObjectKind::State => from_state(object, warnings).map(Some),
+        ObjectKind::Tool(tool) => from_tool(&object, tool, list, warnings).map(Some),
         ObjectKind::Mixed => {
             warnings.add(
                 "the body mixes a session with a storage state; without `format=playwright` it is stored as a \
                  session, and Playwright does not get the `indexedDB` and `opfs` inside",
                 "origins",
             );
-            Ok(None)
+            check_document(text, true).map(|()| None)
         }
-        ObjectKind::Document => Ok(None),
+        ObjectKind::Cookie => Err(refused(
+            "the body is one cookie, not a login; send all cookies of the login as a list: `[{...}]`",
+        )),
+        ObjectKind::Document => check_document(text, true).map(|()| None),
     }
+}
+
+/// The login in an object whose form the client has named. A tool's own form goes first, because clients name
+/// Playwright's by default.
+fn from_named(
+    text: &[u8],
+    form: Form,
+    list: &mut CookieList<'_>,
+    warnings: &mut Warnings,
+) -> Result<Vec<u8>, DocumentError> {
+    let object = members(text)?;
+    if let Some(tool) = tool_of(&object)? {
+        return from_tool(&object, tool, list, warnings);
+    }
+    if form == Form::Playwright {
+        return from_state(object, warnings);
+    }
+    let Some(cookies) = field(&object, "cookies") else {
+        return Err(refused(
+            "the body is an object without `cookies`; send a list of cookies, or leave out `format`",
+        ));
+    };
+    for (key, _) in object.iter().filter(|(key, _)| !key.is("cookies")) {
+        warnings.add(
+            "this format has only cookies, so other fields are not kept",
+            &key.lossy(),
+        );
+    }
+    list.push_all(cookies, warnings)?;
+    cookie_login(list, Some(form), b"[]")
+}
+
+fn from_tool(
+    object: &Members<'_>,
+    tool: Tool<'_>,
+    list: &mut CookieList<'_>,
+    warnings: &mut Warnings,
+) -> Result<Vec<u8>, DocumentError> {
+    match tool {
+        Tool::Jar => jar::read(object, list, warnings)?,
+        Tool::Pool(sessions) => jar::read_pool(sessions, list, warnings)?,
+        Tool::Index => jar::read_index(object, list, warnings)?,
+        Tool::Har(entries) => har::read(entries, list, warnings)?,
+        Tool::Steel => {
+            let cookies = field(object, "cookies").filter(|cookies| *cookies != b"null");
+            list.push_all(cookies.unwrap_or(b"[]"), warnings)?;
+            return cookie_login(list, Some(Form::Cdp), &steel::origins(object, warnings)?);
+        }
+    }
+    cookie_login(list, None, b"[]")
 }
 
 fn from_answer(
@@ -230,6 +343,7 @@ fn from_answer(
             warnings.add("fields beside `session` are not kept", &key.lossy());
         }
     }
+    check_document(session, false)?;
     let mut session = members(session)?;
     if !session.iter().any(|(key, _)| is_of_document(*key)) {
         return Err(refused(format!(
@@ -262,10 +376,7 @@ fn from_state(state: Members<'_>, warnings: &mut Warnings) -> Result<Vec<u8>, Do
     let mut list = vec![b'['];
     let mut state: Members<'_> = state;
     for (key, _) in &state {
-        if !["cookies", "origins", "credentials"]
-            .iter()
-            .any(|name| key.is(name))
-        {
+        if !is_of_state(*key) {
             warnings.add("kept, but no field of a storage state", &key.lossy());
         }
     }
@@ -273,10 +384,12 @@ fn from_state(state: Members<'_>, warnings: &mut Warnings) -> Result<Vec<u8>, Do
         .iter_mut()
         .find(|(key, list)| key.is("cookies") && list.starts_with(b"["))
     {
+        let mut has_usable = *cookies == b"[]";
         for_each(cookies, "cookies", |position, text| {
             let sent = members(text)?;
-            let mut cookie = Cookie::read(&sent).map_err(|bad| bad.at(position))?;
-            review(&cookie, warnings);
+            let mut cookie = stores::read(&sent).map_err(|bad| bad.at(position))?;
+            // An element that is no object gets the error for its type below.
+            has_usable |= review(&cookie, warnings) || !text.starts_with(b"{");
             if !text.starts_with(b"{") || has_usual_spelling(text, &sent) {
                 push_item(text, &mut list);
             } else {
@@ -285,8 +398,11 @@ fn from_state(state: Members<'_>, warnings: &mut Warnings) -> Result<Vec<u8>, Do
                 fields.add_playwright_partition(cookie.partition.as_ref());
                 fields.push(&cookie.rest, &mut list);
             }
-            within_limit(&list)
+            check_import_size(list.len())
         })?;
+        if !has_usable {
+            return Err(none_usable());
+        }
         list.push(b']');
         *cookies = &list;
     }
@@ -298,8 +414,7 @@ fn from_state(state: Members<'_>, warnings: &mut Warnings) -> Result<Vec<u8>, Do
 fn has_usual_spelling(text: &[u8], cookie: &Members<'_>) -> bool {
     let is_unusual = |(key, value): &(Text<'_>, &[u8])| {
         let is_end = key.is("expires") || key.is("expiry") || key.is("expirationDate");
-        let is_odd_end =
-            is_end && (value.starts_with(b"\"") || expiry::of_microseconds(value).is_some());
+        let is_odd_end = is_end && value.starts_with(b"\"");
         let mut names = COOKIE.iter().map(|(name, _)| *name);
         is_odd_end
             || (!names.clone().any(|name| key.is(name)) && names.any(|name| is_named(*key, name)))
@@ -307,134 +422,37 @@ fn has_usual_spelling(text: &[u8], cookie: &Members<'_>) -> bool {
     let has_types = ValueType::Fields(COOKIE)
         .check(&mut Reader::for_checked_text(text, ""))
         .is_ok();
-    has_types && !cookie.iter().any(is_unusual)
+    has_types && !cookie.iter().any(is_unusual) && !stores::is_of_store(cookie)
 }
 
-/// Converts `{"cookies": [...]}`.
-fn from_wrapped(
-    object: &[u8],
-    form: Option<Form>,
-    warnings: &mut Warnings,
-) -> Result<Vec<u8>, DocumentError> {
-    let object = members(object)?;
-    let Some(list) = field(&object, "cookies") else {
-        return Err(refused(
-            "the body is an object without `cookies`; send a list of cookies, or leave out `format`",
-        ));
-    };
-    for (key, _) in object.iter().filter(|(key, _)| !key.is("cookies")) {
-        warnings.add(
-            "this format has only cookies, so other fields are not kept",
-            &key.lossy(),
-        );
-    }
-    from_list(list, form, warnings)
-}
-
-fn from_list(
-    cookies: &[u8],
-    form: Option<Form>,
-    warnings: &mut Warnings,
-) -> Result<Vec<u8>, DocumentError> {
-    let mut list = vec![b'['];
-    for_each(cookies, "cookies", |position, text| {
-        let mut cookie = Cookie::read(&members(text)?).map_err(|bad| bad.at(position))?;
-        if cookie.name.is_none() || (cookie.value.is_none() && cookie.domain.is_empty()) {
-            return Err(refused(format!(
-                "the body is a list, but its element {position} (from 0) is no cookie: a cookie is an object with a \
-                 name, a value and a domain"
-            )));
-        }
-        if let Some(partition) = cookie
-            .partition
-            .as_mut()
-            .filter(|_| form == Some(Form::Puppeteer))
-        {
-            // To Puppeteer, a partition that has only a site has no cross-site ancestor.
-            partition.has_cross_site_ancestor &=
-                memchr::memmem::find(text, b"CrossSiteAncestor").is_some();
-        }
-        push_cookie(cookie, &mut list, warnings)
-    })?;
-    Ok(cookie_login(list, form))
-}
-
-fn from_netscape(text: &str, warnings: &mut Warnings) -> Result<Vec<u8>, DocumentError> {
-    let mut list = vec![b'['];
-    netscape::read(text, warnings, |cookie, warnings| {
-        push_cookie(cookie, &mut list, warnings)
-    })?;
-    Ok(cookie_login(list, None))
-}
-
-/// Appends a cookie in the protocol's form.
-fn push_cookie(
-    mut cookie: Cookie<'_>,
-    list: &mut Vec<u8>,
+fn from_netscape(
+    text: &str,
+    list: &mut CookieList<'_>,
     warnings: &mut Warnings,
 ) -> Result<(), DocumentError> {
-    if let Some(meant) = cookie.end().and_then(expiry::mistaken_date) {
-        return Err(refused(format!(
-            "the expiry of a cookie looks like {meant}: write {}",
-            expiry::EXPECTED
-        )));
-    }
-    cookie
-        .rest
-        .retain(|(key, _)| !BOOKKEEPING.iter().any(|name| is_named(*key, name)));
-    drop_mistyped(&mut cookie, warnings);
-    for (key, _) in &cookie.rest {
-        if !COOKIE.iter().any(|(name, _)| key.is(name)) {
-            warnings.add("kept, but no field of a cookie", &key.lossy());
-        }
-    }
-    review(&cookie, warnings);
-    let mut fields = cookie.fields();
-    fields.add_partition(cookie.partition.as_ref(), "topLevelSite");
-    fields.push(&cookie.rest, list);
-    within_limit(list)
+    netscape::read(text, warnings, |cookie, warnings| {
+        list.push(cookie, warnings)
+    })
 }
 
-/// Removes optional fields, such as `sourcePort`, whose type a document refuses.
-fn drop_mistyped(cookie: &mut Cookie<'_>, warnings: &mut Warnings) {
-    cookie.rest.retain(|(key, value)| {
-        let mut reader = Reader::for_checked_text(value, "");
-        let fits =
-            reader.kind() == Ok(Kind::Null) || check_field(&mut reader, COOKIE, *key).is_ok();
-        if !fits {
-            warnings.add(
-                "optional fields of cookies with a wrong type are not kept",
-                &key.lossy(),
-            );
-        }
-        fits
-    });
-}
-
-/// Warns of what an export will do to a cookie, and of a likely mistake.
-fn review(cookie: &Cookie<'_>, warnings: &mut Warnings) {
-    if accepted(cookie.clone(), warnings).is_some() && cookie.value.is_none() {
-        warnings.add(
-            "cookies without a value are given out with an empty one",
-            cookie.name(),
-        );
-    }
-    cookie.review_end(warnings);
-}
-
-/// The document for a list of cookies that lacks its closing bracket.
-fn cookie_login(mut list: Vec<u8>, form: Option<Form>) -> Vec<u8> {
-    list.push(b']');
+/// The document with these cookies and this JSON list of origins.
+fn cookie_login(
+    list: &mut CookieList<'_>,
+    form: Option<Form>,
+    origins: &[u8],
+) -> Result<Vec<u8>, DocumentError> {
+    let cookies = list.finish()?;
     let source: &[u8] = match form {
         Some(Form::Playwright) => br#"{"type":"playwright","captureMethod":"api"}"#,
         Some(Form::Puppeteer) => br#"{"type":"puppeteer","captureMethod":"cdp"}"#,
         Some(Form::Cdp) => br#"{"type":"chrome","captureMethod":"cdp"}"#,
-        Some(Form::Psp | Form::Selenium | Form::Netscape) | None => {
+        Some(Form::Psp | Form::Selenium | Form::Netscape | Form::CookieHeader) | None => {
             br#"{"type":"api","captureMethod":"manual"}"#
         }
     };
-    whole_login(vec![
+    Ok(whole_login(vec![
         (Text::new(b"source", false), source),
-        (Text::new(b"cookies", false), &list),
-    ])
+        (Text::new(b"cookies", false), cookies),
+        (Text::new(b"origins", false), origins),
+    ]))
 }

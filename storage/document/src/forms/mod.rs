@@ -4,12 +4,16 @@
 //! |---|---|
 //! | `sniff` | recognizes the body of a PSP client without parsing it |
 //! | `import` | finds the form of a body, and converts it to the body of a document |
-//! | `kind` | tells the answer of a write and a storage state from a PSP document |
+//! | `kind` | tells the JSON objects of other tools from a PSP document |
+//! | `list` | collects a body's cookies, and refuses it if none can be used |
+//! | `jar`, `steel`, `har` | tough-cookie and Crawlee; the storage of Steel; the cookies at the end of a HAR |
+//! | `header`, `table` | `Cookie` and `Set-Cookie`; the table of developer tools |
+//! | `stores` | the values that only Chrome, Firefox, tough-cookie, curl, wget or Python write |
 //! | `unicode`, `netscape` | UTF-16; the lines of `cookies.txt` |
 //! | `cookie`, `expiry` | a cookie and its expiry, in the spellings of all tools |
 //! | `browser`, `address` | what a browser demands of a cookie; the parts of a URL |
-//! | `export` | converts a document to the form of a tool |
-//! | `warnings` | what a conversion removed or changed |
+//! | `export`, `selenium` | converts a document to the form of a tool; host-only cookies for WebDriver |
+//! | `warnings`, `omissions` | what a conversion removed or changed; what a loaded login lacks |
 //!
 //! A document keeps a cookie's meaning as it was sent. The export changes or leaves out what a browser would refuse,
 //! because one such cookie makes Chromium refuse all. Both directions report this in warnings, which never show a
@@ -20,18 +24,29 @@ mod browser;
 mod cookie;
 mod expiry;
 mod export;
+mod har;
+mod header;
 mod import;
+mod jar;
 mod kind;
+mod list;
 mod netscape;
+mod omissions;
+mod selenium;
 mod sniff;
+mod steel;
+mod stores;
+mod table;
 mod unicode;
 mod warnings;
 
 pub use address::Address;
 pub use export::{
-    Exported, Output, cookie_header, export, has_doubtful_cookies, stored_cookie_warnings,
+    Exported, Output, cookie_header, export, has_doubtful_cookies, selenium_cookies,
+    stored_cookie_warnings,
 };
-pub use import::{Form, Imported, Storage, import};
+pub use import::{Form, Imported, Storage, import, import_for};
+pub use omissions::has_only_expired_cookies;
 pub use sniff::is_plain_psp;
 
 use super::error::DocumentError;

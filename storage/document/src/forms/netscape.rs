@@ -2,19 +2,28 @@
 //!
 //! A line has seven columns: domain, whether subdomains are included, path, secure, expiry, name, value. It is also
 //! read as editors and spreadsheets leave it. A line that is no cookie and no comment is an error with its number.
+//!
+//! The tools disagree on `HttpOnly` and on session cookies. [`push_cookie`] writes both so that each tool sends the
+//! cookie, and [`read`] restores their meaning.
 
 use std::borrow::Cow;
 
 use super::super::error::DocumentError;
+use super::address::{canonical_path, ip_address};
 use super::cookie::{Content, Cookie, FLAG, flag};
 use super::warnings::Warnings;
-use super::{expiry, refused};
+use super::{expiry, refused, stores};
 
 /// The first line of a file. Python's `http.cookiejar` demands it.
 pub(super) const HEADER: &str = "# Netscape HTTP Cookie File\n";
+/// The second line of the files of Python's `MozillaCookieJar`.
+const PYTHON_COMMENT: &str = "# http://curl.haxx.se/rfc/cookie_spec.html";
 /// curl's prefix for the domain of a cookie with `HttpOnly`.
 const HTTP_ONLY: &str = "#HttpOnly_";
 const COLUMNS: usize = 7;
+/// The expiry that is written for a session cookie, in the year 2096. Python's `http.cookiejar` never sends a cookie
+/// with the usual 0, and curl and wget skip a line with Python's empty column.
+const SESSION_END: &str = "4000000001";
 
 /// Whether a text has the header of a cookie file, or a line that looks like a cookie.
 pub(super) fn is_cookie_file(text: &str) -> bool {
@@ -68,8 +77,10 @@ pub(super) fn read(
             .all(|char| char.is_whitespace() || matches!(char, '"' | '\u{1a}'))
     };
     let is_one_line = lines(text).filter(|line| is_filled(line)).nth(1).is_none();
+    let is_of_python = lines(text).nth(1) == Some(PYTHON_COMMENT);
     let mut has_cookies = false;
-    for (number, line) in (1_usize..).zip(lines(text)) {
+    let following = lines(text).skip(1).chain([""]);
+    for (number, (line, next)) in (1_usize..).zip(lines(text).zip(following)) {
         let wrong = |what: &str| refused(format!("line {number} of cookies.txt: {what}"));
         if is_joined(line, is_one_line) {
             return Err(wrong(
@@ -77,11 +88,15 @@ pub(super) fn read(
                  `--data-binary @FILE` and not `-d @FILE`",
             ));
         }
-        if is_filled(line) && !is_comment(line) {
+        let is_copy_for_wget = after_http_only(next) == Some(line);
+        if is_filled(line) && !is_comment(line) && !is_copy_for_wget {
             let columns = columns(line);
             // The missing column may be the name. Then the sixth has the value.
             warnings.place = (columns.len() < COLUMNS).then(|| format!("line {number}"));
             let cookie = read_line(columns, warnings).map_err(|what| wrong(&what))?;
+            if is_of_python {
+                stores::review_python_host(&cookie, warnings);
+            }
             each(cookie, warnings)?;
             warnings.place = None;
             has_cookies = true;
@@ -160,7 +175,7 @@ fn read_line<'a>(mut columns: Vec<&'a str>, warnings: &mut Warnings) -> Result<C
     let subdomains = flag(&subdomains).ok_or_else(|| wrong("2 (subdomains)", FLAG))?;
     let mut cookie = Cookie {
         http_only: after_http_only(&domain).is_some(),
-        domain: after_http_only(&domain).unwrap_or(&domain).to_owned(),
+        domain: stores::without_port(after_http_only(&domain).unwrap_or(&domain)).to_owned(),
         path: if path.is_empty() {
             "/".to_owned()
         } else {
@@ -174,6 +189,9 @@ fn read_line<'a>(mut columns: Vec<&'a str>, warnings: &mut Warnings) -> Result<C
         ..Cookie::default()
     };
     cookie.set_host_only(!subdomains);
+    if expires == SESSION_END {
+        expiry::NO_END.clone_into(&mut cookie.expires);
+    }
     Ok(cookie)
 }
 
@@ -213,13 +231,35 @@ fn unquoted(cell: &str) -> Option<String> {
     (!inner.replace("\"\"", "").contains('"')).then(|| inner.replace("\"\"", "\""))
 }
 
-/// The line of a cookie that a browser accepts.
-pub(super) fn line(cookie: &Cookie<'_>) -> String {
+/// Appends a cookie that a browser accepts.
+///
+/// wget takes a line with `#HttpOnly_` for a comment. So such a cookie first gets a line without the prefix, which the
+/// second one replaces in the other tools.
+pub(super) fn push_cookie(cookie: &Cookie<'_>, warnings: &mut Warnings, file: &mut Vec<u8>) {
     let word = |flag: bool| if flag { "TRUE" } else { "FALSE" };
-    let Cookie { domain, path, .. } = cookie;
-    let prefix = if cookie.http_only { HTTP_ONLY } else { "" };
-    let (subdomains, secure) = (word(domain.starts_with('.')), word(cookie.secure));
-    let end = cookie.end().map_or(0.0, |end| end.floor().max(1.0));
+    // curl and wget want an IPv6 address without brackets, and Python wants lower case.
+    let host = cookie.host().trim_matches(['[', ']']).to_ascii_lowercase();
+    if !host.contains('.') {
+        let text = "Python's http.cookiejar sends no cookie to a host without a dot; give it format=cookie-header for";
+        warnings.add(text, &host);
+    }
+    let has_subdomains = cookie.domain.starts_with('.') && ip_address(&host).is_none();
+    let dot = if has_subdomains { "." } else { "" };
+    // The tools compare the path with that of the request, in which they escape fewer characters than Chromium.
+    let path = if cookie.path.bytes().all(|byte| byte.is_ascii_graphic()) {
+        Cow::Borrowed(cookie.path.as_str())
+    } else {
+        canonical_path(&cookie.path)
+    };
+    let (subdomains, secure) = (word(has_subdomains), word(cookie.secure));
+    let end = match cookie.end() {
+        Some(end) => end.floor().max(1.0).to_string(),
+        None => SESSION_END.to_owned(),
+    };
     let (name, value) = (cookie.name(), cookie.value());
-    format!("{prefix}{domain}\t{subdomains}\t{path}\t{secure}\t{end}\t{name}\t{value}\n")
+    let line = format!("{dot}{host}\t{subdomains}\t{path}\t{secure}\t{end}\t{name}\t{value}\n");
+    file.extend(line.bytes());
+    if cookie.http_only {
+        file.extend(HTTP_ONLY.bytes().chain(line.bytes()));
+    }
 }

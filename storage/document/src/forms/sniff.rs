@@ -1,21 +1,26 @@
 //! Recognizes the body of a PSP client without parsing it. The session's leader parses it, once.
 //!
-//! An object can only be in another form if it is the answer of a write, or an origin has `indexedDB` or `opfs`. The
-//! first needs a look at the first keys, the second a search for two words. A doubtful or empty body is left to the
-//! import.
+//! An object is in no other form if its first keys are a document's, and it has none of a storage state's `indexedDB`,
+//! `opfs` and `credentials`, which is a search for three words. Its first cookie shows that it has a usable one. A
+//! doubtful or empty body is left to the import.
 
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
 
 use super::super::error::DocumentError;
+use super::super::parse::GENERATED_FIELDS;
+use super::super::token::Kind;
 use super::super::tokenizer::Reader;
+use super::kind::is_only_of_document;
 use super::unicode::BYTE_ORDER_MARK;
 
 /// The members of a write's answer, other than `session`.
 pub(super) const ANSWER_FIELDS: [&str; 4] = ["id", "status", "warnings", "pspName"];
 
+static COOKIES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"cookies\""));
 static DATABASES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"indexedDB\""));
+static PASSKEYS: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"credentials\""));
 static FILES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"opfs\""));
 
 /// Whether the body can go to the store as it is. `false` means that only [`import`](super::import()) can tell.
@@ -26,27 +31,74 @@ pub fn is_plain_psp(body: &[u8]) -> bool {
         // UTF-16.
         [_, 0, ..] => false,
         object @ [b'{', ..] => {
-            begins_as_answer(object) == Ok(false) && !has_files(object) && !has_databases(object)
+            begins_as_document(object) == Ok(true)
+                && !has_outside_notes(&FILES, object)
+                && !has_outside_notes(&PASSKEYS, object)
+                && !has_databases(object)
         }
         _ => false,
     }
 }
 
-fn begins_as_answer(object: &[u8]) -> Result<bool, DocumentError> {
+/// Reads keys until it has seen the first cookie and a field that only a document has. A cookie has a `name`, too.
+fn begins_as_document(object: &[u8]) -> Result<bool, DocumentError> {
+    let (mut is_document, mut awaits_cookies) = (false, COOKIES.find(object).is_some());
+    let mut may_be_cookie = true;
     let mut reader = Reader::for_checked_text(object, "");
     reader.enter_object()?;
     while let Some(key) = reader.next_key()? {
-        if !ANSWER_FIELDS.iter().any(|name| key.is(name)) {
-            return Ok(key.is("session"));
+        if key.is("cookies") {
+            let place = reader.position();
+            if !begins_with_usable_cookie(&mut reader)? {
+                return Ok(false);
+            }
+            reader.rewind(place);
+            (awaits_cookies, may_be_cookie) = (false, false);
+        } else if key.is("value") && may_be_cookie {
+            return Ok(false);
+        } else if is_only_of_document(key, reader.kind()? == Kind::Object) {
+            is_document = true;
+            may_be_cookie &= key.is("name");
+        } else {
+            let mut neutral = ANSWER_FIELDS.iter().chain(&GENERATED_FIELDS);
+            if !is_document && !key.is("version") && !neutral.any(|name| key.is(name)) {
+                return Ok(false);
+            }
+        }
+        if is_document && !awaits_cookies && !may_be_cookie {
+            break;
         }
         reader.skip()?;
+    }
+    Ok(true)
+}
+
+/// Whether the first cookie has a name and a domain, or there is none.
+fn begins_with_usable_cookie(reader: &mut Reader<'_>) -> Result<bool, DocumentError> {
+    if reader.kind()? != Kind::Array {
+        return Ok(true);
+    }
+    reader.enter_array()?;
+    if !reader.next_item()? {
+        return Ok(true);
+    }
+    let (mut has_name, mut has_domain) = (false, false);
+    reader.enter_object()?;
+    while let Some(key) = reader.next_key()? {
+        let value = reader.capture()?.text;
+        has_name |= key.is("name") && value.starts_with(b"\"");
+        has_domain |=
+            key.is("domain") && matches!(value, [b'"', b'.' | b'0'..=b'[' | b'a'..=b'z', ..]);
+        if has_name && has_domain {
+            return Ok(true);
+        }
     }
     Ok(false)
 }
 
-/// Whether an origin may have `opfs`. A document that was made from a storage state has it in a note's `extra`.
-fn has_files(object: &[u8]) -> bool {
-    FILES.find_iter(object).any(|at| {
+/// Whether the body may have this key of a storage state. A document that was made from one has it in a note's `extra`.
+fn has_outside_notes(key: &Finder<'_>, object: &[u8]) -> bool {
+    key.find_iter(object).any(|at| {
         let before = object.get(..at).unwrap_or_default();
         !before.ends_with(b"\"extra\":{")
     })

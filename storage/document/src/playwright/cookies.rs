@@ -9,10 +9,11 @@ use std::borrow::Cow;
 
 use super::super::clean::{EXPIRY_FIELDS, expiry_text, raw_expiry};
 use super::super::field::COOKIE;
-use super::super::members::members;
+use super::super::object::Object;
 use super::super::text::Text;
 use super::super::tokenizer::Reader;
-use super::notes::{COOKIE_IDENTITY, Members, Note, field, text_field};
+use super::identity::COOKIE_IDENTITY;
+use super::notes::{Members, Note, field, text_field};
 use super::storage::push_members;
 
 /// The `expires` of a cookie that is valid until the browser closes.
@@ -130,12 +131,15 @@ fn unpack_partition(cookie: &mut Members<'_>) {
     let Some(partition) = field(cookie, "partitionKey").filter(|key| key.starts_with(b"{")) else {
         return;
     };
-    let partition = members(partition).unwrap_or_default();
-    match text_field(&partition, "topLevelSite") {
+    let partition = Object::read(partition).unwrap_or_default();
+    match partition
+        .get("topLevelSite")
+        .filter(|site| site.starts_with(b"\""))
+    {
         Some(site) => set(cookie, "partitionKey", site),
         None => cookie.retain(|(key, _)| !key.is("partitionKey")),
     }
-    if let Some(ancestor @ (b"true" | b"false")) = field(&partition, "hasCrossSiteAncestor") {
+    if let Some(ancestor @ (b"true" | b"false")) = partition.get("hasCrossSiteAncestor") {
         set_default(cookie, "_crHasCrossSiteAncestor", ancestor);
     }
 }

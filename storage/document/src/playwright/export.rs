@@ -1,19 +1,19 @@
 //! Converts a document to a storage state.
 
-use std::collections::{BTreeMap, VecDeque};
-
 use super::super::error::DocumentError;
 use super::super::field::Field;
-use super::super::members::members;
+use super::super::members::{members, separate};
+use super::super::object::Object;
 use super::super::sections::Sections;
+use super::super::size_limit::check_export_size;
 use super::super::text::Text;
 use super::super::token::Kind;
 use super::super::tokenizer::Reader;
 use super::cookies::export_cookie;
 use super::databases::export_database;
-use super::notes::{
-    COOKIE_IDENTITY, Members, Note, Notes, ORIGIN_IDENTITY, field, identity_of, text_field,
-};
+use super::identity::{ByIdentity, COOKIE_IDENTITY, Identity, ORIGIN_IDENTITY};
+use super::import::is_of_state;
+use super::notes::{Members, Note, Notes, field, text_field};
 use super::recode::{Encoding, recode_database};
 use super::storage::{close_list, export_storage, push_members};
 
@@ -21,7 +21,7 @@ use super::storage::{close_list, export_storage, push_members};
 /// module](super) describes the rest.
 ///
 /// # Errors
-/// [`DocumentError::Stored`] when the stored document cannot be read.
+/// When the stored document cannot be read, or the state is too large.
 pub fn to_playwright(sections: &Sections) -> Result<Vec<u8>, DocumentError> {
     let mut cookies = Vec::new();
     let mut separator = b'[';
@@ -30,7 +30,7 @@ pub fn to_playwright(sections: &Sections) -> Result<Vec<u8>, DocumentError> {
             cookies.push(std::mem::replace(&mut separator, b','));
             cookies.extend_from_slice(exported);
         }
-        Ok(())
+        check_export_size(cookies.len())
     })?;
     close_list(&mut cookies, separator);
     state_with(sections, &cookies, None)
@@ -46,8 +46,9 @@ pub(crate) fn state_with(
     let notes = members(sections.text(Field::Playwright).unwrap_or_default())?;
     let list = |name| field(&notes, name).unwrap_or(b"[]");
     let databases = Databases {
+        list: text(Field::IndexedDb),
+        by_origin: ByIdentity::read(text(Field::IndexedDb), ORIGIN_IDENTITY)?,
         encoding,
-        ..Databases::read(text(Field::IndexedDb))?
     };
     let origins = export_origins(
         text(Field::Origins),
@@ -68,13 +69,14 @@ pub(crate) fn state_with(
         }
     }
     note.complete(&mut state);
-    let mut out = Vec::with_capacity(
-        cookies
-            .len()
-            .saturating_add(origins.len())
-            .saturating_add(64),
-    );
+    // Only a note that a client has written can leave other members alone. They would be no state.
+    if !state.is_empty() && !state.iter().any(|(key, _)| is_of_state(*key)) {
+        state.insert(0, (Text::new(b"cookies", false), cookies));
+    }
+    check_export_size(cookies.len().saturating_add(origins.len()))?;
+    let mut out = Vec::new();
     push_members(&state, &mut out);
+    check_export_size(out.len())?;
     Ok(out)
 }
 
@@ -84,18 +86,16 @@ pub(crate) fn for_each_cookie(
     sections: &Sections,
     mut each: impl FnMut(&Members<'_>, &[u8]) -> Result<(), DocumentError>,
 ) -> Result<(), DocumentError> {
-    let notes = members(sections.text(Field::Playwright).unwrap_or_default())?;
-    let mut notes = Notes::read(field(&notes, "cookies").unwrap_or(b"[]"), COOKIE_IDENTITY)?;
+    let notes = Object::read(sections.text(Field::Playwright).unwrap_or_default())?.get("cookies");
+    let mut notes = Notes::read(notes.unwrap_or(b"[]"), COOKIE_IDENTITY)?;
     let cookies = sections.text(Field::Cookies).unwrap_or(b"[]");
     let mut exported = Vec::new();
     let mut reader = Reader::for_checked_text(cookies, Field::Cookies.name());
     if reader.kind()? == Kind::Array {
         reader.enter_array()?;
         while reader.next_item()? {
-            let mut cookie = members(reader.capture()?.text)?;
-            let note = notes
-                .take(&identity_of(&cookie, COOKIE_IDENTITY)?)
-                .unwrap_or_default();
+            let text = reader.capture()?.text;
+            let (mut cookie, note) = (members(text)?, notes.take(text)?);
             exported.clear();
             export_cookie(cookie.clone(), &note, &mut exported);
             note.complete(&mut cookie);
@@ -105,70 +105,41 @@ pub(crate) fn for_each_cookie(
     Ok(())
 }
 
-/// The databases that are not exported yet.
-#[derive(Default)]
+/// The databases of a document.
 struct Databases<'a> {
-    by_origin: BTreeMap<Vec<u8>, VecDeque<Members<'a>>>,
-    /// The origins in their order in the document.
-    order: Vec<Vec<u8>>,
+    list: &'a [u8],
+    /// Those that are not exported yet.
+    by_origin: ByIdentity<'a>,
     /// The encoding for their values; `None` keeps each as it came.
     encoding: Option<Encoding>,
 }
 
-impl<'a> Databases<'a> {
-    fn read(list: &'a [u8]) -> Result<Self, DocumentError> {
-        let mut databases = Self::default();
-        let mut reader = Reader::for_checked_text(list, Field::IndexedDb.name());
-        if reader.kind()? == Kind::Array {
-            reader.enter_array()?;
-            while reader.next_item()? {
-                let database = members(reader.capture()?.text)?;
-                if text_field(&database, "origin").is_some() {
-                    let identity = identity_of(&database, ORIGIN_IDENTITY)?;
-                    let of_origin =
-                        databases
-                            .by_origin
-                            .entry(identity.clone())
-                            .or_insert_with(|| {
-                                databases.order.push(identity);
-                                VecDeque::new()
-                            });
-                    of_origin.push_back(database);
-                }
-            }
-        }
-        Ok(databases)
-    }
-
-    /// Removes at most `most` databases of an origin and returns them as a list; `None` if there are none.
-    fn export(
-        &mut self,
-        identity: &[u8],
-        most: Option<usize>,
-    ) -> Result<Option<Vec<u8>>, DocumentError> {
-        let Some(of_origin) = self.by_origin.get_mut(identity) else {
-            return Ok(None);
-        };
-        let count = most.unwrap_or(usize::MAX).min(of_origin.len());
+impl Databases<'_> {
+    /// Removes at most `most` databases of the origin that `object` names, and returns them as a list. The text is empty
+    /// if there are none.
+    fn export(&mut self, object: &[u8], most: Option<usize>) -> Result<Vec<u8>, DocumentError> {
         let mut out = Vec::new();
-        let mut separator = b'[';
-        for database in of_origin.drain(..count) {
-            out.push(separator);
-            let start = out.len();
-            if export_database(&database, &mut out)? {
-                if let Some(encoding) = self.encoding {
-                    let exported = out.split_off(start);
-                    out.extend(recode_database(&exported, encoding)?);
-                }
-                separator = b',';
-            } else {
-                out.pop();
-            }
+        if self.by_origin.is_empty() {
+            return Ok(out);
         }
-        Ok((separator == b',').then(|| {
-            close_list(&mut out, separator);
-            out
-        }))
+        let identity = Identity::of(object, ORIGIN_IDENTITY)?;
+        let of_origin = std::iter::from_fn(|| self.by_origin.take(identity));
+        for database in of_origin.take(most.unwrap_or(usize::MAX)) {
+            let before = out.len();
+            out.push(if before == 0 { b'[' } else { b',' });
+            let start = out.len();
+            if !export_database(&members(database)?, &mut out)? {
+                out.truncate(before);
+            } else if let Some(encoding) = self.encoding {
+                let exported = out.split_off(start);
+                recode_database(&exported, encoding, &mut out)?;
+            }
+            check_export_size(out.len())?;
+        }
+        if !out.is_empty() {
+            out.push(b']');
+        }
+        Ok(out)
     }
 }
 
@@ -178,42 +149,44 @@ fn export_origins(
     mut notes: Notes<'_>,
 ) -> Result<Vec<u8>, DocumentError> {
     let mut out = Vec::with_capacity(origins.len());
-    let mut separator = b'[';
+    out.push(b'[');
     let mut reader = Reader::for_checked_text(origins, Field::Origins.name());
     if reader.kind()? == Kind::Array {
         reader.enter_array()?;
         while reader.next_item()? {
-            let origin = members(reader.capture()?.text)?;
-            if text_field(&origin, "origin").is_none() {
-                continue;
+            let text = reader.capture()?.text;
+            let origin = members(text)?;
+            if text_field(&origin, "origin").is_some() {
+                let note = notes.take(text)?;
+                let of_origin = databases.export(text, note.databases)?;
+                export_origin(&origin, of_origin, &note, &mut out)?;
             }
-            let identity = identity_of(&origin, ORIGIN_IDENTITY)?;
-            let note = notes.take(&identity).unwrap_or_default();
-            let of_origin = databases.export(&identity, note.databases)?;
-            out.push(std::mem::replace(&mut separator, b','));
-            export_origin(&origin, of_origin, &note, &mut out)?;
         }
     }
     // Databases of origins without other data.
-    for identity in std::mem::take(&mut databases.order) {
-        let first = databases.by_origin.get(&identity).and_then(VecDeque::front);
-        let Some(origin) = first.and_then(|database| text_field(database, "origin")) else {
-            continue;
-        };
-        let origin = vec![(Text::new(b"origin", false), origin)];
-        if let Some(of_origin) = databases.export(&identity, None)? {
-            out.push(std::mem::replace(&mut separator, b','));
-            let note = notes.take(&identity).unwrap_or_default();
-            export_origin(&origin, Some(of_origin), &note, &mut out)?;
+    let mut reader = Reader::for_checked_text(databases.list, Field::IndexedDb.name());
+    if !databases.by_origin.is_exhausted() {
+        reader.enter_array()?;
+        while reader.next_item()? {
+            let text = reader.capture()?.text;
+            let Some(origin @ [b'"', ..]) = Object::read(text)?.get("origin") else {
+                continue;
+            };
+            let of_origin = databases.export(text, None)?;
+            if !of_origin.is_empty() {
+                let origin = vec![(Text::new(b"origin", false), origin)];
+                export_origin(&origin, of_origin, &notes.take(text)?, &mut out)?;
+            }
         }
     }
-    close_list(&mut out, separator);
+    out.push(b']');
     Ok(out)
 }
 
+/// Appends an origin to a list. `databases` is the list of its databases, or empty.
 fn export_origin(
     origin: &Members<'_>,
-    databases: Option<Vec<u8>>,
+    mut databases: Vec<u8>,
     note: &Note<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), DocumentError> {
@@ -230,7 +203,6 @@ fn export_origin(
     } else if note.order.is_none() || (noted("localStorage") && !null("localStorage")) {
         storage.extend_from_slice(b"[]");
     }
-    let mut databases = databases.unwrap_or_default();
     if databases.is_empty() && noted("indexedDB") && !null("indexedDB") {
         databases.extend_from_slice(b"[]");
     }
@@ -249,6 +221,7 @@ fn export_origin(
         exported.push((Text::new(b"indexedDB", false), &databases));
     }
     note.complete(&mut exported);
+    separate(out);
     push_members(&exported, out);
-    Ok(())
+    check_export_size(out.len())
 }

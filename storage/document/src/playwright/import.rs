@@ -1,7 +1,5 @@
 //! Converts a storage state to the body of a document.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use primitives::limits::MAX_DOCUMENT_BYTES;
 
@@ -9,14 +7,16 @@ use super::super::body_errors;
 use super::super::compact::part;
 use super::super::error::DocumentError;
 use super::super::field::{COOKIE, ValueType, check_field};
-use super::super::members::{begin_member, end_object, members, push_key};
+use super::super::members::{begin_member, end_object, members, push_key, separate};
+use super::super::size_limit::check_import_size;
 use super::super::text::Text;
 use super::super::token::{Kind, ReaderPosition};
 use super::super::tokenizer::Reader;
-use super::cookies::{Imported, import_cookie, playwright_expiry};
+use super::cookies::{import_cookie, playwright_expiry};
 use super::databases::import_database;
-use super::notes::{COOKIE_IDENTITY, Members, Note, ORIGIN_IDENTITY, identity_of};
-use super::storage::{import_storage, push_members};
+use super::identity::{COOKIE_IDENTITY, ORIGIN_IDENTITY, Repeated};
+use super::notes::{Members, Note};
+use super::storage::{import_storage, push_member, push_members};
 
 /// Converts a storage state to the body of a document with cookies, origins, `indexedDB`, `playwright` and the source.
 /// The body has all of these fields, even if they are empty. So a `PUT` of the body leaves no data of an earlier state.
@@ -54,19 +54,23 @@ pub(super) fn converted(body: &Bytes, nothing: EmptyField) -> Result<Vec<u8>, Do
             other => note.extra.push((key, other)),
         }
     }
-    let is_state = |key: &Text<'_>| {
-        ["cookies", "origins", "credentials"]
-            .iter()
-            .any(|name| key.is(name))
-    };
-    if !order.is_empty() && !order.iter().any(is_state) {
+    if !order.is_empty() && !order.iter().copied().any(is_of_state) {
         return Err(body_errors::no_state_error(&state));
     }
     // The order that an export has without a note.
     let mut usual = vec![Text::new(b"cookies", false), Text::new(b"origins", false)];
     usual.extend(note.extra.iter().map(|(key, _)| *key));
     note.order = (order != usual).then_some(order);
-    Ok(work.finish(&note, nothing))
+    let converted = work.finish(&note, nothing);
+    check_import_size(converted.len())?;
+    Ok(converted)
+}
+
+/// Whether a top-level key is one of a storage state.
+pub(crate) fn is_of_state(key: Text<'_>) -> bool {
+    ["cookies", "origins", "credentials"]
+        .iter()
+        .any(|name| key.is(name))
 }
 
 /// The converted parts of a storage state. Lists are without brackets.
@@ -77,70 +81,64 @@ struct Work {
     databases: Vec<u8>,
     cookie_notes: Vec<u8>,
     origin_notes: Vec<u8>,
-    /// The number of entries for each origin.
-    entries: BTreeMap<Vec<u8>, usize>,
     /// The remaining bytes for plain forms of encoded values.
     budget: usize,
 }
 
 impl Work {
+    /// The length of all parts.
+    fn bytes(&self) -> usize {
+        let parts = [
+            &self.cookies,
+            &self.origins,
+            &self.databases,
+            &self.cookie_notes,
+            &self.origin_notes,
+        ];
+        parts.into_iter().map(Vec::len).sum()
+    }
+
     fn import_cookies(&mut self, cookies: &[u8]) -> Result<(), DocumentError> {
-        let (mut originals, mut ends) = (Vec::new(), Vec::new());
+        let repeated = Repeated::read(cookies, COOKIE_IDENTITY)?;
         let mut reader = Reader::for_checked_text(cookies, "cookies");
         reader.enter_array()?;
         while reader.next_item()? {
-            let original = members(reader.capture()?.text)?;
-            ends.push(playwright_expiry(&original));
-            originals.push(original);
-        }
-        let mut imported = Vec::new();
-        // The number of cookies with each identity.
-        let mut like: BTreeMap<Vec<u8>, usize> = BTreeMap::new();
-        for (original, end) in originals.into_iter().zip(&ends) {
-            let cookie = import_cookie(original, end.as_deref());
-            let identity = identity_of(&cookie.identity, COOKIE_IDENTITY)?;
-            let count = like.entry(identity.clone()).or_insert(0);
-            *count = count.saturating_add(1);
-            imported.push((identity, cookie));
-        }
-        for (
-            identity,
-            Imported {
-                cookie,
-                identity: of,
-                note,
-            },
-        ) in imported
-        {
+            let text = reader.capture()?.text;
+            let original = members(text)?;
+            let end = playwright_expiry(&original);
+            let imported = import_cookie(original, end.as_deref());
             separate(&mut self.cookies);
-            push_members(&cookie, &mut self.cookies);
+            push_members(&imported.cookie, &mut self.cookies);
             // Cookies with the same identity all get a note, so that each gets its own data back.
-            if !note.is_empty() || like.get(&identity).is_some_and(|count| *count > 1) {
+            if !imported.note.is_empty() || repeated.contains(text)? {
                 separate(&mut self.cookie_notes);
-                note.write(&of, &mut self.cookie_notes);
+                imported
+                    .note
+                    .write(&imported.identity, &mut self.cookie_notes);
             }
+            check_import_size(self.bytes())?;
         }
         Ok(())
     }
 
     fn import_origins(&mut self, origins: &[u8]) -> Result<(), DocumentError> {
-        // Databases are found by their origin on export. So count the origins that have several entries.
+        // Databases are found by their origin on export. So an origin with several entries notes how many each has.
+        let repeated = Repeated::read(origins, ORIGIN_IDENTITY)?;
         let mut reader = Reader::for_checked_text(origins, "origins");
         reader.enter_array()?;
         while reader.next_item()? {
-            let identity = identity_of(&members(reader.capture()?.text)?, ORIGIN_IDENTITY)?;
-            let count = self.entries.entry(identity).or_insert(0);
-            *count = count.saturating_add(1);
-        }
-        let mut reader = Reader::for_checked_text(origins, "origins");
-        reader.enter_array()?;
-        while reader.next_item()? {
-            self.import_origin(&members(reader.capture()?.text)?)?;
+            let text = reader.capture()?.text;
+            self.import_origin(&members(text)?, repeated.contains(text)?)?;
+            check_import_size(self.bytes())?;
         }
         Ok(())
     }
 
-    fn import_origin(&mut self, original: &Members<'_>) -> Result<(), DocumentError> {
+    fn import_origin(
+        &mut self,
+        original: &Members<'_>,
+        is_repeated: bool,
+    ) -> Result<(), DocumentError> {
         let mut origin = Vec::new();
         // The order that an export has without a note.
         let mut usual = Vec::new();
@@ -183,11 +181,7 @@ impl Work {
         if usual != order || !has_storage {
             note.order = Some(order);
         }
-        if self
-            .entries
-            .get(&identity_of(&identity, ORIGIN_IDENTITY)?)
-            .is_some_and(|count| *count > 1)
-        {
+        if is_repeated {
             note.databases = Some(count);
         }
         if !note.is_empty() {
@@ -203,7 +197,15 @@ impl Work {
         identity: &Members<'_>,
     ) -> Result<usize, DocumentError> {
         let origin = identity.first().map_or(&b"null"[..], |(_, origin)| *origin);
+        // Each database repeats the origin. If these copies alone are too large, none is made.
         let mut count: usize = 0;
+        let mut reader = Reader::for_checked_text(list, "");
+        reader.enter_array()?;
+        while reader.next_item()? {
+            reader.skip()?;
+            count = count.saturating_add(1);
+        }
+        check_import_size(origin.len().saturating_mul(count))?;
         let mut reader = Reader::for_checked_text(list, "");
         reader.enter_array()?;
         while reader.next_item()? {
@@ -214,45 +216,50 @@ impl Work {
                 &mut self.budget,
                 &mut self.databases,
             )?;
-            count = count.saturating_add(1);
+            check_import_size(self.bytes())?;
         }
         Ok(count)
     }
 
     fn finish(self, note: &Note<'_>, nothing: EmptyField) -> Vec<u8> {
-        let mut body = SOURCE.as_bytes().to_vec();
-        body.extend_from_slice(b",\"cookies\":[");
-        body.extend_from_slice(&self.cookies);
-        body.extend_from_slice(b"],\"origins\":[");
-        body.extend_from_slice(&self.origins);
-        body.push(b']');
-        if !self.databases.is_empty() || nothing == EmptyField::Written {
-            body.extend_from_slice(b",\"indexedDB\":[");
-            body.extend_from_slice(&self.databases);
-            body.push(b']');
+        // Room for the source, and the names and brackets of the parts.
+        const FRAME_BYTES: usize = 256;
+        let mut state_note = Vec::new();
+        note.write_members(&mut state_note);
+        let bytes = self.bytes().saturating_add(state_note.len());
+        let mut body = Vec::with_capacity(bytes.saturating_add(FRAME_BYTES));
+        body.extend_from_slice(SOURCE.as_bytes());
+        let is_written = nothing == EmptyField::Written;
+        push_list("cookies", &self.cookies, &mut body);
+        push_list("origins", &self.origins, &mut body);
+        if !self.databases.is_empty() || is_written {
+            push_list("indexedDB", &self.databases, &mut body);
         }
-        let mut notes = Vec::new();
-        for (name, list) in [
+        let lists = [
             ("cookies", &self.cookie_notes),
             ("origins", &self.origin_notes),
-        ] {
-            if !list.is_empty() {
-                begin_member(&mut notes);
-                push_key(&mut notes, Text::new(name.as_bytes(), false));
-                notes.push(b'[');
-                notes.extend_from_slice(list);
-                notes.push(b']');
+        ];
+        if is_written || !note.is_empty() || lists.iter().any(|(_, list)| !list.is_empty()) {
+            body.extend_from_slice(b",\"playwright\":{");
+            for (name, list) in lists.into_iter().filter(|(_, list)| !list.is_empty()) {
+                push_list(name, list, &mut body);
             }
-        }
-        note.write_members(&mut notes);
-        end_object(&mut notes);
-        if !notes.is_empty() || nothing == EmptyField::Written {
-            body.extend_from_slice(b",\"playwright\":");
-            body.extend_from_slice(if notes.is_empty() { b"{}" } else { &notes });
+            if let Some((_brace, noted)) = state_note.split_first() {
+                separate(&mut body);
+                body.extend_from_slice(noted);
+            }
+            body.push(b'}');
         }
         body.push(b'}');
         body
     }
+}
+
+/// Appends a member whose value is the list of these elements.
+fn push_list(name: &str, elements: &[u8], body: &mut Vec<u8>) {
+    push_member(body, Text::new(name.as_bytes(), false), b"[");
+    body.extend_from_slice(elements);
+    body.push(b']');
 }
 
 /// The `source` of a storage state, without the closing brace of the body.
@@ -369,11 +376,4 @@ fn refused(
 ) -> DocumentError {
     reader.rewind(place);
     reader.wrong_type(expected)
-}
-
-/// Appends the comma before an element that is not the first of its list.
-fn separate(list: &mut Vec<u8>) {
-    if !list.is_empty() {
-        list.push(b',');
-    }
 }

@@ -7,6 +7,7 @@
 //! | `cookies`, `storage`, `databases` | conversion of a cookie, of localStorage, of an IndexedDB database |
 //! | `encoded` | converts values in Playwright's encoding to plain JSON |
 //! | `recode` | converts values between the encodings before and from Playwright 1.66 |
+//! | `identity` | finds the notes and databases of a cookie or an origin |
 //! | `notes` | the document's field `playwright`, for data without a place in the protocol |
 //!
 //! A state that is imported and exported again is equal as JSON, including the order of keys. Only an expiry of a
@@ -30,6 +31,7 @@ mod cookies;
 mod databases;
 mod encoded;
 mod export;
+mod identity;
 mod import;
 mod notes;
 mod recode;
@@ -46,6 +48,7 @@ use super::sections::Sections;
 pub use export::to_playwright;
 pub(super) use export::{for_each_cookie, state_with};
 pub use import::from_playwright;
+pub(super) use import::is_of_state;
 use import::{EmptyField, converted};
 pub(super) use notes::{Members, field};
 pub use recode::Encoding;

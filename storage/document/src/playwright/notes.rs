@@ -11,14 +11,15 @@
 //!
 //! Clients can change this field, so values that are no notes are ignored.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::canonical::canonical;
 use super::super::error::DocumentError;
 use super::super::members::{begin_member, end_object, members, push_key};
+use super::super::size_limit::check_field_count;
 use super::super::text::Text;
 use super::super::token::Kind;
 use super::super::tokenizer::Reader;
+use super::identity::{ByIdentity, Identity};
 use super::storage::close_list;
 
 /// Members of an object.
@@ -32,11 +33,6 @@ pub(super) struct Note<'a> {
     pub(super) as_is: bool,
     pub(super) databases: Option<usize>,
 }
-
-/// The fields that identify a cookie.
-pub(super) const COOKIE_IDENTITY: &[&str] = &["name", "domain", "path", "partitionKey"];
-/// The field that identifies an origin.
-pub(super) const ORIGIN_IDENTITY: &[&str] = &["origin"];
 
 impl<'a> Note<'a> {
     /// Whether the note has no content.
@@ -126,50 +122,29 @@ impl<'a> Note<'a> {
 }
 
 /// Notes about several cookies or origins, by the identity of each.
-#[derive(Default)]
 pub(super) struct Notes<'a> {
-    by_identity: BTreeMap<Vec<u8>, VecDeque<Note<'a>>>,
+    identity: &'static [&'static str],
+    texts: ByIdentity<'a>,
 }
 
 impl<'a> Notes<'a> {
-    /// The notes in a list.
-    pub(super) fn read(list: &'a [u8], identity: &[&str]) -> Result<Self, DocumentError> {
-        let mut notes = Self::default();
-        let mut reader = Reader::for_checked_text(list, "");
-        if reader.kind()? != Kind::Array {
-            return Ok(notes);
-        }
-        reader.enter_array()?;
-        while reader.next_item()? {
-            let note = members(reader.capture()?.text)?;
-            let of = identity_of(&note, identity)?;
-            notes
-                .by_identity
-                .entry(of)
-                .or_default()
-                .push_back(Note::read(&note)?);
-        }
-        Ok(notes)
+    /// The notes in a list. `identity` has the fields that identify their subjects.
+    pub(super) fn read(
+        list: &'a [u8],
+        identity: &'static [&'static str],
+    ) -> Result<Self, DocumentError> {
+        let texts = ByIdentity::read(list, identity)?;
+        Ok(Self { identity, texts })
     }
 
-    /// Removes and returns the first remaining note for this identity.
-    pub(super) fn take(&mut self, identity: &[u8]) -> Option<Note<'a>> {
-        self.by_identity.get_mut(identity)?.pop_front()
+    /// Removes and returns the first remaining note for this cookie or origin. It is empty if there is none.
+    pub(super) fn take(&mut self, subject: &[u8]) -> Result<Note<'a>, DocumentError> {
+        if self.texts.is_empty() {
+            return Ok(Note::default());
+        }
+        let text = self.texts.take(Identity::of(subject, self.identity)?);
+        Note::read(&members(text.unwrap_or_default())?)
     }
-}
-
-/// The identity of a cookie or origin: its identifying fields in canonical form.
-pub(super) fn identity_of(
-    members: &[(Text<'_>, &[u8])],
-    identity: &[&str],
-) -> Result<Vec<u8>, DocumentError> {
-    let mut of = Vec::new();
-    for name in identity {
-        let value = field(members, name).filter(|value| *value != b"null");
-        of.extend_from_slice(&canonical(value.unwrap_or(b"0"))?);
-        of.push(b',');
-    }
-    Ok(of)
 }
 
 /// The value of a member.
@@ -198,6 +173,7 @@ fn names(list: &[u8]) -> Result<Option<Vec<Text<'_>>>, DocumentError> {
             return Ok(None);
         }
         names.push(reader.text()?);
+        check_field_count(names.len())?;
     }
     Ok(Some(names))
 }
@@ -206,9 +182,9 @@ fn names(list: &[u8]) -> Result<Option<Vec<Text<'_>>>, DocumentError> {
 mod tests {
     use std::time::{Duration, Instant};
 
-    use crate::members::members;
+    use crate::object::Object;
 
-    use super::Note;
+    use super::{Members, Note};
 
     #[expect(
         clippy::disallowed_methods,
@@ -227,9 +203,9 @@ mod tests {
             format!("{{{}}}", fields.join(","))
         };
         let (original, sorted) = (text(&mut (0..FIELDS).rev()), text(&mut (0..FIELDS)));
-        let original = members(original.as_bytes()).unwrap();
+        let original: Members<'_> = Object::read(original.as_bytes()).unwrap().iter().collect();
         let note = Note {
-            extra: members(sorted.as_bytes()).unwrap(),
+            extra: Object::read(sorted.as_bytes()).unwrap().iter().collect(),
             order: Some(original.iter().map(|(key, _)| *key).collect()),
             ..Note::default()
         };

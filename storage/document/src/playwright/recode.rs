@@ -7,7 +7,10 @@
 use std::collections::BTreeMap;
 
 use super::super::error::DocumentError;
-use super::super::members::push_key;
+use super::super::members::{push_key, separate};
+use super::super::number::number_length;
+use super::super::object::narrow;
+use super::super::size_limit::check_export_size;
 use super::super::text::Text;
 use super::super::token::Kind;
 use super::super::tokenizer::Reader;
@@ -41,19 +44,18 @@ impl Encoding {
 /// The keys from a database down to its records.
 const TO_RECORDS: &[&str] = &["stores", "records"];
 
-/// A database in Playwright's form, with its encoded keys and values in `encoding`.
+/// Appends a database in Playwright's form, with its encoded keys and values in `encoding`.
 pub(super) fn recode_database(
     database: &[u8],
     encoding: Encoding,
-) -> Result<Vec<u8>, DocumentError> {
-    let mut out = Vec::with_capacity(database.len());
+    out: &mut Vec<u8>,
+) -> Result<(), DocumentError> {
     copy(
         &mut Reader::for_checked_text(database, ""),
         TO_RECORDS,
         encoding,
-        &mut out,
-    )?;
-    Ok(out)
+        out,
+    )
 }
 
 /// Copies the next value, and converts the records that `path` leads to.
@@ -83,7 +85,8 @@ fn copy(
                     Some((next, below)) if key.is(next) => copy(reader, below, encoding, out)?,
                     None if key.is("keyEncoded") || key.is("valueEncoded") => {
                         let value = reader.capture()?.text;
-                        out.extend_from_slice(recode(value, encoding).as_deref().unwrap_or(value));
+                        out.extend_from_slice(recode(value, encoding)?.as_deref().unwrap_or(value));
+                        check_export_size(out.len())?;
                     }
                     Some(_) | None => out.extend_from_slice(reader.capture()?.text),
                 }
@@ -97,23 +100,26 @@ fn copy(
     Ok(())
 }
 
-/// Appends a comma, unless a container has just begun.
-fn separate(out: &mut Vec<u8>) {
-    if !matches!(out.last(), Some(b'[' | b'{')) {
-        out.push(b',');
+/// The value in `encoding`; `None` if it is not in the other one.
+fn recode(value: &[u8], encoding: Encoding) -> Result<Option<Vec<u8>>, DocumentError> {
+    let mut reader = Reader::for_checked_text(value, "");
+    let mut work = Work::default();
+    let written = match (encoding, reader.kind()?) {
+        (Encoding::Objects, Kind::Array) => work.write_objects(&mut reader),
+        (Encoding::Arrays, Kind::Object) => work.write_arrays(&mut reader),
+        _ => return Ok(None),
+    };
+    match written {
+        Ok(()) => Ok(Some(work.finish(value))),
+        Err(error) if error.is_too_large() => Err(error),
+        Err(_not_encoded) => Ok(None),
     }
 }
 
-/// The value in `encoding`; `None` if it is not in the other one.
-fn recode(value: &[u8], encoding: Encoding) -> Option<Vec<u8>> {
-    let mut reader = Reader::for_checked_text(value, "");
-    let mut work = Work::default();
-    match (encoding, reader.kind().ok()?) {
-        (Encoding::Objects, Kind::Array) => work.write_objects(&mut reader).ok()?,
-        (Encoding::Arrays, Kind::Object) => work.write_arrays(&mut reader).ok()?,
-        _ => return None,
-    }
-    Some(work.finish())
+/// Reads the number of an `id` or a reference, and returns its offset.
+fn read_id(reader: &mut Reader<'_>) -> Result<u32, DocumentError> {
+    let length = reader.number()?.len();
+    Ok(narrow(reader.position().at.saturating_sub(length)))
 }
 
 /// The letter of a container, and whether it has pairs.
@@ -129,45 +135,46 @@ fn container(tag: Text<'_>) -> Option<(char, bool)> {
 
 /// The conversion of one value. The recursion is limited by the depth of documents.
 #[derive(Default)]
-struct Work<'a> {
+struct Work {
     out: Vec<u8>,
     /// The number of containers that `write_objects` has begun.
     count: u64,
     /// What `write_arrays` leaves to `finish`, with its offset in `out`. An `id` may follow its container's content,
     /// and a key its value.
-    marks: Vec<(usize, Mark<'a>)>,
+    marks: Vec<(u32, Mark)>,
 }
 
+/// An `id` is given by the offset of its number in the value.
 #[derive(Clone, Copy)]
-enum Mark<'a> {
+enum Mark {
     /// A container begins, which may have an `id`.
-    Container(Option<&'a [u8]>),
+    Container(Option<u32>),
     /// A reference to this `id`.
-    Reference(&'a [u8]),
+    Reference(u32),
     /// The value continues after the mark with this index.
-    Jump(usize),
+    Jump(u32),
 }
 
-impl<'a> Work<'a> {
+impl Work {
     fn begin_container(&mut self) -> u64 {
         self.count = self.count.saturating_add(1);
         self.count
     }
 
     /// Adds a mark at the end of `out`, and returns its index.
-    fn mark(&mut self, mark: Mark<'a>) -> usize {
-        let index = self.marks.len();
-        self.marks.push((self.out.len(), mark));
+    fn mark(&mut self, mark: Mark) -> u32 {
+        let index = narrow(self.marks.len());
+        self.marks.push((narrow(self.out.len()), mark));
         index
     }
 
-    fn replace_mark(&mut self, index: usize, new: Mark<'a>) {
-        if let Some((_, mark)) = self.marks.get_mut(index) {
+    fn replace_mark(&mut self, index: u32, new: Mark) {
+        if let Some((_, mark)) = self.marks.get_mut(index as usize) {
             *mark = new;
         }
     }
 
-    fn write_objects(&mut self, reader: &mut Reader<'a>) -> Result<(), DocumentError> {
+    fn write_objects(&mut self, reader: &mut Reader<'_>) -> Result<(), DocumentError> {
         if reader.kind()? != Kind::Array {
             self.out.extend_from_slice(reader.capture()?.text);
             return Ok(());
@@ -195,12 +202,13 @@ impl<'a> Work<'a> {
             } else {
                 self.write_objects(reader)?;
             }
+            check_export_size(self.out.len())?;
         }
         self.out.extend(format!("],\"id\":{id}}}").bytes());
         Ok(())
     }
 
-    fn write_arrays(&mut self, reader: &mut Reader<'a>) -> Result<(), DocumentError> {
+    fn write_arrays(&mut self, reader: &mut Reader<'_>) -> Result<(), DocumentError> {
         if reader.kind()? != Kind::Object {
             self.out.extend_from_slice(reader.capture()?.text);
             return Ok(());
@@ -216,7 +224,7 @@ impl<'a> Work<'a> {
     /// Reads an object. Writes nothing and returns `false` if it is the same in both encodings, as a date is.
     fn write_container_or_reference(
         &mut self,
-        reader: &mut Reader<'a>,
+        reader: &mut Reader<'_>,
     ) -> Result<bool, DocumentError> {
         let (mut begin, mut id, mut is_written) = (None, None, false);
         reader.enter_object()?;
@@ -236,9 +244,9 @@ impl<'a> Work<'a> {
                 self.out.push(b']');
             } else if key.is("ref") && !is_written {
                 is_written = true;
-                self.mark(Mark::Reference(reader.number()?));
+                self.mark(Mark::Reference(read_id(reader)?));
             } else if key.is("id") {
-                id = Some(reader.number()?);
+                id = Some(read_id(reader)?);
             } else {
                 reader.skip()?;
             }
@@ -249,7 +257,7 @@ impl<'a> Work<'a> {
         Ok(is_written)
     }
 
-    fn write_pair(&mut self, reader: &mut Reader<'a>) -> Result<(), DocumentError> {
+    fn write_pair(&mut self, reader: &mut Reader<'_>) -> Result<(), DocumentError> {
         let (mut has_key, mut has_value, mut early_value) = (false, false, None);
         reader.enter_object()?;
         while let Some(key) = reader.next_key()? {
@@ -268,9 +276,9 @@ impl<'a> Work<'a> {
                 if has_key {
                     self.write_arrays(reader)?;
                 } else {
-                    let before = self.mark(Mark::Jump(usize::MAX));
+                    let before = self.mark(Mark::Jump(u32::MAX));
                     self.write_arrays(reader)?;
-                    early_value = Some((before, self.mark(Mark::Jump(usize::MAX))));
+                    early_value = Some((before, self.mark(Mark::Jump(u32::MAX))));
                 }
             } else {
                 reader.skip()?;
@@ -287,31 +295,42 @@ impl<'a> Work<'a> {
     }
 
     /// Passes each mark to `each` in the order of the result, with the text before it. Returns the text after the last.
-    fn walk(&self, mut each: impl FnMut(&[u8], Mark<'a>)) -> &[u8] {
+    fn walk(&self, mut each: impl FnMut(&[u8], Mark)) -> &[u8] {
         let (mut next, mut done) = (0, 0);
         while let Some(&(at, mark)) = self.marks.get(next) {
-            each(self.out.get(done..at).unwrap_or_default(), mark);
-            let last = if let Mark::Jump(to) = mark { to } else { next };
-            done = self.marks.get(last).map_or(at, |(at, _)| *at);
+            each(self.out.get(done..at as usize).unwrap_or_default(), mark);
+            let last = if let Mark::Jump(to) = mark {
+                to as usize
+            } else {
+                next
+            };
+            done = self.marks.get(last).map_or(at, |(at, _)| *at) as usize;
             next = last.saturating_add(1);
         }
         self.out.get(done..).unwrap_or_default()
     }
 
-    /// The converted value, with its references.
-    fn finish(self) -> Vec<u8> {
+    /// The converted value, with its references. `sent` is the value that was read.
+    fn finish(self, sent: &[u8]) -> Vec<u8> {
+        if self.marks.is_empty() {
+            return self.out;
+        }
+        let id_at = |offset: u32| {
+            let rest = sent.get(offset as usize..)?;
+            rest.get(..number_length(rest)?)
+        };
         let (mut numbers, mut count) = (BTreeMap::new(), 0_u64);
         self.walk(|_, mark| {
             if let Mark::Container(id) = mark {
                 count = count.saturating_add(1);
-                numbers.extend(id.map(|id| (id, count)));
+                numbers.extend(id.and_then(id_at).map(|id| (id, count)));
             }
         });
         let mut value = Vec::with_capacity(self.out.len());
         let rest = self.walk(|text, mark| {
             value.extend_from_slice(text);
             if let Mark::Reference(id) = mark {
-                match numbers.get(id) {
+                match id_at(id).and_then(|id| numbers.get(id)) {
                     Some(number) => value.extend(format!("{{\"ref\":{number}}}").bytes()),
                     None => value.extend_from_slice(UNDEFINED),
                 }
@@ -330,7 +349,9 @@ mod tests {
     use super::{Encoding, recode};
 
     fn recoded(value: &str, encoding: Encoding) -> Option<String> {
-        recode(value.as_bytes(), encoding).map(|value| String::from_utf8(value).unwrap())
+        recode(value.as_bytes(), encoding)
+            .unwrap()
+            .map(|value| String::from_utf8(value).unwrap())
     }
 
     #[test]

@@ -2,7 +2,9 @@
 //! protocol.
 
 use super::super::error::DocumentError;
-use super::super::members::{begin_member, members, push_key};
+use super::super::members::{members, push_key, separate};
+use super::super::object::Object;
+use super::super::size_limit::check_export_size;
 use super::super::text::Text;
 use super::super::token::Kind;
 use super::super::tokenizer::Reader;
@@ -48,16 +50,18 @@ pub(super) fn export_storage(storage: &[u8], out: &mut Vec<u8>) -> Result<(), Do
                     out.pop();
                     out.extend_from_slice(b",\"value\":\"\"}");
                 }
+                check_export_size(out.len())?;
             }
         }
         Kind::Object => {
-            for (key, value) in members(storage)? {
+            for (key, value) in Object::read(storage)?.iter() {
                 out.push(std::mem::replace(&mut separator, b','));
                 out.extend_from_slice(b"{\"name\":\"");
                 out.extend_from_slice(key.raw());
                 out.extend_from_slice(b"\",\"value\":");
                 out.extend_from_slice(value);
                 out.push(b'}');
+                check_export_size(out.len())?;
             }
         }
         Kind::Text | Kind::Number | Kind::Boolean | Kind::Null => {}
@@ -76,14 +80,27 @@ pub(super) fn close_list(out: &mut Vec<u8>, separator: u8) {
 
 /// Appends an object.
 pub(crate) fn push_members(members: &[(Text<'_>, &[u8])], out: &mut Vec<u8>) {
-    let mut object = Vec::new();
+    let length = |(key, value): &(Text<'_>, &[u8])| key.raw().len().saturating_add(value.len());
+    // Quotes, a colon and a comma for each member, and the braces.
+    let marks = members.len().saturating_mul(4).saturating_add(2);
+    out.reserve(
+        members
+            .iter()
+            .map(length)
+            .fold(marks, usize::saturating_add),
+    );
+    out.push(b'{');
     for (key, value) in members {
-        begin_member(&mut object);
-        push_key(&mut object, *key);
-        object.extend_from_slice(value);
+        push_member(out, *key, value);
     }
-    out.extend_from_slice(if object.is_empty() { b"{" } else { &object });
     out.push(b'}');
+}
+
+/// Appends a member to an object that has its opening brace.
+pub(super) fn push_member(out: &mut Vec<u8>, key: Text<'_>, value: &[u8]) {
+    separate(out);
+    push_key(out, key);
+    out.extend_from_slice(value);
 }
 
 fn push_exchanged(entry: &[(Text<'_>, &[u8])], out: &mut Vec<u8>) {

@@ -74,7 +74,7 @@ fn a_version_1_body_becomes_a_document_and_is_served_again() {
     ] {
         assert!(inner.contains(part), "{part} in {inner}");
     }
-    let text = String::from_utf8(serve_v1(&served(&input.sections))).unwrap();
+    let text = String::from_utf8(serve_v1(&served(&input.sections)).unwrap()).unwrap();
     assert!(
         text.contains(
             r#","localStorage":[{"domain":"example.com","data":{"k":"v"}},{"domain":"b.example:8080","data":{"x":"y"}},{"domain":"c","data":{}}],"userAgent":"UA","viewport":{"width":800,"height":600},"createdAt":"2023-11-14T22:13:20.000Z","updatedAt":"2023-11-14T22:13:21.000Z","checksum":""#
@@ -112,7 +112,7 @@ fn a_document_that_version_1_has_served_has_each_login_once() {
     let first = create_v1(&bytes(
         r#"{"name":"n","localStorage":[{"domain":"x.example","data":{"token":"secret"}}],"userAgent":"UA"}"#,
     ));
-    let text = String::from_utf8(serve_v1(&served(&first.unwrap().sections))).unwrap();
+    let text = String::from_utf8(serve_v1(&served(&first.unwrap().sections)).unwrap()).unwrap();
     assert_eq!(text.matches("secret").count(), 2, "{text}");
     let origins = r#""origins":[{"origin":"https://x.example","localStorage":{"token":"secret"}}]"#;
     let emptied = text.replace(origins, r#""origins":[]"#);

@@ -64,8 +64,8 @@ fn every_form_and_spelling_gives_the_same_cookies() {
 fn every_output_is_an_input() {
     let (sections, warnings) = stored(FILE, None);
     assert_eq!(warnings, "");
-    assert_eq!(given(&sections, Output::Netscape), FILE);
     for (output, form) in [
+        (Output::Netscape, Form::Netscape),
         (Output::Playwright(None), Form::Playwright),
         (Output::Puppeteer, Form::Puppeteer),
         (Output::Selenium, Form::Selenium),
@@ -82,7 +82,7 @@ fn every_output_is_an_input() {
 #[test]
 fn a_psp_body_is_recognized_without_an_import() {
     for body in [
-        "\u{feff} {\"id\":\"x\",\"cookies\":[{\"name\":\"opfs?\",\"session\":true}]}",
+        "\u{feff} {\"id\":\"x\",\"cookies\":[{\"name\":\"opfs?\",\"domain\":\"a.test\",\"session\":true}]}",
         r#"{"origins":[],"indexedDB":[],"name":"a \"}\" b"}"#,
         r#"{"indexedDB": [ {"origin":"x"} ],"playwright":{"origins":[{"extra":{"opfs":[]}}]}}"#,
     ] {
@@ -184,7 +184,8 @@ fn warnings_are_bounded() {
     let cookies: Vec<String> = (0..1000)
         .map(|at| format!(r#"{{"name":"n{at}","value":"v"}}"#))
         .collect();
-    let (_, warnings) = stored(format!("[{}]", cookies.join(",")), None);
+    let usable = r#"{"name":"a","value":"v","domain":"a.test"}"#;
+    let (_, warnings) = stored(format!("[{usable},{}]", cookies.join(",")), None);
     assert!(
         warnings.ends_with("`n4` and 995 more") && warnings.len() < 200,
         "{warnings}"
@@ -265,8 +266,12 @@ fn random_states_change_only_with_a_warning() {
     let mut random = Random::new(seed);
     for round in 0..2_000 {
         let state = random.state(round % 2 == 0);
-        let (sections, _) = stored(&state, Some(Form::Playwright));
         let direct = create_playwright(&state.clone().into()).unwrap().sections;
+        if direct.summary().cookie_count > 0 && given(&direct, Output::Cdp) == r#"{"cookies":[]}"# {
+            assert!(error(&state, Some(Form::Playwright)).contains("none of"));
+            continue;
+        }
+        let (sections, _) = stored(&state, Some(Form::Playwright));
         assert_eq!(
             to_playwright(&sections),
             to_playwright(&direct),

@@ -135,16 +135,6 @@ fn a_domain_without_a_dot_is_for_no_other_host() {
 }
 
 #[test]
-fn the_cookie_header_warns_of_a_domain_that_is_not_ascii() {
-    let cookies = r#"[{"name":"a","value":"1","domain":"b\u00fccher.test"}]"#;
-    assert!(
-        header(cookies, "https://xn--bcher-kva.test")
-            .1
-            .contains("not ASCII")
-    );
-}
-
-#[test]
 fn the_cookie_header_has_the_last_of_equal_cookies() {
     let cookies = r#"[{"name":"a","value":"1","domain":"e.test"},{"name":"a","value":"2","domain":".e.test"},
         {"name":"a","value":"3","domain":"E.test"},{"name":"a","value":"4","domain":"e.test","partitionKey":"https://e.test"},
@@ -192,10 +182,9 @@ fn an_expiry_is_understood_or_has_a_warning() {
                 "{body}"
             );
         }
-        // A PSP document has no microseconds.
         assert_eq!(
             stored_cookie_warnings(&stored(&object, None).0).len(),
-            1,
+            usize::from(!warning.is_empty()),
             "{end}"
         );
     }

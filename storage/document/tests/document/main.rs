@@ -11,7 +11,17 @@ mod forms;
 #[cfg(test)]
 mod forms_in_doubt;
 #[cfg(test)]
+mod forms_of_stores;
+#[cfg(test)]
+mod forms_of_tools;
+#[cfg(test)]
+mod growth;
+#[cfg(test)]
 mod large;
+#[cfg(test)]
+mod loads;
+#[cfg(test)]
+mod merges;
 #[cfg(test)]
 mod node;
 #[cfg(test)]

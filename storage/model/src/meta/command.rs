@@ -112,6 +112,13 @@ pub enum MetaCommand {
         /// How many nodes it admits.
         uses: u32,
     },
+    /// Sets the number of replicas of a region's groups. Since [`Format::REGION_SETTINGS`].
+    SetRegionReplicas {
+        /// The region.
+        region: RegionId,
+        /// One of [`REPLICA_CHOICES`](super::REPLICA_CHOICES).
+        replicas: u16,
+    },
 }
 
 impl MetaCommand {
@@ -136,6 +143,7 @@ impl MetaCommand {
             | Self::Drain { .. }
             | Self::Undrain { .. }
             | Self::AddSharedToken { .. } => Format::TARGETS,
+            Self::SetRegionReplicas { .. } => Format::REGION_SETTINGS,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The meta group's state machine: regions, nodes, replicas and join tokens in one small value. Tenants, plans
-//! (`tenants/mod.rs`) and the targets of groups (`target.rs`) have keys of their own. No request for a session waits
-//! for it.
+//! (`tenants/mod.rs`), the targets of groups (`target.rs`) and the settings of regions (`region_settings.rs`) have keys
+//! of their own. No request for a session waits for it.
 //!
 //! It assigns the ids of nodes, each once. A command that does not fit the state is refused with a reason and changes
 //! nothing.
@@ -10,6 +10,7 @@ mod command;
 mod drain;
 mod dry_run;
 pub mod history;
+mod region_settings;
 mod region_state;
 mod removal;
 mod target;
@@ -20,6 +21,7 @@ mod testing;
 pub use admission::INVALID_TOKEN;
 pub use command::{MetaCommand, MetaOutcome};
 pub use dry_run::refusal;
+pub use region_settings::{REPLICA_CHOICES, RegionSettings};
 pub use region_state::{
     LEASE_DURATION, LOSS_TIMEOUT, Loss, RENEW_INTERVAL, RegionCommand, RegionState,
 };
@@ -220,6 +222,7 @@ pub fn apply(
         .commands
         .contains(&MetaCommand::Tenants(TenantCommand::NewCluster));
     history::begin(state, &meta, is_founding)?;
+    region_settings::begin(state, &meta)?;
     // Targets change often, and each node saves the cluster map whenever this value changes.
     let sets_targets = |command: &MetaCommand| matches!(command, MetaCommand::SetTargets(_));
     if entry.commands.is_empty() || !entry.commands.iter().all(sets_targets) {
@@ -281,6 +284,9 @@ impl MetaState {
             MetaCommand::SetTargets(targets) => self.set_targets(state, targets),
             MetaCommand::Drain { node, retire } => self.drain(*node, *retire),
             MetaCommand::Undrain { node } => self.undrain(*node),
+            MetaCommand::SetRegionReplicas { region, replicas } => {
+                self.set_region_replicas(state, *region, *replicas)
+            }
         })
     }
 

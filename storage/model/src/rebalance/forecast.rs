@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{GroupView, PlacementStep, next_steps};
+use super::{GroupView, PlacementStep, REPLICAS, steps_for};
 use crate::id::{GroupId, NodeId};
 use crate::meta::{MetaState, NodePhase};
 
@@ -46,10 +46,11 @@ pub fn groups_needing(
     kept.map(|view| view.group).collect()
 }
 
-/// Carries out the planner's steps until there is none.
+/// Carries out the planner's steps until there is none. Voters above [`REPLICAS`] do not keep a node for good: the
+/// planner gives them up once the node that could take them is lost.
 pub(super) fn simulate(meta: &mut MetaState, views: &mut [GroupView]) {
     for _ in 0..MAX_ROUNDS {
-        let steps = next_steps(meta, views);
+        let steps = steps_for(meta, views, |_| REPLICAS);
         if steps.is_empty() {
             return;
         }

@@ -6,8 +6,8 @@
 //! Any step may fail when it is carried out: the next decision starts from the actual state.
 //!
 //! A group with a target goes there (`follow.rs`). The planner sets the targets, for all groups of a region together
-//! (`plan/`). A group without a usable target, as in a cluster that writes an older format, only gets enough voters
-//! and leaves the nodes that leave the cluster.
+//! (`plan/`). A group without a usable target, as in a cluster that writes an older format, only keeps its number
+//! of voters and leaves the nodes that leave the cluster.
 //!
 //! A mistaken removal of a node loses no quorum: the node stays a voter until enough other nodes answer. `forecast.rs`
 //! tells beforehand whether a node can leave.
@@ -24,8 +24,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::id::{GroupId, NodeId, RegionId};
 use crate::meta::{MetaState, NodePhase, NodeRole};
 
-/// Voters that a group should have if there are enough nodes.
+/// The fewest voters that a group should have if there are enough nodes.
 pub const REPLICAS: usize = 3;
+
+/// The number of replicas that a group with so many voters is meant to have. During a move, it has one voter more.
+#[must_use]
+pub fn replicas_of(voters: usize) -> usize {
+    usable_voters(voters).max(REPLICAS)
+}
+
+/// How many of so many nodes should vote. More than [`REPLICAS`] are an odd number: one voter less than an even number
+/// survives as many losses with a smaller quorum.
+const fn usable_voters(nodes: usize) -> usize {
+    if nodes > REPLICAS && nodes.is_multiple_of(2) {
+        nodes.saturating_sub(1)
+    } else {
+        nodes
+    }
+}
 
 /// A group, as its leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +104,15 @@ pub enum PlacementStep {
 /// The steps that are safe now.
 #[must_use]
 pub fn next_steps(meta: &MetaState, views: &[GroupView]) -> Vec<PlacementStep> {
+    steps_for(meta, views, |view| replicas_of(view.voters.len()))
+}
+
+/// The steps that are safe now, if each group should have so many `replicas`.
+fn steps_for(
+    meta: &MetaState,
+    views: &[GroupView],
+    replicas: fn(&GroupView) -> usize,
+) -> Vec<PlacementStep> {
     let active: BTreeSet<NodeId> = meta
         .nodes
         .iter()
@@ -111,7 +136,7 @@ pub fn next_steps(meta: &MetaState, views: &[GroupView]) -> Vec<PlacementStep> {
     let mut steps: Vec<PlacementStep> = views
         .iter()
         .filter(|view| view.stable || view.unfinished.is_some())
-        .filter_map(|view| step_of(meta, view, &active, &mut load))
+        .filter_map(|view| step_of(meta, view, replicas(view), &active, &mut load))
         .collect();
     // A node is removed only if the leader of every group has reported. A group without a report may still have a
     // replica on it.
@@ -124,6 +149,7 @@ pub fn next_steps(meta: &MetaState, views: &[GroupView]) -> Vec<PlacementStep> {
 fn step_of(
     meta: &MetaState,
     view: &GroupView,
+    replicas: usize,
     active: &BTreeSet<NodeId>,
     load: &mut BTreeMap<NodeId, usize>,
 ) -> Option<PlacementStep> {
@@ -139,7 +165,7 @@ fn step_of(
     // Good voters may stay. Surplus ones are on nodes that leave or may not have this group.
     let good: BTreeSet<NodeId> = view.voters.intersection(active).copied().collect();
     let surplus: BTreeSet<NodeId> = view.voters.difference(active).copied().collect();
-    let wanted = REPLICAS.min(active.len());
+    let wanted = usable_voters(replicas.min(active.len()));
     if good.len() < wanted {
         let is_ready =
             |node: &NodeId| view.learners.contains(node) && view.caught_up.contains(node);
@@ -187,8 +213,7 @@ fn record(meta: &MetaState, view: &GroupView) -> Option<PlacementStep> {
     (recorded != view.voters).then_some(PlacementStep::RecordReplicas { group, replicas })
 }
 
-/// Makes the number of voters odd if it is above `wanted`: one voter less than an even number survives as many losses
-/// with a smaller quorum.
+/// Makes the number of voters odd if it is above `wanted`.
 fn odd(good: &BTreeSet<NodeId>, wanted: usize, view: &GroupView) -> BTreeSet<NodeId> {
     let mut voters = good.clone();
     if voters.len() > wanted && voters.len().is_multiple_of(2) {

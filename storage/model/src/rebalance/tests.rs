@@ -112,6 +112,17 @@ fn one_of_four_good_voters_is_removed() {
 }
 
 #[test]
+fn one_of_five_voters_waits_for_the_node_that_replaces_it() {
+    let all = &[1, 2, 3, 4, 5];
+    let wanted = meta(&[1, 2, 3, 4, 6], &[5], all);
+    let step = |view: GroupView| next_steps(&wanted, &[view]);
+    assert_eq!(step(view(all, &[], &all[..4])), [add(6)]);
+    assert_eq!(step(view(all, &[6], &all[..4])), []);
+    let new = &[1, 2, 3, 4, 6];
+    assert_eq!(step(view(all, &[6], new)), [change_to(new)]);
+}
+
+#[test]
 fn a_gateway_without_storage_is_never_a_voter() {
     let mut wanted = meta(&[1, 2, 4], &[3], &[1, 2, 3]);
     let edge = wanted.nodes.get_mut(&NodeId(4)).expect("it is there");

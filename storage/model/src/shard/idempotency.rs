@@ -11,6 +11,7 @@ use bytes::Bytes;
 use crate::codec;
 use crate::id::{SessionId, SessionKey, Slot, TenantId, Version};
 use crate::limits::{IDEMPOTENCY_TTL, MAX_IDEMPOTENCY_KEYS};
+use crate::placement::slot_for_idempotency_key;
 use crate::shard::record::RequestOutcome;
 use crate::shard::{Outcome, Rejection, counter, set_counter};
 use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
@@ -34,8 +35,12 @@ pub struct IdempotencyOutcome {
     until: UnixMillis,
 }
 
-/// The outcome that the key determines: that of the earlier request, or a refusal. `None` if the key can be used.
-pub(super) fn known_outcome(
+/// The outcome of the earlier request with this key, or a refusal if that was another request. `None` if the slot does
+/// not remember the key.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn outcome_of_key(
     state: &impl StateRead,
     tenant: TenantId,
     slot: Slot,
@@ -44,12 +49,25 @@ pub(super) fn known_outcome(
 ) -> Result<Option<Outcome>, StateError> {
     let kept: Option<IdempotencyOutcome> =
         state::load(state, &Key::Idempotency(tenant, slot, tag.key))?;
-    if let Some(kept) = kept.filter(|kept| kept.until > now) {
-        return Ok(Some(if kept.fingerprint == tag.fingerprint {
+    Ok(kept.filter(|kept| kept.until > now).map(|kept| {
+        if kept.fingerprint == tag.fingerprint {
             kept.ending.replay(kept.session)
         } else {
             Outcome::Rejected(Rejection::KeyReused)
-        }));
+        }
+    }))
+}
+
+/// The outcome that the key determines: that of the earlier request, or a refusal. `None` if the key can be used.
+pub(super) fn known_outcome(
+    state: &impl StateRead,
+    tenant: TenantId,
+    slot: Slot,
+    tag: &IdempotencyTag,
+    now: UnixMillis,
+) -> Result<Option<Outcome>, StateError> {
+    if let Some(outcome) = outcome_of_key(state, tenant, slot, tag, now)? {
+        return Ok(Some(outcome));
     }
     let live = counter(state, &Key::IdempotencyCount(tenant, slot))?;
     Ok((live >= MAX_IDEMPOTENCY_KEYS).then_some(Outcome::Rejected(Rejection::TooManyKeys)))
@@ -71,6 +89,31 @@ pub(super) fn remember(
         until: now.plus(IDEMPOTENCY_TTL),
     };
     put(state, tenant, session.slot(), tag.key, &kept)
+}
+
+/// Stores the session that an erasure by name is for, in the slot of the key itself. A repetition finds it there,
+/// whichever session has the name by then.
+pub(super) fn remember_erasure(
+    state: &mut impl StateWrite,
+    SessionKey { tenant, session }: SessionKey,
+    tag: &IdempotencyTag,
+    now: UnixMillis,
+) -> Result<Outcome, StateError> {
+    let slot = slot_for_idempotency_key(&tag.key);
+    if let Some(outcome) = known_outcome(state, tenant, slot, tag, now)? {
+        return Ok(outcome);
+    }
+    let kept = IdempotencyOutcome {
+        fingerprint: tag.fingerprint,
+        session,
+        ending: RequestOutcome::Deleted,
+        until: now.plus(IDEMPOTENCY_TTL),
+    };
+    put(state, tenant, slot, tag.key, &kept)?;
+    Ok(Outcome::Deleted {
+        session,
+        replayed: false,
+    })
 }
 
 /// The outcomes of the newest idempotency keys that were used for a session, with the keys' hashes. They move with the

@@ -2,7 +2,8 @@
 //! and those that die lose their counts.
 //!
 //! A tenant is expected to go on at the rate that it had through the region's gateways before the outage. What any
-//! gateway has counted in the place of these calls is taken off, so no call counts twice.
+//! gateway has counted in the place of these calls is taken off, so no call counts twice. The estimate says in
+//! which minutes an outage concerned the tenant. The SLA judges their time, not the number of these calls.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +15,11 @@ use crate::id::{RegionId, TenantId};
 use crate::state::{StateError, StateRead};
 use crate::tenant::invoice::Calls;
 use crate::tenant::service::minutes_of;
+use crate::tenant::sla::OutageCost;
 use crate::time::UnixMillis;
 
 /// The number of minutes from which the usual rate is taken. They end with the first minute of the outage.
 const BASE_MINUTES: u32 = 5;
-/// Most minutes in [`MissedCalls::minutes`].
-const MAX_MINUTES: usize = 1000;
 /// Milliseconds of a minute.
 const MINUTE: u64 = 60_000;
 
@@ -32,6 +32,15 @@ pub struct Outage {
     pub from: UnixMillis,
     /// The first heartbeat after it.
     pub to: UnixMillis,
+}
+
+impl Outage {
+    /// How much of a minute it covers.
+    fn millis_in(&self, minute: u32) -> u64 {
+        let start = u64::from(minute).saturating_mul(MINUTE);
+        let end = self.to.0.min(start.saturating_add(MINUTE));
+        end.saturating_sub(self.from.0.max(start))
+    }
 }
 
 /// A minute with missed calls.
@@ -50,7 +59,7 @@ pub struct MissedCalls {
     pub outages: Vec<Outage>,
     /// The number of missed calls.
     pub total: u64,
-    /// The first 1,000 minutes with missed calls, counted from 1970.
+    /// The minutes with missed calls, counted from 1970. A node of pspd 0.9.0 sends only the first 1,000.
     pub minutes: BTreeMap<u32, MissedMinute>,
 }
 
@@ -88,8 +97,41 @@ impl MissedCalls {
                 }
             }
         }
-        all.minutes = all.minutes.into_iter().take(MAX_MINUTES).collect();
         Ok(all)
+    }
+
+    /// The time of the outages in the minutes with missed calls. Time in which several regions were down counts once.
+    /// Of a minute that lies within an outage, only the share of its calls counts that were missed.
+    #[must_use]
+    pub fn cost(&self) -> OutageCost {
+        let mut outages = self.outages.clone();
+        outages.sort_by_key(|outage| outage.from);
+        let mut covered: BTreeMap<u32, u64> = BTreeMap::new();
+        let mut reached = UnixMillis(0);
+        for outage in outages {
+            let from = outage.from.max(reached);
+            if from >= outage.to {
+                continue;
+            }
+            reached = outage.to;
+            for (&minute, _) in self.minutes.range(minute_of(from)..=minute_of(reached)) {
+                let sum = covered.entry(minute).or_default();
+                *sum = sum.saturating_add(Outage { from, ..outage }.millis_in(minute));
+            }
+        }
+        let of_minute = |(minute, calls): (&u32, &MissedMinute)| {
+            let millis = covered.get(minute).copied().unwrap_or(0);
+            if millis < MINUTE {
+                return millis;
+            }
+            let all = calls.missed.saturating_add(calls.counted.total);
+            let share = MINUTE.saturating_mul(calls.missed).checked_div(all);
+            share.unwrap_or(0)
+        };
+        OutageCost {
+            missed_calls: self.total,
+            millis: self.minutes.iter().map(of_minute).sum(),
+        }
     }
 }
 
@@ -131,9 +173,7 @@ impl UsualCalls {
 
     /// The calls that were missed in one minute of an outage.
     fn missed(&self, outage: &Outage, minute: u32, counts: &MinuteCalls) -> u64 {
-        let start = u64::from(minute).saturating_mul(MINUTE);
-        let end = outage.to.0.min(start.saturating_add(MINUTE));
-        let lost = end.saturating_sub(outage.from.0.max(start));
+        let lost = outage.millis_in(minute);
         let expected = self.here.saturating_mul(lost).div_ceil(MINUTE);
         let (here, elsewhere) = split(counts, outage.region);
         let failed = |calls: Calls| calls.total.saturating_sub(calls.good);

@@ -5,7 +5,8 @@
 //!
 //! | file | commands and content |
 //! |---|---|
-//! | `write.rs` | `Create`, `Update`, `Delete` |
+//! | `write.rs`, `rename.rs` | `Create`, `Update`, `Touch`, `Rename`, `Delete` |
+//! | `equal_versions.rs` | the versions that have one content |
 //! | `tombstone.rs` | tombstones, and the removal of a session's content |
 //! | `outcome.rs` | the outcomes of commands, and the events for watches |
 //! | `chunk.rs` | `PutChunk`, `DropChunks`; references to chunks |
@@ -29,7 +30,7 @@
 //! | `api_keys.rs` | `ApiKey`: API keys, in a region's directory |
 //! | `audit.rs` | `Audit`: a tenant's audit log |
 //! | `blind_index.rs` | the blind index, which finds sessions by name and tag |
-//! | `names.rs` | `Name`: the bindings of names to sessions |
+//! | `names.rs`, `former_sessions.rs` | `Name`: the bindings of names to sessions, and the sessions that names have lost |
 //! | `encryption_keys.rs` | `TenantKey`, `RewrapKeys`: encryption keys of tenants and sessions |
 //! | `replication/` | `Replicate`: copies in other regions, and the loss of a region |
 //! | `erase.rs` | `Erase`, `Undelete`, `Restore` |
@@ -46,7 +47,9 @@ mod call_grants;
 mod call_reports;
 mod chunk;
 mod encryption_keys;
+mod equal_versions;
 mod erase;
+mod former_sessions;
 mod idempotency;
 mod invoices;
 mod key_seats;
@@ -61,6 +64,7 @@ mod outcome;
 mod record;
 mod redirects;
 mod remembered_requests;
+mod rename;
 mod replication;
 mod retained;
 mod revision;
@@ -91,8 +95,10 @@ pub use chunk::ChunkInfo;
 pub use encryption_keys::{
     RewrappedKey, TenantKeyStep, TenantKeys, tenants_with_keys, wrapped_keys, wrapping_key,
 };
+pub use equal_versions::{EqualVersions, Touch};
 pub use erase::{Erase, Erasure, erasure, has_remains};
-pub use idempotency::{IdempotencyOutcome, IdempotencyTag};
+pub use former_sessions::{FormerSession, former_sessions};
+pub use idempotency::{IdempotencyOutcome, IdempotencyTag, outcome_of_key};
 pub use invoices::InvoiceSource;
 pub use key_seats::most_keys;
 pub use ledger::{
@@ -104,7 +110,9 @@ pub use ledger_backup::{
 };
 pub use missed_calls::{MissedCalls, MissedMinute, Outage};
 pub use moves::{Location, MoveStep, Moved, PendingMove};
-pub use names::{NameBinding, NameErasure, NameStep, NameToken, Predecessor, name_bindings};
+pub use names::{
+    BindingBasis, NameBinding, NameErasure, NameStep, NameToken, Predecessor, name_bindings,
+};
 pub use outages::{HEARTBEAT_INTERVAL, Heartbeat, HeartbeatStep, MIN_OUTAGE, outages};
 pub use outbox::{
     Announced, MAX_REFUSED_EVENTS, Mark, MarkKind, Outbox, OutboxStep, RefusedAction, RefusedEvent,
@@ -114,6 +122,7 @@ pub use outcome::{Event, EventKind, Outcome, Rejection};
 pub use record::{Body, Content, Live, Record, RequestOutcome, Tombstone};
 pub use redirects::pending_redirects;
 pub use remembered_requests::{RememberedRequest, RememberedRequests};
+pub use rename::Rename;
 pub use replication::{
     Conflict, FailoverStep, FeedBatch, FeedPosition, FeedProgress, FeedUpdate, LostBranch,
     ReplicationCounts, ReplicationStep, SessionReplica, TakeoverState, conflicts, conflicts_of,
@@ -302,6 +311,10 @@ pub enum Command {
     Name(TenantId, NameStep),
     /// A step for invoices, limits or the usage sink. Since format 13.
     Billing(BillingStep),
+    /// Raises a session's version and keeps its content. Since format 15.
+    Touch(Touch),
+    /// Changes a session's name without billing the session. Since format 15.
+    Rename(Box<Rename>),
 }
 
 impl Command {
@@ -312,6 +325,7 @@ impl Command {
         HEAD.saturating_add(match self {
             Self::Create { content, key, .. } => content.weight().saturating_add(key.0.len()),
             Self::Update { content, .. } => content.weight(),
+            Self::Rename(rename) => rename.content.weight(),
             Self::PutChunk { data, .. } => data.0.len(),
             Self::Book(rows) => rows.len().saturating_mul(64),
             Self::DropBooked(rows) => rows.len().saturating_mul(24),
@@ -324,6 +338,7 @@ impl Command {
                 arrival.weight()
             }
             Self::Delete { .. }
+            | Self::Touch(_)
             | Self::Sweep
             | Self::Activate { .. }
             | Self::Correct { .. }
@@ -406,9 +421,11 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
     let mut applied = Applied::default();
     for command in &entry.commands {
         let outcome = match command {
-            Command::Create { .. } | Command::Update { .. } | Command::Delete { .. } => {
-                write::apply(state, command, now, &mut applied.events)?
-            }
+            Command::Create { .. }
+            | Command::Update { .. }
+            | Command::Touch(_)
+            | Command::Rename(_)
+            | Command::Delete { .. } => write::apply(state, command, now, &mut applied.events)?,
             Command::PutChunk {
                 tenant,
                 chunk,
@@ -459,7 +476,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
             Command::Replicate(step) => step.apply(state, now, &mut applied.events)?,
             Command::Audit(tenant, act) => audit::apply(state, *tenant, act, now)?,
             Command::TrimRetained { tenant, budget } => retained::trim(state, *tenant, *budget)?,
-            Command::Name(tenant, step) => step.apply(state, *tenant)?,
+            Command::Name(tenant, step) => step.apply(state, *tenant, now)?,
             Command::DropChunks { tenant, chunks } => {
                 chunk::remove_unreferenced(state, *tenant, chunks)?
             }

@@ -123,6 +123,8 @@ pub enum MoveStep {
         /// Whether it was the deletion.
         deleted: bool,
     },
+    /// Notes that both regions know of the deletion in this epoch. Since format 15.
+    DeletionRedirected(u32),
 }
 
 impl MoveStep {
@@ -151,6 +153,14 @@ impl MoveStep {
                 let now = Location::of(state, key)?;
                 let gone = matches!(now, Location::Deleted(_) | Location::Unknown);
                 if gone == *ended {
+                    state.delete(Key::PendingRedirect(key.tenant, key.session));
+                }
+                Ok(DONE)
+            }
+            Self::DeletionRedirected(epoch) => {
+                // An undeletion, a later deletion or an erasure must still be sent.
+                let location = Location::of(state, key)?;
+                if matches!(location, Location::Deleted(Some(version)) if version.epoch == *epoch) {
                     state.delete(Key::PendingRedirect(key.tenant, key.session));
                 }
                 Ok(DONE)

@@ -11,8 +11,12 @@ use bytes::Bytes;
 
 use crate::codec;
 use crate::id::{SessionId, SessionKey, TenantId};
-use crate::shard::{Outcome, Rejection, TenantKeys, encryption_keys};
+use crate::shard::{
+    FormerSession, IdempotencyTag, Outcome, Rejection, TenantKeys, encryption_keys,
+    former_sessions, idempotency, tombstone,
+};
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::time::UnixMillis;
 
 /// Most bindings that one command removes.
@@ -31,8 +35,22 @@ pub struct NameBinding {
     pub epoch: u32,
     /// Until this log time, a write by the name may create the session or give it the name.
     pub open_until: UnixMillis,
+    /// What the binding alone says of its session. Since format 15.
+    pub basis: Added<BindingBasis>,
     /// The deleted session that had the name last. It may remember the idempotency key of a repeated request.
     pub previous: Option<Predecessor>,
+}
+
+/// What a binding says of its session while the session cannot be asked, from the least to the most.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub enum BindingBasis {
+    /// Nothing: a naming may have claimed the name for it, and failed.
+    #[default]
+    Unknown,
+    /// A save has made its id. If it was ever created, it got the name.
+    NewSession,
+    /// Its leader has shown that it has the name.
+    Confirmed,
 }
 
 /// A deleted session whose name has passed on.
@@ -58,6 +76,12 @@ pub enum NameStep {
     },
     /// Removes the bindings to an erased session, and counts that as an erasure if there were any.
     Erase(SessionId),
+    /// In the shard of a session that a claim may still create: refuses its id from now on, unless the shard has a
+    /// record of it. Since format 15.
+    Abandon(SessionId),
+    /// Remembers that the erasure by name with this idempotency key is for this session. The outcome is
+    /// [`Outcome::Deleted`], with the session of the key's first use. Since format 15.
+    RememberErasure(SessionId, IdempotencyTag),
 }
 
 /// How far the bindings to a session are erased in one shard.
@@ -123,9 +147,10 @@ impl NameStep {
         self,
         state: &mut impl StateWrite,
         tenant: TenantId,
+        now: UnixMillis,
     ) -> Result<Outcome, StateError> {
         let changed = match self {
-            Self::Swap { new: Some(_), .. }
+            Self::Swap { new: Some(_), .. } | Self::Abandon(_)
                 if TenantKeys::load(state, tenant)?.erased.is_some() =>
             {
                 return Ok(Outcome::Rejected(Rejection::Erased));
@@ -134,8 +159,15 @@ impl NameStep {
                 token,
                 expected,
                 new,
-            } => swap(state, tenant, token, expected, new)?,
-            Self::Erase(session) => erase(state, SessionKey { tenant, session })?,
+            } => swap(state, tenant, token, expected, new, now)?,
+            Self::Erase(session) => erase(state, SessionKey { tenant, session }, now)?,
+            Self::Abandon(session) => {
+                tombstone::abandon(state, SessionKey { tenant, session }, now)?
+            }
+            Self::RememberErasure(session, tag) => {
+                let key = SessionKey { tenant, session };
+                return idempotency::remember_erasure(state, key, &tag, now);
+            }
         };
         Ok(Outcome::Done {
             changed: u32::from(changed),
@@ -149,12 +181,21 @@ fn swap(
     token: NameToken,
     expected: Option<NameBinding>,
     new: Option<NameBinding>,
+    now: UnixMillis,
 ) -> Result<bool, StateError> {
     if NameBinding::load(state, tenant, token)? != expected {
         return Ok(false);
     }
     if let Some(old) = expected {
         remove(state, SessionKey::new(tenant, old.session), token);
+        // The session of a refused claim never had the name, and is no predecessor.
+        let has_passed_on = new.is_some_and(|new| {
+            let previous = new.previous.map(|previous| previous.session);
+            new.session != old.session && previous == Some(old.session)
+        });
+        if has_passed_on {
+            former_sessions::add(state, tenant, token, FormerSession::of(&old, now))?;
+        }
     }
     if let Some(new) = new {
         state.put(Key::Name(tenant, token), codec::encode(&new));
@@ -163,12 +204,19 @@ fn swap(
     Ok(true)
 }
 
-fn erase(state: &mut impl StateWrite, key: SessionKey) -> Result<bool, StateError> {
+fn erase(
+    state: &mut impl StateWrite,
+    key: SessionKey,
+    now: UnixMillis,
+) -> Result<bool, StateError> {
     let tokens = tokens_of(state, key)?;
     if tokens.is_empty() {
         return Ok(false);
     }
     for token in tokens {
+        if let Some(binding) = NameBinding::load(state, key.tenant, token)? {
+            former_sessions::add(state, key.tenant, token, FormerSession::of(&binding, now))?;
+        }
         remove(state, key, token);
     }
     let number = encryption_keys::count_erasure(state)?;

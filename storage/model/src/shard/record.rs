@@ -12,9 +12,11 @@ use crate::id::{ChunkId, RegionId, SessionId, SessionKey, TenantId, Version};
 use crate::shard::erase::Erasure;
 use crate::shard::moves::{Moved, PendingMove};
 use crate::shard::{
-    FeedPosition, IndexToken, LostBranch, Outcome, RememberedRequests, SessionReplica,
+    EqualVersions, FeedPosition, IndexToken, LostBranch, Outcome, RememberedRequests,
+    SessionReplica,
 };
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::time::UnixMillis;
 
 /// Initial capacity for a record, in bytes, without its summary and the requests that it remembers.
@@ -128,6 +130,8 @@ pub struct Live {
     pub chunks: u32,
     /// The number of stored older versions.
     pub revisions: u32,
+    /// The versions that have the current content. Since format 15.
+    pub equal_versions: Added<EqualVersions>,
     /// A prepared move. Until it is decided, no write changes the session.
     pub moving: Option<PendingMove>,
     /// The highest epoch that was ever assigned, including those of aborted moves.

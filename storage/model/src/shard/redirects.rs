@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::codec;
+use crate::format::Format;
 use crate::id::{RegionId, SessionId, SessionKey, TenantId, Version};
 use crate::limits::TOMBSTONE_TTL;
 use crate::shard::moves::{DONE, Moved};
@@ -54,9 +55,10 @@ pub(super) fn redirect(
     let is_newer = match &record {
         Some(Record::Moved(away)) => away.epoch <= epoch,
         Some(Record::Replica(copied)) => copied.pointer.epoch <= epoch,
-        // The session was deleted there and then restored.
+        // The session was deleted there and then restored, and perhaps deleted again.
         Some(Record::Tombstone(it)) => {
-            it.restorable.is_none() && home.is_some() && it.version.epoch < epoch
+            let is_taken = home.is_some() || state.format() >= Format::REPEATED_DELETIONS;
+            it.restorable.is_none() && is_taken && it.version.epoch < epoch
         }
         Some(Record::Live(_) | Record::Erased(_)) | None => false,
     };

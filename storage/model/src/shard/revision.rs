@@ -1,8 +1,9 @@
 //! Older versions of a session, as many and as long as the tenant's plan keeps them.
 //!
-//! A write keeps the previous version unchanged, with its references to chunks. Each write also removes versions above
-//! the plan's limit. The record of a version has the time at which it is removed at the latest. Older versions are
-//! removed with their session.
+//! A write with another content keeps the previous version unchanged, with its references to chunks. Versions with one
+//! content are kept as one, under the last of them (`equal_versions.rs`). Each write also removes versions above the
+//! plan's limit. The record of a version has the time at which it is removed at the latest. Older versions are removed
+//! with their session.
 //!
 //! Invariant: `Live::revisions` is the number of a session's older versions. If it is 0, none are searched.
 
@@ -11,11 +12,12 @@ use bytes::Bytes;
 
 use crate::codec;
 use crate::id::{ChunkId, SessionKey, Version};
-use crate::shard::chunk;
 use crate::shard::record::{Body, Live, Record};
 use crate::shard::retained::Retained;
+use crate::shard::{EqualVersions, chunk};
 use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
-use crate::tenant::Retention;
+use crate::tagged::Added;
+use crate::tenant::{MAX_REVISIONS, Retention};
 use crate::time::UnixMillis;
 
 /// An older version of a session. Its body is a value of its own (`Key::RevisionBody`), still encrypted under the
@@ -26,6 +28,8 @@ pub struct Revision {
     pub written: UnixMillis,
     /// Log time of the write that replaced it.
     pub replaced: UnixMillis,
+    /// The versions that have its content. Since format 15.
+    pub equal_versions: Added<EqualVersions>,
     /// Log time at which it is removed at the latest, if the plan limits the time.
     pub until: Option<UnixMillis>,
     /// Length of the document's sections before compression, in bytes.
@@ -45,6 +49,23 @@ impl Revision {
         version: Version,
     ) -> Result<Option<Self>, StateError> {
         state::load(state, &Key::Revision(tenant, session, version))
+    }
+
+    /// The older version that has the content of `version`, if it is kept: that version itself, or a later equal one.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn with_content_of(
+        state: &impl StateRead,
+        key: SessionKey,
+        version: Version,
+    ) -> Result<Option<(Version, Self)>, StateError> {
+        if let Some(revision) = Self::load(state, key, version)? {
+            return Ok(Some((version, revision)));
+        }
+        let most = usize::try_from(MAX_REVISIONS).unwrap_or(usize::MAX);
+        let mut all = revisions(state, key, most)?.into_iter();
+        Ok(all.find(|(_, revision)| revision.equal_versions.contains(version)))
     }
 
     /// The row that counts its bytes.
@@ -91,6 +112,7 @@ pub(super) fn archive_current(
     retention: Retention,
     now: UnixMillis,
 ) -> Result<Vec<ChunkId>, StateError> {
+    let equal_versions = std::mem::take(&mut live.equal_versions);
     let kept = retention.revisions_kept();
     if kept == 0 && live.revisions == 0 {
         return body_chunks(state, key, live);
@@ -105,6 +127,7 @@ pub(super) fn archive_current(
             let revision = Revision {
                 written: live.updated,
                 replaced: now,
+                equal_versions,
                 until: retention.revision_end(now),
                 plain_bytes: live.plain_bytes,
                 chunks: current,
@@ -129,8 +152,8 @@ pub(super) fn archive_current(
     Ok(loose)
 }
 
-/// The oldest `count` of a session's older versions. `None` if the versions have a gap: usually they are the last
-/// `live.revisions` versions up to `live.version`.
+/// The oldest `count` of a session's older versions. `None` if the versions have a gap: usually the newest one is
+/// `live.version`, and each ends where the next one begins.
 ///
 /// They are read one by one. A scan would also visit the deleted keys of all versions that were removed since RocksDB's
 /// last compaction.
@@ -140,27 +163,19 @@ fn oldest_without_gap(
     live: &Live,
     count: u32,
 ) -> Result<Option<Vec<(Version, Revision)>>, StateError> {
-    let newest = live.version;
-    let Some(before) = newest.revision.checked_sub(u64::from(live.revisions)) else {
-        return Ok(None);
-    };
-    let mut oldest = Vec::new();
-    for place in 1..=live.revisions {
-        let revision = before.saturating_add(u64::from(place));
-        let version = Version { revision, ..newest };
-        if place <= count {
-            let Some(found) = Revision::load(state, key, version)? else {
-                return Ok(None);
-            };
-            oldest.push((version, found));
-        } else if state
-            .get(&Key::Revision(key.tenant, key.session, version))?
-            .is_none()
-        {
+    let mut found = Vec::new();
+    let mut version = live.version;
+    for _ in 0..live.revisions {
+        let Some(revision) = Revision::load(state, key, version)? else {
             return Ok(None);
-        }
+        };
+        let first = revision.equal_versions.first_like(version);
+        found.push((version, revision));
+        version = Version::new(first.epoch, first.revision.saturating_sub(1));
     }
-    Ok(Some(oldest))
+    found.reverse();
+    found.truncate(usize::try_from(count).unwrap_or(usize::MAX));
+    Ok(Some(found))
 }
 
 /// Stores an older version.

@@ -16,7 +16,8 @@ use crate::id::{SessionId, SessionKey, TenantId};
 use crate::limits::{MAX_SWEEP_ITEMS, PURGE_AFTER, TOMBSTONE_TTL};
 use crate::shard::record::{Live, Record};
 use crate::shard::{
-    Event, EventKind, Outcome, api_keys, chunk, idempotency, moves, replication, revision, write,
+    Event, EventKind, Outcome, api_keys, chunk, former_sessions, idempotency, moves, replication,
+    revision, write,
 };
 use crate::state::{Due, Key, StateError, StateWrite};
 use crate::time::UnixMillis;
@@ -58,6 +59,9 @@ pub(super) fn apply(
             }
             Due::Idempotency(tenant, slot, hash) => {
                 idempotency::remove_expired(state, tenant, slot, hash, now)?;
+            }
+            Due::FormerSession(tenant, prefix) => {
+                former_sessions::remove_expired(state, tenant, prefix, now)?;
             }
             Due::Chunk(id) => chunk::remove_if_unreferenced(state, id)?,
             Due::Credential(hash) => api_keys::remove_expired(state, hash, now)?,

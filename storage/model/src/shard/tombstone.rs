@@ -4,12 +4,13 @@
 use bytes::Bytes;
 
 use crate::calendar::Day;
-use crate::id::SessionKey;
+use crate::id::{SessionKey, Version};
 use crate::limits::TOMBSTONE_TTL;
 use crate::shard::record::{Live, Record, Tombstone};
 use crate::shard::retained::Retained;
 use crate::shard::{
-    Event, EventKind, TenantCounters, blind_index, chunk, redirects, replication, revision, write,
+    Event, EventKind, RememberedRequests, TenantCounters, blind_index, chunk, redirects,
+    replication, revision, write,
 };
 use crate::state::{Due, Key, StateError, StateWrite};
 use crate::time::UnixMillis;
@@ -59,6 +60,31 @@ pub(super) fn write_tombstone(
     counters.put(state, tenant);
     events.push(Event::new(tenant, session, version, EventKind::Deleted));
     Ok(())
+}
+
+/// Writes a tombstone with [`Version::ZERO`] for a session that was never created, so that no write in progress creates
+/// it. Returns `false` if the shard has a record of the session.
+pub(super) fn abandon(
+    state: &mut impl StateWrite,
+    key: SessionKey,
+    now: UnixMillis,
+) -> Result<bool, StateError> {
+    if Record::load(state, key.tenant, key.session)?.is_some() {
+        return Ok(false);
+    }
+    let tombstone = Tombstone {
+        version: Version::ZERO,
+        deleted: now,
+        remembered: RememberedRequests::default(),
+        restorable: None,
+        deleted_in: None,
+        change: None,
+        lost: Vec::new(),
+    };
+    Record::Tombstone(tombstone).put(state, key);
+    let due = Due::Tombstone(key.tenant, key.session);
+    state.put(Key::Due(now.plus(TOMBSTONE_TTL), due), Bytes::new());
+    Ok(true)
 }
 
 /// Removes the kept content of a deleted session, if there is any. The session can then no longer be restored.

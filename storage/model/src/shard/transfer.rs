@@ -76,6 +76,14 @@ impl SessionTransfer {
         state::load(state, &Key::StagedSession(tenant, session))
     }
 
+    /// Whether it lists equal versions, which need [`Format::EQUAL_VERSIONS`](crate::format::Format::EQUAL_VERSIONS).
+    #[must_use]
+    pub fn has_equal_versions(&self) -> bool {
+        let mut older = self.revisions.iter();
+        !self.live.equal_versions.is_empty()
+            || older.any(|(_, revision, _)| !revision.equal_versions.is_empty())
+    }
+
     /// The chunks to which its bodies refer, each as often as it is referred to.
     #[must_use]
     pub fn chunks(&self) -> Vec<ChunkId> {

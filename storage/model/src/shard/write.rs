@@ -1,6 +1,6 @@
-//! `Create`, `Update` and `Delete`. Each is applied at most once, and only to the version from which it was made.
+//! `Create`, `Update`, `Touch` and `Delete`. Each is applied at most once, and only to the version from which it was made.
 //!
-//! All three check in the same order: whether the request was carried out before (by its id, then by its idempotency
+//! All of them check in the same order: whether the request was carried out before (by its id, then by its idempotency
 //! key), whether it is too late, whether the session exists in the expected version, whether its chunks exist, and
 //! whether the session can remember the request. Only then does anything change.
 
@@ -12,28 +12,41 @@ use crate::calendar::{Day, MonthSet};
 use crate::codec::{self, Blob};
 use crate::id::{RequestId, SessionId, SessionKey, TenantId, Version};
 use crate::limits::PURGE_AFTER;
-use crate::shard::record::{Content, Live, Record, RequestOutcome};
+use crate::shard::record::{Body, Content, Live, Record, RequestOutcome};
 use crate::shard::{
     Command, Event, EventKind, IdempotencyTag, Outcome, Rejection, RememberedRequest,
-    RememberedRequests, RequestTag, TenantCounters, activation_rights, activations, blind_index,
-    chunk, encryption_keys, idempotency, is_at_limit, replication, revision,
+    RememberedRequests, RequestTag, TenantCounters, Touch, activation_rights, activations,
+    blind_index, chunk, encryption_keys, idempotency, is_at_limit, replication, revision,
 };
-use crate::state::{Due, Key, StateError, StateRead, StateWrite};
+use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::tenant::{Policy, ReplicationKind};
 use crate::time::UnixMillis;
 
-/// The fields that the three commands share.
+/// The fields that the commands share.
 struct Target<'a> {
     tenant: TenantId,
     session: SessionId,
     request: RequestTag,
     idempotency: Option<&'a IdempotencyTag>,
+    /// Whether a write makes the session active in this month.
+    is_use: bool,
     now: UnixMillis,
 }
 
 impl<'a> Target<'a> {
     /// The shared fields of a write command.
     fn of(command: &'a Command, now: UnixMillis) -> Self {
+        if let Command::Rename(rename) = command {
+            return Self {
+                tenant: rename.key.tenant,
+                session: rename.key.session,
+                request: rename.request,
+                idempotency: None,
+                is_use: false,
+                now,
+            };
+        }
         let (Command::Create {
             tenant,
             session,
@@ -48,6 +61,13 @@ impl<'a> Target<'a> {
             idempotency,
             ..
         }
+        | Command::Touch(Touch {
+            tenant,
+            session,
+            request,
+            idempotency,
+            ..
+        })
         | Command::Delete {
             tenant,
             session,
@@ -63,6 +83,7 @@ impl<'a> Target<'a> {
             session: *session,
             request: *request,
             idempotency: idempotency.as_ref(),
+            is_use: true,
             now,
         }
     }
@@ -113,6 +134,24 @@ pub(super) fn apply(
                 Ok(Outcome::Rejected(Rejection::Moving))
             } else if live.version == *expected && is_made_by(&live, *after) {
                 update(state, &target, live, content, *policy, events)
+            } else {
+                Ok(mismatch(&live))
+            }
+        }
+        (Command::Touch(command), Some(Record::Live(live))) => {
+            if live.moving.is_some() {
+                Ok(Outcome::Rejected(Rejection::Moving))
+            } else if live.version == command.expected && is_made_by(&live, command.predecessor) {
+                touch(state, &target, live, command, events)
+            } else {
+                Ok(mismatch(&live))
+            }
+        }
+        (Command::Rename(rename), Some(Record::Live(live))) => {
+            if live.moving.is_some() {
+                Ok(Outcome::Rejected(Rejection::Moving))
+            } else if live.version == rename.expected {
+                update(state, &target, live, &rename.content, rename.policy, events)
             } else {
                 Ok(mismatch(&live))
             }
@@ -172,6 +211,7 @@ pub fn earlier_outcome(
         session,
         request,
         idempotency,
+        is_use: true,
         now,
     };
     known_outcome(state, &target, record)
@@ -236,6 +276,7 @@ fn create(
         plain_bytes: content.plain_bytes,
         chunks: 0,
         revisions: 0,
+        equal_versions: Added::default(),
         moving: None,
         highest_epoch: Version::FIRST.epoch,
         active_months: MonthSet::default(),
@@ -246,6 +287,7 @@ fn create(
     let mut counters = TenantCounters::today(state, target.tenant, Day::of(target.now))?;
     counters.created(content.plain_bytes);
     counters.put(state, target.tenant);
+    store_body(state, target, content)?;
     store(state, target, live, content, policy, events)
 }
 
@@ -264,7 +306,9 @@ fn update(
     if live.remembered.is_full(target.now) {
         return Ok(Outcome::Rejected(Rejection::TooManyRequests));
     }
-    if !activation_rights::spend(state, target.tenant, Some(&live.active_months), target.now)? {
+    if target.is_use
+        && !activation_rights::spend(state, target.tenant, Some(&live.active_months), target.now)?
+    {
         return Ok(Outcome::Rejected(Rejection::NoActivationRight));
     }
     let key = SessionKey::new(target.tenant, target.session);
@@ -274,12 +318,60 @@ fn update(
     counters.written(live.plain_bytes, content.plain_bytes);
     counters.put(state, target.tenant);
     // The new references come first, so that a chunk that both bodies share is not removed.
-    let outcome = store(state, target, live, content, policy, events)?;
+    store_body(state, target, content)?;
     chunk::remove_references(state, &loose)?;
-    Ok(outcome)
+    store(state, target, live, content, policy, events)
 }
 
-/// Stores the record, body and due times of a session whose new version is `live.version`.
+fn touch(
+    state: &mut impl StateWrite,
+    target: &Target<'_>,
+    mut live: Live,
+    command: &Touch,
+    events: &mut Vec<Event>,
+) -> Result<Outcome, StateError> {
+    if live.remembered.is_full(target.now) {
+        return Ok(Outcome::Rejected(Rejection::TooManyRequests));
+    }
+    if !activation_rights::spend(state, target.tenant, Some(&live.active_months), target.now)? {
+        return Ok(Outcome::Rejected(Rejection::NoActivationRight));
+    }
+    // Watches get the body with each version.
+    let body: Option<Body> = state::load(state, &Key::Body(target.tenant, target.session))?;
+    let content = Content {
+        summary: live.summary.clone(),
+        index_tokens: live.index_tokens.clone(),
+        body: body.ok_or_else(|| StateError::Damaged("a session has no body".to_owned()))?,
+        plain_bytes: live.plain_bytes,
+        expires: command.expires,
+    };
+    // A retention that keeps fewer versions holds from the next write on.
+    let key = SessionKey::new(target.tenant, target.session);
+    let kept = command.policy.retention.revisions_kept();
+    let loose = revision::drop_oldest(state, key, live.revisions.saturating_sub(kept))?;
+    chunk::remove_references(state, &loose)?;
+    live.revisions = live.revisions.min(kept);
+    live.equal_versions.repeat(live.version);
+    live.version = live.version.next();
+    let mut counters = TenantCounters::today(state, target.tenant, Day::of(target.now))?;
+    counters.written(live.plain_bytes, live.plain_bytes);
+    counters.put(state, target.tenant);
+    store(state, target, live, &content, command.policy, events)
+}
+
+/// Stores a session's body, with its references to chunks.
+fn store_body(
+    state: &mut impl StateWrite,
+    target: &Target<'_>,
+    content: &Content,
+) -> Result<(), StateError> {
+    chunk::add_references(state, content.body.chunks())?;
+    let body = codec::encode_with_capacity(&content.body, content.weight().saturating_add(64));
+    state.put(Key::Body(target.tenant, target.session), body);
+    Ok(())
+}
+
+/// Stores the record and the due times of a session whose new version is `live.version`.
 fn store(
     state: &mut impl StateWrite,
     target: &Target<'_>,
@@ -296,9 +388,10 @@ fn store(
     } = *target;
     let key = SessionKey::new(tenant, session);
     let version = live.version;
-    chunk::add_references(state, content.body.chunks())?;
     cancel_expiry(state, tenant, session, live.expires);
-    activations::record_activity(state, key, &mut live.active_months, now);
+    if target.is_use {
+        activations::record_activity(state, key, &mut live.active_months, now);
+    }
     let before = live.feed_position;
     // The session keeps a position in the feed until no other region has a copy of any session of the tenant.
     live.feed_position = match policy.replication_kind {
@@ -322,8 +415,6 @@ fn store(
     if let Some(tag) = target.idempotency {
         idempotency::remember(state, tenant, session, ending, tag, now)?;
     }
-    let body = codec::encode_with_capacity(&content.body, content.weight().saturating_add(64));
-    state.put(Key::Body(tenant, session), body);
     let record = Record::Live(live);
     record.put(state, key);
     if let Record::Live(live) = record {

@@ -14,6 +14,7 @@ from ._errors import PSPError
 T = TypeVar("T")
 Step = Callable[[Target], Coroutine[Any, Any, T]]
 """Work on a context."""
+_DATA_ADVICE = "`save` also takes data that is not empty: a list of cookies, a dict, or the text or bytes of a file."
 
 
 def playwright_version() -> str | None:
@@ -55,12 +56,12 @@ def _address_of(browser: Any) -> str:
     else:
         raise PSPError(
             "This is no browser: pass a Playwright context, a Selenium driver or a CDP address. "
-            "Did you forget `await`? To save data, name its `format`."
+            f"Did you forget `await`? {_DATA_ADVICE}"
         )
     if not isinstance(address, str) or not re.match(r"(http|ws)s?://", address, re.IGNORECASE):
         raise PSPError(
             "There is no CDP address (http://HOST:PORT or ws://...) here. Start the browser first, as Chromium with a "
-            "debugging port. For other browsers, and to save the content of a file, use cookies with `format`."
+            f"debugging port. For other browsers, save and load their cookies. {_DATA_ADVICE}"
         )
     return address
 

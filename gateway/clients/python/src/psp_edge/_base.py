@@ -18,6 +18,7 @@ from ._types import Format, Loaded, Saved, SaveFormat, State
 _FALLBACK_VERSION = "1.65"
 """Asked for if Playwright is not installed: later versions read its encoding of IndexedDB, too."""
 _MAX_REMEMBERED_NAMES = 1_000
+_TEXT_FORMATS = ("netscape", "cookie-header")
 
 
 def check_name(name: object) -> None:
@@ -44,14 +45,34 @@ def condition_of(if_match: str | None, create_only: bool) -> dict[str, str]:
 
 
 def format_of(source: object) -> SaveFormat | None:
-    """The format of data that needs no `format`; None for a browser."""
+    """The format of a list of cookies or of a storage state. Without it, an empty one would not remove the login."""
     if isinstance(source, list):
         return "selenium"
     return "playwright" if isinstance(source, dict) and "cookies" in source and "origins" in source else None
 
 
-def save_request(name: str, data: object, *, format: SaveFormat, condition: dict[str, str]) -> Request:
-    """The request that stores data under a name."""
+def is_detectable(source: object) -> bool:
+    """Whether a source is data whose form the server can detect. Empty data is not: it would save no login."""
+    if isinstance(source, str):
+        text = source.strip()
+        # An address may hold a token, so it is never sent. Unlike most file names, each form has such a character.
+        return not re.match(r"[A-Za-z]+://", text) and bool(re.search(r"[=\s{\[]", text))
+    if not isinstance(source, bytes | dict) or not source:
+        return False
+    # A subclass of dict may stand for a browser.
+    return not hasattr(source, "cdp_url") and not hasattr(source, "capabilities")
+
+
+def _content_type_of(format: SaveFormat | None) -> str:
+    if format is None:
+        return "application/octet-stream"
+    return "text/plain" if format in _TEXT_FORMATS else "application/json"
+
+
+def save_request(
+    name: str, data: object, *, format: SaveFormat | None, url: str | None, condition: dict[str, str]
+) -> Request:
+    """The request that stores data under a name. Without a format, the server detects the form."""
     try:
         text = data if isinstance(data, str | bytes) else json.dumps(data, allow_nan=False, separators=(",", ":"))
         body = text.encode() if isinstance(text, str) else text
@@ -59,10 +80,17 @@ def save_request(name: str, data: object, *, format: SaveFormat, condition: dict
         raise PSPError(
             "This login cannot be written as JSON: pass text, bytes, or lists and dicts without NaN and Infinity."
         ) from None
-    kind = "text/plain" if format == "netscape" else "application/json"
+    may_be_document = format in (None, "psp")
     # The short answer to a PSP document would lack its warnings.
-    prefer = {} if format == "psp" else {"Prefer": "return=minimal"}
-    return Request("PUT", name, {"format": format}, {**condition, **prefer, "Content-Type": kind}, body)
+    preferences = ([] if may_be_document else ["return=minimal"]) + ([] if condition else ["skip-unchanged"])
+    prefer = {"Prefer": ", ".join(preferences)} if preferences else {}
+    query: dict[str, str] = {"format": format} if format else {}
+    # The server would merge a PSP document with the earlier login.
+    if may_be_document:
+        query["replace"] = "login"
+    if url is not None:
+        query["url"] = url
+    return Request("PUT", name, query, {**condition, **prefer, "Content-Type": _content_type_of(format)}, body)
 
 
 def load_request(name: str, *, format: Format, url: str | None, version: str | None) -> Request:
@@ -86,6 +114,13 @@ def check_deleted(answer: Answer) -> None:
     """Refuses a success that did not come from PSP Edge."""
     if answer.members().get("status") != "deleted":
         raise answer.unexpected()
+
+
+def _whole_state(state: object, answer: Answer) -> State:
+    """A storage state with both of its lists. A server may leave out one that the session lacks."""
+    if not isinstance(state, dict):
+        raise answer.unexpected()
+    return {**state, "cookies": state.get("cookies") or [], "origins": state.get("origins") or []}
 
 
 def _warn_at_caller(warning: str) -> None:
@@ -155,10 +190,11 @@ class Base:
         is_header = format == "cookie-header" and answer.headers.get("content-type", "").startswith("text/plain")
         if "etag" not in answer.headers and not is_header:
             raise answer.unexpected()
-        is_text = format in ("netscape", "cookie-header")
         try:
-            state = answer.body.decode() if is_text else json.loads(answer.body)
+            state = answer.body.decode() if format in _TEXT_FORMATS else json.loads(answer.body)
         except ValueError:
             raise answer.unexpected() from None
+        if format == "playwright":
+            state = _whole_state(state, answer)
         found = answer.headers.get_list("psp-warning") + lost_on_restore(answer.body, request.query.get("version"))
         return Loaded(state, answer.headers.get("etag", ""), self._warn(request.name, found))

@@ -3,10 +3,10 @@
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-SaveFormat = Literal["playwright", "puppeteer", "selenium", "cdp", "netscape", "psp"]
+SaveFormat = Literal["playwright", "puppeteer", "selenium", "cdp", "netscape", "cookie-header", "psp"]
 """The forms in which the server takes a login."""
 
-Format = Literal[SaveFormat, "cookie-header"]
+Format = SaveFormat
 """The forms in which the server gives out a login."""
 
 State = dict[str, Any]

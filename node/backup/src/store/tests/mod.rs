@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use object_store::aws::AmazonS3ConfigKey;
 use object_store::{BackoffConfig, RetryConfig};
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio::time::{sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::*;
 
@@ -248,7 +250,6 @@ struct Served {
 
 impl Served {
     async fn start(bucket: Bucket, limits: &TransferLimits) -> Self {
-        drop(rustls::crypto::aws_lc_rs::default_provider().install_default());
         let socket = TcpListener::bind("127.0.0.1:0").await.expect("a socket");
         let endpoint = format!("http://{}", socket.local_addr().expect("an address"));
         let variables = pairs(&[

@@ -45,11 +45,18 @@ pub(crate) struct RegionArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegionCommand {
-    /// Show nodes, leaders, round trips, sessions and replication lag of each region.
+    /// Show nodes, replicas, leaders, round trips, sessions and replication lag of each region.
     Status {
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
+    },
+    /// Set the number of replicas of each shard of a region. Three survive the loss of one node, five of two.
+    Replicas {
+        /// Name of the region.
+        region: String,
+        /// 3, 5, 7 or 9.
+        count: u16,
     },
     /// Declare a region lost. 11 seconds later, other regions take over all sessions that they have copies of. The
     /// region returns by itself. Never declare a region lost that still serves clients: what they write there becomes

@@ -24,6 +24,8 @@ pub(crate) enum FormatIn {
     Cdp,
     /// `cookies.txt` of curl, wget and yt-dlp.
     Netscape,
+    /// The value of the `Cookie` header that was sent to `--url`.
+    CookieHeader,
 }
 
 /// The form in which a session is printed.
@@ -51,6 +53,9 @@ pub(crate) struct WriteOptions {
     /// The form of the file. Without this option, the server detects it, and takes `psp` if it is no other one.
     #[arg(long, value_enum, ignore_case = true)]
     pub(crate) format: Option<FormatIn>,
+    /// The URL that a `Cookie` header was sent to. Cookies without a domain in a list get its host, too.
+    #[arg(long, required_if_eq("format", "cookie-header"))]
+    pub(crate) url: Option<String>,
     /// Change the session only if it still has this version, as in `1.7`.
     #[arg(long, value_name = "VERSION")]
     pub(crate) if_match: Option<String>,
@@ -65,7 +70,7 @@ pub(crate) struct WriteOptions {
 /// The options of `get` and `load` that only one form has.
 #[derive(Debug, Args)]
 pub(crate) struct ReadOptions {
-    /// With `--format cookie-header`: the URL that the cookies are for.
+    /// With `--format cookie-header` or `selenium`: the URL that the cookies are for.
     #[arg(long, required_if_eq("format", "cookie-header"))]
     pub(crate) url: Option<String>,
     /// With `--format playwright`: your version of Playwright, as in `1.66`. It chooses the encoding of IndexedDB.
@@ -165,7 +170,7 @@ pub(crate) enum SessionCommand {
     Watch {
         /// Id of the session, or `@NAME`.
         id: String,
-        /// Begin after this version, as in `1.7`. Default: the present one.
+        /// Begin after this version, as in `1.7`, or `1.7@ID` for a name. Default: the present one.
         #[arg(long, value_name = "VERSION")]
         from: Option<String>,
         /// End after so many changes.

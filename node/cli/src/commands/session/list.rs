@@ -12,6 +12,7 @@ use crate::commands::args::session::ListOptions;
 use crate::commands::output::{Output, cells, print, table, take_list};
 use client::{Http, get, percent_encode, typed};
 use environment::exit::Problem;
+use environment::printable::printable;
 use environment::{console, progress};
 
 /// The sessions that were read. `-o json` prints the server's JSON, which may have members of a later version.
@@ -71,6 +72,11 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
         console::note(&format!(
             "--name @{name} would list the session that was saved under this name"
         ));
+    }
+    for (session, _) in sessions.iter().filter(|(it, _)| it.facts.expired) {
+        let name = session.psp_name.as_ref().map(|name| format!("@{name}"));
+        let shown = printable(name.as_ref().unwrap_or(&session.id));
+        console::note(&format!("{shown} has expired, and cannot be loaded"));
     }
     let heads = [
         "ID", "@NAME", "NAME", "TAGS", "VERSION", "COOKIES", "ORIGINS", "BYTES", "UPDATED",

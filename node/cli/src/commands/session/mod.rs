@@ -22,7 +22,7 @@ use super::output::{self, Output, cells, print, table};
 use address::{Address, SESSIONS};
 use client::{Call, Http, json_of, percent_encode, send, typed};
 use environment::exit::{Exit, Problem};
-use environment::progress;
+use environment::{console, progress};
 use write::Destination;
 
 /// How often to check whether an erasure is complete.
@@ -53,6 +53,7 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
         } => {
             let to = Destination {
                 session: Some(Address::name(&name)?),
+                is_save: true,
                 if_absent,
                 idempotency_key: None,
             };
@@ -66,6 +67,7 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
         } => {
             let to = Destination {
                 session: id.as_deref().map(Address::parse).transpose()?,
+                is_save: false,
                 if_absent: false,
                 idempotency_key,
             };
@@ -133,7 +135,11 @@ async fn for_each(
     let sessions = ids.iter().map(|id| Address::parse(id));
     for session in sessions.collect::<Result<Vec<_>, _>>()? {
         let path = session.path() + route;
-        let answer = json_of(&cluster.call(&Call::new(method.clone(), &path)).await?)?;
+        let answer = cluster.exchange(&Call::new(method.clone(), &path)).await?;
+        for warning in &answer.warnings {
+            console::note(&format!("warning: {session}: {warning}"));
+        }
+        let answer = json_of(&answer.body)?;
         // The name may pass to another session, and the id cannot.
         let id = if session.is_name() {
             typed::<Outcome>(&answer)?.id

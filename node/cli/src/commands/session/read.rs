@@ -40,21 +40,19 @@ pub(super) async fn fetch(
         format
     };
     let mut path = format!("{}?format={}", session.path(), word_of(&asked));
-    for (option, parameter, value, form) in [
-        ("--url", "url", options.url, FormatOut::CookieHeader),
-        (
-            "--playwright-version",
-            "version",
-            options.playwright_version,
-            FormatOut::Playwright,
-        ),
-    ] {
-        let Some(value) = value else { continue };
-        if format != form {
-            let text = format!("{option} needs --format {}", word_of(&form));
+    if let Some(url) = options.url {
+        if !matches!(format, FormatOut::CookieHeader | FormatOut::Selenium) || is_table {
+            let text = "--url needs --format cookie-header or selenium, and no table";
             return Err(Problem::new(Exit::Usage, text));
         }
-        path = format!("{path}&{parameter}={}", percent_encode(&value));
+        path = format!("{path}&url={}", percent_encode(&url));
+    }
+    if let Some(version) = options.playwright_version {
+        if format != FormatOut::Playwright {
+            let text = "--playwright-version needs --format playwright";
+            return Err(Problem::new(Exit::Usage, text));
+        }
+        path = format!("{path}&version={}", percent_encode(&version));
     }
     let answer = cluster.exchange(&Call::new(Method::GET, &path)).await?;
     for warning in &answer.warnings {

@@ -61,7 +61,7 @@ pub(super) async fn watch(
 
 struct Watch {
     session: Address,
-    /// The last version that the server has named.
+    /// The id of the last event.
     after: Option<String>,
     /// How many changes are still to be printed.
     left: Option<u64>,
@@ -150,6 +150,13 @@ impl Watch {
                 } else if line.trim_ascii().is_empty() {
                     // Only a whole event counts: the next stream repeats one that broke off.
                     if let Some(id) = id.take() {
+                        // By name, the id has the session's. The next stream must be of the same session.
+                        if let Some(Ok(session)) = id
+                            .split_once('@')
+                            .map(|(_, session)| Address::parse(session))
+                        {
+                            self.session = session;
+                        }
                         self.after = Some(id);
                     }
                     if !data.is_empty() && self.show(&std::mem::take(&mut data))? {

@@ -1,7 +1,8 @@
 //! `pspd session save` and `put`: sends a file as it is. The server detects its encoding and its form.
 //!
-//! A write has an `Idempotency-Key`, and is repeated once if its outcome is unknown. A new session without a name has
-//! none unless the user gives one, because that key would choose its region.
+//! A write is repeated once if its outcome is unknown, with an `Idempotency-Key`. A save without a condition needs no
+//! key, and asks the server to write nothing if nothing has changed. A new session without a name has no key unless the
+//! user gives one, because that key would choose its region.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use super::address::{Address, SESSIONS};
 use super::{if_at, word_of};
 use crate::commands::args::session::WriteOptions;
 use crate::commands::output::{self, Output};
-use client::{Answer, Call, Http, json_of, typed};
+use client::{Answer, Call, Http, json_of, percent_encode, typed};
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::printable::printable;
 use environment::{console, progress};
@@ -30,6 +31,8 @@ const MAX_LABEL_ATTEMPTS: usize = 32;
 pub(super) struct Destination {
     /// `None` for a new session without a name.
     pub(super) session: Option<Address>,
+    /// Whether the command is `save`, which replaces the whole login if the file has one.
+    pub(super) is_save: bool,
     /// Whether the name must be free.
     pub(super) if_absent: bool,
     pub(super) idempotency_key: Option<String>,
@@ -117,8 +120,14 @@ async fn send(
         Some(session) => (Method::PUT, session.path()),
         None => (Method::POST, SESSIONS.to_owned()),
     };
-    if let Some(format) = &options.format {
-        path = format!("{path}?format={}", word_of(format));
+    let format = options.format.as_ref();
+    let format = format.map(|format| format!("format={}", word_of(format)));
+    let replace = to.is_save.then(|| "replace=login".to_owned());
+    let url = options.url.as_deref();
+    let url = url.map(|url| format!("url={}", percent_encode(url)));
+    let query: Vec<String> = [format, replace, url].into_iter().flatten().collect();
+    if !query.is_empty() {
+        path = format!("{path}?{}", query.join("&"));
     }
     let call = Call {
         body,
@@ -127,6 +136,9 @@ async fn send(
     let mut call = if_at(call, options.if_match.as_deref());
     if to.if_absent {
         call = call.header("if-none-match", "*");
+    } else if to.is_save && options.if_match.is_none() {
+        let call = call.header("prefer", "skip-unchanged");
+        return cluster.exchange_twice(&call).await;
     }
     let key = to.idempotency_key.clone();
     if let Some(key) = key.or_else(|| to.session.is_some().then(new_key)) {

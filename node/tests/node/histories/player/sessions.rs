@@ -17,11 +17,14 @@ impl Player {
     }
 
     pub(super) async fn create(&mut self) -> Checked {
-        let (at, tags) = (self.any_key(), self.some_tags());
+        let (at, mut tags) = (self.any_key(), self.some_tags());
         let marker = format!("mark-{}-", self.next());
         let body = json!({"name": marker, "tags": tags});
         let answer = self.ask(at, Method::POST, "sessions", &body).await;
         let key = &self.expected.keys[at];
+        if tags.is_empty() {
+            tags.extend(key.tag.clone());
+        }
         let in_scope = key.tag.as_ref().is_none_or(|tag| tags.contains(tag));
         let expected = match self.expected.role(key) {
             None => 401,

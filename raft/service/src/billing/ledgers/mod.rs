@@ -21,6 +21,7 @@ use model::shard::{
     Activation, BillingStep, Command, InvoiceSource, MissedCalls, MonthTotal, Outage,
 };
 use model::tenant::invoice::{Invoice, KeysByPlan, MonthUsage, Terms};
+use model::tenant::sla::OutageCost;
 use tokio::time::Instant;
 
 use crate::error::{NotReadyReason, TryError};
@@ -102,7 +103,9 @@ impl Ledgers {
         };
         let Some(first_stored) = terms.first_stored_month() else {
             let total = self.month(tenant, month, deadline).await?;
-            return self.compute(&terms, &total.usage(month), deadline).await;
+            return self
+                .compute(&terms, &total.usage(month), OutageCost::default(), deadline)
+                .await;
         };
         // An invoice that is stored before its records are restored would lack them for good.
         let is_whole = !self
@@ -120,20 +123,22 @@ impl Ledgers {
             first_stored,
         };
         loop {
-            let mut used = match self.router.query(ledger, query, deadline).await? {
+            let used = match self.router.query(ledger, query, deadline).await? {
                 InvoiceSource::Stored(invoice) => return Ok(Some(*invoice)),
                 InvoiceSource::Computed(used) if used.closed && !is_whole => {
                     return Err(TryError::NotReady(NotReadyReason::Stale));
                 }
                 InvoiceSource::Computed(used) => {
-                    return self.compute(&terms, &used, deadline).await;
+                    return self
+                        .compute(&terms, &used, OutageCost::default(), deadline)
+                        .await;
                 }
                 InvoiceSource::Unstored(used) => used,
             };
             let terms = self.terms_of_closed_months(tenant, deadline).await?;
             let missed = self.missed_calls(tenant, used.month, deadline).await?;
-            used.calls.total = used.calls.total.saturating_add(missed.total);
-            let Some(invoice) = self.compute(&terms, &used, deadline).await? else {
+            let outages = missed.cost();
+            let Some(invoice) = self.compute(&terms, &used, outages, deadline).await? else {
                 return Ok(None);
             };
             let store = Command::Billing(BillingStep::StoreInvoice(tenant, Box::new(invoice)));
@@ -148,6 +153,7 @@ impl Ledgers {
         &self,
         terms: &Terms,
         used: &MonthUsage,
+        outages: OutageCost,
         deadline: Instant,
     ) -> Result<Option<Invoice>, TryError> {
         let (tenant, times) = (terms.tenant.id, terms.times_with_key_fee(used.month));
@@ -159,7 +165,8 @@ impl Ledgers {
                 .query(directory, KeySeatsQuery { tenant, times }, deadline)
                 .await?;
         }
-        Ok(terms.invoice(used, &keys))
+        let format = self.node.read_meta(Format::load)?;
+        Ok(terms.invoice_with_outages(used, &keys, outages, format))
     }
 
     /// See [`model::tenant::service::Tenancy::missed_calls`].

@@ -148,7 +148,7 @@ impl Notices {
         let first = since.max(Month::of(terms.tenant.created));
         for month in (announced.map_or(first, Month::next).max(first).0..=last.0).map(Month) {
             let invoice = self.closed_invoice(tenant, month).await?;
-            let invoice = invoice.filter(|invoice| !invoice.lines.is_empty());
+            let invoice = invoice.filter(|invoice| invoice.shown_lines().next().is_some());
             if let Some(invoice) = &invoice {
                 let mut reached = marks::of_spending(&terms.tenant, Day::of(month.start()));
                 reached.retain(|mark| marks::is_reached(mark, invoice));

@@ -28,6 +28,7 @@ use crate::routing::wire::{Encoded, NotUnderstood};
 use crate::sessions::erase::{ErasureQuery, PurgedErasures};
 use crate::sessions::list::merge::IdsQuery;
 use crate::sessions::names::cleanup::NameErasureQuery;
+use crate::sessions::names::repeats::IdempotencyQuery;
 use crate::sessions::reads::revisions::RevisionsQuery;
 use crate::tenancy::analytics::AnalyticsQuery;
 use crate::tenancy::changes::SyncCopies;
@@ -96,6 +97,7 @@ impl Parts {
             RefusedQuery: node,
             CountersQuery: node,
             ElsewhereQuery: node,
+            IdempotencyQuery: node,
         };
         answer.await
     }

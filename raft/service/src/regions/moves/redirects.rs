@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::format::Format;
 use model::id::{RegionId, SessionKey};
 use model::shard::{self, Command, Erase, LostBranch, MoveStep, Record};
 use parking_lot::Mutex;
@@ -21,6 +22,9 @@ use raft_api::shard::ShardGroup;
 
 /// How long a shard remembers that a session has moved there, at least. Must exceed the time for one page of a list.
 pub(crate) const ARRIVAL_RETENTION: Duration = Duration::from_secs(70);
+
+/// The step that follows when the other regions know that a session has ended.
+const ENDED: MoveStep = MoveStep::Redirected { deleted: true };
 
 /// Sessions whose old regions know the new home: the epoch of the move, and since when they know. Their shards remember
 /// the move for [`ARRIVAL_RETENTION`].
@@ -96,7 +100,7 @@ impl Moves {
             }
             // The session ended or left long ago, and may live elsewhere.
             None => {
-                return self.finish_redirect(key, true).await;
+                return self.finish_redirect(key, ENDED).await;
             }
         };
         self.send_redirects(key, now.0, now.1, now.2, from, silent)
@@ -119,7 +123,8 @@ impl Moves {
             && let Some(since) = self.redirects.since(key, epoch)
         {
             if since.elapsed() >= ARRIVAL_RETENTION {
-                self.finish_redirect(key, false).await?;
+                let step = MoveStep::Redirected { deleted: false };
+                self.finish_redirect(key, step).await?;
                 self.redirects.remove(key);
             }
             return Ok(());
@@ -156,17 +161,21 @@ impl Moves {
             self.redirects.insert(key, epoch);
             return Ok(());
         }
-        self.finish_redirect(key, true).await
+        if !self.node.writes_format(Format::REPEATED_DELETIONS)? {
+            return self.finish_redirect(key, ENDED).await;
+        }
+        self.finish_redirect(key, MoveStep::DeletionRedirected(epoch))
+            .await
     }
 
-    /// Records in this region's shard that the other regions have a session's home, or its deletion if `ended`.
+    /// Records in this region's shard what the other regions have learned.
     async fn finish_redirect(
         &self,
         SessionKey { tenant, session }: SessionKey,
-        ended: bool,
+        step: MoveStep,
     ) -> Result<(), TryError> {
         let here = group_in_region(&self.node.links()?, session, self.node.region)?;
-        let command = Command::Move(tenant, session, MoveStep::Redirected { deleted: ended });
+        let command = Command::Move(tenant, session, step);
         self.proposer
             .propose_accepted(here, command, Instant::now() + STEP_TIMEOUT)
             .await
@@ -202,6 +211,6 @@ impl Moves {
             }
         }
         end?;
-        self.finish_redirect(key, true).await
+        self.finish_redirect(key, ENDED).await
     }
 }

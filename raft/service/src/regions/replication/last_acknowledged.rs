@@ -14,6 +14,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use model::id::{GroupId, SessionId, SessionKey, TenantId, Version};
+use model::lru::Lru;
 use model::shard::{FeedPosition, Live, Record, RememberedRequests};
 use model::tenant::replication::{ReplicationMode, SilentSuccessor};
 use parking_lot::Mutex;
@@ -23,7 +24,7 @@ use crate::error::TryError;
 use crate::node::view::View;
 use raft_api::shard::ShardGroup;
 
-/// Maximum number of notes. When it is reached, all are dropped.
+/// Maximum number of notes.
 const MAX_NOTES: usize = 1000;
 
 /// The version of a session that clients have seen last.
@@ -57,22 +58,18 @@ impl AcknowledgedVersion {
 
 /// The notes of a node, for all shards that it leads.
 #[derive(Default)]
-pub(super) struct LastAcknowledged(Mutex<HashMap<SessionKey, AcknowledgedVersion>>);
+pub(super) struct LastAcknowledged(Mutex<Lru<SessionKey, AcknowledgedVersion, MAX_NOTES>>);
 
 impl LastAcknowledged {
     fn add(&self, key: SessionKey, note: AcknowledgedVersion) {
-        let mut notes = self.0.lock();
-        if notes.len() >= MAX_NOTES {
-            notes.clear();
-        }
-        notes.insert(key, note);
+        self.0.lock().insert(key, note);
     }
 
     /// Drops the note if it is older than this version, which is about to be acknowledged or shown.
     pub(super) fn drop_before(&self, key: SessionKey, version: Version) {
         let mut notes = self.0.lock();
         if notes
-            .get(&key)
+            .peek(&key)
             .is_some_and(|it| it.version() < Some(version))
         {
             notes.remove(&key);
@@ -248,6 +245,6 @@ mod tests {
             let tenant = TenantId(u32::try_from(number).unwrap());
             notes.add(SessionKey::new(tenant, SESSION.session), NEW);
         }
-        assert_eq!(notes.0.lock().len(), 1);
+        assert_eq!(notes.0.lock().len(), MAX_NOTES);
     }
 }

@@ -24,10 +24,11 @@ pub(crate) mod last_acknowledged;
 pub(crate) mod position;
 pub(crate) mod queries;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::id::{GroupId, RegionId, TenantId};
+use model::lru::Lru;
 use model::tenant::replication::{self, ReplicationMode, SilentSuccessor};
 use model::tenant::{ReplicationKind, Residency};
 use parking_lot::{Mutex, RwLock};
@@ -58,7 +59,8 @@ pub(crate) struct TenantReplication {
     successor: Option<RegionId>,
 }
 
-type SettingsCache = HashMap<TenantId, (Instant, Arc<TenantReplication>)>;
+/// An entry that is in use is inserted anew after [`SETTINGS_TTL`], so reading it need not count as a use.
+type SettingsCache = Lru<TenantId, (Instant, Arc<TenantReplication>), MAX_CACHED_TENANTS>;
 
 /// Knows which copies tenants want, and which writes other regions have.
 pub(crate) struct Replication {
@@ -123,7 +125,7 @@ impl Replication {
         &self,
         tenant: TenantId,
     ) -> Result<Arc<TenantReplication>, TryError> {
-        if let Some((at, settings)) = self.settings.read().get(&tenant)
+        if let Some((at, settings)) = self.settings.read().peek(&tenant)
             && at.elapsed() < SETTINGS_TTL
         {
             return Ok(Arc::clone(settings));
@@ -150,9 +152,6 @@ impl Replication {
             self.last_acknowledged.drop_tenant(tenant);
         }
         let mut cache = self.settings.write();
-        if cache.len() >= MAX_CACHED_TENANTS {
-            cache.clear();
-        }
         cache.insert(tenant, (Instant::now(), Arc::clone(&settings)));
         Ok(settings)
     }

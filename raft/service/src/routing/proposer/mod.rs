@@ -66,6 +66,8 @@ pub(crate) const fn is_idempotent(command: &Command) -> bool {
         Command::Move(_, _, step) => !matches!(step, MoveStep::Prepare(_)),
         Command::Create { .. }
         | Command::Update { .. }
+        | Command::Rename(_)
+        | Command::Touch(_)
         | Command::Delete { .. }
         | Command::Sweep => false,
     }

@@ -15,14 +15,17 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use bytes::{BufMut, Bytes, BytesMut};
 use document::{CleanReport, Sections};
-use interface::{ReadReply, ReadRequest, StoredSession, WriteOp, WriteReply, WriteRequest};
+use interface::{
+    ReadReply, ReadRequest, StoredSession, WriteOp, WriteReply, WriteReport, WriteRequest,
+};
 use model::codec::{self, Blob};
 use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::limits::MAX_DOCUMENT_BYTES;
-use model::shard::{Command, NameBinding, Outcome};
+use model::shard::{Command, FormerSession, NameBinding, Outcome};
+use model::tagged::Added;
 use model::time::UnixMillis;
 use name_check::NameCheck;
-use payloads::{BindingRequest, MoveRequest, Part, PartRequest, body_bytes};
+use payloads::{BindingRequest, MoveRequest, NameRecord, Part, PartRequest, body_bytes};
 
 use crate::error::{NotReadyReason, TryError};
 
@@ -82,7 +85,7 @@ pub(crate) enum Reply {
     Replicated,
     /// Also the ids of sessions that are staged here, or have left again.
     ListedArrived(Part, Vec<SessionId>),
-    Binding(Option<NameBinding>),
+    Binding(NameRecord),
     Failed(TryError),
 }
 
@@ -115,6 +118,7 @@ struct WrittenHead {
     stored: Option<StoredHead>,
     clean: Option<CleanReport>,
     replayed: bool,
+    report: Added<WriteReport>,
     /// As in [`Reply::Written`].
     backed: bool,
 }
@@ -135,6 +139,8 @@ enum ReplyHead {
     Replicated,
     ArrivedListed(Part, Vec<SessionId>),
     Binding(Option<NameBinding>),
+    /// Since format 15, before which no name has former sessions.
+    BindingAndFormer(Option<NameBinding>, Vec<FormerSession>),
 }
 
 fn frame(head: &Bytes, body: &[u8]) -> Bytes {
@@ -265,6 +271,7 @@ impl Reply {
                     stored: reply.stored.as_ref().map(head_of),
                     clean: reply.clean,
                     replayed: reply.replayed,
+                    report: Added(reply.report),
                     backed,
                 };
                 (ReplyHead::Written(head), body)
@@ -284,7 +291,13 @@ impl Reply {
             Self::Relocated(version) => (ReplyHead::Relocated(version), None),
             Self::Replicated => (ReplyHead::Replicated, None),
             Self::ListedArrived(part, moving) => (ReplyHead::ArrivedListed(part, moving), None),
-            Self::Binding(binding) => (ReplyHead::Binding(binding), None),
+            Self::Binding(record) if record.former.is_empty() => {
+                (ReplyHead::Binding(record.binding), None)
+            }
+            Self::Binding(record) => (
+                ReplyHead::BindingAndFormer(record.binding, record.former),
+                None,
+            ),
             Self::Failed(error) => (ReplyHead::Failed(error), None),
         };
         frame(&codec::encode(&head), &body.unwrap_or_default())
@@ -301,6 +314,7 @@ impl Reply {
                     stored: stored.transpose()?,
                     clean: head.clean,
                     replayed: head.replayed,
+                    report: head.report.0,
                 };
                 Self::Written(Box::new(reply), head.backed)
             }
@@ -319,7 +333,13 @@ impl Reply {
             ReplyHead::Relocated(version) => Self::Relocated(version),
             ReplyHead::Replicated => Self::Replicated,
             ReplyHead::ArrivedListed(part, moving) => Self::ListedArrived(part, moving),
-            ReplyHead::Binding(binding) => Self::Binding(binding),
+            ReplyHead::Binding(binding) => Self::Binding(NameRecord {
+                binding,
+                former: Vec::new(),
+            }),
+            ReplyHead::BindingAndFormer(binding, former) => {
+                Self::Binding(NameRecord { binding, former })
+            }
             ReplyHead::Failed(error) => Self::Failed(error),
         })
     }

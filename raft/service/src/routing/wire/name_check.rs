@@ -23,7 +23,7 @@ pub(crate) struct NameCheck {
 pub(crate) enum NameAction {
     /// Changes the session, which must have the name.
     Use(SessionName),
-    /// The same. While the binding is open, it also creates the session or gives it the name.
+    /// The same. While the binding is open, it also creates the session.
     Save(SessionName),
     /// Gives the name to an existing session, while the binding is open.
     Give(SessionName),
@@ -31,6 +31,8 @@ pub(crate) enum NameAction {
     Remove(SessionName),
     /// Changes nothing. The write is refused with the session's [`NameState`], unless it is a repeated one.
     Inspect,
+    /// As `Give`, for a session that has lost its name by the choice in a conflict. Since format 15.
+    GiveBack(SessionName),
 }
 
 impl NameCheck {
@@ -45,6 +47,16 @@ impl NameCheck {
     /// Whether the write creates its session if that does not exist.
     pub(crate) const fn may_create(&self) -> bool {
         matches!(self.action, NameAction::Save(_))
+    }
+
+    /// Whether a client has addressed the session by its name.
+    pub(crate) const fn is_by_name(&self) -> bool {
+        matches!(self.action, NameAction::Use(_) | NameAction::Save(_))
+    }
+
+    /// Whether the write changes a name without a client's request for that.
+    pub(crate) const fn is_by_system(&self) -> bool {
+        matches!(self.action, NameAction::Remove(_) | NameAction::GiveBack(_))
     }
 
     /// Whether the write changes nothing, whatever the session's state is.
@@ -63,7 +75,7 @@ impl NameCheck {
     /// Gives a changed document the name that the session has after the write.
     pub(crate) fn set_name(&self, document: &mut PreparedDocument) {
         match &self.action {
-            NameAction::Save(name) | NameAction::Give(name) => {
+            NameAction::Save(name) | NameAction::Give(name) | NameAction::GiveBack(name) => {
                 document.set_unique_name(Some(name.clone()));
             }
             NameAction::Remove(_) => document.set_unique_name(None),
@@ -74,8 +86,8 @@ impl NameCheck {
     /// Whether the write may be carried out. `exists`: the session lives here.
     pub(crate) fn permits(&self, state: &NameState, exists: bool) -> bool {
         match (&self.action, state) {
-            (NameAction::Save(_), NameState::Pending) => true,
-            (NameAction::Give(_), NameState::Pending) => exists,
+            (NameAction::Save(_), NameState::Pending) => !exists,
+            (NameAction::Give(_) | NameAction::GiveBack(_), NameState::Pending) => exists,
             (
                 NameAction::Use(wanted) | NameAction::Save(wanted) | NameAction::Remove(wanted),
                 NameState::Named(name, epoch),

@@ -7,7 +7,7 @@ use document::Summary;
 use interface::WriteOp;
 use model::id::{RegionId, SessionId, TenantId, Version};
 use model::name::SessionName;
-use model::shard::NameBinding;
+use model::shard::{FormerSession, NameBinding};
 use model::time::UnixMillis;
 
 /// A request for one shard's part of a page.
@@ -65,12 +65,20 @@ pub(crate) struct MoveRequest {
     pub(crate) to: RegionId,
 }
 
-/// A request for the binding of a name. The answer is the binding after the request.
+/// A request for the binding of a name. The answer is the [`NameRecord`] after the request.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct BindingRequest {
     pub(crate) tenant: TenantId,
     pub(crate) name: SessionName,
     pub(crate) swap: Option<Swap>,
+}
+
+/// What the ledger region has of a name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct NameRecord {
+    pub(crate) binding: Option<NameBinding>,
+    /// Empty before format 15.
+    pub(crate) former: Vec<FormerSession>,
 }
 
 /// Replaces a binding, if it is the expected one.

@@ -24,6 +24,7 @@ fn write() -> Request {
         idempotency: None,
         want_document: true,
         policy: Policy::default(),
+        options: Added::default(),
         tag: None,
     };
     Request::Write(request, Duration::from_secs(2))
@@ -54,6 +55,10 @@ fn replies() -> Vec<Reply> {
                     remaining: 2,
                 }),
                 replayed: true,
+                report: WriteReport {
+                    warnings: vec!["a warning".to_owned()],
+                    is_skipped: true,
+                },
             }),
             false,
         ),
@@ -140,6 +145,18 @@ fn frames_have_these_bytes() {
             "0800000002060a",
         ]
     );
+}
+
+#[test]
+fn the_options_of_a_write_have_these_bytes() {
+    let Request::Write(mut request, time) = write() else {
+        unreachable!("it is a write");
+    };
+    request.options.wants_report = true;
+    let request = Request::Write(request, time);
+    let frame = request.clone().encode();
+    assert!(hex::encode(&frame).contains("00ff0101000002007b"));
+    assert_eq!(Request::decode(&frame), Ok(request));
 }
 
 #[test]

@@ -1,17 +1,16 @@
-//! Names for sessions that exist: a name that a client gives, and the name of a session that comes back by an
-//! undeletion, a restore, a takeover or the choice in a conflict.
+//! Binds the name of a session that comes back by an undeletion, a restore, a takeover or the choice in a conflict.
 //!
-//! A session that comes back keeps its name if no other session has it. Otherwise it loses it, in a new version.
+//! The session keeps its name if no other session has it. Otherwise it loses it, in a new version that is not billed.
 
 use bytes::Bytes;
 use interface::{Failure, NameState, NoPermit, Refused, WriteOp, WriteRequest};
 use model::codec::Blob;
 use model::format::Format;
 use model::id::{RequestId, SessionId, SessionKey, TenantId, Version};
-use model::limits::NAME_CLAIM_TTL;
 use model::meta::tenants;
 use model::name::SessionName;
-use model::shard::NameBinding;
+use model::shard::{BindingBasis, Command, NameBinding, NameStep};
+use model::tagged::Added;
 use model::tenant::{Plans, Policy};
 use model::time::UnixMillis;
 use tokio::time::Instant;
@@ -20,6 +19,7 @@ use super::Names;
 use crate::encryption::secret::random;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::view::View;
+use crate::routing::links::group_in_region;
 use crate::routing::wire::name_check::{NameAction, NameCheck};
 use crate::routing::wire::payloads::Swap;
 
@@ -29,6 +29,7 @@ pub(super) const fn unbound(session: SessionId) -> NameBinding {
         session,
         epoch: 0,
         open_until: UnixMillis(0),
+        basis: Added(BindingBasis::Unknown),
         previous: None,
     }
 }
@@ -41,55 +42,12 @@ pub(super) fn nothing_changed(failure: Failure) -> Failure {
     }
 }
 
-impl Names {
-    /// See [`interface::NamedSessions::give_name`].
-    pub(crate) async fn give_name(
-        &self,
-        key: SessionKey,
-        name: &SessionName,
-        policy: Policy,
-        deadline: Instant,
-    ) -> Result<(), Failure> {
-        let format = self.node.needs_format(Format::SESSION_NAMES);
-        format.map_err(|error| error.into_failure(false))?;
-        let mut binding = unbound(key.session);
-        let mut state = self.inspect(key.tenant, &binding, deadline).await?;
-        loop {
-            let is_named = match state {
-                NameState::Named(own, _) if own != *name => {
-                    return Err(Refused::AlreadyNamed.into());
-                }
-                NameState::Named(_, epoch) => {
-                    binding.epoch = epoch;
-                    true
-                }
-                NameState::Unnamed(epoch) => {
-                    binding.epoch = epoch;
-                    binding.open_until = self.node.clock.now().plus(NAME_CLAIM_TTL);
-                    false
-                }
-                NameState::Pending | NameState::Ended | NameState::Missing => {
-                    return Err(Refused::NotFound.into());
-                }
-            };
-            if !self.bind(key.tenant, name, binding, deadline).await? {
-                return Err(Refused::NameTaken.into());
-            }
-            if is_named {
-                return Ok(());
-            }
-            let request = WriteRequest {
-                policy,
-                ..self.empty_write(key, deadline)
-            };
-            let check = NameCheck::new(NameAction::Give(name.clone()), &binding);
-            match self.writes.write(request, Some(&check), &NoPermit).await {
-                Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
-                end => return end.map(drop),
-            }
-        }
-    }
+/// The same for the error of a try.
+pub(super) fn unchanged(error: TryError) -> Failure {
+    nothing_changed(error.into_failure(false))
+}
 
+impl Names {
     /// Binds a session's name to it again, or takes the name from it if another session has it. Returns the version
     /// that the removal made. It can be repeated.
     pub(crate) async fn reconcile_name(
@@ -145,7 +103,13 @@ impl Names {
         let mut state = self.state_of(key, deadline).await?;
         while let NameState::Named(name, epoch) = state {
             binding.epoch = epoch;
-            if may_bind && self.bind(key.tenant, &name, binding, deadline).await? {
+            binding.basis = self.basis(BindingBasis::Confirmed);
+            if may_bind
+                && self
+                    .bind(key.tenant, &name, binding, deadline)
+                    .await?
+                    .is_some()
+            {
                 break;
             }
             let policy = self.policy_of(key.tenant);
@@ -154,7 +118,7 @@ impl Names {
                 ..self.empty_write(key, deadline)
             };
             let check = NameCheck::new(NameAction::Remove(name), &binding);
-            match self.writes.write(request, Some(&check), &NoPermit).await {
+            match Box::pin(self.writes.write(request, Some(&check), &NoPermit)).await {
                 Err(Failure::Refused(Refused::OutdatedBinding(now))) => state = now,
                 end => return end.map(|reply| Some(reply.version)),
             }
@@ -162,29 +126,30 @@ impl Names {
         Ok(None)
     }
 
-    /// Binds a name to the session of `wanted`, for its epoch at least. Returns `false` if another session has the
-    /// name, or may be about to get it.
-    async fn bind(
+    /// Binds a name to the session of `wanted`, for its epoch at least. Returns the stored binding, or `None` if another
+    /// session has the name or is being given it.
+    pub(super) async fn bind(
         &self,
         tenant: TenantId,
         name: &SessionName,
         wanted: NameBinding,
         deadline: Instant,
-    ) -> Result<bool, Failure> {
+    ) -> Result<Option<NameBinding>, Failure> {
         let (mut expected, mut new) = (None, wanted);
         loop {
             let swap = Some(Swap { expected, new });
-            expected = self.binding(tenant, name, swap, deadline).await?;
+            expected = self.record(tenant, name, swap, deadline).await?.binding;
             new = match expected {
                 None => wanted,
                 Some(stored) if stored.session == wanted.session => NameBinding {
                     epoch: stored.epoch.max(wanted.epoch),
                     open_until: stored.open_until.max(wanted.open_until),
+                    basis: Added(stored.basis.0.max(wanted.basis.0)),
                     ..stored
                 },
-                Some(stored) => match self.inspect(tenant, &stored, deadline).await? {
-                    NameState::Named(own, _) if own == *name => return Ok(false),
-                    NameState::Pending => return Ok(false),
+                Some(stored) => match Box::pin(self.end_claim(tenant, &stored, deadline)).await? {
+                    NameState::Named(own, _) if own == *name => return Ok(None),
+                    NameState::Pending => return Ok(None),
                     state => NameBinding {
                         previous: self.predecessor(&stored, &state),
                         ..wanted
@@ -192,8 +157,48 @@ impl Names {
                 },
             };
             if expected == Some(new) {
-                return Ok(true);
+                return Ok(expected);
             }
+        }
+    }
+
+    /// The state of a binding's session. A session that the binding has not created yet is abandoned first, because its
+    /// save may have been refused. A save that is still in progress then looks the name up again.
+    async fn end_claim(
+        &self,
+        tenant: TenantId,
+        binding: &NameBinding,
+        deadline: Instant,
+    ) -> Result<NameState, Failure> {
+        let state = self.inspect(tenant, binding, deadline).await?;
+        let (session, birth) = (binding.session, binding.session.birth_region());
+        if state != NameState::Pending
+            || self.regions.is_lost(birth)
+            || !self
+                .node
+                .writes_format(Format::NAME_HISTORY)
+                .map_err(unchanged)?
+        {
+            return Ok(state);
+        }
+        let group = self
+            .node
+            .links()
+            .and_then(|links| group_in_region(&links, session, birth));
+        let abandon = Command::Name(tenant, NameStep::Abandon(session));
+        let abandoned =
+            self.proposer
+                .propose_accepted(group.map_err(unchanged)?, abandon, deadline);
+        abandoned.await.map_err(unchanged)?;
+        self.inspect(tenant, binding, deadline).await
+    }
+
+    /// The basis that a binding can store in the cluster's format.
+    pub(super) fn basis(&self, basis: BindingBasis) -> Added<BindingBasis> {
+        if self.node.writes_format(Format::NAME_HISTORY) == Ok(true) {
+            Added(basis)
+        } else {
+            Added::default()
         }
     }
 

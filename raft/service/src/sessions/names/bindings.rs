@@ -9,10 +9,11 @@ use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId, TenantId};
 use model::name::SessionName;
 use model::placement;
-use model::shard::{Command, NameBinding, NameStep, Outcome};
+use model::shard::{self, Command, NameBinding, NameStep, Outcome};
 use tokio::time::Instant;
 
 use super::Names;
+use super::assign::unchanged;
 use crate::encryption::index_tokens::IndexTokenizer;
 use crate::encryption::tenant_keys::tenant_keys;
 use crate::error::{NotReadyReason, TryError};
@@ -20,7 +21,7 @@ use crate::node::view::View;
 use crate::routing::deadline::time_left;
 use crate::routing::retry::retry_after;
 use crate::routing::router::Target;
-use crate::routing::wire::payloads::{BindingRequest, Swap};
+use crate::routing::wire::payloads::{BindingRequest, NameRecord, Swap};
 use crate::routing::wire::{Reply, Request};
 use raft_api::shard::ShardGroup;
 
@@ -39,39 +40,45 @@ impl Names {
         region.is_ok_and(|region| self.regions.is_lost(region))
     }
 
-    /// The binding of a name, after the swap if there is one. A swap changes no session, so a failure is never
+    /// The record of a name, after the swap if there is one. A swap changes no session, so a failure is never
     /// [`Failure::Unknown`].
-    pub(super) async fn binding(
+    pub(super) async fn record(
         &self,
         tenant: TenantId,
         name: &SessionName,
         swap: Option<Swap>,
         deadline: Instant,
-    ) -> Result<Option<NameBinding>, Failure> {
+    ) -> Result<NameRecord, Failure> {
         let name = name.clone();
         let request = BindingRequest { tenant, name, swap };
-        let binding = self.request_binding(&request, deadline).await;
-        binding.map_err(|error| match error {
-            TryError::Unknown => TryError::NotReady(NotReadyReason::NoQuorum).into_failure(false),
-            error => error.into_failure(false),
-        })
+        let record = self.request_binding(&request, deadline).await;
+        record.map_err(unchanged)
+    }
+
+    /// The group that keeps a name's binding. Fails while its region is lost.
+    pub(super) fn binding_group(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+    ) -> Result<GroupId, TryError> {
+        self.node.needs_format(Format::SESSION_NAMES)?;
+        let (region, shards) = self.binding_region(tenant)?;
+        if self.regions.is_lost(region) {
+            return Err(TryError::NotReady(NotReadyReason::NamesLost));
+        }
+        Ok(placement::name_group(tenant, name, region, shards))
     }
 
     async fn request_binding(
         &self,
         request: &BindingRequest,
         deadline: Instant,
-    ) -> Result<Option<NameBinding>, TryError> {
-        self.node.needs_format(Format::SESSION_NAMES)?;
-        let (region, shards) = self.binding_region(request.tenant)?;
-        let group = placement::name_group(request.tenant, &request.name, region, shards);
+    ) -> Result<NameRecord, TryError> {
         let mut avoid = Vec::new();
         loop {
-            if self.regions.is_lost(region) {
-                return Err(TryError::NotReady(NotReadyReason::NamesLost));
-            }
+            let group = self.binding_group(request.tenant, &request.name)?;
             let error = match self.try_binding(group, request, deadline, &mut avoid).await {
-                Ok(binding) => return Ok(binding),
+                Ok(record) => return Ok(record),
                 Err(error) => error,
             };
             retry_after(&self.node, error, deadline).await?;
@@ -84,7 +91,7 @@ impl Names {
         request: &BindingRequest,
         deadline: Instant,
         avoid: &mut Vec<NodeId>,
-    ) -> Result<Option<NameBinding>, TryError> {
+    ) -> Result<NameRecord, TryError> {
         let links = self.node.links()?;
         let until = self.node.try_deadline(deadline, 0);
         let node = match self.router.leader(&links, group, avoid)? {
@@ -96,7 +103,7 @@ impl Names {
             .router
             .ask_leader(&links, node, group, request, until, avoid);
         match asked.await? {
-            Reply::Binding(binding) => Ok(binding),
+            Reply::Binding(record) => Ok(record),
             _ => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
         }
     }
@@ -107,7 +114,7 @@ impl Names {
         group: &Arc<dyn ShardGroup>,
         request: &BindingRequest,
         until: Instant,
-    ) -> Result<Option<NameBinding>, TryError> {
+    ) -> Result<NameRecord, TryError> {
         let tenant = request.tenant;
         if request.swap.is_some() {
             // Creates the key for tokens, if the tenant has none in this shard yet.
@@ -117,11 +124,18 @@ impl Names {
         group.barrier(timeout).await?;
         let Some(tokenizer) = IndexTokenizer::load(&View::of(group)?, &self.node.keys, tenant)?
         else {
-            return Ok(None);
+            return Ok(NameRecord::default());
         };
         let token = tokenizer.of_unique_name(&request.name);
-        let current = NameBinding::load(&View::of(group)?, tenant, token)?;
-        let Some(swap) = request.swap.filter(|swap| swap.expected == current) else {
+        let load = || -> Result<NameRecord, TryError> {
+            let view = View::of(group)?;
+            Ok(NameRecord {
+                binding: NameBinding::load(&view, tenant, token)?,
+                former: shard::former_sessions(&view, tenant, token)?,
+            })
+        };
+        let current = load()?;
+        let Some(swap) = request.swap.filter(|swap| swap.expected == current.binding) else {
             return Ok(current);
         };
         let step = NameStep::Swap {
@@ -131,7 +145,7 @@ impl Names {
         };
         match group.propose(Command::Name(tenant, step), until).await? {
             Outcome::Rejected(_) => Err(Refused::Erased.into()),
-            _ => Ok(NameBinding::load(&View::of(group)?, tenant, token)?),
+            _ => load(),
         }
     }
 }

@@ -1,59 +1,47 @@
 //! The bindings that this node has used with success. An entry may be out of date: the session's leader finds that out.
 
-use std::collections::HashMap;
-
 use model::id::TenantId;
+use model::lru::Lru;
 use model::name::SessionName;
-use model::shard::NameBinding;
+use model::shard::{FormerSession, NameBinding};
 use parking_lot::Mutex;
 
-/// Entries of one generation, at most. The cache has two.
-const GENERATION_SIZE: usize = 50_000;
+/// Cached names, at most.
+const MAX_NAMES: usize = 100_000;
 
-type Generation = HashMap<(TenantId, SessionName), NameBinding>;
+/// A binding, and the name's former sessions. The name gets no more of those while the binding holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CachedBinding {
+    pub(super) binding: NameBinding,
+    pub(super) former: Vec<FormerSession>,
+}
 
 /// A bounded cache that keeps what was used lately.
 #[derive(Default)]
-pub(crate) struct NameCache(Mutex<Generations>);
-
-#[derive(Default)]
-struct Generations {
-    new: Generation,
-    old: Generation,
-}
+pub(crate) struct NameCache(Mutex<Lru<(TenantId, SessionName), CachedBinding, MAX_NAMES>>);
 
 impl NameCache {
-    pub(crate) fn get(&self, tenant: TenantId, name: &SessionName) -> Option<NameBinding> {
+    pub(crate) fn get(&self, tenant: TenantId, name: &SessionName) -> Option<CachedBinding> {
         let key = (tenant, name.clone());
-        let cache = self.0.lock();
-        cache.new.get(&key).or_else(|| cache.old.get(&key)).copied()
+        self.0.lock().get(&key).cloned()
     }
 
     /// Notes a use of a binding.
-    pub(super) fn insert(&self, tenant: TenantId, name: &SessionName, binding: NameBinding) {
+    pub(super) fn insert(&self, tenant: TenantId, name: &SessionName, binding: CachedBinding) {
         let key = (tenant, name.clone());
-        let mut cache = self.0.lock();
-        cache.new.insert(key, binding);
-        if cache.new.len() >= GENERATION_SIZE {
-            let full = std::mem::take(&mut cache.new);
-            let dropped = std::mem::replace(&mut cache.old, full);
-            // Other requests need not wait until the memory is freed.
-            drop(cache);
-            drop(dropped);
-        }
+        self.0.lock().insert(key, binding);
     }
 
     pub(super) fn remove(&self, tenant: TenantId, name: &SessionName) {
         let key = (tenant, name.clone());
-        let mut cache = self.0.lock();
-        cache.new.remove(&key);
-        cache.old.remove(&key);
+        self.0.lock().remove(&key);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use model::id::SessionId;
+    use model::tagged::Added;
     use model::time::UnixMillis;
 
     use super::*;
@@ -66,13 +54,18 @@ mod tests {
             session: SessionId::FIRST,
             epoch: 1,
             open_until: UnixMillis(0),
+            basis: Added::default(),
             previous: None,
         };
-        for number in 0..3 * GENERATION_SIZE {
-            cache.insert(tenant, &name(number), binding);
-            assert_eq!(cache.get(tenant, &name(0)), Some(binding));
+        let cached = || CachedBinding {
+            binding,
+            former: Vec::new(),
+        };
+        for number in 0..3 * MAX_NAMES / 2 {
+            cache.insert(tenant, &name(number), cached());
+            assert_eq!(cache.get(tenant, &name(0)), Some(cached()));
             if number % 1000 == 0 {
-                cache.insert(tenant, &name(0), binding);
+                cache.insert(tenant, &name(0), cached());
             }
         }
         assert_eq!(cache.get(tenant, &name(1)), None);

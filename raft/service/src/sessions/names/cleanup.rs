@@ -10,7 +10,7 @@ use futures::future::join_all;
 use model::format::Format;
 use model::id::{GroupId, SessionKey, TenantId};
 use model::placement;
-use model::shard::{self, Command, NameErasure, NameStep, NameToken};
+use model::shard::{self, Command, Location, NameBinding, NameErasure, NameStep, NameToken};
 use tokio::time::Instant;
 
 use super::Names;
@@ -97,12 +97,7 @@ impl Names {
             let next = page.split_off(page.len().min(PAGE_SIZE)).pop();
             for (tenant, token, binding) in page {
                 let is_old = binding.open_until.plus(MIN_AGE) < self.node.clock.now();
-                if is_old
-                    && !self
-                        .homes
-                        .knows(SessionKey::new(tenant, binding.session))
-                        .await?
-                {
+                if is_old && !self.is_in_use(tenant, &binding).await? {
                     let removal = NameStep::Swap {
                         token,
                         expected: Some(binding),
@@ -118,6 +113,25 @@ impl Names {
             };
             from = (tenant, token);
         }
+    }
+
+    /// Whether a region knows a binding's session, or may still undelete the session before it.
+    async fn is_in_use(&self, tenant: TenantId, binding: &NameBinding) -> Result<bool, TryError> {
+        if self
+            .homes
+            .knows(SessionKey::new(tenant, binding.session))
+            .await?
+        {
+            return Ok(true);
+        }
+        let Some(previous) = binding.previous else {
+            return Ok(false);
+        };
+        let locations = self
+            .homes
+            .locations(SessionKey::new(tenant, previous.session));
+        let may_be_deleted = |location| matches!(location, Ok(Location::Deleted(Some(_))) | Err(_));
+        Ok(locations.await?.into_iter().any(may_be_deleted))
     }
 }
 

@@ -8,14 +8,17 @@ use interface::{Failure, NameState, Refused, Released, RunPermit};
 use model::id::{GroupId, SessionId, SessionKey, TenantId, Version};
 use model::limits::NAME_CLAIM_TTL;
 use model::name::SessionName;
-use model::shard::{Location, NameBinding, Predecessor};
+use model::shard::{BindingBasis, FormerSession, Location, NameBinding, Predecessor};
 use tokio::time::Instant;
 
 use super::Names;
 use super::assign::nothing_changed;
+use super::cache::CachedBinding;
 use crate::encryption::secret::random;
+use crate::error::{NotReadyReason, TryError};
 use crate::regions::homes::{LocationQuery, SEARCH_TIMEOUT};
 use crate::routing::deadline::time_left;
+use crate::routing::retry::pause_before_retry;
 use crate::routing::wire::payloads::Swap;
 
 /// The state of one request's lookup.
@@ -29,6 +32,8 @@ pub(super) struct NameLookup<'a> {
     birth: Option<SessionId>,
     /// Whether the last binding came from this node's cache.
     is_cached: bool,
+    /// The name's former sessions, as of the last binding.
+    former: Vec<FormerSession>,
 }
 
 impl<'a> NameLookup<'a> {
@@ -48,6 +53,7 @@ impl<'a> NameLookup<'a> {
             permit,
             birth,
             is_cached: false,
+            former: Vec::new(),
         }
     }
 
@@ -56,13 +62,19 @@ impl<'a> NameLookup<'a> {
         self.is_cached
     }
 
+    /// The name's former sessions, as of the last binding.
+    pub(super) fn former(&self) -> &[FormerSession] {
+        &self.former
+    }
+
     /// The first binding to try.
     pub(super) async fn first(&mut self) -> Result<NameBinding, Failure> {
         if let Some(cached) = self.names.name_cache.get(self.tenant, self.name)
-            && !self.has_ended_in_lost_region(&cached).await
+            && !self.has_ended_in_lost_region(&cached.binding).await
         {
             self.is_cached = true;
-            return Ok(cached);
+            self.former = cached.former;
+            return Ok(cached.binding);
         }
         self.stored(self.claim(None, None)).await
     }
@@ -86,6 +98,7 @@ impl<'a> NameLookup<'a> {
         let renewed = match state {
             NameState::Named(name, epoch) if name == self.name => Some(NameBinding {
                 epoch: *epoch,
+                basis: self.names.basis(BindingBasis::Confirmed),
                 ..tried
             }),
             _ => None,
@@ -96,9 +109,13 @@ impl<'a> NameLookup<'a> {
         let expected = Some(tried);
         let swap = match (renewed, state) {
             (Some(new), _) => Some(Swap { expected, new }),
-            (None, NameState::Pending) => None,
+            (None, NameState::Pending) => self.after_naming().await?,
             (None, _) => self.claim(expected, self.names.predecessor(&tried, state)),
         };
+        if swap.is_none() && *state == NameState::Ended {
+            let now = self.names.node.clock.now();
+            self.former.push(FormerSession::of(&tried, now));
+        }
         self.stored(Some(swap.ok_or(Refused::NotFound)?)).await
     }
 
@@ -106,11 +123,20 @@ impl<'a> NameLookup<'a> {
     pub(super) fn succeeded(&self, binding: NameBinding) {
         // While the bindings are lost, a request may use an epoch that no stored binding confirms. That is not cached.
         let cached = self.names.name_cache.get(self.tenant, self.name);
-        if !self.is_cached || cached == Some(binding) {
-            self.names
-                .name_cache
-                .insert(self.tenant, self.name, binding);
+        if !self.is_cached || cached.is_some_and(|cached| cached.binding == binding) {
+            let former = self.former.clone();
+            let cached = CachedBinding { binding, former };
+            self.names.name_cache.insert(self.tenant, self.name, cached);
         }
+    }
+
+    /// The swap with which a save goes on while the name is being given to an existing session. The naming may still be
+    /// refused, so the save waits for its end. `None` for other requests, which find no session.
+    async fn after_naming(&self) -> Result<Option<Swap>, Failure> {
+        if self.birth.is_some() && !pause_before_retry(&self.names.node, self.deadline).await {
+            return Err(TryError::NotReady(NotReadyReason::Timeout).into_failure(false));
+        }
+        Ok(self.claim(None, None))
     }
 
     async fn leave_cache(&mut self, renewed: Option<NameBinding>) -> Result<NameBinding, Failure> {
@@ -123,8 +149,7 @@ impl<'a> NameLookup<'a> {
             // No name is bound anew during the loss, so the session's own name counts.
             return Ok(renewed);
         }
-        let stored = self.binding(None);
-        let stored = stored.await?;
+        let stored = self.binding(None).await?;
         self.names.name_cache.remove(self.tenant, self.name);
         self.is_cached = false;
         if let Some(stored) = stored.filter(|stored| stored.session == renewed.session) {
@@ -144,26 +169,30 @@ impl<'a> NameLookup<'a> {
             session: SessionId::new(birth.birth_region(), birth.slot(), random()),
             epoch: Version::FIRST.epoch,
             open_until: self.names.node.clock.now().plus(NAME_CLAIM_TTL),
+            basis: self.names.basis(BindingBasis::NewSession),
             previous,
         };
         Some(Swap { expected, new })
     }
 
     /// Reads or swaps the binding. The permit is released if it is stored in another region.
-    async fn binding(&self, swap: Option<Swap>) -> Result<Option<NameBinding>, Failure> {
+    async fn binding(&mut self, swap: Option<Swap>) -> Result<Option<NameBinding>, Failure> {
         let region = self.names.binding_region(self.tenant);
         let is_far = region.is_ok_and(|(region, _)| region != self.names.node.region);
         let _released = is_far.then(|| Released::new(self.permit));
-        self.names
-            .binding(self.tenant, self.name, swap, self.deadline)
-            .await
+        let record = self
+            .names
+            .record(self.tenant, self.name, swap, self.deadline);
+        let record = record.await?;
+        self.former = record.former;
+        Ok(record.binding)
     }
 
     /// The stored binding after a swap. One whose session cannot be asked, but is known to have ended, is replaced.
-    async fn stored(&self, mut swap: Option<Swap>) -> Result<NameBinding, Failure> {
+    async fn stored(&mut self, mut swap: Option<Swap>) -> Result<NameBinding, Failure> {
         loop {
-            let stored = self.binding(swap);
-            let next = match stored.await? {
+            let stored = self.binding(swap).await?;
+            let next = match stored {
                 Some(binding) if self.has_ended_in_lost_region(&binding).await => {
                     let previous = self.names.predecessor(&binding, &NameState::Ended);
                     self.claim(Some(binding), previous)

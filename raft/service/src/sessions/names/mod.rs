@@ -6,7 +6,11 @@
 //! | `cache.rs` | the bindings that this node has used |
 //! | `lookup.rs` | one request's way from a name to its session |
 //! | `requests.rs` | writes and reads by name |
-//! | `assign.rs` | names for existing sessions, and for sessions that come back |
+//! | `expired.rs` | deletes an expired session whose name a new login needs |
+//! | `repeats.rs` | finds the first try of a repeated write among the name's former sessions |
+//! | `last.rs` | the session that an erasure or an undeletion by name is for |
+//! | `naming.rs` | gives a name to an existing session |
+//! | `assign.rs` | the names of sessions that come back |
 //! | `cleanup.rs` | removes the bindings of erased and vanished sessions |
 //!
 //! Guarantee: a request by name reaches a session only if the session has that name, in an epoch for which the name
@@ -16,7 +20,11 @@ mod assign;
 pub(crate) mod bindings;
 mod cache;
 pub(crate) mod cleanup;
+mod expired;
+mod last;
 mod lookup;
+mod naming;
+pub(crate) mod repeats;
 mod requests;
 
 pub(crate) use cache::NameCache;
@@ -26,9 +34,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use interface::{Failure, NamedRead, NamedSessions, NamedWrite, ReadReply, RunPermit, WriteReply};
+use interface::{
+    Failure, LastSession, NamedRead, NamedSessions, NamedWrite, ReadReply, Refused, RunPermit,
+    Sessions as _, WriteReply,
+};
 use model::id::{SessionId, SessionKey, TenantId};
 use model::name::SessionName;
+use model::shard::IdempotencyTag;
 use model::tenant::Policy;
 
 use crate::Service;
@@ -42,6 +54,10 @@ use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
 use crate::sessions::reads::Reads;
 use crate::sessions::writes::Writes;
+use expired::Succession;
+
+/// How long a refused save tries to undelete the expired session that it has deleted.
+const UNDELETE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[async_trait]
 impl NamedSessions for Service {
@@ -50,8 +66,26 @@ impl NamedSessions for Service {
         write: NamedWrite,
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
-        let written = pin!(self.parts.names.write_named(write, permit));
-        release_when_slow(&self.parts.core.node, permit, written).await
+        let (tenant, policy) = (write.request.tenant, write.request.policy);
+        let mut succession = Succession::default();
+        let written = {
+            let written = pin!(self.parts.names.write_named(write, &mut succession, permit));
+            release_when_slow(&self.parts.core.node, permit, written).await
+        };
+        // A save that is not applied must leave the expired session, with its labels, to the next one. A save that only
+        // creates has lost to another one, which has the name now.
+        let is_refused = !matches!(
+            written,
+            Ok(_) | Err(Failure::Unknown | Failure::Refused(Refused::VersionMismatch { .. }))
+        );
+        if let Some(session) = succession.deleted.filter(|_| is_refused)
+            && let Err(error) = self
+                .undelete(tenant, session, policy, UNDELETE_TIMEOUT)
+                .await
+        {
+            tracing::info!(%error, "an expired session stays deleted after a refused save");
+        }
+        written
     }
 
     async fn read_named(
@@ -73,17 +107,31 @@ impl NamedSessions for Service {
         self.parts.names.resolve(tenant, name, deadline).await
     }
 
+    async fn resolve_last(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        idempotency: Option<IdempotencyTag>,
+        timeout: Duration,
+    ) -> Result<LastSession, Failure> {
+        let (names, deadline) = (&self.parts.names, deadline_in(timeout));
+        names
+            .resolve_last(tenant, name, idempotency, deadline)
+            .await
+    }
+
     async fn give_name(
         &self,
         key: SessionKey,
         name: &SessionName,
+        tag: Option<&str>,
         policy: Policy,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let deadline = deadline_in(timeout);
         self.parts
             .names
-            .give_name(key, name, policy, deadline)
+            .give_name(key, name, tag, policy, deadline)
             .await
     }
 }

@@ -2,18 +2,18 @@
 
 use interface::{
     Failure, NameState, NamedRead, NamedWrite, NoPermit, ReadReply, ReadRequest, Refused,
-    RunPermit, WriteOp, WriteReply, WriteRequest,
+    RunPermit, WriteOp, WriteReply,
 };
-use model::codec::Blob;
 use model::id::{SessionId, SessionKey, TenantId, Version};
-use model::limits::IDEMPOTENCY_TTL;
 use model::name::SessionName;
-use model::shard::{NameBinding, Predecessor};
+use model::shard::NameBinding;
 use tokio::time::Instant;
 
 use super::Names;
 use super::assign::{nothing_changed, unbound};
+use super::expired::Succession;
 use super::lookup::NameLookup;
+use super::repeats::Repeat;
 use crate::routing::deadline::deadline_in;
 use crate::routing::wire::name_check::{NameAction, NameCheck};
 
@@ -27,7 +27,7 @@ fn versions_of(
 }
 
 /// Whether a state is what a binding of this name says.
-fn confirms(state: &NameState, name: &SessionName, binding: &NameBinding) -> bool {
+pub(super) fn confirms(state: &NameState, name: &SessionName, binding: &NameBinding) -> bool {
     matches!(state, NameState::Named(own, epoch) if own == name && *epoch == binding.epoch)
 }
 
@@ -36,6 +36,7 @@ impl Names {
     pub(super) async fn write_named(
         &self,
         write: NamedWrite,
+        succession: &mut Succession,
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
         let NamedWrite { name, request, .. } = &write;
@@ -48,25 +49,36 @@ impl Names {
         };
         let deadline = deadline_in(request.not_after.since(self.node.clock.now()));
         let mut lookup = NameLookup::new(self, request.tenant, name, birth, deadline, permit);
-        let mut binding = lookup.first().await?;
-        let mut tried = None;
+        let mut found = lookup.first().await;
+        let mut repeat = Repeat::of(self, &write, deadline, permit);
         loop {
-            if let Some(previous) = binding.previous.filter(|it| tried != Some(it.session))
-                && let Some(reply) = self.replay_at(previous, &write, permit).await?
+            if let Some(repeat) = &mut repeat
+                && let Some(reply) = Box::pin(repeat.first_reply(&found, lookup.former())).await?
             {
                 return Ok(reply);
             }
+            let binding = found.clone()?;
             if write.only.is_some_and(|only| only != binding.session) {
-                binding = lookup.after_hidden().await?;
+                found = lookup.after_hidden().await;
                 continue;
             }
             let mut request = request.clone();
             request.session = binding.session;
+            request
+                .options
+                .predecessor
+                .clone_from(&succession.predecessor);
+            let key = SessionKey::new(request.tenant, request.session);
             if let Some(versions) = &mut request.if_match {
                 versions.extend(versions_of(&write.if_match, binding.session));
             }
             let check = NameCheck::new(action.clone(), &binding);
             let state = match self.writes.write(request, Some(&check), permit).await {
+                Err(Failure::Refused(Refused::OutdatedBinding(NameState::Expired(expired)))) => {
+                    let deleted = Box::pin(self.delete_expired(key, expired, deadline));
+                    *succession = deleted.await?;
+                    continue;
+                }
                 Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
                 end => {
                     if end.as_ref().is_ok_and(|reply| !reply.replayed) {
@@ -75,43 +87,7 @@ impl Names {
                     return end;
                 }
             };
-            tried = Some(binding.session);
-            binding = lookup.next(binding, &state).await?;
-        }
-    }
-
-    /// The answer that a write with the same idempotency key got from the session that had the name before. Without
-    /// this, a repeated deletion would delete that session's successor.
-    async fn replay_at(
-        &self,
-        previous: Predecessor,
-        write: &NamedWrite,
-        permit: &dyn RunPermit,
-    ) -> Result<Option<WriteReply>, Failure> {
-        let is_recent = self.node.clock.now() <= previous.replaced.plus(IDEMPOTENCY_TTL);
-        let previous = previous.session;
-        let is_visible = write.only.is_none_or(|only| only == previous);
-        if write.request.idempotency.is_none() || !is_recent || !is_visible {
-            return Ok(None);
-        }
-        // A lost region cannot answer. Only a deletion does such harm when it is repeated that it must wait.
-        if write.request.op != WriteOp::Delete && self.homes.is_home_lost(previous) {
-            return Ok(None);
-        }
-        let op = match write.request.op {
-            // Its answer has a report.
-            WriteOp::Clean => WriteOp::Clean,
-            _ => WriteOp::Patch(Blob::default()),
-        };
-        let request = WriteRequest {
-            session: previous,
-            op,
-            ..write.request.clone()
-        };
-        let check = NameCheck::new(NameAction::Inspect, &unbound(previous));
-        match self.writes.write(request, Some(&check), permit).await {
-            Err(Failure::Refused(Refused::OutdatedBinding(_))) => Ok(None),
-            end => end.map(Some),
+            found = lookup.next(binding, &state).await;
         }
     }
 
@@ -181,8 +157,8 @@ impl Names {
             if state == NameState::Ended && !lookup.is_cached() {
                 return Ok(binding.session);
             }
-            // A refused save has claimed the name of a deleted session.
-            if let (NameState::Pending | NameState::Missing, Some(previous)) =
+            // A refused save or naming has claimed the name of a deleted session.
+            if let (NameState::Pending | NameState::Missing | NameState::Unnamed(_), Some(previous)) =
                 (&state, binding.previous)
                 && !lookup.is_cached()
                 && self
@@ -205,7 +181,7 @@ impl Names {
     ) -> Result<NameState, Failure> {
         let request = self.empty_write(SessionKey::new(tenant, binding.session), deadline);
         let check = NameCheck::new(NameAction::Inspect, binding);
-        match self.writes.write(request, Some(&check), &NoPermit).await {
+        match Box::pin(self.writes.write(request, Some(&check), &NoPermit)).await {
             Err(Failure::Refused(Refused::OutdatedBinding(state))) => Ok(state),
             // No region has such an id.
             Err(Failure::Refused(Refused::NotFound)) => Ok(NameState::Missing),

@@ -407,14 +407,14 @@ impl Reads {
             return Err(Refused::NotFound.into());
         }
         let old = self.documents.open_revision(view, key, version).await?;
-        let (revision, sections) = old
+        let (written, sections) = old
             .filter(|(_, sections)| has(sections))
             .ok_or(Refused::NoRevision)?;
         let stored = StoredSession {
             session: request.session,
             version,
             created: live.created,
-            updated: revision.written,
+            updated: written,
             expires: sections.expires(),
             sections,
         };

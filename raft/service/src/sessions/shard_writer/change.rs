@@ -1,18 +1,26 @@
 //! Makes the sealed document that a write proposes: a new one, or the merge of a body into the session's.
 //!
-//! Large documents are worked on by the worker threads. `mod.rs` decides which version a change builds on.
+//! Large documents are worked on by the worker threads. `mod.rs` decides which version a change builds on, and
+//! `merge.rs` what its document is.
 
-use bytes::Bytes;
-use document::{CleanReport, DocumentError, PreparedDocument};
-use interface::{Refused, WriteOp};
+use std::sync::Arc;
+
+use document::DocumentError;
+use interface::{ExpiredSession, NameState, Refused, WriteOp};
+use model::codec::Blob;
+use model::format::Format;
+use model::id::SessionKey;
 use model::shard::{self, FeedPosition, Live, Record};
 use model::tenant::ReplicationKind;
 use model::time::UnixMillis;
 
+use super::merge::{Expiry, Merge, Merged};
 use super::{Change, ChangeBase, ShardWriter, WriteJob};
-use crate::encryption::content::{self, ContentError, SealedDocument};
+use crate::encryption::content::{self, ContentError};
+use crate::encryption::keys::SealingKey;
 use crate::encryption::tenant_keys::tenant_keys;
 use crate::error::{NotReadyReason, TryError};
+use crate::node::local_node::LocalNode;
 use crate::node::view::{View, job_size};
 use crate::routing::wire::name_check::NameCheck;
 use crate::routing::wire::payloads::body_bytes;
@@ -53,41 +61,45 @@ impl ShardWriter {
         {
             return Ok(None);
         }
-        let (
-            op,
-            Pipelined {
-                version,
-                request: by,
-                plain,
-            },
-        ) = (job.request.op.clone(), pipelined);
+        let Pipelined {
+            version,
+            request: by,
+            plain,
+        } = pipelined;
+        let is_expired = plain.sections.expires().is_some_and(|at| at <= now)
+            || matches!(&record, Some(Record::Live(live))
+                if Expiry::of(live, job.request.policy.retention, now) != Expiry::default());
+        if is_expired && job.name.is_some() {
+            return Ok(None);
+        }
         let before = plain.sections.len();
-        let bytes = body_bytes(&op).saturating_add(before);
+        let bytes = body_bytes(&job.request.op).saturating_add(before);
         let before = u64::try_from(before).unwrap_or(u64::MAX);
         let room = self.uploads.admit(bytes, job).await?;
-        let key = plain.key.clone();
+        let merge = Merge::of(job, &self.node, now)?;
+        let (node, wants_to_skip) = (Arc::clone(&self.node), job.wants_to_skip());
         let work = move || {
-            merge(&plain, &op, now)
-                .map(|(input, _)| content::seal_document(&plain.key, session_key, input))
+            let merged = merge.change(&plain.sections, Expiry::default()).ok()?;
+            let (key, base) = (plain.key.clone(), ChangeBase::Version(version, Some(by)));
+            let is_equal = merged.document.sections == plain.sections;
+            if is_equal && wants_to_skip {
+                None
+            } else if is_equal && can_touch(&node) {
+                Some(unsealed(merged, key, base))
+            } else {
+                Some(seal(merged, key, session_key, base))
+            }
         };
-        let made = self.node.worker_threads.run(bytes, work).await?;
-        Ok(made.ok().map(|prepared| Change {
-            prepared,
-            key,
-            clean: None,
-            base: ChangeBase::Version(version, Some(by)),
+        let change = self.node.worker_threads.run(bytes, work).await?;
+        Ok(change.map(|change| Change {
             before: Some(before),
             room,
+            ..change
         }))
     }
 
-    /// Makes the first version of a session from a body.
-    pub(super) async fn new_session(
-        &self,
-        job: &WriteJob<'_>,
-        body: Bytes,
-        v1: bool,
-    ) -> Result<Change, TryError> {
+    /// Makes the first version of a session from the request's body.
+    pub(super) async fn new_session(&self, job: &WriteJob<'_>) -> Result<Change, TryError> {
         let session_key = job.session_key();
         // The gateway that chose this region may not know yet that the tenant may no longer use it.
         self.regions
@@ -108,37 +120,19 @@ impl ShardWriter {
             tenant_keys(&self.node.keys, job.group, session_key.tenant, job.deadline).await?;
         let created = self.node.keys.create_session_key(&keys, session_key);
         let (key, wrapped) = created.map_err(ContentError::from)?;
-        let (sealing, name) = (key.clone(), job.name.cloned());
-        let work = move || -> Result<SealedDocument, DocumentError> {
-            let mut input = if v1 {
-                document::create_v1(&body)?
-            } else {
-                document::create(&body)?
-            };
-            if let Some(name) = name {
-                name.set_name(&mut input);
-            }
-            Ok(content::seal_document(&sealing, session_key, input))
+        let merge = Merge::of(job, &self.node, job.group.log_time())?;
+        let work = move || {
+            let merged = merge.create();
+            merged.map(|merged| seal(merged, key, session_key, ChangeBase::New(wrapped)))
         };
         let bytes = body_bytes(&job.request.op);
         let room = self.uploads.admit(bytes, job).await?;
-        let prepared = self
-            .node
-            .worker_threads
-            .run(bytes, work)
-            .await?
-            .map_err(|error| from_document_error(&error))?;
-        if !job.is_in_scope(&prepared.sections) {
+        let change = self.node.worker_threads.run(bytes, work).await?;
+        let change = change.map_err(|error| from_document_error(&error))?;
+        if !job.is_in_scope(&change.plain.sections) {
             return Err(Refused::OutOfScope.into());
         }
-        Ok(Change {
-            prepared,
-            key,
-            clean: None,
-            base: ChangeBase::New(wrapped),
-            before: None,
-            room,
-        })
+        Ok(Change { room, ..change })
     }
 
     /// Merges the change into the applied session. The inner error is a refusal for the client.
@@ -159,35 +153,40 @@ impl ShardWriter {
         let bytes = bytes.saturating_add(job_size(live.plain_bytes));
         let room = self.uploads.admit(bytes, job).await?;
         let plain = self.documents.open(view, session_key, live).await?;
-        let (op, key) = (job.request.op.clone(), plain.key.clone());
-        let name = job.name.cloned();
-        let work = move || -> Result<(SealedDocument, Option<CleanReport>), DocumentError> {
-            let (mut input, clean) = merge(&plain, &op, now)?;
-            if let Some(name) = name {
-                name.set_name(&mut input);
+        let merge = Merge::of(job, &self.node, now)?;
+        let expiry = Expiry::of(live, job.request.policy.retention, now);
+        let version = live.version;
+        let may_skip = self.may_skip(job, live, &plain.sections, now)?;
+        let node = Arc::clone(&self.node);
+        let work = move || -> Result<Change, TryError> {
+            let merged = merge.change(&plain.sections, expiry);
+            let merged = merged.map_err(|error| from_document_error(&error))?;
+            if !merge.is_in_scope(&merged.document) {
+                return Err(Refused::OutOfScope.into());
             }
-            Ok((
-                content::seal_document(&plain.key, session_key, input),
-                clean,
-            ))
+            if merged.needs_new_session {
+                let expired = Box::new(ExpiredSession {
+                    version,
+                    labels: Blob(merged.document.labels()),
+                    creator_tag: merged.document.summary.creator_tag,
+                });
+                return Err(Refused::OutdatedBinding(NameState::Expired(expired)).into());
+            }
+            let (key, base) = (plain.key.clone(), ChangeBase::Version(version, None));
+            if merged.document.sections == plain.sections && (may_skip || can_touch(&node)) {
+                return Ok(Change {
+                    is_skipped: may_skip,
+                    ..unsealed(merged, key, base)
+                });
+            }
+            Ok(seal(merged, key, session_key, base))
         };
-        match self
-            .node
-            .worker_threads
-            .run(bytes, work)
-            .await?
-            .map_err(|error| from_document_error(&error))
-        {
-            Ok((prepared, _)) if !job.is_in_scope(&prepared.sections) => {
-                Ok(Err(Refused::OutOfScope))
-            }
-            Ok((prepared, clean)) => Ok(Ok(Change {
-                prepared,
-                key,
-                clean,
-                base: ChangeBase::Version(live.version, None),
+        match self.node.worker_threads.run(bytes, work).await? {
+            // The condition of a save that only creates has waited for the merge.
+            Ok(change) => Ok(job.permits(version).map(|()| Change {
                 before: Some(live.plain_bytes),
                 room,
+                ..change
             })),
             Err(TryError::Refused(refused)) => Ok(Err(refused)),
             Err(error) => Err(error),
@@ -195,27 +194,49 @@ impl ShardWriter {
     }
 }
 
-/// The document that an operation makes from another one.
-fn merge(
-    plain: &DecryptedDocument,
-    op: &WriteOp,
-    now: UnixMillis,
-) -> Result<(PreparedDocument, Option<CleanReport>), DocumentError> {
-    match op {
-        WriteOp::Put(body) => Ok((document::put(&plain.sections, &body.0)?, None)),
-        WriteOp::Patch(body) => Ok((document::patch(&plain.sections, &body.0)?, None)),
-        WriteOp::Clean => {
-            document::clean(&plain.sections, now).map(|(input, report)| (input, Some(report)))
-        }
-        WriteOp::Create(_) | WriteOp::CreateV1(_) | WriteOp::Delete => {
-            unreachable!("only operations that change a document are merged")
-        }
+/// Whether the cluster knows writes without a body. In case of doubt the body is written, which is always right.
+fn can_touch(node: &LocalNode) -> bool {
+    node.writes_format(Format::EQUAL_VERSIONS) == Ok(true)
+}
+
+/// A change that stores no document.
+fn unsealed(merged: Merged, key: SealingKey, base: ChangeBase) -> Change {
+    let sections = merged.document.sections;
+    Change {
+        plain: Arc::new(DecryptedDocument { key, sections }),
+        content: None,
+        chunks: Vec::new(),
+        is_skipped: false,
+        clean: merged.clean,
+        warnings: merged.warnings,
+        base,
+        before: None,
+        room: None,
+    }
+}
+
+/// A change with its compressed and encrypted document.
+fn seal(merged: Merged, key: SealingKey, session_key: SessionKey, base: ChangeBase) -> Change {
+    let sealed = content::seal_document(&key, session_key, merged.document);
+    let sections = sealed.sections;
+    Change {
+        plain: Arc::new(DecryptedDocument { key, sections }),
+        content: Some(sealed.content),
+        chunks: sealed.chunks,
+        is_skipped: false,
+        clean: merged.clean,
+        warnings: merged.warnings,
+        base,
+        before: None,
+        room: None,
     }
 }
 
 fn from_document_error(error: &DocumentError) -> TryError {
     match error {
-        DocumentError::TooLarge { .. } => Refused::TooLarge.into(),
+        DocumentError::TooLarge { .. }
+        | DocumentError::ExportTooLarge { .. }
+        | DocumentError::TooManyFields { .. } => Refused::TooLarge.into(),
         DocumentError::Stored { .. } => TryError::Damaged,
         DocumentError::Malformed { .. }
         | DocumentError::NotASession { .. }

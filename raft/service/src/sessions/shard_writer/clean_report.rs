@@ -38,14 +38,17 @@ impl ShardWriter {
         revision: u64,
     ) -> Result<Option<u64>, TryError> {
         if let Some(Record::Live(live)) = Record::load(view, key.tenant, key.session)?
-            && live.version.revision == revision
+            && (live.version.revision == revision
+                || live.equal_versions.contains_revision(revision))
         {
             let plain = self.documents.open(view, key, &live).await?;
             return Ok(Some(plain.sections.summary().cookie_count));
         }
         let most = usize::try_from(MAX_REVISIONS).unwrap_or(usize::MAX);
         let mut older = shard::revisions(view, key, most)?.into_iter();
-        let Some((version, _)) = older.rfind(|(version, _)| version.revision == revision) else {
+        let Some((version, _)) = older.rfind(|(version, kept)| {
+            version.revision == revision || kept.equal_versions.contains_revision(revision)
+        }) else {
             return Ok(None);
         };
         let old = self.documents.open_revision(view, key, version).await?;

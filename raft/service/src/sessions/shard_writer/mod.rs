@@ -8,14 +8,18 @@
 //!   version.
 //! - A repeated request is answered from what the session remembers.
 //! - A write by name is checked against the session's name, and may create the session (`name_check.rs`).
+//! - A write whose result is expired has a warning. A login that is saved by name renews its session (`merge.rs`).
+//! - Equal content is not stored again. If the client prefers it, nothing is written at all (`unwritten.rs`).
 //! - A refusal because of the session's state or the tenant's storage limit is given only if no other write of the
 //!   session is in progress, and after a barrier has shown that the view was not outdated.
 
 mod change;
 mod chunks;
 mod clean_report;
+pub(crate) mod merge;
 pub(crate) mod name_check;
 pub(crate) mod propose;
+mod unwritten;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,17 +27,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use document::{CleanReport, Sections};
-use interface::{Refused, RunPermit, WriteOp, WriteReply, WriteRequest, wait_released};
+use interface::{
+    Refused, RunPermit, WriteOp, WriteReply, WriteReport, WriteRequest, wait_released,
+};
 use model::calendar::Month;
 use model::id::{RequestId, SessionKey, TenantId, Version};
-use model::shard::{self, Record, RequestTag};
+use model::shard::{self, Content, Record, RequestTag};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use crate::billing::spending_caps::{Activity, SpendingCaps};
 use crate::core_parts::Core;
-use crate::encryption::content::SealedDocument;
-use crate::encryption::keys::SealingKey;
+use crate::encryption::content::Chunk;
 use crate::error::{NotReadyReason, RETRY_AFTER, TryError};
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
@@ -45,11 +50,13 @@ use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
 use crate::routing::retry::retry_pause;
 use crate::routing::wire::name_check::NameCheck;
+use crate::sessions::cache::DecryptedDocument;
 use crate::sessions::documents::Documents;
 use crate::sessions::queue::{LockError, SessionQueues, WriteLock};
 use crate::tenancy::session_limits::SessionLimits;
 use crate::tenancy::storage_limits::StorageLimits;
 use chunks::Uploads;
+use merge::Expiry;
 use raft_api::shard::ShardGroup;
 
 /// How long a refusal because of the storage limit waits for the tenant's writes in progress.
@@ -84,6 +91,17 @@ impl WriteJob<'_> {
         merges && self.request.if_match.is_none() && self.request.tag.is_none()
     }
 
+    /// Whether the client prefers that equal content is not written. An idempotency key must be stored in any case.
+    fn wants_to_skip(&self) -> bool {
+        self.request.options.skip_unchanged && self.request.idempotency.is_none()
+    }
+
+    /// Whether this is a save by name that no version permits (`If-None-Match: *`). An expired session gives way to it.
+    fn only_creates(&self) -> bool {
+        self.name.is_some_and(NameCheck::may_create)
+            && self.request.if_match.as_ref().is_some_and(Vec::is_empty)
+    }
+
     /// Whether a document is in the scope of the client's key.
     pub(crate) fn is_in_scope(&self, sections: &Sections) -> bool {
         let tag = self.request.tag.as_ref();
@@ -112,9 +130,17 @@ pub(crate) enum RoundResult {
 
 /// A change that is ready to be proposed.
 pub(crate) struct Change {
-    pub(crate) prepared: SealedDocument,
-    pub(crate) key: SealingKey,
+    /// The plain document and its key, for the cache and the answer.
+    pub(crate) plain: Arc<DecryptedDocument>,
+    /// The sealed document. `None` if the version that the change is built on has the same.
+    pub(crate) content: Option<Content>,
+    /// Chunks to store first.
+    pub(crate) chunks: Vec<Chunk>,
+    /// The document is the stored one, and the client prefers that nothing is written.
+    pub(crate) is_skipped: bool,
     pub(crate) clean: Option<CleanReport>,
+    /// For the client.
+    pub(crate) warnings: Vec<String>,
     pub(crate) base: ChangeBase,
     /// Length of the document before the change, in bytes.
     pub(crate) before: Option<u64>,
@@ -164,7 +190,10 @@ impl ShardWriter {
 
     /// Carries out a write on the local replica, which leads. Returns when the write may be acknowledged.
     pub(crate) async fn write_here(&self, job: &WriteJob<'_>) -> Result<WriteReply, TryError> {
-        let reply = self.apply_here(job).await?;
+        let mut reply = self.apply_here(job).await?;
+        if !job.request.options.wants_report {
+            reply.report = WriteReport::default();
+        }
         let key = SessionKey::new(job.request.tenant, reply.session);
         let replicated = self.until_replicated_here(job.group, key, job.deadline);
         wait_released(job.permit, replicated).await?;
@@ -262,12 +291,10 @@ impl ShardWriter {
         }
     }
 
-    /// Creates the session from a body, which is one of API version 1 if `v1`.
+    /// Creates the session from the request's body.
     async fn create(
         &self,
         job: &WriteJob<'_>,
-        body: Bytes,
-        v1: bool,
         write_lock: WriteLock,
     ) -> Result<RoundResult, TryError> {
         if job.request.policy.session_limit.is_some() {
@@ -278,7 +305,7 @@ impl ShardWriter {
             ));
             wait_released(job.permit, counted).await?;
         }
-        let change = self.new_session(job, body, v1).await?;
+        let change = self.new_session(job).await?;
         self.propose_activating(job, change, write_lock, Activity::Create)
             .await
     }
@@ -318,17 +345,16 @@ impl ShardWriter {
         )? {
             return self.finish_write(job, outcome, None).await;
         }
-        if let WriteOp::Create(body) | WriteOp::CreateV1(body) = &job.request.op {
-            let v1 = matches!(job.request.op, WriteOp::CreateV1(_));
-            return Box::pin(self.create(job, body.0.clone(), v1, write_lock)).await;
+        if matches!(job.request.op, WriteOp::Create(_) | WriteOp::CreateV1(_)) {
+            return Box::pin(self.create(job, write_lock)).await;
         }
         if let Some(name) = job.name {
             let checked = self.check_name(job, name, &view, record.as_ref(), now);
             if let Some(end) = Box::pin(checked).await? {
                 return Ok(end);
             }
-            if let (None, WriteOp::Put(body)) = (&record, &job.request.op) {
-                return Box::pin(self.create(job, body.0.clone(), false, write_lock)).await;
+            if record.is_none() && matches!(job.request.op, WriteOp::Put(_)) {
+                return Box::pin(self.create(job, write_lock)).await;
             }
         }
         let Some(live) = find_live(&view, job.session_key(), record)? else {
@@ -347,7 +373,9 @@ impl ShardWriter {
         {
             return Ok(RoundResult::Refuse(Refused::NotFound));
         }
-        if let Err(refused) = job.permits(live.version) {
+        let may_give_way =
+            job.only_creates() && Expiry::of(&live, job.request.policy.retention, now).is_expired;
+        if !may_give_way && let Err(refused) = job.permits(live.version) {
             return Ok(RoundResult::Refuse(refused));
         }
         if job.request.op == WriteOp::Delete {
@@ -357,21 +385,12 @@ impl ShardWriter {
         let changed = timeout_at(job.deadline, pin!(merged)).await;
         let changed = changed.map_err(|_elapsed| TryError::NotReady(NotReadyReason::Timeout))?;
         match changed? {
-            Ok(change) if change.clean.is_some_and(|report| report.removed == 0) => {
-                // Nothing is written, so only a barrier proves that this node still leads.
-                let left = time_left(job.deadline)?;
-                job.group
-                    .barrier(left.min(self.node.config.barrier_timeout))
-                    .await?;
-                Ok(RoundResult::Done(Box::new(WriteReply {
-                    session,
-                    version: live.version,
-                    stored: None,
-                    clean: change.clean,
-                    replayed: false,
-                })))
+            Ok(change) if change.is_skipped || change.clean.is_some_and(|it| it.removed == 0) => {
+                Box::pin(self.answer_unwritten(job, &live, change)).await
             }
-            Ok(change) if !live.active_months.contains(Month::of(now)) => {
+            Ok(change)
+                if !live.active_months.contains(Month::of(now)) && !self.is_unbilled(job)? =>
+            {
                 Box::pin(self.propose_activating(job, change, write_lock, Activity::Use)).await
             }
             Ok(change) => self.propose(job, change, write_lock).await,

@@ -4,6 +4,7 @@
 //! does so, also not one that was proposed earlier.
 
 use interface::{NameState, Refused};
+use model::format::Format;
 use model::id::{SessionKey, Version};
 use model::limits::MAX_NOT_AFTER;
 use model::name::SessionName;
@@ -45,6 +46,10 @@ impl ShardWriter {
                     None => NameState::Unnamed(epoch),
                 }
             }
+            // The claim was abandoned before it had created the session.
+            Some(Record::Tombstone(tombstone)) if tombstone.version == Version::ZERO => {
+                NameState::Missing
+            }
             Some(Record::Tombstone(tombstone)) => {
                 require_epoch(tombstone.version, check)?;
                 // A takeover would bring the session back if the successor region lacks the deletion.
@@ -71,6 +76,12 @@ impl ShardWriter {
             }
         }
         Ok(Some(RoundResult::Refuse(Refused::OutdatedBinding(state))))
+    }
+
+    /// Whether a write is a change of a name that is neither billed nor refused by a spending cap.
+    pub(super) fn is_unbilled(&self, job: &WriteJob<'_>) -> Result<bool, TryError> {
+        Ok(job.name.is_some_and(NameCheck::is_by_system)
+            && self.node.writes_format(Format::NAME_HISTORY)?)
     }
 
     /// The name of a session. It opens the summary only, which is small.

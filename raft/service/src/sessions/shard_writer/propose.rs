@@ -10,23 +10,31 @@ use std::sync::Arc;
 
 use document::{CleanReport, Summary};
 use futures::future::FutureExt as _;
-use interface::{Refused, StoredSession, WriteOp, WriteReply, wait_released};
+use interface::{Refused, StoredSession, WriteOp, WriteReply, WriteReport, wait_released};
 use model::codec::Blob;
 use model::id::{SessionId, SessionKey, TenantId, Version};
-use model::shard::{Command, IndexToken, Live, Outcome, Record, Rejection};
+use model::shard::{Command, IndexToken, Live, Outcome, Record, Rejection, Rename, Touch};
 use model::tenant::Policy;
 
+use super::merge::expiry_warning;
 use super::{
     Change, ChangeBase, RoundResult, ShardWriter, WriteJob, lock_error, too_many_requests,
 };
 use crate::billing::spending_caps::Activity;
-use crate::encryption::content::{ContentError, SealedDocument};
+use crate::encryption::content::ContentError;
 use crate::encryption::index_tokens::IndexTokenizer;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::view::View;
 use crate::sessions::cache::DecryptedDocument;
 use crate::sessions::queue::{ChangeInProgress, Pipelined, WriteLock};
 use raft_api::shard::ShardGroup;
+
+/// What a request has written.
+pub(super) struct Made {
+    plain: Arc<DecryptedDocument>,
+    clean: Option<CleanReport>,
+    warnings: Vec<String>,
+}
 
 impl ShardWriter {
     /// Proposes a change that makes its session active in this month, if the tenant's spending cap permits it.
@@ -54,7 +62,7 @@ impl ShardWriter {
         change: Change,
         write_lock: WriteLock,
     ) -> Result<RoundResult, TryError> {
-        let after = change.prepared.content.plain_bytes;
+        let after = u64::try_from(change.plain.sections.len()).unwrap_or(u64::MAX);
         let _room = match self
             .storage_limits
             .admit_bytes(job.session_key().tenant, change.before, after)
@@ -73,27 +81,25 @@ impl ShardWriter {
         write_lock: WriteLock,
     ) -> Result<RoundResult, TryError> {
         let Change {
-            mut prepared,
-            key,
+            plain,
+            mut content,
+            chunks,
             clean,
+            warnings,
             base,
             room: _room,
             ..
         } = change;
         let (SessionKey { tenant, session }, request) = (job.session_key(), job.tag());
-        let summary = prepared.sections.summary();
-        prepared.content.index_tokens = self.index_tokens(job.group, tenant, summary)?;
-        let SealedDocument {
-            content,
-            chunks,
-            sections,
-        } = prepared;
+        if let Some(content) = &mut content {
+            content.index_tokens =
+                self.index_tokens(job.group, tenant, plain.sections.summary())?;
+        }
         let idempotency = job.request.idempotency;
         let policy = Policy {
             replication_kind: self.replication.replication_kind(tenant)?,
             ..job.request.policy
         };
-        let plain = Arc::new(DecryptedDocument { key, sections });
         let mut next = None;
         let command = match base {
             ChangeBase::New(wrapped) => Command::Create {
@@ -102,7 +108,7 @@ impl ShardWriter {
                 request,
                 idempotency,
                 key: Blob(wrapped),
-                content,
+                content: content.expect("the first document of a session is sealed"),
                 policy,
             },
             ChangeBase::Version(expected, after) => {
@@ -111,19 +117,42 @@ impl ShardWriter {
                     request: request.id,
                     plain: Arc::clone(&plain),
                 });
-                Command::Update {
-                    tenant,
-                    session,
-                    request,
-                    idempotency,
-                    expected,
-                    predecessor: after,
-                    content,
-                    policy,
+                match content {
+                    Some(content) if self.is_unbilled(job)? => Command::Rename(Box::new(Rename {
+                        key: job.session_key(),
+                        request,
+                        expected,
+                        content,
+                        policy,
+                    })),
+                    Some(content) => Command::Update {
+                        tenant,
+                        session,
+                        request,
+                        idempotency,
+                        expected,
+                        predecessor: after,
+                        content,
+                        policy,
+                    },
+                    None => Command::Touch(Touch {
+                        tenant,
+                        session,
+                        request,
+                        idempotency,
+                        expected,
+                        predecessor: after,
+                        expires: plain.sections.expires(),
+                        policy,
+                    }),
                 }
             }
         };
-        let made = Some((plain, clean));
+        let made = Some(Made {
+            plain,
+            clean,
+            warnings,
+        });
         if let Some(pipelined) = next.filter(|_| chunks.is_empty()) {
             let outcome = self.propose_and_release(job, command, write_lock, pipelined);
             return self.finish_write(job, outcome.await?, made).await;
@@ -201,7 +230,7 @@ impl ShardWriter {
         &self,
         job: &WriteJob<'_>,
         outcome: Outcome,
-        made: Option<(Arc<DecryptedDocument>, Option<CleanReport>)>,
+        made: Option<Made>,
     ) -> Result<RoundResult, TryError> {
         let tenant = job.request.tenant;
         match outcome {
@@ -211,13 +240,13 @@ impl ShardWriter {
                 replayed,
             } => {
                 let made = made.filter(|_| !replayed);
-                if let Some((plain, _)) = &made {
+                if let Some(Made { plain, .. }) = &made {
                     self.documents
                         .cache
                         .insert(SessionKey { tenant, session }, version, plain);
                 }
                 let stored = if job.request.want_document {
-                    let own = made.as_ref().map(|(plain, _)| (version, plain));
+                    let own = made.as_ref().map(|made| (version, &made.plain));
                     let stored = self
                         .stored(job.group, SessionKey { tenant, session }, own)
                         .await;
@@ -227,8 +256,8 @@ impl ShardWriter {
                 } else {
                     None
                 };
-                let clean = match made {
-                    Some((_, clean)) => clean,
+                let clean = match &made {
+                    Some(made) => made.clean,
                     None if job.request.op == WriteOp::Clean => {
                         let report =
                             self.clean_report(job.group, SessionKey { tenant, session }, version);
@@ -238,12 +267,14 @@ impl ShardWriter {
                     }
                     None => None,
                 };
+                let report = report(job, session, made);
                 Ok(RoundResult::Done(Box::new(WriteReply {
                     session,
                     version,
                     stored,
                     clean,
                     replayed,
+                    report: report.map_err(|_applied_but_not_readable| TryError::Unknown)?,
                 })))
             }
             Outcome::Deleted { session, replayed } => {
@@ -255,6 +286,7 @@ impl ShardWriter {
                     stored: None,
                     clean: None,
                     replayed,
+                    report: WriteReport::default(),
                 })))
             }
             Outcome::Done { .. }
@@ -292,6 +324,30 @@ impl ShardWriter {
         };
         Ok(Some(stored_session(key.session, &live, &plain)))
     }
+}
+
+/// The report of a write that is applied. A repeated request is only warned of an expiry.
+fn report(
+    job: &WriteJob<'_>,
+    session: SessionId,
+    made: Option<Made>,
+) -> Result<WriteReport, TryError> {
+    let retention = job.request.policy.retention;
+    let has_expiry = |made: &Made| made.plain.sections.expires().is_some();
+    let may_be_expired = retention.days.is_some() || made.as_ref().is_none_or(has_expiry);
+    let mut warnings = made.map(|made| made.warnings).unwrap_or_default();
+    if may_be_expired
+        && let Some(Record::Live(live)) =
+            Record::load(&View::of(job.group)?, job.request.tenant, session)?
+    {
+        let now = job.group.log_time();
+        let kept = retention.end(live.created, now);
+        warnings.extend(expiry_warning(live.expires, kept, now));
+    }
+    Ok(WriteReport {
+        warnings,
+        is_skipped: false,
+    })
 }
 
 /// The answer that a session's record and document give.

@@ -341,6 +341,7 @@ mod tests {
             plain_bytes: 0,
             chunks: 0,
             revisions: 0,
+            equal_versions: Default::default(),
             moving: None,
             highest_epoch: 1,
             active_months: MonthSet::default(),

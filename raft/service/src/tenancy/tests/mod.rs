@@ -238,7 +238,10 @@ async fn a_tagged_key_sees_and_makes_only_what_has_its_tag() {
     let none = Failure::Refused(Refused::NotFound);
     let own = session();
     let refused = region
-        .write(2, scoped(own, WriteOp::Create(blob("{}"))))
+        .write(
+            2,
+            scoped(own, WriteOp::Create(blob(r#"{"tags":["test"]}"#))),
+        )
         .await;
     assert_eq!(refused.err(), Some(out.clone()));
     let tagged = WriteOp::Create(blob(r#"{"tags":["prod"]}"#));

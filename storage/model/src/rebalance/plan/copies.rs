@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 
 use super::NodeState;
 use super::layout::{Layout, Move};
-use crate::rebalance::REPLICAS;
+use crate::rebalance::{REPLICAS, usable_voters};
 
-/// Gives every group its number of voters, and replaces those that must go.
-pub(super) fn repair(layout: &mut Layout) {
+/// Gives every group `replicas` voters, or as many as the nodes allow, and replaces those that must go.
+pub(super) fn repair(layout: &mut Layout, replicas: usize) {
     let states = layout.nodes.iter().map(|node| node.state);
     let remaining = states.filter(|state| *state != NodeState::Leaving).count();
     // If all nodes leave, there is no place to go to.
@@ -15,12 +15,16 @@ pub(super) fn repair(layout: &mut Layout) {
         return;
     }
     for group in 0..layout.groups.len() {
-        let wanted = wanted_voters(layout, group).unwrap_or_else(|| REPLICAS.min(remaining));
+        let wanted = wanted_voters(layout, group, replicas.min(remaining));
         let voters = &layout.groups[group].voters;
         if voters.len() == wanted && voters.iter().all(|node| may_stay(layout, group, *node)) {
             continue;
         }
-        let (before, after) = (voters.clone(), choose_voters(layout, group, wanted));
+        let (before, mut after) = (voters.clone(), choose_voters(layout, group, wanted));
+        // Too few nodes can take a replica now.
+        if usable_voters(after.len()) < after.len() {
+            after = choose_voters(layout, group, usable_voters(after.len()));
+        }
         for &node in before.iter().filter(|node| !after.contains(node)) {
             layout.remove_voter(group, node);
         }
@@ -30,18 +34,19 @@ pub(super) fn repair(layout: &mut Layout) {
     }
 }
 
-/// The number of voters of a group that keeps more than [`REPLICAS`]. It is odd.
-fn wanted_voters(layout: &Layout, group: usize) -> Option<usize> {
-    let entry = &layout.groups[group];
-    if entry.voters.len() <= REPLICAS {
-        return None;
+/// The number of voters that a group should have now, at most `most`. Above [`REPLICAS`], a group waits for a silent
+/// node, which may be about to start, but not for a lost one that has no replica of it.
+fn wanted_voters(layout: &Layout, group: usize, most: usize) -> usize {
+    if most <= REPLICAS {
+        return most;
     }
-    let remains = |node: &&usize| layout.nodes[**node].state != NodeState::Leaving;
-    let comes = |node: &&usize| layout.nodes[**node].is_open() && !layout.holds(**node, group);
-    let available =
-        entry.holders.iter().filter(remains).count() + entry.voters.iter().filter(comes).count();
-    let count = available.min(entry.voters.len());
-    (count > REPLICAS).then(|| count - usize::from(count.is_multiple_of(2)))
+    let counts = |node: &usize| match layout.nodes[*node].state {
+        NodeState::Leaving => false,
+        NodeState::Lost => layout.holds(*node, group),
+        NodeState::Open | NodeState::Full | NodeState::Silent | NodeState::Draining => true,
+    };
+    let nodes = (0..layout.nodes.len()).filter(counts).count();
+    usable_voters(nodes.clamp(REPLICAS, most))
 }
 
 fn may_stay(layout: &Layout, group: usize, node: usize) -> bool {

@@ -96,7 +96,7 @@ pub enum Balance {
     CountsAndLoad,
 }
 
-/// The targets that should change.
+/// The targets that should change, so that each group has `replicas` voters if there are enough nodes.
 ///
 /// A group without a target counts as having its replicas and their preferred leader as one. A target that names a
 /// node outside `nodes` is replaced.
@@ -104,20 +104,21 @@ pub enum Balance {
 pub fn plan(
     nodes: &[PlanNode],
     groups: &[PlanGroup],
+    replicas: usize,
     balance: Balance,
 ) -> Vec<(GroupId, GroupTarget)> {
     let mut layout = Layout::new(nodes, groups);
-    even_counts(&mut layout);
+    even_counts(&mut layout, replicas);
     if balance == Balance::CountsAndLoad && layout.is_at_rest() && load::swap(&mut layout) {
-        even_counts(&mut layout);
+        even_counts(&mut layout, replicas);
     }
     layout.changed_targets(groups)
 }
 
-fn even_counts(layout: &mut Layout) {
+fn even_counts(layout: &mut Layout, replicas: usize) {
     for _ in 0..MAX_ROUNDS {
         let before = layout.edits;
-        copies::repair(layout);
+        copies::repair(layout, replicas);
         even::cancel_moves(layout);
         // A silent node may return or be lost. Either changes what is even, and its groups have no voter to spare.
         if !layout.has_silent_voter() {

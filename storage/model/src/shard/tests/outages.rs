@@ -119,3 +119,29 @@ fn an_outage_over_the_end_of_a_month_counts_in_both() {
     });
     assert_eq!(missed, [120, 180]);
 }
+
+#[test]
+fn the_time_of_outages_counts_once_and_by_the_share_of_missed_calls() {
+    let mut shard = shard();
+    shard.count_calls(EU, 6..11, 600, 600);
+    shard.count_calls(US, 6..11, 200, 200);
+    let millis = |shard: &Shard, regions: &[RegionId], to: u64| {
+        let outage = |region: &RegionId| Outage {
+            region: *region,
+            from: second(630),
+            to: second(to),
+        };
+        let outages: Vec<Outage> = regions.iter().map(outage).collect();
+        let missed = MissedCalls::load(&shard.state, TENANT, Month(0), &outages);
+        missed.unwrap().cost().millis
+    };
+    assert_eq!(millis(&shard, &[EU, US], 645), 15_000);
+    assert_eq!(millis(&shard, &[EU, US], 740), 110_000);
+    assert_eq!(millis(&shard, &[EU], 630 + 172_800), 172_800_000);
+    // A quarter of the calls goes on in `us`.
+    shard.count_calls(US, 11..12, 200, 200);
+    assert_eq!(millis(&shard, &[EU], 740), 95_000);
+    // The others fail at a gateway, and count as failed calls.
+    shard.count_calls(EU, 11..12, 0, 600);
+    assert_eq!(millis(&shard, &[EU], 740), 50_000);
+}

@@ -28,6 +28,23 @@ impl Shard {
         self.update_with(SESSION, live.version, content, policy)
     }
 
+    fn touch(&mut self, policy: Policy) {
+        let Some(Record::Live(live)) = self.record(SESSION) else {
+            return;
+        };
+        let touch = Touch {
+            tenant: TENANT,
+            session: SESSION,
+            request: self.tag(),
+            idempotency: None,
+            expected: live.version,
+            predecessor: None,
+            expires: None,
+            policy,
+        };
+        self.apply(Command::Touch(touch));
+    }
+
     fn kept(&self) -> Vec<u64> {
         let found =
             revisions(&self.state, SessionKey::new(TENANT, SESSION), usize::MAX).expect("reads");
@@ -110,6 +127,49 @@ fn a_write_finds_the_version_to_remove_without_a_scan() {
 }
 
 #[test]
+fn versions_with_one_content_are_one_older_version_and_need_no_scan() {
+    let (policy, key) = (keeping(Some(2), None), SessionKey::new(TENANT, SESSION));
+    let mut shard = shard();
+    shard.create(SESSION, content("a"));
+    for text in ["b", "c"] {
+        shard.touch(policy);
+        shard.touch(policy);
+        shard.rewrite(content(text), policy);
+    }
+    shard.touch(policy);
+    assert_eq!(shard.kept(), [3, 6]);
+    let event = shard.events.last().expect("an event");
+    assert!(matches!(&event.kind, EventKind::Updated(_, body) if *body == content("c").body));
+    let mut live = shard.live(SESSION);
+    let mut state = OnlyByKey(shard.state);
+    revision::archive_current(&mut state, key, &mut live, policy.retention, shard.now)
+        .expect("reads");
+    shard.state = state.0;
+    assert_eq!(shard.kept(), [6, 8]);
+}
+
+#[test]
+fn equal_versions_are_found_after_a_restore() {
+    let (policy, key) = (keeping(Some(2), None), SessionKey::new(TENANT, SESSION));
+    let mut old = shard();
+    old.create(SESSION, content("a"));
+    old.touch(policy);
+    old.rewrite(content("b"), policy);
+    old.touch(policy);
+    let backup = codec::encode(&old.backup_of(SESSION));
+    let backup: SessionTransfer = codec::decode(&backup).expect("decodes");
+    assert!(backup.has_equal_versions());
+    let mut new = shard();
+    let home = SESSION.birth_region();
+    new.apply(Command::Restore(TENANT, SESSION, home, Box::new(backup)));
+    let found = Revision::with_content_of(&new.state, key, version(1)).expect("reads");
+    assert_eq!(found.map(|(kept, _)| kept), Some(version(2)));
+    let equal = new.live(SESSION).equal_versions;
+    assert!(equal.contains(version(3)) && equal.contains(version(4)));
+    assert!(!equal.contains(version(2)) && !equal.contains(version(5)));
+}
+
+#[test]
 fn the_oldest_version_is_removed_also_if_a_later_one_is_missing() {
     let policy = keeping(Some(3), None);
     let mut shard = shard();
@@ -145,6 +205,7 @@ fn an_older_version_is_removed_when_its_days_are_over() {
 #[derive(Clone, Debug)]
 enum Step {
     Write(Vec<u8>, Option<u32>, Option<u32>),
+    Touch(Option<u32>),
     Pass(u64),
     Delete,
     Undelete,
@@ -159,6 +220,7 @@ fn step() -> impl Strategy<Value = Step> {
     );
     prop_oneof![
         12 => write.prop_map(|(chunks, count, days)| Step::Write(chunks.into_iter().collect(), count, days)),
+        6 => prop::option::of(0..4_u32).prop_map(Step::Touch),
         4 => (1..40_u64).prop_map(Step::Pass),
         1 => Just(Step::Delete),
         1 => Just(Step::Undelete),
@@ -181,6 +243,7 @@ proptest! {
                     let body = if chunks.is_empty() { content("b") } else { chunked(&chunks) };
                     shard.rewrite(body, keeping(count, days));
                 }
+                Step::Touch(count) => shard.touch(keeping(count, None)),
                 Step::Pass(hours) => {
                     shard.sweep_after(Duration::from_hours(hours));
                 }

@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use bincode::{Decode, Encode};
 
 use crate::calendar::Month;
+use crate::tenant::sla::OutageCost;
 use crate::tenant::{KeyId, Per, PlanPeriod, SessionPrice, Term};
 use crate::time::UnixMillis;
 
@@ -65,6 +66,9 @@ pub enum Item {
         /// The days of the month that had the plan.
         days: u32,
     },
+    /// The outages by which the promise was judged, beside [`Invoice::calls`]. It has no amount, and is not shown as a
+    /// line. Since format 15.
+    Outages(OutageCost),
 }
 
 /// The most API keys that counted as seats at one time.
@@ -200,6 +204,23 @@ pub struct Invoice {
 }
 
 impl Invoice {
+    /// The lines that a tenant sees.
+    pub fn shown_lines(&self) -> impl Iterator<Item = &Line> {
+        let lines = self.lines.iter();
+        lines.filter(|line| !matches!(line.item, Item::Outages(_)))
+    }
+
+    /// The outages of a closed month. Before format 15, they count as failed calls in [`Self::calls`] instead.
+    #[must_use]
+    pub fn outages(&self) -> Option<OutageCost> {
+        self.lines.iter().find_map(|line| {
+            let Item::Outages(cost) = line.item else {
+                return None;
+            };
+            Some(cost)
+        })
+    }
+
     /// The credit that goes on to the next month; at least 0.
     #[must_use]
     pub fn carried_forward(&self) -> i64 {

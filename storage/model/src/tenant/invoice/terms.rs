@@ -6,13 +6,15 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::{Invoice, Item, Line, MonthUsage, PeakKeys, sessions, sum};
+use super::{Calls, Invoice, Item, Line, MonthUsage, PeakKeys, sessions, sum};
 use crate::calendar::{Day, Month};
+use crate::format::Format;
 use crate::id::TenantId;
 use crate::meta::history::BillingStart;
 use crate::meta::tenants;
 use crate::state::{StateError, StateRead};
-use crate::tenant::{Fee, Per, PlanPeriod, Plans, Tenant, Term, sla};
+use crate::tenant::sla::{Availability, OutageCost};
+use crate::tenant::{Fee, Per, PlanPeriod, Plans, Tenant, Term};
 use crate::time::UnixMillis;
 
 /// For each plan that charges for API keys without a member, the most such keys at one time in a month.
@@ -109,6 +111,18 @@ impl Terms {
     /// counts for [`Self::times_with_key_fee`].
     #[must_use]
     pub fn invoice(&self, used: &MonthUsage, keys: &KeysByPlan) -> Option<Invoice> {
+        self.invoice_with_outages(used, keys, OutageCost::default(), Format::NEWEST)
+    }
+
+    /// The same for a month that closes. The invoice can be stored in `format`.
+    #[must_use]
+    pub fn invoice_with_outages(
+        &self,
+        used: &MonthUsage,
+        keys: &KeysByPlan,
+        outages: OutageCost,
+        format: Format,
+    ) -> Option<Invoice> {
         let month = used.month;
         if self.tenant.term(month).is_none() && used.sessions == 0 && used.corrections == 0 {
             return None;
@@ -138,7 +152,7 @@ impl Terms {
                 .push(Line::lump_sum(item, used.corrections, used.corrected));
         }
         if self.is_by_periods(month) {
-            add_credits(&mut invoice, used);
+            add_credits(&mut invoice, used, outages, format);
         }
         invoice.total = sum(&invoice.lines);
         Some(invoice)
@@ -251,10 +265,22 @@ fn fee_lines(plan: &str, fee: Fee, days: u32, keys: PeakKeys, invoice: &Invoice)
 }
 
 /// Adds the credit for a broken promise, and credits that pass from month to month.
-fn add_credits(invoice: &mut Invoice, used: &MonthUsage) {
-    let calls = used.calls;
-    invoice.calls = used.closed.then_some(calls);
-    let percent = sla::evaluate(calls.good, calls.total, invoice.promised_ppm).credit_percent;
+fn add_credits(invoice: &mut Invoice, used: &MonthUsage, outages: OutageCost, format: Format) {
+    let mut availability = Availability {
+        month: used.month,
+        good: used.calls.good,
+        total: used.calls.total.saturating_add(outages.missed_calls),
+        outages,
+    };
+    if format < Format::OUTAGE_TIME {
+        availability = availability.by_calls_alone(invoice.promised_ppm);
+    } else if outages != OutageCost::default() {
+        let line = Line::lump_sum(Item::Outages(outages), 0, 0);
+        invoice.lines.push(line);
+    }
+    let Availability { good, total, .. } = availability;
+    invoice.calls = used.closed.then_some(Calls { good, total });
+    let percent = availability.evaluate(invoice.promised_ppm).credit_percent;
     let credit = invoice.credit(percent);
     if credit > 0 {
         let item = Item::SlaCredit { percent };

@@ -16,7 +16,7 @@
 //! | `spending_caps.rs` | a spending cap holds over all regions |
 //! | `session_limits.rs` | a limit of live sessions counts older ones in all regions |
 //! | `sink.rs` | invoices and marks for a usage sink, and the work for them |
-//! | `outages.rs` | a region that is down costs calls, and gives a credit |
+//! | `outages.rs` | a region that is down costs calls, and gives a credit by its share of the month |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
 //! | `expiry.rs` | a session with copies expires |

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use interface::{NamedSessions as _, NoPermit};
+use model::backup::{ExportRequest, Frame};
+use model::placement;
 
 use super::*;
 use crate::testing::requests::named_write;
@@ -127,4 +130,118 @@ async fn a_save_whose_answer_was_lost_does_not_bring_back_a_session_that_has_mov
         saved == Ok(session) || saved == Err(Failure::Unknown),
         "{saved:?}"
     );
+}
+
+/// Saves a name in `eu`, moves its session to `us` and deletes it there. Returns when `eu` knows that.
+async fn deleted_after_a_move(users: &Clients) -> SessionId {
+    let session = users.until_saved(EU, "github").await;
+    users.relocate(EU, session, US).await;
+    users.delete(US, session).await;
+    until_passed(Duration::from_secs(2)).await;
+    session
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_is_free_after_its_moved_session_is_deleted_undeleted_and_deleted_at_once() {
+    // The redirects are sent twice a second. In some of these cases, none is sent between the two steps.
+    for pause in (0..500).step_by(100).map(Duration::from_millis) {
+        let users = Clients::without_sessions(FakeRegions::new([1.0; 3])).await;
+        let session = deleted_after_a_move(&users).await;
+        until_passed(pause).await;
+        let service = users.regions.service(US);
+        let undeleted = service.undelete(users.tenant, session, Policy::default(), REQUEST);
+        undeleted.await.unwrap();
+        users.delete(US, session).await;
+        assert_ne!(users.save(AP, "github").await.unwrap().session, session);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_is_undeleted_outside_its_birth_region_is_found_everywhere_at_once() {
+    let users = Clients::without_sessions(FakeRegions::new([1.0; 3])).await;
+    for _ in 0..5 {
+        let session = users.create(EU).await;
+        users.relocate(EU, session, US).await;
+        users.delete(US, session).await;
+        until_passed(Duration::from_millis(2100)).await;
+        let service = users.regions.service(US);
+        let undeleted = service.undelete(users.tenant, session, Policy::default(), REQUEST);
+        undeleted.await.unwrap();
+        assert!(users.name(EU, session).await.is_some());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_birth_region_that_was_cut_off_learns_of_the_last_of_two_deletions() {
+    for knows_the_first in [true, false] {
+        let users = Clients::without_sessions(FakeRegions::new([1.0; 3])).await;
+        let session = users.until_saved(AP, "github").await;
+        users.relocate(AP, session, US).await;
+        users.write(US, session, 1).await.unwrap();
+        if knows_the_first {
+            users.delete(US, session).await;
+            until_passed(Duration::from_secs(2)).await;
+            users.cut_off(AP);
+        } else {
+            users.cut_off(AP);
+            users.delete(US, session).await;
+            until_passed(Duration::from_secs(1)).await;
+        }
+        let service = users.regions.service(US);
+        let undeleted = service.undelete(users.tenant, session, Policy::default(), REQUEST);
+        undeleted.await.unwrap();
+        users.delete(US, session).await;
+        users.reconnect(AP);
+        assert_ne!(users.until_saved(EU, "github").await, session);
+    }
+}
+
+/// The frame that restores a session of `eu`, which must be the only one of its shard.
+async fn backup_of(users: &Clients, session: SessionId) -> Frame {
+    let (service, shard) = (
+        users.regions.service(EU),
+        placement::birth_group(session, 3),
+    );
+    let mut export = service
+        .export(shard, ExportRequest::default())
+        .await
+        .unwrap();
+    let (mut stored, mut key) = (None, None);
+    while let Some(piece) = export.next_piece().await.unwrap() {
+        let mut piece = Bytes::from(piece);
+        while let Some(frame) = Frame::read(&mut piece).unwrap() {
+            match frame {
+                Frame::Session(_, _, transfer) => stored = Some(transfer),
+                Frame::Key(_, _, wrapped) => key = Some(wrapped),
+                _ => {}
+            }
+        }
+    }
+    let mut stored = stored.unwrap();
+    stored.key = key.unwrap();
+    Frame::Session(users.tenant, session, stored)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_whose_name_is_taken_is_restored_at_the_cap_and_not_billed() {
+    let source = Clients::without_sessions(FakeRegions::new([1.0; 3])).await;
+    let old = source.until_saved(EU, "github").await;
+    let frame = backup_of(&source, old).await;
+    let users = Clients::without_sessions(FakeRegions::new([1.0; 3])).await;
+    let new = users.until_saved(EU, "github").await;
+    users.set(TenantChange::SpendingCap(Some(1))).await;
+    users.set(TenantChange::CapRefusesUse(true)).await;
+    users.next_month();
+    assert_eq!(users.regions.service(EU).restore(vec![frame]).await, Ok(1));
+    let month = model::calendar::Month::of(users.regions.clock.now());
+    let invoice = users.regions.tenancy(EU).invoice(users.tenant, month).await;
+    assert_eq!(invoice.unwrap().unwrap().total, 0);
+    users.set(TenantChange::SpendingCap(None)).await;
+    assert_eq!(users.until_saved(US, "github").await, new);
+    let read = users.read_request(old, Consistency::Linearizable);
+    let read = users.regions.service(EU).read(read, &NoPermit).await;
+    let Ok(ReadReply::Found { stored, .. }) = read else {
+        panic!("{read:?}");
+    };
+    assert_eq!(stored.sections.summary().unique_name, None);
 }

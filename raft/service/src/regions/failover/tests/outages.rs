@@ -2,7 +2,7 @@
 
 use model::calendar::{Day, Month};
 use model::shard::{CallCounts, Report};
-use model::tenant::invoice::Item;
+use model::tenant::invoice::{Invoice, Item, Line};
 
 use super::*;
 use crate::testing::requests::new_key;
@@ -35,7 +35,7 @@ impl Clients {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_that_no_gateway_saw_is_credited() {
+async fn an_outage_that_no_gateway_saw_is_counted() {
     let (users, _) = Clients::new(ReplicationSettings::default(), &[]).await;
     let (tenant, now) = (users.tenant, users.regions.clock.now());
     users.call_for(US, 6).await;
@@ -62,11 +62,42 @@ async fn an_outage_that_no_gateway_saw_is_credited() {
     let invoice = tenancy.invoice(tenant, Month::of(now)).await;
     let invoice = invoice.unwrap().unwrap();
     assert_eq!(invoice.calls.unwrap().total, 6600 + missed.total);
-    let credit = invoice.lines.last().unwrap();
-    assert_eq!(
-        (&credit.item, credit.amount),
-        (&Item::SlaCredit { percent: 100 }, -200_000)
-    );
+    assert_eq!(credit_percent(&invoice), 0, "two minutes break no promise");
+}
+
+fn credit_percent(invoice: &Invoice) -> u8 {
+    let percent = |line: &Line| match line.item {
+        Item::SlaCredit { percent } => Some(percent),
+        _ => None,
+    };
+    invoice.lines.iter().find_map(percent).unwrap_or(0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_is_credited_by_its_share_of_the_month() {
+    for (minutes, percent) in [(0, 0), (60, 10), (600, 25), (2880, 100)] {
+        let (users, _) = Clients::new(ReplicationSettings::default(), &[]).await;
+        let clock = &users.regions.clock;
+        // The outage begins a month, so that all of it lies in one.
+        let month = Month::of(clock.now()).next();
+        clock.advance(month.start().since(clock.now()));
+        until_passed(Duration::from_secs(20)).await;
+        // The credit is a share of the price of this session.
+        users.create(EU).await;
+        users.call_for(US, 1).await;
+        users.regions.kill(US);
+        until_passed(Duration::from_secs(16)).await;
+        clock.advance(Duration::from_mins(minutes));
+        users.regions.start(US).await;
+        until_passed(Duration::from_secs(20)).await;
+        users.next_month();
+        clock.advance(Duration::from_hours(24));
+        until_passed(Duration::from_secs(20)).await;
+        let invoice = users.regions.tenancy(EU).invoice(users.tenant, month).await;
+        let invoice = invoice.unwrap().unwrap();
+        assert!(invoice.calls.unwrap().total > 600, "{invoice:?}");
+        assert_eq!(credit_percent(&invoice), percent, "{minutes} minutes");
+    }
 }
 
 #[tokio::test(start_paused = true)]

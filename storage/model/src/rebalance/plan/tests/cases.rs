@@ -76,7 +76,7 @@ fn four_founders_keep_three_voters_without_a_copy() {
 }
 
 #[test]
-fn five_founders_keep_five_voters_until_one_leaves() {
+fn five_founders_have_five_voters_whenever_five_nodes_stay() {
     let mut region = Region::founded("aaaaa", 6);
     assert_eq!(region.replan(Balance::Counts), 0);
     region.set(2, NodeState::Lost);
@@ -87,6 +87,23 @@ fn five_founders_keep_five_voters_until_one_leaves() {
     assert_eq!(region.settle(), 0);
     assert!(region.groups.iter().all(|it| it.replicas.len() == 3));
     region.assert_even();
+    region.join("a");
+    assert_eq!((region.settle(), region.replicas()), (12, vec![6; 5]));
+}
+
+#[test]
+fn a_new_number_of_replicas_is_followed_and_no_group_gets_four_voters() {
+    let mut region = grown("aa", 10);
+    region.voters = 5;
+    region.set(5, NodeState::Full);
+    region.settle();
+    let sizes = || region.groups.iter().map(|group| group.replicas.len());
+    assert_eq!(sizes().filter(|size| *size == 5).count(), 6);
+    assert_eq!(sizes().filter(|size| *size == 3).count(), 4);
+    region.set(5, NodeState::Open);
+    assert_eq!((region.settle(), region.replicas()), (8, vec![10; 5]));
+    region.voters = 3;
+    assert_eq!((region.settle(), region.replicas()), (0, vec![6; 5]));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use super::{Balance, GroupLoad, NodeState, PlanGroup, PlanNode, plan};
 use crate::id::{GroupId, NodeId, RegionId, ShardId};
 use crate::leadership::preferred_leader;
 use crate::meta::GroupTarget;
+use crate::rebalance::replicas_of;
 
 /// A seeded source of numbers: a linear congruential generator with Knuth's constants.
 struct Random(u64);
@@ -31,6 +32,8 @@ impl Random {
 struct Region {
     nodes: Vec<PlanNode>,
     groups: Vec<PlanGroup>,
+    /// The number of replicas that is stored for the region.
+    voters: usize,
 }
 
 fn ids(numbers: &[u64]) -> Vec<NodeId> {
@@ -56,6 +59,7 @@ impl Region {
         let mut region = Self {
             nodes: Vec::new(),
             groups: Vec::new(),
+            voters: replicas_of(zones.len()),
         };
         region.join(zones);
         let group = |shard| PlanGroup {
@@ -100,7 +104,7 @@ impl Region {
 
     /// Plans, and stores the targets. Returns how many changed.
     fn replan(&mut self, balance: Balance) -> usize {
-        let targets = plan(&self.nodes, &self.groups, balance);
+        let targets = plan(&self.nodes, &self.groups, self.voters, balance);
         let changed = targets.len();
         self.store(targets);
         changed

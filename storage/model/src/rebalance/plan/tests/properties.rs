@@ -21,6 +21,7 @@ fn random_region(random: &mut Random) -> Region {
     let nodes = voters + random.below(8);
     let nodes: String = (0..nodes).map(|_| random.pick(zones)).collect();
     let mut region = Region::founded(&nodes, random.pick(&[1, 2, 3, 6, 7, 12, 30]));
+    region.voters = voters;
     for group in &mut region.groups {
         while group.replicas.len() > voters {
             group.replicas.remove(random.below(group.replicas.len()));

@@ -161,6 +161,7 @@ impl Simulation {
             targets = plan(
                 &self.region.nodes,
                 &self.region.groups,
+                REPLICAS,
                 Balance::CountsAndLoad,
             );
             best = best.min(began.elapsed());

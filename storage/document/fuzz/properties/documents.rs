@@ -1,5 +1,4 @@
-//! Properties of the document parsers that hold for every input. The fuzz targets use them, and so does the test that
-//! runs their corpora on a stable compiler. Each function takes bytes and panics if a property is broken.
+//! What is saved comes back: documents, their changes, storage states, stored bytes and dates.
 
 use bytes::Bytes;
 use document::playwright::{create_playwright, put_playwright, to_playwright};
@@ -12,7 +11,7 @@ use primitives::id::{RegionId, SessionId, Slot, Version};
 use primitives::time::UnixMillis;
 
 /// A body of `POST` is refused, or stored, served and accepted again without loss.
-pub(crate) fn create(data: &[u8]) {
+pub(super) fn create(data: &[u8]) {
     let body = Bytes::copy_from_slice(data);
     if let Ok(input) = create_v1(&body) {
         check(&input);
@@ -34,7 +33,7 @@ pub(crate) fn create(data: &[u8]) {
 }
 
 /// A body and a change of it, separated by a byte 0xFF.
-pub(crate) fn change(data: &[u8]) {
+pub(super) fn change(data: &[u8]) {
     let mut halves = data
         .splitn(2, |byte| *byte == 0xFF)
         .map(Bytes::copy_from_slice);
@@ -69,7 +68,7 @@ pub(crate) fn change(data: &[u8]) {
 }
 
 /// A storage state is refused, or equal after import and export. A document always becomes a valid state.
-pub(crate) fn playwright(data: &[u8]) {
+pub(super) fn playwright(data: &[u8]) {
     let body = Bytes::copy_from_slice(data);
     if let Ok(input) = create_playwright(&body) {
         check(&input);
@@ -87,14 +86,14 @@ pub(crate) fn playwright(data: &[u8]) {
 }
 
 /// Stored bytes are refused as damaged, or can be used without a panic.
-pub(crate) fn stored(data: &[u8]) {
+pub(super) fn stored(data: &[u8]) {
     let Ok(sections) = Sections::decode(&Bytes::copy_from_slice(data)) else {
         return;
     };
     let again = Sections::decode(&sections.encode().into()).expect("what is encoded is decoded");
     assert_eq!(again, sections);
     let served = served(&sections);
-    let _served = (serve(&served), serve_v1(&served));
+    let _served = (serve(&served), serve_v1(&served).is_ok());
     let _results = (
         stats(&served, UnixMillis(0)).is_ok(),
         to_playwright(&sections).is_ok(),
@@ -108,7 +107,7 @@ pub(crate) fn stored(data: &[u8]) {
 }
 
 /// A text is no date, or a date that round-trips.
-pub(crate) fn date(data: &[u8]) {
+pub(super) fn date(data: &[u8]) {
     if let Some(date) = parse_date(&String::from_utf8_lossy(data)) {
         assert_eq!(parse_date(&format_date(date)), Some(date));
     }
@@ -121,7 +120,7 @@ fn check(input: &PreparedDocument) {
     let stats = stats(&served(&sections), UnixMillis(0)).expect("a document has statistics");
     let stats = String::from_utf8(stats).expect("statistics are text");
     assert!(stats.contains("\"checksumValid\":true"));
-    let served = serve_v1(&served(&sections));
+    let served = serve_v1(&served(&sections)).expect("a document has a form in version 1");
     create_document(&served.into()).expect("a version 1 answer is a body");
 }
 
@@ -135,7 +134,7 @@ fn serve_sections(sections: &Sections) -> Bytes {
     serve(&served(sections)).into()
 }
 
-fn served(sections: &Sections) -> Served<'_> {
+pub(super) fn served(sections: &Sections) -> Served<'_> {
     Served {
         id: SessionId::new(
             RegionId::new(1).expect("one is a region"),

@@ -1,0 +1,221 @@
+//! The cluster that a place belongs to. No other cluster stores backups there or removes keys, unless it is told to
+//! adopt the place.
+//!
+//! A whole restore lets the restored cluster succeed the owner. Whichever of the two writes next has the place. So a
+//! restore that was only a drill does not stop the owner's backups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use environment::console;
+use environment::exit::{Exit, Problem};
+use model::id::SessionKey;
+use serde::{Deserialize, Serialize};
+
+use super::keys::live_sessions;
+use super::lists::salvage_list;
+use super::set::{self, BackupSet};
+use super::source::SourceCluster;
+use super::store::{BackupStore, ObjectVersion};
+
+const OBJECT: &str = "owner.json";
+/// How often the object is read again because another command has replaced it.
+const MAX_ATTEMPTS: usize = 20;
+/// How many restored clusters are remembered. A repeated drill adds one each time.
+const MAX_SUCCESSORS: usize = 100;
+
+/// The content of [`OBJECT`]. Clusters are named by their ids.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Owner {
+    pub(crate) cluster: String,
+    /// Earlier owners from whose backups this one descends.
+    pub(crate) predecessors: BTreeSet<String>,
+    /// The clusters into which a backup of the owner was restored since it last wrote here.
+    successors: Vec<String>,
+}
+
+impl Owner {
+    fn new(cluster: &str) -> Self {
+        Self {
+            cluster: cluster.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// `None` if the place names no owner, as those of 0.9.0 and before.
+    async fn read(place: &BackupStore) -> Result<(Option<Self>, ObjectVersion), Problem> {
+        let (bytes, seen) = place.read(OBJECT).await?;
+        let owner = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        Ok((owner, seen))
+    }
+
+    /// Returns whether the object was still the one that was read.
+    async fn store(&self, place: &BackupStore, seen: &ObjectVersion) -> Result<bool, Problem> {
+        let text = api::to_text(self);
+        let is_replaced = place.replace(OBJECT, text.into(), seen).await?;
+        place.flush().await?;
+        Ok(is_replaced)
+    }
+
+    /// The owner of a place that names none. A cluster has succeeded another one if its first backup follows the other's
+    /// last one, and has sessions of it. Of the clusters without a successor, the one with the largest last backup counts.
+    async fn by_backups(place: &BackupStore) -> Result<Option<Self>, Problem> {
+        let mut predecessors: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        let mut candidates = BTreeMap::new();
+        let mut previous: Option<BackupSet> = None;
+        for name in set::list(place).await? {
+            let Some(set) = BackupSet::find(place, &name).await? else {
+                continue;
+            };
+            if !predecessors.contains_key(&set.cluster) {
+                let mut own = BTreeSet::new();
+                if let Some(previous) = &previous
+                    && share_sessions(place, previous, &set).await?
+                {
+                    candidates.remove(&previous.cluster);
+                    own.clone_from(&predecessors[&previous.cluster]);
+                    own.insert(previous.cluster.clone());
+                }
+                predecessors.insert(set.cluster.clone(), own);
+            }
+            candidates.insert(set.cluster.clone(), (set.sessions(), name));
+            previous = Some(set);
+        }
+        let largest = candidates.iter().max_by_key(|(_, rank)| *rank);
+        Ok(largest.map(|(cluster, _)| Self {
+            predecessors: predecessors.remove(cluster).unwrap_or_default(),
+            ..Self::new(cluster)
+        }))
+    }
+
+    /// Whether a cluster has sessions of the owner's last backup, which only a restore can have brought there.
+    async fn was_restored_into(
+        &self,
+        source: &SourceCluster<'_>,
+        place: &BackupStore,
+    ) -> Result<bool, Problem> {
+        for name in set::list(place).await?.iter().rev() {
+            let set = BackupSet::find(place, name).await?;
+            if let Some(set) = set.filter(|set| set.cluster == self.cluster) {
+                return has_sessions_of(source, place, &set).await;
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn contended() -> Problem {
+    let text = format!("other commands have replaced {OBJECT} {MAX_ATTEMPTS} times meanwhile");
+    Problem::new(Exit::Unavailable, text).hint("try again when they have ended")
+}
+
+/// Makes sure that the place belongs to this cluster, before it writes anything else there.
+///
+/// # Errors
+/// If it belongs to another one, and `adopt` is not set.
+pub(crate) async fn claim(
+    source: &SourceCluster<'_>,
+    place: &BackupStore,
+    adopt: bool,
+) -> Result<Owner, Problem> {
+    let own = &source.cluster.cluster;
+    for _ in 0..MAX_ATTEMPTS {
+        let (stored, seen) = Owner::read(place).await?;
+        let before = match &stored {
+            Some(stored) => Some(stored.clone()),
+            None => Owner::by_backups(place).await?,
+        };
+        let mut next = Owner::new(own);
+        match before {
+            None => {}
+            Some(before) if before.cluster == *own => next.predecessors = before.predecessors,
+            Some(before) => {
+                let is_successor = before.successors.contains(own)
+                    || adopt && before.was_restored_into(source, place).await?;
+                let former = before.cluster;
+                if !is_successor && !adopt {
+                    let text = format!(
+                        "this place has the backups of cluster {former}, and this is cluster {own}"
+                    );
+                    let hint = "give each cluster a place of its own; if this cluster replaces the other one, use --adopt once";
+                    return Err(Problem::new(Exit::Refused, text).hint(hint));
+                }
+                console::note(&format!(
+                    "the place passes from cluster {former} to this one, {own}"
+                ));
+                if is_successor {
+                    next.predecessors = before.predecessors;
+                    next.predecessors.insert(former);
+                }
+            }
+        }
+        if stored.as_ref() == Some(&next) || next.store(place, &seen).await? {
+            return Ok(next);
+        }
+    }
+    Err(contended())
+}
+
+/// Lets a cluster succeed the owner, if the backup that was restored into it is one of the owner or of a predecessor.
+/// Returns whether the cluster may write here now.
+pub(crate) async fn add_successor(
+    place: &BackupStore,
+    set: &BackupSet,
+    successor: &str,
+) -> Result<bool, Problem> {
+    for _ in 0..MAX_ATTEMPTS {
+        let (mut owner, seen) = Owner::read(place).await?;
+        if owner.is_none() {
+            owner = Owner::by_backups(place).await?;
+        }
+        let Some(mut owner) = owner.filter(|owner| owner.cluster != successor) else {
+            return Ok(true);
+        };
+        if owner.cluster != set.cluster && !owner.predecessors.contains(&set.cluster) {
+            return Ok(false);
+        }
+        owner.successors.retain(|known| known != successor);
+        owner.successors.insert(0, successor.to_owned());
+        owner.successors.truncate(MAX_SUCCESSORS);
+        if owner.store(place, &seen).await? {
+            return Ok(true);
+        }
+    }
+    Err(contended())
+}
+
+/// Whether any session of a backup lives in a cluster.
+pub(crate) async fn has_sessions_of(
+    source: &SourceCluster<'_>,
+    place: &BackupStore,
+    set: &BackupSet,
+) -> Result<bool, Problem> {
+    lists_any(place, set, &live_sessions(source).await?).await
+}
+
+/// Whether two backups list the same session.
+async fn share_sessions(
+    place: &BackupStore,
+    earlier: &BackupSet,
+    later: &BackupSet,
+) -> Result<bool, Problem> {
+    let mut listed = BTreeSet::new();
+    for group in &later.groups {
+        let list = salvage_list(place, &group.list).await?.0;
+        listed.extend(list.iter().map(|(key, _)| key));
+    }
+    lists_any(place, earlier, &listed).await
+}
+
+async fn lists_any(
+    place: &BackupStore,
+    set: &BackupSet,
+    sessions: &BTreeSet<SessionKey>,
+) -> Result<bool, Problem> {
+    for group in &set.groups {
+        let list = salvage_list(place, &group.list).await?.0;
+        if sessions.iter().any(|key| list.find(*key).is_some()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

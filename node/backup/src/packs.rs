@@ -1,0 +1,232 @@
+//! Reads the listed sessions of a shard from its packs, each with its key. Verification and restore both read through
+//! this file, so they find the same.
+//!
+//! A damaged pack costs only the sessions that the damage touches. Each session must have the hash that the list has
+//! for its content. That hash leaves out its dates and older versions, so in a damaged pack it must also have its
+//! checksum. Packs of 0.9.0 and before have no checksums.
+
+use std::collections::BTreeSet;
+
+use bytes::{Buf as _, Bytes};
+use environment::console;
+use environment::exit::Problem;
+use model::backup::{Frame, content_hash};
+use model::codec::Blob;
+use model::id::SessionKey;
+use model::shard::SessionTransfer;
+
+use super::findings::{Findings, Unusable};
+use super::keys::KeyFile;
+use super::lists::{Rows, SessionList, decode_entry};
+use super::send::BATCH;
+use super::set::{BackupSet, Group};
+use super::store::{BackupStore, Condition, Object};
+
+/// For each session in a pack, the [`checksum`] of its frames.
+pub(crate) type Checksums = Rows<16>;
+
+/// The checksum of a session's frames: its chunks, then the session.
+pub(crate) fn checksum<'a>(frames: impl IntoIterator<Item = &'a [u8]>) -> [u8; 16] {
+    let (mut hasher, mut checksum) = (blake3::Hasher::new(), [0; 16]);
+    for frame in frames {
+        hasher.update(frame);
+    }
+    hasher.finalize_xof().fill(&mut checksum);
+    checksum
+}
+
+/// The name of the object with the checksums of a pack.
+pub(crate) fn checksums_name(pack: &str) -> String {
+    pack.replacen("data/", "sums/", 1)
+}
+
+/// A session of a backup, ready to be restored.
+pub(crate) struct StoredSession {
+    pub(crate) key: SessionKey,
+    /// Its [`Frame::Chunk`]s.
+    pub(crate) chunks: Vec<Frame>,
+    /// Its [`Frame::Session`], with its wrapped key.
+    pub(crate) frame: Frame,
+}
+
+/// A session as a pack has it.
+struct PackedSession {
+    key: SessionKey,
+    chunks: Vec<Frame>,
+    transfer: Box<SessionTransfer>,
+    /// The bytes of each of its frames.
+    encoded: Vec<Bytes>,
+}
+
+/// The unread part of a pack.
+#[derive(Default)]
+struct Pack {
+    rest: Bytes,
+    /// Only of a damaged pack.
+    checksums: Option<Checksums>,
+}
+
+impl Pack {
+    async fn read(
+        place: &BackupStore,
+        object: &Object,
+        findings: &mut Findings,
+    ) -> Result<Self, Problem> {
+        let (rest, condition) = place.salvage(object).await?;
+        findings.add_object(&object.name, condition);
+        let mut checksums = None;
+        if condition == Condition::Damaged {
+            let found = place.find(&checksums_name(&object.name)).await?;
+            checksums = found.map(|bytes| Checksums::salvage(&bytes));
+            if checksums.is_none() {
+                console::note(&format!(
+                    "{} has no checksums: the content of each session in it is checked, its dates are not",
+                    object.name
+                ));
+            }
+        }
+        Ok(Self { rest, checksums })
+    }
+
+    /// The next frame and its bytes. After damage, a frame may begin at any byte.
+    fn next_frame(&mut self) -> Option<(Frame, Bytes)> {
+        while !self.rest.is_empty() {
+            let mut after = self.rest.clone();
+            if let Ok(Some(frame)) = Frame::read(&mut after) {
+                return Some((frame, self.rest.split_to(self.rest.len() - after.len())));
+            }
+            self.rest.advance(1);
+        }
+        None
+    }
+
+    fn next_session(&mut self) -> Option<PackedSession> {
+        let mut before: Vec<(Frame, Bytes)> = Vec::new();
+        loop {
+            let (tenant, session, transfer, bytes) = match self.next_frame()? {
+                (Frame::Session(tenant, session, transfer), bytes) => {
+                    (tenant, session, transfer, bytes)
+                }
+                other => {
+                    before.push(other);
+                    continue;
+                }
+            };
+            // The chunks of a session whose own frame is damaged come before those of the next one.
+            let is_own = |(frame, _): &(Frame, Bytes)| matches!(frame, Frame::Chunk(_, of, ..) if *of == session);
+            let (chunks, mut encoded): (Vec<_>, Vec<_>) = before.drain(..).filter(is_own).unzip();
+            encoded.push(bytes);
+            let key = SessionKey::new(tenant, session);
+            let is_intact = self.checksums.as_ref().is_none_or(|checksums| {
+                checksums.find(key) == Some(&checksum(encoded.iter().map(|frame| &frame[..])))
+            });
+            if is_intact {
+                return Some(PackedSession {
+                    key,
+                    chunks,
+                    transfer,
+                    encoded,
+                });
+            }
+        }
+    }
+}
+
+/// Reads the sessions of a shard, batch by batch.
+pub(crate) struct PackReader<'a> {
+    place: &'a BackupStore,
+    list: SessionList,
+    keys: KeyFile<'a>,
+    /// Whether a session without a key was erased.
+    has_all_keys: bool,
+    /// The packs that are still to be read. The newest comes first, because older packs also have older versions of
+    /// the same sessions.
+    unread: &'a [Object],
+    pack: Pack,
+    /// The listed sessions that were read.
+    found: BTreeSet<SessionKey>,
+}
+
+impl<'a> PackReader<'a> {
+    /// Begins to read the sessions in `list`.
+    pub(crate) async fn open(
+        place: &'a BackupStore,
+        set: &BackupSet,
+        group: &'a Group,
+        list: SessionList,
+        findings: &mut Findings,
+    ) -> Result<Self, Problem> {
+        let keys = KeyFile::read(place, &group.group).await?;
+        // Early releases wrote an empty file for a shard without sessions.
+        if keys.condition != Condition::Missing || group.sessions > 0 {
+            findings.add_object(&keys.name, keys.condition);
+        }
+        Ok(Self {
+            place,
+            list,
+            // A damaged id in the list has no key either.
+            has_all_keys: keys.is_complete_for(set) && !findings.objects.contains(&group.list.name),
+            keys,
+            unread: &group.packs,
+            pack: Pack::default(),
+            found: BTreeSet::new(),
+        })
+    }
+
+    /// The next sessions, of about [`BATCH`] bytes. At `None`, `findings` has all listed sessions that were in no batch.
+    pub(crate) async fn next_batch(
+        &mut self,
+        findings: &mut Findings,
+    ) -> Result<Option<Vec<StoredSession>>, Problem> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while bytes < BATCH {
+            if let Some(packed) = self.pack.next_session() {
+                let length: usize = packed.encoded.iter().map(Bytes::len).sum();
+                if let Some(session) = self.take(packed) {
+                    batch.push(session);
+                    bytes += length;
+                }
+            } else if let Some((newest, older)) = self.unread.split_last() {
+                self.unread = older;
+                self.pack = Pack::read(self.place, newest, findings).await?;
+            } else {
+                self.finish(findings);
+                break;
+            }
+        }
+        Ok((!batch.is_empty()).then_some(batch))
+    }
+
+    /// Gives a session its key. `None` if it has none, or is not the listed version.
+    fn take(&mut self, packed: PackedSession) -> Option<StoredSession> {
+        let (key, chunks, mut transfer) = (packed.key, packed.chunks, packed.transfer);
+        let (version, hash) = decode_entry(self.list.find(key)?);
+        let form = self.keys.find(key)?;
+        let data = chunks.iter().filter_map(|frame| match frame {
+            Frame::Chunk(.., data) => Some(data.clone()),
+            _ => None,
+        });
+        let is_listed = version == transfer.live.version
+            && hash == content_hash(key, &transfer, &data.collect::<Vec<Blob>>());
+        if !is_listed || !self.found.insert(key) {
+            return None;
+        }
+        transfer.key = Blob(form.to_vec().into());
+        let frame = Frame::Session(key.tenant, key.session, transfer);
+        Some(StoredSession { key, chunks, frame })
+    }
+
+    /// Adds the listed sessions that were not read to `findings`, once.
+    fn finish(&mut self, findings: &mut Findings) {
+        let list = std::mem::take(&mut self.list);
+        for (key, _) in list.iter().filter(|(key, _)| !self.found.contains(key)) {
+            if self.keys.find(key).is_some() {
+                findings.add_session(key, Unusable::NoContent);
+            } else if self.has_all_keys {
+                findings.erased.push(key);
+            } else {
+                findings.add_session(key, Unusable::NoKey);
+            }
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! The certificate authorities that HTTPS clients trust: the system's, and the public ones of Mozilla's list.
+//!
+//! `SSL_CERT_FILE` and `SSL_CERT_DIR` replace the system's. The list is built in because reqwest makes no client, not
+//! even for plain HTTP, on a system without any authority.
+
+use reqwest::{Certificate, Client, ClientBuilder};
+
+/// The certificates of Mozilla's list, in DER.
+pub fn public_authorities() -> impl Iterator<Item = &'static [u8]> {
+    let certificates = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
+    certificates.map(|certificate| &**certificate)
+}
+
+/// A builder of a client that trusts the system's authorities and the public ones.
+pub fn builder() -> ClientBuilder {
+    let public = public_authorities().filter_map(|der| Certificate::from_der(der).ok());
+    Client::builder().tls_certs_merge(public)
+}

@@ -1,0 +1,141 @@
+//! What keeps the backups in a place restorable: another cluster cannot destroy their keys, damage is found, and a
+//! restore goes on past it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kit::Cluster;
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+
+use crate::support::clients::Clients;
+use crate::support::{assert_contains, assert_members, dev, start_beside};
+
+/// The length of a row in a file below `keys`.
+const KEY_ROW: usize = 92;
+
+/// Creates the tenant `acme` with so many sessions. Returns its key and their ids.
+async fn fill(cluster: &Cluster, sessions: usize) -> (String, Vec<String>) {
+    cluster.run("tenant make acme --plan payg");
+    let made = cluster.json("key make acme --name own --role owner");
+    let key = made["key"].as_str().expect("a key").to_owned();
+    let (clients, mut ids) = (Clients::of(cluster), Vec::new());
+    for _ in 0..sessions {
+        ids.push(clients.create(0, &key).await);
+    }
+    (key, ids)
+}
+
+/// Runs a command that prints JSON. Returns its exit code, the JSON and its error output.
+fn outcome(cluster: &Cluster, line: &str) -> (Option<i32>, Value, String) {
+    let done = cluster.pspd(line);
+    let printed = serde_json::from_slice(&done.stdout).unwrap_or_default();
+    let said = String::from_utf8_lossy(&done.stderr).into_owned();
+    (done.status.code(), printed, said)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_cluster_destroys_no_keys_in_a_place() {
+    let production = dev().with_nodes(1).start().await;
+    fill(&production, 5).await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let place = folder.path().display();
+    let create = format!("backup create --to {place}");
+    let made = production.json(&format!("{create} -o json"));
+    let set = made["set"].as_str().expect("a name");
+
+    // Its tenant has the same number and name.
+    let staging = dev().with_nodes(1).start().await;
+    fill(&staging, 1).await;
+    staging.run("tenant erase acme");
+    for line in [create.clone(), format!("backup forget --to {place}")] {
+        let (code, _, said) = outcome(&staging, &line);
+        assert_eq!(code, Some(7), "{line}: {said}");
+    }
+    let verify = format!("backup verify --from {place} --set {set} -o json");
+    let (code, verified, said) = outcome(&staging, &verify);
+    assert_eq!(code, Some(0), "another master key is no damage: {said}");
+    assert_members(&verified, &json!({"opened": 0, "notOpened": 5}));
+    assert_contains(&said, &["NOT opened", "another master key"]);
+    staging.run(&format!("{create} --adopt"));
+    drop(staging);
+    assert_members(&production.json(&verify), &json!({"opened": 5}));
+
+    production.run(&format!("{create} --adopt"));
+    let successor = start_beside(&production).await;
+    let restored = successor.json(&format!("backup restore --from {place} --set {set}"));
+    assert_members(&restored, &json!({"restored": 5, "erased": 0}));
+    successor.run("tenant erase acme");
+    let forgotten = successor.json(&format!("backup forget --to {place}"));
+    assert_eq!(forgotten["keysDestroyed"], 5);
+    assert_eq!(outcome(&production, &create).0, Some(7));
+}
+
+/// The files in a folder, the largest first.
+fn by_size(folder: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(folder).expect("a folder");
+    let mut files: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
+    files.sort_by_key(|file| std::cmp::Reverse(file.metadata().expect("a size").len()));
+    files
+}
+
+fn change(file: &Path, how: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = fs::read(file).expect("read");
+    how(&mut bytes);
+    fs::write(file, bytes).expect("written");
+}
+
+fn flip_last_bit(file: &Path) {
+    change(file, |bytes| *bytes.last_mut().expect("a byte") ^= 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damage_fails_a_verification_and_a_restore_names_the_sessions_that_it_costs() {
+    let old = dev().with_nodes(1).start().await;
+    let (key, ids) = fill(&old, 30).await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let place = folder.path().display();
+    let made = old.json(&format!("backup create --to {place} -o json"));
+    let set = made["set"].as_str().expect("a name");
+    let verify = format!("backup verify --from {place} -o json");
+
+    let keys = folder.path().join("keys");
+    let files = by_size(&keys);
+    let (largest, intact) = (&files[0], fs::read(&files[0]).expect("read"));
+    for gone in [&keys, largest, &keys.join("names")] {
+        let aside = folder.path().join("aside");
+        fs::rename(gone, &aside).expect("moved");
+        assert_contains(&old.fails(&verify), &["keys/", "is missing"]);
+        fs::rename(&aside, gone).expect("moved");
+    }
+    change(largest, |bytes| bytes.truncate(bytes.len() - KEY_ROW));
+    assert_contains(&old.fails(&verify), &["its key is lost"]);
+    fs::write(largest, intact).expect("written");
+    assert_members(&old.json(&verify), &json!({"opened": 30, "damaged": 0}));
+
+    // One bit in a key, and one in a pack of another shard.
+    flip_last_bit(largest);
+    assert_contains(&old.fails(&format!("{verify} --offline")), &["keys/"]);
+    let shard = files[1].file_name().expect("a name").display();
+    flip_last_bit(&folder.path().join(format!("data/{set}/{shard}-0")));
+    let (code, verified, said) = outcome(&old, &verify);
+    assert_eq!((code, &verified["damaged"]), (Some(1), &json!(2)), "{said}");
+
+    let new = start_beside(&old).await;
+    let (code, restored, said) = outcome(&new, &format!("backup restore --from {place}"));
+    assert_eq!(code, Some(1), "{said}");
+    assert_members(
+        &restored,
+        &json!({"restored": 28, "erased": 0, "damaged": 2}),
+    );
+    let there = Clients::of(&new);
+    for id in &ids {
+        let is_served = there.read(0, &key, id).await.0 == StatusCode::OK;
+        let is_named = restored["damagedSessions"].to_string().contains(id);
+        assert_eq!(
+            (is_named, said.contains(id)),
+            (!is_served, !is_served),
+            "{id}"
+        );
+    }
+}

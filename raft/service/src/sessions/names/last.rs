@@ -1,0 +1,141 @@
+//! The session that an erasure or an undeletion by name is for. It may be deleted, and its region may not answer.
+//!
+//! Guarantee: all tries of an erasure with one idempotency key are for one session. The shard of the name's binding
+//! remembers it, because that shard answers also while the session's region does not.
+
+use interface::{Failure, LastSession, NameState, Refused};
+use model::format::Format;
+use model::id::{SessionId, SessionKey, TenantId, Version};
+use model::limits::TOMBSTONE_TTL;
+use model::name::SessionName;
+use model::placement::slot_for_idempotency_key;
+use model::shard::{
+    BindingBasis, Command, IdempotencyTag, Location, NameBinding, NameStep, Outcome, Rejection,
+};
+use tokio::time::{Instant, timeout_at};
+
+use super::Names;
+use super::assign::unchanged;
+use super::repeats::IdempotencyQuery;
+use super::requests::confirms;
+use crate::error::{RETRY_AFTER, TryError};
+
+impl Names {
+    /// See [`interface::NamedSessions::resolve_last`].
+    pub(super) async fn resolve_last(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        idempotency: Option<IdempotencyTag>,
+        deadline: Instant,
+    ) -> Result<LastSession, Failure> {
+        let session = match Box::pin(self.last_session(tenant, name, deadline)).await {
+            Ok(session) => Some(session),
+            Err(Failure::Refused(Refused::NotFound)) => None,
+            Err(failure) => return Err(failure),
+        };
+        let remembers = self
+            .node
+            .writes_format(Format::NAME_HISTORY)
+            .map_err(unchanged)?;
+        let Some(tag) = idempotency.filter(|_| remembers) else {
+            let (session, replayed) = (session.ok_or(Refused::NotFound)?, false);
+            return Ok(LastSession { session, replayed });
+        };
+        let outcome = Box::pin(self.first_session(tenant, name, tag, session, deadline)).await;
+        match outcome.map_err(unchanged)? {
+            Some(Outcome::Deleted { session, replayed }) => Ok(LastSession { session, replayed }),
+            Some(Outcome::Rejected(Rejection::TooManyKeys)) => {
+                let retry_after = RETRY_AFTER;
+                Err(Refused::TooManyRequests { retry_after }.into())
+            }
+            Some(_) => Err(Refused::KeyReused.into()),
+            None => Err(Refused::NotFound.into()),
+        }
+    }
+
+    /// As [`Self::resolve`]. If the session of the stored binding does not answer, the binding must prove enough.
+    async fn last_session(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        deadline: Instant,
+    ) -> Result<SessionId, Failure> {
+        let patience = deadline.saturating_duration_since(Instant::now()) / 3;
+        let record = self.record(tenant, name, None, Instant::now() + patience);
+        if let Some(binding) = record.await.ok().and_then(|record| record.binding) {
+            let state = Box::pin(self.inspect(tenant, &binding, deadline));
+            match timeout_at(Instant::now() + patience, state).await {
+                Ok(Ok(state)) if confirms(&state, name, &binding) => return Ok(binding.session),
+                Ok(Ok(NameState::Ended)) => {
+                    return Ok(binding.session);
+                }
+                Ok(Err(Failure::RegionLease)) | Err(_) => {
+                    if self.has_held(tenant, name, &binding).await {
+                        return Ok(binding.session);
+                    }
+                    return Err(Failure::Unavailable {
+                        reason: "the session of this name does not answer; use its id".to_owned(),
+                        retry_after: RETRY_AFTER,
+                    });
+                }
+                Ok(_) => {}
+            }
+        }
+        Box::pin(self.resolve(tenant, name, deadline)).await
+    }
+
+    /// Whether a binding's session can be taken for the name's last one without asking it. It must not be the session of a
+    /// failed naming, nor the id of a refused save that hides a deleted session.
+    async fn has_held(&self, tenant: TenantId, name: &SessionName, binding: &NameBinding) -> bool {
+        let cached = self.name_cache.get(tenant, name);
+        if cached.is_some_and(|cached| cached.binding.session == binding.session) {
+            return true;
+        }
+        if binding.basis.0 != BindingBasis::NewSession {
+            return binding.basis.0 == BindingBasis::Confirmed;
+        }
+        let now = self.node.clock.now();
+        if binding
+            .previous
+            .is_none_or(|previous| previous.replaced.plus(TOMBSTONE_TTL) < now)
+        {
+            return true;
+        }
+        // A copy, a pointer or a tombstone in another region shows that the session was created.
+        let locations = self
+            .homes
+            .locations(SessionKey::new(tenant, binding.session))
+            .await;
+        let mut locations = locations.into_iter().flatten().flatten();
+        locations.any(|location| {
+            !matches!(
+                location,
+                Location::Unknown | Location::Deleted(Some(Version::ZERO))
+            )
+        })
+    }
+
+    /// The outcome with the session of the key's first use. If this is the first, that is `session`.
+    async fn first_session(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        tag: IdempotencyTag,
+        session: Option<SessionId>,
+        deadline: Instant,
+    ) -> Result<Option<Outcome>, TryError> {
+        let group = self.binding_group(tenant, name)?;
+        // An erasure with a condition first deletes the session, under the client's key. That must not find this record.
+        let key = blake3::derive_key("psp-edge 2026 idempotency key of an erasure", &tag.key);
+        let tag = IdempotencyTag { key, ..tag };
+        let Some(session) = session else {
+            let slots = [slot_for_idempotency_key(&key)].into();
+            let query = IdempotencyQuery { tenant, slots, tag };
+            return self.router.query(group, query, deadline).await;
+        };
+        let command = Command::Name(tenant, NameStep::RememberErasure(session, tag));
+        let outcome = self.proposer.propose_to_group(group, &command, deadline);
+        outcome.await.map(Some)
+    }
+}

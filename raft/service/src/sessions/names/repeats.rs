@@ -1,0 +1,262 @@
+//! Finds the first try of a repeated write by name, after the name has left the session of that try.
+//!
+//! Guarantee: a write with an idempotency key reaches no session before the name's former sessions have said that they do
+//! not know the key. Only a deletion waits for a lost region, or for one that is not a former session's birth region.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bincode::{Decode, Encode};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use interface::{
+    Failure, NamedWrite, Refused, RunPermit, WriteOp, WriteReply, WriteReport, WriteRequest,
+};
+use model::codec::Blob;
+use model::format::Format;
+use model::id::{GroupId, SessionId, SessionKey, Slot, TenantId, Version};
+use model::limits::IDEMPOTENCY_TTL;
+use model::shard::{self, FormerSession, IdempotencyTag, NameBinding, Outcome};
+use tokio::time::Instant;
+
+use super::Names;
+use super::assign::{unbound, unchanged};
+use crate::error::{NotReadyReason, TryError};
+use crate::node::local_node::LocalNode;
+use crate::regions::homes::SEARCH_TIMEOUT;
+use crate::routing::router::query::{GroupQuery, Queried};
+use crate::routing::wire::name_check::{NameAction, NameCheck};
+
+/// A write by name with an idempotency key, which may be a repetition.
+pub(super) struct Repeat<'a> {
+    names: &'a Names,
+    write: &'a NamedWrite,
+    tag: IdempotencyTag,
+    deadline: Instant,
+    permit: &'a dyn RunPermit,
+    /// The former sessions that do not know the key.
+    asked: Vec<SessionId>,
+}
+
+/// What one group is asked.
+#[derive(Default)]
+struct Question {
+    slots: BTreeSet<Slot>,
+    /// Whether one of the sessions was born in the group's region.
+    has_birth: bool,
+}
+
+impl<'a> Repeat<'a> {
+    /// `None` for a write without a key.
+    pub(super) fn of(
+        names: &'a Names,
+        write: &'a NamedWrite,
+        deadline: Instant,
+        permit: &'a dyn RunPermit,
+    ) -> Option<Self> {
+        Some(Self {
+            names,
+            write,
+            tag: write.request.idempotency?,
+            deadline,
+            permit,
+            asked: Vec::new(),
+        })
+    }
+
+    /// The answer that a former session gave to the first try. `found`: the end of a step of the write's lookup.
+    pub(super) async fn first_reply(
+        &mut self,
+        found: &Result<NameBinding, Failure>,
+        former: &[FormerSession],
+    ) -> Result<Option<WriteReply>, Failure> {
+        match found {
+            Ok(binding) => {
+                let former = self.unasked(former, Some(binding));
+                self.reply_of(&former).await
+            }
+            // Nothing can be done twice, so "not found" is right if no answer comes soon.
+            Err(Failure::Refused(Refused::NotFound)) => {
+                self.deadline = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
+                let former = self.unasked(former, None);
+                Ok(self.reply_of(&former).await.ok().flatten())
+            }
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// The former sessions that may know the key, without the binding's own session, which the write asks itself.
+    fn unasked(
+        &mut self,
+        former: &[FormerSession],
+        binding: Option<&NameBinding>,
+    ) -> Vec<FormerSession> {
+        // A name that has passed on before format 15 has only its predecessor, which may have moved.
+        let previous = binding.and_then(|binding| binding.previous);
+        let previous = previous.map(|previous| FormerSession {
+            session: previous.session,
+            epoch: u32::MAX,
+            until: previous.replaced.plus(IDEMPOTENCY_TTL),
+        });
+        let (now, mut unasked) = (self.names.node.clock.now(), Vec::new());
+        for former in former.iter().copied().chain(previous) {
+            let session = former.session;
+            if now <= former.until
+                && binding.is_none_or(|binding| binding.session != session)
+                && self.write.only.is_none_or(|only| only == session)
+                && !self.asked.contains(&session)
+            {
+                self.asked.push(session);
+                unasked.push(former);
+            }
+        }
+        unasked
+    }
+
+    fn is_deletion(&self) -> bool {
+        self.write.request.op == WriteOp::Delete
+    }
+
+    async fn reply_of(&self, former: &[FormerSession]) -> Result<Option<WriteReply>, Failure> {
+        let Some(first) = former.first() else {
+            return Ok(None);
+        };
+        let (node, homes) = (&self.names.node, &self.names.homes);
+        if !node
+            .writes_format(Format::NAME_HISTORY)
+            .map_err(unchanged)?
+        {
+            if !self.is_deletion() && homes.is_home_lost(first.session) {
+                return Ok(None);
+            }
+            return self.reply_of_leader(first.session).await;
+        }
+        let (session, version) = match self.outcome_of(former).await.map_err(unchanged)? {
+            Some(Outcome::Written {
+                session, version, ..
+            }) => (session, version),
+            Some(Outcome::Deleted { session, .. }) => (session, Version::FIRST),
+            Some(_) => return Err(Refused::KeyReused.into()),
+            None => return Ok(None),
+        };
+        // Sessions of one slot share their keys, so this may be the binding's own session.
+        if !former.iter().any(|former| former.session == session) {
+            return Ok(None);
+        }
+        // The session's leader can also add the document, or the report of a `clean`.
+        if !homes.is_home_lost(session)
+            && let Ok(Some(reply)) = self.reply_of_leader(session).await
+        {
+            return Ok(Some(reply));
+        }
+        Ok(Some(WriteReply {
+            session,
+            version,
+            stored: None,
+            clean: None,
+            replayed: true,
+            report: WriteReport::default(),
+        }))
+    }
+
+    /// Asks the shards in which these sessions may have been written by the name, all at once.
+    async fn outcome_of(&self, former: &[FormerSession]) -> Result<Option<Outcome>, TryError> {
+        let (regions, links) = (&self.names.regions, self.names.node.links()?);
+        let mut questions: BTreeMap<GroupId, Question> = BTreeMap::new();
+        for former in former {
+            let key = SessionKey::new(self.write.request.tenant, former.session);
+            let birth = key.session.birth_region();
+            let may_be_elsewhere = former.epoch > Version::FIRST.epoch || regions.is_lost(birth);
+            for group in regions.groups_for_session(&links, key)? {
+                let is_birth = group.region() == Some(birth);
+                if is_birth || may_be_elsewhere {
+                    let question = questions.entry(group).or_default();
+                    question.slots.insert(key.session.slot());
+                    question.has_birth |= is_birth;
+                }
+            }
+        }
+        let mut answers = FuturesUnordered::new();
+        for (group, question) in questions {
+            answers.push(self.ask(group, question));
+        }
+        let mut end = Ok(None);
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(Some(outcome)) => return Ok(Some(outcome)),
+                Ok(None) => {}
+                Err(error) => end = Err(error),
+            }
+        }
+        end
+    }
+
+    async fn ask(&self, group: GroupId, question: Question) -> Result<Option<Outcome>, TryError> {
+        let regions = &self.names.regions;
+        if group.region().is_some_and(|region| regions.is_lost(region)) {
+            if self.is_deletion() {
+                return Err(TryError::NotReady(NotReadyReason::Unreachable));
+            }
+            return Ok(None);
+        }
+        let query = IdempotencyQuery {
+            tenant: self.write.request.tenant,
+            slots: question.slots,
+            tag: self.tag,
+        };
+        if self.is_deletion() || question.has_birth {
+            return self.names.router.query(group, query, self.deadline).await;
+        }
+        let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
+        Ok(self
+            .names
+            .router
+            .query(group, query, until)
+            .await
+            .ok()
+            .flatten())
+    }
+
+    /// The answer that a session's leader remembers for the key. Nothing is written.
+    async fn reply_of_leader(&self, session: SessionId) -> Result<Option<WriteReply>, Failure> {
+        let op = match self.write.request.op {
+            // Its answer has a report.
+            WriteOp::Clean => WriteOp::Clean,
+            _ => WriteOp::Patch(Blob::default()),
+        };
+        let request = WriteRequest {
+            session,
+            op,
+            ..self.write.request.clone()
+        };
+        let check = NameCheck::new(NameAction::Inspect, &unbound(session));
+        let asked = self.names.writes.write(request, Some(&check), self.permit);
+        match Box::pin(asked).await {
+            Err(Failure::Refused(Refused::OutdatedBinding(_))) => Ok(None),
+            end => end.map(Some),
+        }
+    }
+}
+
+/// The outcome of the request that has used an idempotency key in one of these slots. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct IdempotencyQuery {
+    pub(super) tenant: TenantId,
+    pub(super) slots: BTreeSet<Slot>,
+    pub(super) tag: IdempotencyTag,
+}
+
+impl GroupQuery for IdempotencyQuery {
+    const NUMBER: u8 = 40;
+    type Answer = Option<Outcome>;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let now = at.group.log_time();
+        for slot in &self.slots {
+            let outcome = shard::outcome_of_key(&at.view, self.tenant, *slot, &self.tag, now)?;
+            if outcome.is_some() {
+                return Ok(outcome);
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,32 @@
+//! The options of a write, and the leader's report of it. Both are new in release 0.10.0. They change no log entry, so
+//! they need no format.
+
+use model::service::ExpiredSession;
+use model::tagged_fields;
+
+/// How the leader carries out a write.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
+pub struct WriteOptions {
+    /// Whether the caller understands a [`WriteReport`] and [`NameState::Expired`](crate::NameState::Expired).
+    pub wants_report: bool,
+    /// Whether a `Put` that has any part of a login removes the parts that it lacks.
+    pub replaces_login: bool,
+    /// For a save by name: the expired session that the store has deleted to make room for this login.
+    pub predecessor: Option<Box<ExpiredSession>>,
+    /// Whether a write that changes nothing may be answered with the current version (`Prefer: skip-unchanged`).
+    pub skip_unchanged: bool,
+}
+
+tagged_fields!(WriteOptions {} optional { 1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged });
+
+/// What the leader has noticed in a write.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WriteReport {
+    /// Sentences for the client. They contain no value of a cookie or of storage.
+    pub warnings: Vec<String>,
+    /// Whether nothing was written because of [`WriteOptions::skip_unchanged`].
+    pub is_skipped: bool,
+}
+
+tagged_fields!(WriteReport {} optional { 1: warnings, 2: is_skipped });

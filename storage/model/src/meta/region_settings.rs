@@ -1,0 +1,164 @@
+//! What an operator can set for a region: the number of replicas of its groups. Since format 15.
+//!
+//! A region gets its settings when the cluster reaches that format, from the voters that its shards have then. For a
+//! new cluster, these are its first nodes. From then on, the number does not depend on which nodes come and go.
+
+use super::{Applied, GroupTarget, MetaOutcome, MetaState};
+use crate::format::Format;
+use crate::id::RegionId;
+use crate::rebalance::replicas_of;
+use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::{codec, placement};
+
+/// The numbers of replicas that an operator can set. An even number survives no more losses than the one below it.
+pub const REPLICA_CHOICES: [u16; 4] = [3, 5, 7, 9];
+
+/// The settings of a region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RegionSettings {
+    /// The voters that each of its groups should have, if it has enough nodes. Odd, and at least 3.
+    pub replicas: u16,
+}
+crate::tagged_fields!(RegionSettings { 1: replicas } optional {});
+
+impl RegionSettings {
+    /// The settings of a region. Before format 15, they follow from the voters that its shards have now.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn load(
+        state: &impl StateRead,
+        meta: &MetaState,
+        region: RegionId,
+    ) -> Result<Self, StateError> {
+        if let Some(stored) = state::load(state, &Key::RegionSettings(region))? {
+            return Ok(stored);
+        }
+        let shards = meta.regions.get(&region).map_or(0, |record| record.shards);
+        let mut most = 0;
+        for group in placement::shard_groups(region, shards) {
+            let recorded = meta.replicas.get(&group).map_or(0, Vec::len);
+            let target = GroupTarget::load(state, group)?;
+            most = most.max(target.map_or(recorded, |target| target.voters.len()));
+        }
+        let replicas = u16::try_from(replicas_of(most)).unwrap_or(u16::MAX);
+        Ok(Self { replicas })
+    }
+}
+
+impl MetaState {
+    pub(super) fn set_region_replicas(
+        &self,
+        state: &mut impl StateWrite,
+        region: RegionId,
+        replicas: u16,
+    ) -> Applied {
+        if !self.regions.contains_key(&region) {
+            return Err("no such region");
+        }
+        if !REPLICA_CHOICES.contains(&replicas) {
+            return Err("a region has 3, 5, 7 or 9 replicas");
+        }
+        let settings = RegionSettings { replicas };
+        state.put(Key::RegionSettings(region), codec::encode(&settings));
+        Ok(MetaOutcome::Done)
+    }
+}
+
+/// Stores the settings of each region that has none, once the cluster has reached format 15.
+pub(super) fn begin(state: &mut impl StateWrite, meta: &MetaState) -> Result<(), StateError> {
+    if state.format() < Format::REGION_SETTINGS {
+        return Ok(());
+    }
+    for &region in meta.regions.keys() {
+        let key = Key::RegionSettings(region);
+        if state.get(&key)?.is_none() {
+            let settings = RegionSettings::load(state, meta, region)?;
+            state.put(key, codec::encode(&settings));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{GroupId, NodeId, ShardId};
+    use crate::meta::testing::apply;
+    use crate::meta::{MetaCommand, NodeAddress, RegionRecord};
+    use crate::testing::MemoryState;
+
+    const REGION: RegionId = RegionId::FIRST;
+    const SHARD: GroupId = GroupId::Shard(REGION, ShardId(0));
+    const BEFORE: Format = Format::LEDGER_EVENTS;
+
+    fn founded(nodes: u64) -> MemoryState {
+        let mut state = MemoryState::default();
+        let node = |id| (NodeId(id), NodeAddress::default());
+        let bootstrap = MetaCommand::Bootstrap {
+            cluster: [1; 16],
+            region: REGION,
+            record: RegionRecord {
+                name: "one".to_owned(),
+                shards: 1,
+            },
+            nodes: (1..=nodes).map(node).collect(),
+        };
+        apply(&mut state, Format::OLDEST, bootstrap);
+        state
+    }
+
+    fn replicas(state: &MemoryState) -> u16 {
+        let meta = MetaState::load(state).unwrap();
+        RegionSettings::load(state, &meta, REGION).unwrap().replicas
+    }
+
+    fn target_of(voters: u64) -> MetaCommand {
+        let (voters, leader) = ((1..=voters).map(NodeId).collect(), NodeId(1));
+        MetaCommand::SetTargets(vec![(SHARD, GroupTarget { voters, leader })])
+    }
+
+    fn set(replicas: u16) -> MetaCommand {
+        let region = REGION;
+        MetaCommand::SetRegionReplicas { region, replicas }
+    }
+
+    #[test]
+    fn a_region_keeps_the_number_that_it_has_when_the_format_is_raised() {
+        for (founders, expected) in [(1, 3), (3, 3), (4, 3), (5, 5), (6, 5), (7, 7)] {
+            let mut state = founded(founders);
+            assert_eq!(replicas(&state), expected);
+            assert_eq!(state.get(&Key::RegionSettings(REGION)).unwrap(), None);
+            let any = MetaCommand::Undrain { node: NodeId(1) };
+            apply(&mut state, Format::REGION_SETTINGS, any);
+            apply(&mut state, Format::REGION_SETTINGS, target_of(1));
+            assert_eq!(replicas(&state), expected, "{founders} founders");
+        }
+    }
+
+    #[test]
+    fn before_that_the_targets_count_and_nothing_can_be_set() {
+        let mut state = founded(5);
+        apply(&mut state, BEFORE, target_of(3));
+        let outcome = apply(&mut state, BEFORE, set(5));
+        assert!(matches!(outcome, MetaOutcome::Refused(_)), "{outcome:?}");
+        assert_eq!(replicas(&state), 3);
+    }
+
+    #[test]
+    fn an_operator_sets_an_odd_number_from_three_to_nine() {
+        let mut state = founded(3);
+        for (given, expected) in [(5, 5), (0, 5), (1, 5), (4, 5), (11, 5), (3, 3)] {
+            let outcome = apply(&mut state, Format::REGION_SETTINGS, set(given));
+            assert_eq!(outcome == MetaOutcome::Done, given == expected);
+            assert_eq!(replicas(&state), expected);
+        }
+    }
+
+    #[test]
+    fn the_command_and_the_settings_have_these_bytes() {
+        assert_eq!(codec::encode(&set(5))[..], [6, 16, 0, 5]);
+        let settings = RegionSettings { replicas: 5 };
+        assert_eq!(codec::encode(&settings)[..], [6, 1, 5, 0]);
+    }
+}

@@ -1,0 +1,102 @@
+//! The sessions that a name has lost within the last day. Since format 15.
+//!
+//! Such a session may remember the idempotency key of a request by that name, so a repetition must ask it first.
+//!
+//! The list outlives the erasure of a binding. So it is stored under only two bytes of the name's token, which many
+//! names share. A session of another name in the list costs a question, and does no harm.
+
+use bytes::Bytes;
+
+use crate::codec;
+use crate::format::Format;
+use crate::id::{SessionId, TenantId};
+use crate::limits::IDEMPOTENCY_TTL;
+use crate::shard::{NameBinding, NameToken};
+use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
+use crate::tagged_fields;
+use crate::time::UnixMillis;
+
+/// Most sessions in one list. The newest stay.
+const MAX_FORMER_SESSIONS: usize = 32;
+
+/// A deleted or erased session that a name was bound to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FormerSession {
+    /// The session.
+    pub session: SessionId,
+    /// The last epoch in which the name was bound to it.
+    pub epoch: u32,
+    /// By this log time, the idempotency keys of all requests by the name have expired.
+    pub until: UnixMillis,
+}
+
+tagged_fields!(FormerSession { 1: session, 2: epoch, 3: until } optional {});
+
+impl FormerSession {
+    /// The session of a binding that ends at `now`.
+    #[must_use]
+    pub fn of(binding: &NameBinding, now: UnixMillis) -> Self {
+        Self {
+            session: binding.session,
+            epoch: binding.epoch,
+            until: now.plus(IDEMPOTENCY_TTL),
+        }
+    }
+}
+
+const fn prefix_of(token: NameToken) -> [u8; 2] {
+    let [first, second, ..] = token;
+    [first, second]
+}
+
+/// The former sessions of a name, the newest first.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn former_sessions(
+    state: &impl StateRead,
+    tenant: TenantId,
+    token: NameToken,
+) -> Result<Vec<FormerSession>, StateError> {
+    let key = Key::FormerSessions(tenant, prefix_of(token));
+    Ok(state::load(state, &key)?.unwrap_or_default())
+}
+
+/// Adds a session to a name's list.
+pub(super) fn add(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    token: NameToken,
+    former: FormerSession,
+) -> Result<(), StateError> {
+    if state.format() < Format::NAME_HISTORY {
+        return Ok(());
+    }
+    let mut list = former_sessions(state, tenant, token)?;
+    list.retain(|other| other.session != former.session);
+    list.insert(0, former);
+    list.truncate(MAX_FORMER_SESSIONS);
+    let prefix = prefix_of(token);
+    state.put(Key::FormerSessions(tenant, prefix), codec::encode(&list));
+    let due = Due::FormerSession(tenant, prefix);
+    state.put(Key::Due(former.until, due), Bytes::new());
+    Ok(())
+}
+
+/// Removes the sessions of a list whose time is over.
+pub(super) fn remove_expired(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    prefix: [u8; 2],
+    now: UnixMillis,
+) -> Result<(), StateError> {
+    let key = Key::FormerSessions(tenant, prefix);
+    let mut list: Vec<FormerSession> = state::load(state, &key)?.unwrap_or_default();
+    list.retain(|former| former.until > now);
+    if list.is_empty() {
+        state.delete(key);
+    } else {
+        state.put(key, codec::encode(&list));
+    }
+    Ok(())
+}
