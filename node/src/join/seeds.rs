@@ -122,6 +122,7 @@ mod tests {
     const REFUSES: u16 = 4;
     /// Has no leader for the first 20 seconds.
     const STARTS: u16 = 5;
+    const KEEPS_OLD_NODE: u16 = 6;
 
     /// Joins through these seeds. Returns the outcome and the seconds that it took.
     async fn join(ports: &[u16]) -> (Result<u16, Exit>, u64) {
@@ -132,6 +133,7 @@ mod tests {
                 HANGS => std::future::pending().await,
                 LACKS_KEY => refused(ClusterChangeError::NoAuthority.to_string()),
                 REFUSES => refused("the join token has expired".to_owned()),
+                KEEPS_OLD_NODE => refused("node 3 still answers, so it is not replaced".to_owned()),
                 STARTS if began.elapsed().as_secs() < 20 => {
                     refused(ClusterChangeError::NoAnswer.to_string())
                 }
@@ -149,6 +151,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn seeds_that_hang_or_lack_the_key_are_passed_over() {
         assert_eq!(join(&[HANGS, LACKS_KEY, ADMITS]).await, (Ok(ADMITS), 2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_replacement_is_not_tried_at_the_next_seed() {
+        assert_eq!(join(&[REFUSES, ADMITS]).await.0, Ok(ADMITS));
+        assert_eq!(join(&[KEEPS_OLD_NODE, ADMITS]).await.0, Err(Exit::Config));
     }
 
     #[tokio::test(start_paused = true)]
