@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kit::Cluster;
-use reqwest::StatusCode;
+use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::support::clients::Clients;
@@ -138,4 +138,72 @@ async fn damage_fails_a_verification_and_a_restore_names_the_sessions_that_it_co
             "{id}"
         );
     }
+}
+
+/// Creates a backup, and returns its name.
+fn back_up(cluster: &Cluster, place: &Path) -> String {
+    let made = cluster.json(&format!("backup create --to {} -o json", place.display()));
+    made["set"].as_str().expect("a name").to_owned()
+}
+
+async fn delete(cluster: &Cluster, key: &str, id: &str) {
+    let (clients, path) = (Clients::of(cluster), format!("sessions/{id}"));
+    let (status, said) = clients
+        .ask(0, key, Method::DELETE, &path, Value::Null)
+        .await;
+    assert!(status.is_success(), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_file_without_a_checksum_proves_no_erasure() {
+    let cluster = dev().with_nodes(1).start().await;
+    let (key, ids) = fill(&cluster, 1).await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let (place, set) = (folder.path().display(), back_up(&cluster, folder.path()));
+    delete(&cluster, &key, &ids[0]).await;
+    for file in by_size(&folder.path().join("keys")) {
+        // Only the first row is left, as 0.9.0 wrote it.
+        change(&file, |bytes| {
+            bytes.truncate(KEY_ROW);
+            bytes[20..].fill(7);
+        });
+    }
+    let verify = format!("backup verify --from {place} --set {set} --offline");
+    for _ in 0..2 {
+        let (code, _, said) = outcome(&cluster, &verify);
+        assert_eq!(code, Some(0), "{said}");
+        assert_contains(&said, &["erasure of 1 sessions is NOT proved"]);
+        // The checksum that the file gets now says nothing of earlier losses.
+        back_up(&cluster, folder.path());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sessions_from_a_changed_list_or_pack_are_named() {
+    let old = dev().with_nodes(1).start().await;
+    let (key, ids) = fill(&old, 3).await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let (place, first) = (folder.path().display(), back_up(&old, folder.path()));
+    delete(&old, &key, &ids[0]).await;
+    let second = back_up(&old, folder.path());
+    let lists = folder.path().join("lists");
+    for list in by_size(&lists.join(&first)) {
+        let newer = lists.join(&second).join(list.file_name().expect("a name"));
+        fs::copy(&list, newer).expect("copied");
+    }
+    let new = start_beside(&old).await;
+    let are_named = |set: &str, expected: &[String]| {
+        let restore = format!("backup restore --from {place} --set {set}");
+        let (code, restored, said) = outcome(&new, &restore);
+        assert_eq!(code, Some(1), "{said}");
+        let named = restored["unprovedSessions"].to_string();
+        assert!(expected.iter().all(|id| named.contains(id)), "{restored}");
+    };
+    are_named(&second, &ids[..1]);
+
+    fs::remove_dir_all(folder.path().join("sums")).expect("removed");
+    for pack in by_size(&folder.path().join("data").join(&first)) {
+        change(&pack, |bytes| bytes.push(0));
+    }
+    are_named(&first, &ids);
 }

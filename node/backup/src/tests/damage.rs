@@ -239,3 +239,67 @@ async fn a_session_that_lives_in_its_cluster_does_not_count_as_erased() {
     cluster.world.lock().id = "drill".to_owned();
     assert_eq!(counts().await, (0, 2));
 }
+
+#[tokio::test]
+async fn an_older_copy_of_a_key_file_makes_no_session_look_erased() {
+    let (cluster, (folder, place)) = (Server::start(2).await, folder());
+    let first = cluster.back_up(&place).await;
+    let file = folder.path().join("keys/r0-s0");
+    let older = fs::read(&file).expect("read");
+    (cluster.world.lock().sessions).insert(session(2), State::Lives(0, Version::FIRST));
+    let second = cluster.back_up(&place).await;
+    fs::write(&file, older).expect("written");
+    assert!(findings(&place, &first).await.is_intact());
+    let found = findings(&place, &second).await;
+    assert_eq!((found.damaged, found.erased.len()), (1, 0));
+    // A later backup does not hide the loss.
+    cluster.world.lock().sessions.remove(&session(2));
+    cluster.back_up(&place).await;
+    let found = findings(&place, &second).await;
+    assert_eq!((found.damaged, found.erased.len()), (1, 0));
+}
+
+/// Gives the tenant a sealed title, a name key and an API key.
+fn seal_names(cluster: &Server) {
+    let sealed = Tenant {
+        title: "sealed:title".to_owned(),
+        ..tenant()
+    };
+    let mut frames = Vec::new();
+    Frame::Tenant(Box::new(sealed)).write(&mut frames);
+    Frame::NameKey(TENANT, Blob(vec![1; 72].into())).write(&mut frames);
+    Frame::ApiKey(KeyHash([1; 32]), api_key(TENANT)).write(&mut frames);
+    Frame::End(0).write(&mut frames);
+    let request = "GET /admin/v1/backup/meta?since=0".to_owned();
+    cluster.world.lock().answers.insert(request, frames);
+}
+
+#[tokio::test]
+async fn a_name_key_that_an_older_copy_of_its_file_lacks_is_damage() {
+    let (cluster, (folder, place)) = (Server::start(2).await, folder());
+    cluster.back_up(&place).await;
+    let file = folder.path().join("keys/names");
+    let older = fs::read(&file).expect("read");
+    seal_names(&cluster);
+    let set = cluster.back_up(&place).await;
+    fs::write(&file, older).expect("written");
+    let found = findings(&place, &set).await;
+    assert!(found.objects.contains("keys/names"), "{found:?}");
+}
+
+#[tokio::test]
+async fn no_api_key_is_restored_while_a_name_key_lacks_its_master_key() {
+    let (cluster, (_folder, place)) = (Server::start(0).await, folder());
+    seal_names(&cluster);
+    let set = cluster.back_up(&place).await;
+    let unopened = json!({"unopened": [{"position": 0, "missingMasterKey": 3}]});
+    answer(&cluster, "check", &unopened);
+    let wanted = restore::RestoreOptions {
+        default: false,
+        keys: true,
+    };
+    let stopped = restore::restore(&cluster.http, &place, &set, wanted).await;
+    assert!(!cluster.world.lock().has_api_key);
+    let text = stopped.err().expect("stopped").to_string();
+    assert!(text.contains("master key 3"), "{text}");
+}

@@ -110,3 +110,31 @@ async fn a_place_without_a_backup_has_nothing_to_forget_and_is_not_created() {
     server.back_up(&place).await;
     assert_eq!(forget(&server, &place, ForeignPlace::Refuse).await, Some(0));
 }
+
+#[tokio::test]
+async fn a_restore_into_a_namesake_hands_no_place_over() {
+    let (_folder, place) = folder();
+    let production = cluster("production", 1, &[1, 2]).await;
+    let staging = cluster("staging", 2, &[]).await;
+    let set = production.back_up(&place).await;
+    staging.restore(&place, &set).await;
+    erase_tenant(&staging);
+    assert_eq!(forget(&staging, &place, ForeignPlace::Refuse).await, None);
+}
+
+#[tokio::test]
+async fn a_successor_destroys_no_keys_of_a_namesake_that_its_backup_lacked() {
+    let (_folder, place) = folder();
+    let early = cluster("production", 3, &[]).await;
+    early.world.lock().tenant.as_mut().expect("a tenant").id = TenantId(6);
+    let set = early.back_up(&place).await;
+    let production = cluster("production", 1, &[1, 2]).await;
+    production.back_up(&place).await;
+    let staging = cluster("staging", 2, &[]).await;
+    staging.restore(&place, &set).await;
+    erase_tenant(&staging);
+    assert_eq!(
+        forget(&staging, &place, ForeignPlace::Refuse).await,
+        Some(0)
+    );
+}
