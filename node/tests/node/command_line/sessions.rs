@@ -231,3 +231,22 @@ async fn sessions_are_born_in_the_region_of_the_node_that_is_asked() {
     let line = "session put state.json --idempotency-key once";
     assert_eq!(user.text(line), user.text(line));
 }
+
+#[tokio::test]
+async fn a_repeated_save_of_an_export_with_labels_writes_nothing() {
+    let cluster = start().await;
+    let user = User::of(&cluster);
+    let cookie = json!({"name": "sid", "value": "a", "domain": "shop.test", "path": "/"});
+    for (name, own, all) in [
+        ("shop", json!([]), json!(["ci"])),
+        ("mail", json!(["prod"]), json!(["prod", "ci"])),
+    ] {
+        let export = json!({"name": "Untitled Session", "tags": own, "cookies": [cookie]});
+        user.write("export.json", format!("{export:#}"));
+        let line = format!("session save {name} export.json --tag ci --name Mine -o json");
+        let first = user.json(&line);
+        assert_eq!(user.json(&line)["version"], first["version"], "{name}");
+        let stored = user.json(&format!("session get @{name}"));
+        assert_members(&stored, &json!({"name": "Mine", "tags": all}));
+    }
+}

@@ -218,7 +218,7 @@ async fn a_watch_by_name_resumes_with_the_session_that_has_taken_the_name() {
     let new = regions.create(EU, "second").await;
     // One gateway has a replica of the session, and the other one polls.
     for from in [EU, US] {
-        for last in [last.as_str(), "1.1"] {
+        for last in [last.as_str(), "1.1", "1.2", "1.3"] {
             let id = regions.watch(from, "shop", Some(last), "second").await;
             assert_eq!(id, Ok(format!("1.1@{new}")));
         }
@@ -235,4 +235,49 @@ async fn an_erasure_by_name_does_not_take_a_refused_save_in_a_silent_region_for_
     regions
         .expect(US, &Request::new("POST /@shop/erase"), 503)
         .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_with_a_key_needs_only_the_region_in_which_a_former_session_ended() {
+    let regions = Regions::start().await;
+    regions.create(EU, "old").await;
+    for line in ["DELETE /@shop", "POST /@shop/undelete", "DELETE /@shop"] {
+        regions.ok(EU, line).await;
+    }
+    let new = regions.create(EU, "new").await;
+    regions.cluster.kill(AP);
+    let delete = Request::new("DELETE /@shop").key("once");
+    assert_eq!(regions.expect(EU, &delete, 200).await, new);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_deletion_waits_for_the_region_in_which_its_session_ended() {
+    let regions = Regions::start().await;
+    regions.create(EU, "old").await;
+    regions.move_to_us().await;
+    let delete = Request::new("DELETE /@shop").key("once");
+    regions.expect(EU, &delete, 200).await;
+    let new = regions.create(EU, "new").await;
+    regions.cluster.kill(US);
+    regions.expect(EU, &delete, 503).await;
+    assert_eq!(regions.ok(EU, "GET /@shop").await, new);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_erasure_by_name_does_not_use_up_its_key() {
+    let regions = Regions::start().await;
+    let erase = |version: &str| {
+        Request::new("POST /@shop/erase")
+            .key("once")
+            .header("if-match", version)
+    };
+    regions.create(EU, "old").await;
+    regions.expect(EU, &erase("\"1.7\""), 412).await;
+    regions.ok(EU, "DELETE /@shop").await;
+    regions.expect(EU, &erase("\"1.7\""), 412).await;
+    let new = regions.create(EU, "new").await;
+    assert_eq!(regions.expect(EU, &erase("\"1.1\""), 200).await, new);
+    let next = regions.create(EU, "next").await;
+    assert_eq!(regions.expect(EU, &erase("\"1.1\""), 200).await, new);
+    assert_eq!(regions.ok(EU, "GET /@shop").await, next);
 }

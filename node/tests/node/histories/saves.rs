@@ -420,3 +420,46 @@ async fn a_save_warns_if_no_agent_will_be_logged_in_by_it() {
     assert!(warns(&saved, "session: `ci`"), "{saved:?}");
     tenant.served.end().await;
 }
+
+#[tokio::test]
+async fn a_key_for_a_tag_saves_an_export_without_tags_again_and_the_tags_stay() {
+    let tenant = Tenant::with_retention(json!({"days": 1})).await;
+    let key = json!({"name": "ci", "role": "member", "tag": "ci"});
+    let key = tenant.key(key).await;
+    let put = async |body: Value| tenant.send(&key, "PUT /@shop", &[], &body).await.status;
+    let export = json!({"cookies": [cookie("a", "shop.test")], "tags": []});
+    assert_eq!(put(export.clone()).await, 201);
+    assert_eq!(put(json!({"tags": []})).await, 403);
+    assert_eq!(put(json!({"tags": ["ci", "prod"]})).await, 200);
+    for status in [200, 201] {
+        assert_eq!(put(export.clone()).await, status);
+        let loaded = tenant.get("/@shop").await.json();
+        assert_eq!(loaded["tags"], json!(["ci", "prod"]));
+        tenant.served.pass(25 * HOUR);
+    }
+    tenant.served.end().await;
+}
+
+#[tokio::test]
+async fn a_save_above_the_session_limit_leaves_the_expired_session() {
+    let tenant = Tenant::with_retention(json!({"days": 1})).await;
+    tenant.save(&login("a")).await;
+    tenant.ask("PUT /@mail", &login("a")).await;
+    let limits = json!({"callsPerSecond": 500, "burst": 2000, "liveSessions": 1});
+    let (served, change) = (&tenant.served, json!({"limits": limits}));
+    served.operate(Method::PATCH, "tenants/acme", &change).await;
+    tenant.served.pass(25 * HOUR);
+    assert_eq!(tenant.save(&login("b")).await.status, 402);
+    assert_eq!(tenant.get("/@shop").await.status, 410);
+    tenant.served.end().await;
+}
+
+#[tokio::test]
+async fn a_save_names_the_expired_session_that_it_has_deleted() {
+    let tenant = Tenant::with_retention(json!({"days": 1})).await;
+    let old = tenant.ask("PUT /@shop", &login("a")).await.json();
+    tenant.served.pass(25 * HOUR);
+    let saved = tenant.save(&login("b")).await;
+    assert!(warns(&saved, old["id"].as_str().unwrap()), "{saved:?}");
+    tenant.served.end().await;
+}

@@ -12,6 +12,7 @@ use model::placement;
 use model::shard::{Command, IdempotencyTag, NameToken, name_bindings};
 
 use super::*;
+use crate::routing::wire::name_check::{NameAction, NameCheck};
 use crate::testing::requests::named_write;
 use crate::testing::{CallFault, Fault};
 
@@ -408,4 +409,38 @@ async fn names_wait_for_the_upgrade() {
         .give_name(key, &github(), None, Policy::default(), LIMIT)
         .await;
     assert_eq!(given, Err(Failure::Upgrading));
+}
+
+#[tokio::test]
+async fn an_expired_session_comes_back_if_its_deletion_by_a_save_has_no_outcome() {
+    let region = region(2, 1);
+    let expired = blob(r#"{"timestamps":{"expires":"2001-01-01T00:00:00Z"}}"#);
+    let old = send(&region, 2, WriteOp::Put(expired)).await.unwrap();
+    let slow = Fault::SlowAnswer(Duration::from_secs(1));
+    region.group(old.session).fault(slow);
+    let mut create = by_name(&region, WriteOp::Put(blob(r#"{"cookies":[]}"#)));
+    create.request.if_match = Some(Vec::new());
+    create.request.options.wants_report = true;
+    create.request.not_after = region.clock.now().plus(Duration::from_millis(300));
+    let end = region.write_named(2, create).await;
+    assert!(matches!(end, Err(Failure::Unavailable { .. })), "{end:?}");
+    let loaded = load(&region, 1).await;
+    let is_expired = matches!(loaded, Err(Failure::Refused(Refused::Expired { .. })));
+    assert!(is_expired, "{loaded:?}");
+}
+
+#[tokio::test]
+async fn a_save_of_an_older_node_is_told_to_retry_during_a_naming() {
+    let region = region(1, 1);
+    let session = create_session(&region, "{}").await;
+    let claim = NameCheck {
+        action: NameAction::Save(github()),
+        epoch: Version::FIRST.epoch,
+        open_until: region.clock.now().plus(NAME_CLAIM_TTL),
+    };
+    let mut request = write(&region, session, titled("a"));
+    request.not_after = region.clock.now().plus(Duration::from_millis(300));
+    let service = region.service(1);
+    let end = Box::pin(service.parts.writes.write(request, Some(&claim), &NoPermit)).await;
+    assert!(matches!(end, Err(Failure::Unavailable { .. })), "{end:?}");
 }
