@@ -10,6 +10,7 @@
 //! | `audit.rs` | audit logs |
 //! | `isolation.rs` | no route shows anything of another tenant |
 //! | `routes.rs` | the permissions that each route needs, with every kind of key |
+//! | `saves.rs` | saves of logins: unusable cookies, and turns for conversions |
 //! | `streams.rs` | open streams end with their key, and count as reads |
 
 mod audit;
@@ -19,6 +20,7 @@ mod limits;
 mod oracle;
 mod refusals;
 mod routes;
+mod saves;
 mod streams;
 mod usage;
 

@@ -342,3 +342,79 @@ fn one_cookie_without_a_list_is_refused() {
     let document = r#"{"name":"Shop","value":"x","domain":"shop.test","tags":[]}"#;
     assert_eq!(import(&document.into(), None).unwrap().body, document);
 }
+
+#[test]
+fn an_empty_cookie_is_unusable_in_a_document_too() {
+    let body = r#"{"cookies":[{"name":"","value":"","domain":"shop.test"}],"origins":[]}"#;
+    assert!(!is_plain_psp(body.as_bytes()));
+    assert!(error(body, None).contains("none of"));
+    stored(body.replace(r#""value":"""#, r#""value":"a""#), None);
+}
+
+#[test]
+fn a_context_of_steel_may_have_nulls_and_the_names_of_python() {
+    let list = r#""cookies":[{"name":"sid","value":"b","domain":"shop.test","http_only":true,"same_site":"Strict",
+        "expires":null,"partition_key":null,"source_port":null}]"#;
+    let sites = r#"{"https://shop.test":{"token":"b"}}"#;
+    for storage in [
+        format!(r#""indexedDB":null,"localStorage":{sites}"#),
+        format!(r#""indexed_db":{{}},"local_storage":{sites},"session_storage":null"#),
+        r#""indexed_db":null,"local_storage":null,"session_storage":null"#.to_owned(),
+    ] {
+        let body = format!("{{{list},{storage}}}");
+        assert_eq!(cookies(&body), "shop.test / sid=b Strict httpOnly");
+        let (sections, warnings) = stored(&body, None);
+        let state = given(&sections, Output::Playwright(None));
+        assert_eq!(state.contains("token"), body.contains("token"), "{body}");
+        assert_eq!(warnings, "", "{body}");
+    }
+    let document = format!(r#"{{{list},"indexedDB":null}}"#);
+    assert_eq!(import(&document.into(), None).unwrap().storage, None);
+}
+
+#[test]
+fn a_cookie_that_later_requests_of_a_har_lack_is_dropped_or_named() {
+    let url = "https://shop.test/";
+    for (site, target, sent, is_kept) in [
+        ("same-origin", "document", "bob=2", false),
+        ("cross-site", "document", "bob=2", true),
+        ("same-origin", "iframe", "bob=2", true),
+        ("same-origin", "document", "", true),
+    ] {
+        let headers = format!(
+            r#""headers":[{{"name":"Sec-Fetch-Site","value":"{site}"}},{{"name":"Sec-Fetch-Dest","value":"{target}"}},"#
+        );
+        let body = har(&[
+            entry(0, 0, url, "", r"ada=1\ncart=3; Path=/cart"),
+            entry(1, 0, url, "ada=1", "bob=2"),
+            entry(2, 0, url, sent, "bob=2").replacen(r#""headers":["#, &headers, 1),
+            entry(3, 0, "https://cdn.shop.test/", "", ""),
+        ]);
+        let (kept, warnings) = (cookies(&body), stored(&body, None).1);
+        assert_eq!(kept.contains("ada=1"), is_kept, "{body}");
+        assert!(kept.contains("bob=2") && kept.contains("cart=3"), "{kept}");
+        assert!(warnings.ends_with(": `ada`"), "{warnings}");
+        assert_eq!(warnings.lines().count(), 1, "{warnings}");
+    }
+}
+
+#[test]
+fn the_attributes_of_set_cookie_are_noticed_in_any_letter_case() {
+    let url = Address::parse("https://shop.test/").unwrap();
+    for (text, warnings) in [
+        ("PHPSESSID=x; path=/; domain=.shop.test; secure", None),
+        ("sid=x; HTTPONLY", None),
+        ("sid=x; max-age=60; samesite=lax", None),
+        (
+            "sid=x; expires=Thu, 31 Jan 2030 12:00:00 GMT; path=/a",
+            None,
+        ),
+        ("sid=x; path=/", Some(1)),
+        ("sid=x; domain=shop.test", Some(1)),
+        ("domain=shop.test", Some(0)),
+        ("sid=x; domain=eu; path=home; secure=1", Some(0)),
+    ] {
+        let imported = import_for(&text.into(), None, Some(&url)).ok();
+        assert_eq!(imported.map(|it| it.warnings.len()), warnings, "{text}");
+    }
+}
