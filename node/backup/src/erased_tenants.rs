@@ -100,7 +100,7 @@ async fn other_tenants(
     let there = there.unwrap_or_default();
     // A restore gives sessions to a tenant with the same number and name. Between unrelated clusters, such as staging
     // and production, an equal name means nothing.
-    let was_restored = owner.predecessors.contains(&set.cluster);
+    let was_restored = owner.matches_names_of(&set.cluster);
     let is_same = |tenant: &Tenant| {
         let made_by = there.all.get(&tenant.id).map(|there| there.made_by);
         made_by == Some(tenant.made_by) || was_restored && there.has(tenant)

@@ -28,7 +28,10 @@ const MAX_SUCCESSORS: usize = 100;
 pub(crate) struct Owner {
     pub(crate) cluster: String,
     /// Earlier owners from whose backups this one descends.
-    pub(crate) predecessors: BTreeSet<String>,
+    predecessors: BTreeSet<String>,
+    /// The predecessors from which the place passed without `--adopt`. No tenant of theirs was matched by its name.
+    #[serde(default)]
+    handed_over: BTreeSet<String>,
     /// The clusters into which a backup of the owner was restored since it last wrote here.
     successors: Vec<String>,
 }
@@ -39,6 +42,11 @@ impl Owner {
             cluster: cluster.to_owned(),
             ..Self::default()
         }
+    }
+
+    /// Whether a tenant of that cluster is the owner's if it has the same number and name.
+    pub(crate) fn matches_names_of(&self, cluster: &str) -> bool {
+        self.predecessors.contains(cluster) && !self.handed_over.contains(cluster)
     }
 
     /// `None` if the place names no owner, as those of 0.9.0 and before.
@@ -127,7 +135,10 @@ pub(crate) async fn claim(
         let mut next = Owner::new(own);
         match before {
             None => {}
-            Some(before) if before.cluster == *own => next.predecessors = before.predecessors,
+            Some(before) if before.cluster == *own => {
+                next.predecessors = before.predecessors;
+                next.handed_over = before.handed_over;
+            }
             Some(before) => {
                 let is_successor = before.successors.contains(own)
                     || adopt && before.was_restored_into(source, place).await?;
@@ -144,6 +155,10 @@ pub(crate) async fn claim(
                 ));
                 if is_successor {
                     next.predecessors = before.predecessors;
+                    if !adopt {
+                        next.handed_over = before.handed_over;
+                        next.handed_over.insert(former.clone());
+                    }
                     next.predecessors.insert(former);
                 }
             }
@@ -177,6 +192,10 @@ pub(crate) async fn add_successor(
         owner.successors.insert(0, successor.to_owned());
         owner.successors.truncate(MAX_SUCCESSORS);
         if owner.store(place, &seen).await? {
+            console::note(&format!(
+                "the place passes to this cluster if it writes there before cluster {} does again: after a drill, give it a place of its own",
+                owner.cluster
+            ));
             return Ok(true);
         }
     }

@@ -210,22 +210,26 @@ pub async fn restore(
     .await?;
     restored.missing = set.missing;
     restore_groups(servers, place, set, &mut restored).await?;
-    hand_over(&source, place, set, &restored).await;
+    hand_over(&source, place, set, &restored, there.has_namesake_of(&kept)).await;
     Ok(restored)
 }
 
-/// After a whole restore, the cluster may succeed the owner of the place.
+/// After a whole restore, the cluster may succeed the owner of the place. A cluster with a namesake of one of the
+/// backup's tenants may be unrelated, such as staging.
 async fn hand_over(
     source: &SourceCluster<'_>,
     place: &BackupStore,
     set: &BackupSet,
     restored: &Restored,
+    has_namesake: bool,
 ) {
     let cluster = &source.cluster.cluster;
     if *cluster == set.cluster {
         return;
     }
-    let why = if restored.findings.is_intact() && restored.left_out().is_empty() {
+    let why = if has_namesake {
+        "a tenant of this cluster matches the backup's only by number and name".to_owned()
+    } else if restored.findings.is_intact() && restored.left_out().is_empty() {
         match owner::add_successor(place, set, cluster).await {
             Ok(true) => return,
             Ok(false) => "the backup is not one of the place's owner".to_owned(),

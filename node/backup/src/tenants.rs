@@ -43,6 +43,15 @@ impl Tenants {
         there.is_some_and(|it| it.made_by == tenant.made_by || it.name == tenant.name)
     }
 
+    /// Whether these include one of the others, except `default`, by its number and name alone.
+    pub(crate) fn has_namesake_of(&self, others: &Self) -> bool {
+        let mut own = self.all.values().filter(|it| it.id != TenantId::DEFAULT);
+        own.any(|tenant| {
+            let other = others.all.get(&tenant.id);
+            other.is_some_and(|other| other.name == tenant.name && other.made_by != tenant.made_by)
+        })
+    }
+
     /// Whether the others include all of these, except `default`.
     pub(crate) fn is_subset_of(&self, others: &Self) -> bool {
         let mut own = self.all.values().filter(|it| it.id != TenantId::DEFAULT);

@@ -66,7 +66,8 @@ async fn another_cluster_destroys_no_keys_in_a_place() {
     let restored = successor.json(&format!("backup restore --from {place} --set {set}"));
     assert_members(&restored, &json!({"restored": 5, "erased": 0}));
     successor.run("tenant erase acme");
-    let forgotten = successor.json(&format!("backup forget --to {place}"));
+    // `pspd dev` has created namesakes of the backup's tenants.
+    let forgotten = successor.json(&format!("backup forget --to {place} --adopt"));
     assert_eq!(forgotten["keysDestroyed"], 5);
     assert_eq!(outcome(&production, &create).0, Some(7));
 }

@@ -87,8 +87,7 @@ async fn a_place_without_an_owner_stays_with_a_restored_cluster_that_has_used_it
 async fn after_a_restore_the_cluster_that_writes_first_has_the_place() {
     let (_folder, place) = folder();
     let owner = cluster("owner", 1, &[1, 2]).await;
-    // It had a tenant with this name and number before the restore.
-    let other = cluster("other", 2, &[]).await;
+    let other = cluster("other", 1, &[]).await;
     let set = owner.back_up(&place).await;
     other.restore(&place, &set).await;
     owner.back_up(&place).await;
