@@ -84,7 +84,7 @@ pub async fn create(
         ledgers::back_up(&source, place, &name, base.as_ref(), &mut groups).await?;
     }
     // Tenants are read after the shards, so that every session's tenant is in the backup.
-    let (found, _) = update_name_keys(&source, place).await?;
+    let (found, _) = update_name_keys(&source, place, Some(name.clone())).await?;
     let tenants = Bytes::from(found.frames);
     erased_tenants::purge(place, &owner, Tenants::read(tenants.clone())?).await?;
     let object = format!("tenants/{name}");
@@ -218,6 +218,7 @@ async fn read_shards(
         moved.note(region_of(name), &shard);
         let mut change = std::mem::take(&mut shard.change);
         change.tenants.clone_from(&erased_tenants);
+        change.set = Some(set.to_owned());
         erased.erased.extend(change.erased.iter().copied());
         store_keys(source, status, file, change).await?;
         groups.push(shard.finish(name).await?);
@@ -309,7 +310,7 @@ pub async fn purge_erased(
     }
     let source = SourceCluster::open(servers).await?;
     let owner = owner::claim(&source, place, foreign == ForeignPlace::Adopt).await?;
-    let (found, mut gone) = update_name_keys(&source, place).await?;
+    let (found, mut gone) = update_name_keys(&source, place, None).await?;
     let mut erased = KeyChanges::default();
     for status in source.shards() {
         let ask = async || {
@@ -355,12 +356,17 @@ pub(crate) async fn sessions_of(
 async fn update_name_keys(
     source: &SourceCluster<'_>,
     place: &BackupStore,
+    set: Option<String>,
 ) -> Result<(ClusterTenants, u64), Problem> {
     let mut found = ClusterTenants::default();
     let ask = async || {
         found = read_tenants(source).await?;
         found.name_keys()
     };
-    let gone = keys::update(place, NAME_KEYS, KeyChanges::default(), ask).await?;
+    let change = KeyChanges {
+        set,
+        ..KeyChanges::default()
+    };
+    let gone = keys::update(place, NAME_KEYS, change, ask).await?;
     Ok((found, gone))
 }

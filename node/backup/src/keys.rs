@@ -5,13 +5,13 @@
 //! replaced only if it has not changed since. No backup then drops the keys of another one, or brings back a key that
 //! `pspd backup forget` has removed meanwhile.
 //!
-//! A session without a key counts as erased. So a file has a checksum, which tells a lost key from a destroyed one.
+//! A session without a key counts as erased. So a file has a checksum and says which backups it covers, which tells a
+//! lost key from a destroyed one.
 
 use std::collections::BTreeSet;
 use std::iter;
-use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use http::Method;
 use model::backup::Frame;
 use model::codec::Blob;
@@ -35,15 +35,59 @@ const MAX_ATTEMPTS: usize = 20;
 /// | bytes | content |
 /// |---|---|
 /// | 5 | [`MARK`] |
-/// | 19 | [`KeyFile::lost_until`], filled up with zeros |
-/// | 16 | random, so that each replacement changes the file |
+/// | 24 | the fields of [`Coverage`], big-endian |
+/// | 11 | random, so that each replacement changes the file |
 /// | 32 | BLAKE3 of these 40 bytes and of all other rows |
 ///
 /// Up to 0.9.0, all of it is random. So those versions and this one read each other's files.
 const HEADER: SessionKey = SessionKey::new(TenantId::OPERATOR, SessionId::from_bytes([0; 16]));
-const MARK: &[u8] = b"sum/1";
-const LOST_UNTIL: Range<usize> = 5..24;
+const MARK: &[u8] = b"sum/2";
 const CHECKSUM_AT: usize = 40;
+
+/// The 17 digits in the name of a backup, as a number.
+fn number_of(set: &str) -> u64 {
+    let digits = set.chars().filter_map(|letter| letter.to_digit(10));
+    let digits = digits.chain(iter::repeat(0)).take(17);
+    digits.fold(0, |number, digit| number * 10 + u64::from(digit))
+}
+
+/// The backups of which a file has all keys that were not destroyed. Each field is the [`number_of`] a backup, or 0.
+#[derive(Clone, Copy, Default)]
+struct Coverage {
+    /// The last backup before a missing, damaged or outdated file was replaced.
+    lost_until: u64,
+    /// The last backup before a file without a checksum was replaced.
+    unproved_until: u64,
+    /// The newest backup when the file was written. For a later one, the file is an outdated copy.
+    newest: u64,
+}
+
+impl Coverage {
+    fn read(header: &[u8; 72]) -> Self {
+        let mut fields = &header[MARK.len()..];
+        Self {
+            lost_until: fields.get_u64(),
+            unproved_until: fields.get_u64(),
+            newest: fields.get_u64(),
+        }
+    }
+
+    fn write(self, header: &mut [u8; 72]) {
+        let fields = [self.lost_until, self.unproved_until, self.newest];
+        let bytes = fields.map(u64::to_be_bytes).concat();
+        header[MARK.len()..][..bytes.len()].copy_from_slice(&bytes);
+    }
+}
+
+/// What it means that a file lacks a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MissingKey {
+    Erased,
+    /// It counts as erased, but the file had no checksum that would show a loss.
+    Unproved,
+    /// The file is or was missing, damaged or outdated.
+    Lost,
+}
 
 fn checksum(header: &[u8; 72], rows: &KeyList) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
@@ -52,13 +96,10 @@ fn checksum(header: &[u8; 72], rows: &KeyList) -> [u8; 32] {
 }
 
 /// The content of a file with these rows.
-fn with_header(rows: &KeyList, lost_until: &str) -> Bytes {
+fn with_header(rows: &KeyList, coverage: Coverage) -> Bytes {
     let mut header: [u8; 72] = rand::random();
     header[..MARK.len()].copy_from_slice(MARK);
-    let name = lost_until.bytes().chain(iter::repeat(0));
-    for (byte, of_name) in header[LOST_UNTIL].iter_mut().zip(name) {
-        *byte = of_name;
-    }
+    coverage.write(&mut header);
     let checksum = checksum(&header, rows);
     header[CHECKSUM_AT..].copy_from_slice(&checksum);
     let mut first = KeyList::new();
@@ -75,6 +116,8 @@ pub(crate) struct KeyChanges {
     pub(crate) erased: BTreeSet<SessionKey>,
     /// The erased tenants, whose keys in `keys` are not stored. `erased_tenants.rs` removes those that a file has.
     pub(crate) tenants: BTreeSet<TenantId>,
+    /// The name of the backup that begins to use these keys, if any.
+    pub(crate) set: Option<String>,
 }
 
 impl KeyChanges {
@@ -93,9 +136,8 @@ pub(crate) struct KeyFile<'a> {
     /// All rows but the header.
     keys: KeyList,
     pub(crate) condition: Condition,
-    /// The name of the last backup at the time when a missing or damaged file was replaced. That backup and earlier
-    /// ones may lack keys that were not destroyed. Empty if there was none.
-    lost_until: String,
+    /// `None` if the file has no checksum.
+    coverage: Option<Coverage>,
     /// The version of the file when it was read.
     seen: ObjectVersion,
 }
@@ -118,21 +160,60 @@ impl<'a> KeyFile<'a> {
         } else {
             Condition::Damaged
         };
-        let lost_until = header.map(|header| String::from_utf8_lossy(&header[LOST_UNTIL]));
-        let lost_until = lost_until.unwrap_or_default();
         Ok(Self {
             place,
             name,
             keys,
             condition,
-            lost_until: lost_until.trim_end_matches('\0').to_owned(),
+            coverage: header.map(Coverage::read),
             seen,
         })
     }
 
-    /// Whether a session of this backup that has no key here was erased. Otherwise its key may have been lost.
-    pub(crate) fn is_complete_for(&self, set: &BackupSet) -> bool {
-        self.condition.is_intact() && set.name > self.lost_until
+    /// What it means that a key of this backup is not here.
+    pub(crate) fn missing_key(&self, set: &BackupSet) -> MissingKey {
+        if !self.condition.is_intact() {
+            return MissingKey::Lost;
+        }
+        let number = number_of(&set.name);
+        match self.coverage {
+            Some(coverage) if number <= coverage.lost_until || number > coverage.newest => {
+                MissingKey::Lost
+            }
+            Some(coverage) if number > coverage.unproved_until => MissingKey::Erased,
+            _ => MissingKey::Unproved,
+        }
+    }
+
+    /// The coverage of the file that replaces this one. A replacement hides no earlier loss.
+    async fn next_coverage(&self, change: &KeyChanges) -> Result<Coverage, Problem> {
+        let names = set::list(self.place).await?;
+        let last = names.iter().map(|name| number_of(name)).max().unwrap_or(0);
+        let mut next = Coverage::default();
+        if !self.condition.is_intact() {
+            next.lost_until = last;
+        } else if let Some(coverage) = self.coverage {
+            next = coverage;
+            for name in &names {
+                if number_of(name) > coverage.newest && self.is_used_by(name).await? {
+                    next.lost_until = last;
+                    break;
+                }
+            }
+        } else {
+            next.unproved_until = last;
+        }
+        let own = change.set.as_deref().map_or(0, number_of);
+        next.newest = next.newest.max(last).max(own);
+        Ok(next)
+    }
+
+    /// Whether the backup with this name has written the file. A partial one leaves out some shards.
+    async fn is_used_by(&self, name: &str) -> Result<bool, Problem> {
+        let own = self.name.trim_start_matches("keys/");
+        let set = BackupSet::find(self.place, name).await?;
+        Ok(own == NAME_KEYS
+            || set.is_none_or(|set| set.groups.iter().any(|group| group.group == own)))
     }
 
     /// Whether the file is damaged, or is missing although the last backup has written it.
@@ -173,12 +254,7 @@ impl<'a> KeyFile<'a> {
         let gone = self.sessions().filter(|key| is_gone(*key)).count();
         let new = (change.keys).without(|key| change.tenants.contains(&key.tenant));
         let keys = self.keys.merge(&new).without(is_gone);
-        let lost_until = if self.condition.is_intact() {
-            self.lost_until.clone()
-        } else {
-            set::list(self.place).await?.pop().unwrap_or_default()
-        };
-        let bytes = with_header(&keys, &lost_until);
+        let bytes = with_header(&keys, self.next_coverage(change).await?);
         let has_lost_keys = self.has_lost_keys().await?;
         let is_replaced = self.place.replace(&self.name, bytes, &self.seen).await?;
         if is_replaced && has_lost_keys {

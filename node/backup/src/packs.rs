@@ -16,7 +16,7 @@ use model::id::SessionKey;
 use model::shard::SessionTransfer;
 
 use super::findings::{Findings, Unusable};
-use super::keys::KeyFile;
+use super::keys::{KeyFile, MissingKey};
 use super::lists::{Rows, SessionList, decode_entry};
 use super::send::BATCH;
 use super::set::{BackupSet, Group};
@@ -137,8 +137,7 @@ pub(crate) struct PackReader<'a> {
     place: &'a BackupStore,
     list: SessionList,
     keys: KeyFile<'a>,
-    /// Whether a session without a key was erased.
-    has_all_keys: bool,
+    missing_key: MissingKey,
     /// The packs that are still to be read. The newest comes first, because older packs also have older versions of
     /// the same sessions.
     unread: &'a [Object],
@@ -161,11 +160,16 @@ impl<'a> PackReader<'a> {
         if keys.condition != Condition::Missing || group.sessions > 0 {
             findings.add_object(&keys.name, keys.condition);
         }
+        let is_list_damaged = findings.objects.contains(&group.list.name);
         Ok(Self {
             place,
             list,
             // A damaged id in the list has no key either.
-            has_all_keys: keys.is_complete_for(set) && !findings.objects.contains(&group.list.name),
+            missing_key: if is_list_damaged {
+                MissingKey::Lost
+            } else {
+                keys.missing_key(set)
+            },
             keys,
             unread: &group.packs,
             pack: Pack::default(),
@@ -219,14 +223,22 @@ impl<'a> PackReader<'a> {
     /// Adds the listed sessions that were not read to `findings`, once.
     fn finish(&mut self, findings: &mut Findings) {
         let list = std::mem::take(&mut self.list);
+        let erased_before = findings.erased.len();
         for (key, _) in list.iter().filter(|(key, _)| !self.found.contains(key)) {
             if self.keys.find(key).is_some() {
                 findings.add_session(key, Unusable::NoContent);
-            } else if self.has_all_keys {
-                findings.erased.push(key);
-            } else {
+            } else if self.missing_key == MissingKey::Lost {
                 findings.add_session(key, Unusable::NoKey);
+            } else {
+                findings.erased.push(key);
             }
+        }
+        let erased = findings.erased.len() - erased_before;
+        if erased > 0 && self.missing_key == MissingKey::Unproved {
+            console::note(&format!(
+                "the erasure of {erased} sessions is NOT proved: pspd 0.9.0 or before wrote {} without a checksum, so their keys may be lost",
+                self.keys.name
+            ));
         }
     }
 }
