@@ -42,7 +42,7 @@ impl fmt::Display for Unusable {
     }
 }
 
-/// A session that cannot be restored.
+/// A session that cannot be restored, or may not be as it was backed up.
 #[derive(Debug, Serialize)]
 pub struct DamagedSession {
     /// The name of its tenant.
@@ -64,6 +64,8 @@ pub struct Findings {
     pub sessions: Vec<DamagedSession>,
     /// The names of the objects that are damaged or missing.
     pub objects: BTreeSet<String>,
+    /// The sessions that are taken from a damaged list or pack, each with what may be wrong.
+    pub(crate) unproved: BTreeMap<SessionKey, &'static str>,
     /// The number of damaged sessions that only need a master key, by the number of that key.
     locked: BTreeMap<u32, u64>,
     tenant_names: BTreeMap<TenantId, String>,
@@ -100,7 +102,18 @@ impl Findings {
         self.damaged = self.damaged.saturating_add(lost);
     }
 
+    /// All sessions that a restore takes from objects which the backup's proof does not cover.
+    pub fn unproved_sessions(&self) -> Vec<DamagedSession> {
+        let named = self.unproved.iter().map(|(key, &reason)| DamagedSession {
+            tenant: self.name_of(key.tenant),
+            id: key.session.to_string(),
+            reason: reason.to_owned(),
+        });
+        named.collect()
+    }
+
     pub(crate) fn add_session(&mut self, key: SessionKey, why: Unusable) {
+        self.unproved.remove(&key);
         self.damaged = self.damaged.saturating_add(1);
         if let Unusable::NoMasterKey(number) = why {
             *self.locked.entry(number).or_default() += 1;
@@ -153,6 +166,12 @@ impl Findings {
             );
             let hint = "add the key to the file of each node, and restore again";
             return Err(Problem::new(Exit::Failed, text).hint(hint));
+        }
+        if !self.unproved.is_empty() {
+            console::note(&format!(
+                "a restore takes {} sessions from damaged objects, so they are NOT proved to be as they were backed up: `unprovedSessions` in the JSON output names each",
+                self.unproved.len()
+            ));
         }
         let sessions = format!("{} sessions cannot be restored", self.damaged);
         let objects = format!("{} objects are not as they were stored", self.objects.len());

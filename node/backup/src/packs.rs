@@ -4,6 +4,8 @@
 //! A damaged pack costs only the sessions that the damage touches. Each session must have the hash that the list has
 //! for its content. That hash leaves out its dates and older versions, so in a damaged pack it must also have its
 //! checksum. Packs of 0.9.0 and before have no checksums.
+//!
+//! The backup's proof covers neither the checksums nor a damaged object. So each session from one is named as unproved.
 
 use std::collections::BTreeSet;
 
@@ -21,6 +23,10 @@ use super::lists::{Rows, SessionList, decode_entry};
 use super::send::BATCH;
 use super::set::{BackupSet, Group};
 use super::store::{BackupStore, Condition, Object};
+
+const DAMAGED_LIST: &str = "its list is damaged: it may be an older version, or have been deleted";
+const DAMAGED_PACK: &str =
+    "its pack is damaged: its dates and older versions may have been changed";
 
 /// For each session in a pack, the [`checksum`] of its frames.
 pub(crate) type Checksums = Rows<16>;
@@ -62,6 +68,7 @@ struct PackedSession {
 #[derive(Default)]
 struct Pack {
     rest: Bytes,
+    is_damaged: bool,
     /// Only of a damaged pack.
     checksums: Option<Checksums>,
 }
@@ -75,7 +82,8 @@ impl Pack {
         let (rest, condition) = place.salvage(object).await?;
         findings.add_object(&object.name, condition);
         let mut checksums = None;
-        if condition == Condition::Damaged {
+        let is_damaged = condition == Condition::Damaged;
+        if is_damaged {
             let found = place.find(&checksums_name(&object.name)).await?;
             checksums = found.map(|bytes| Checksums::salvage(&bytes));
             if checksums.is_none() {
@@ -85,7 +93,11 @@ impl Pack {
                 ));
             }
         }
-        Ok(Self { rest, checksums })
+        Ok(Self {
+            rest,
+            is_damaged,
+            checksums,
+        })
     }
 
     /// The next frame and its bytes. After damage, a frame may begin at any byte.
@@ -136,6 +148,7 @@ impl Pack {
 pub(crate) struct PackReader<'a> {
     place: &'a BackupStore,
     list: SessionList,
+    is_list_damaged: bool,
     keys: KeyFile<'a>,
     missing_key: MissingKey,
     /// The packs that are still to be read. The newest comes first, because older packs also have older versions of
@@ -164,6 +177,7 @@ impl<'a> PackReader<'a> {
         Ok(Self {
             place,
             list,
+            is_list_damaged,
             // A damaged id in the list has no key either.
             missing_key: if is_list_damaged {
                 MissingKey::Lost
@@ -187,6 +201,11 @@ impl<'a> PackReader<'a> {
             if let Some(packed) = self.pack.next_session() {
                 let length: usize = packed.encoded.iter().map(Bytes::len).sum();
                 if let Some(session) = self.take(packed) {
+                    if self.is_list_damaged {
+                        findings.unproved.insert(session.key, DAMAGED_LIST);
+                    } else if self.pack.is_damaged {
+                        findings.unproved.insert(session.key, DAMAGED_PACK);
+                    }
                     batch.push(session);
                     bytes += length;
                 }

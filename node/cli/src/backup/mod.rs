@@ -133,6 +133,7 @@ fn add_findings(shape: &mut Value, findings: &Findings) {
     shape["damaged"] = json!(findings.damaged);
     shape["damagedSessions"] = json!(findings.sessions);
     shape["damagedObjects"] = json!(findings.objects);
+    shape["unprovedSessions"] = json!(findings.unproved_sessions());
 }
 
 /// The nodes that may open a backup's sessions, or why there are none.
