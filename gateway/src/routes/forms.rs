@@ -229,6 +229,11 @@ pub(super) async fn import(
     Ok(run_blocking(convert).await??)
 }
 
+/// Refuses a PSP document that would replace a login with cookies of which a browser accepts none.
+pub(super) async fn check_login(document: Bytes) -> Result<(), ApiError> {
+    Ok(sized(document.len(), move || forms::check_login(&document)).await??)
+}
+
 /// Adds the warnings about a stored document: fields that may be misspelled, and doubtful cookies.
 pub(super) async fn add_document_warnings(
     stored: &StoredSession,

@@ -107,6 +107,9 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
         storage,
         is_empty,
     } = forms::import(&call, &body.bytes, named).await?;
+    if asks_to_replace && named.is_none() && storage.is_none() {
+        forms::check_login(document.clone()).await?;
+    }
     let (session, op) = (Some(address), WriteOp::Put(Blob(document)));
     let change = Write {
         replaces_login: storage.is_some() || asks_to_replace,

@@ -17,7 +17,9 @@ use super::super::tokenizer::Reader;
 use super::address::Address;
 use super::cookie::{is_named, push_item};
 use super::kind::{ObjectKind, Tool, is_of_document, kind_of, tool_of};
-use super::list::{CookieList, all_encrypted, check_document, drop_mistyped, none_usable, review};
+use super::list::{
+    CookieList, Requirement, all_encrypted, check_document, drop_mistyped, none_usable, review,
+};
 use super::sniff::ANSWER_FIELDS;
 use super::unicode::to_utf8;
 use super::warnings::Warnings;
@@ -122,7 +124,7 @@ pub fn import_for(
     let list = &mut CookieList::new(form, url);
     let login = match (form, text.trim_ascii_start().first()) {
         (Some(Form::Psp), Some(b'{')) => {
-            check_document(&checked(&text)?, false)?;
+            check_document(&checked(&text)?, Requirement::Name)?;
             None
         }
         (Some(Form::Psp), _) | (None, None) => None,
@@ -162,6 +164,17 @@ pub fn import_for(
         storage,
         is_empty,
     })
+}
+
+/// Checks a PSP document that replaces a browser's login. It may be a storage state, which looks the same.
+///
+/// # Errors
+/// When it has cookies, but none that a browser accepts. Invalid JSON is left to the store.
+pub fn check_login(document: &Bytes) -> Result<(), DocumentError> {
+    let Ok(document) = checked(&to_utf8(document)?) else {
+        return Ok(());
+    };
+    check_document(&document, Requirement::Browser)
 }
 
 /// Whether a text begins with an IPv6 address in brackets, as a `cookies.txt` without its header may.
@@ -274,12 +287,12 @@ fn from_object(
                  session, and Playwright does not get the `indexedDB` and `opfs` inside",
                 "origins",
             );
-            check_document(text, true).map(|()| None)
+            check_document(text, Requirement::Domain).map(|()| None)
         }
         ObjectKind::Cookie => Err(refused(
             "the body is one cookie, not a login; send all cookies of the login as a list: `[{...}]`",
         )),
-        ObjectKind::Document => check_document(text, true).map(|()| None),
+        ObjectKind::Document => check_document(text, Requirement::Domain).map(|()| None),
     }
 }
 
@@ -343,7 +356,7 @@ fn from_answer(
             warnings.add("fields beside `session` are not kept", &key.lossy());
         }
     }
-    check_document(session, false)?;
+    check_document(session, Requirement::Name)?;
     let mut session = members(session)?;
     if !session.iter().any(|(key, _)| is_of_document(*key)) {
         return Err(refused(format!(

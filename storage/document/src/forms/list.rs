@@ -198,9 +198,22 @@ pub(super) fn none_usable() -> DocumentError {
     )
 }
 
-/// Refuses a PSP document in which no cookie has a name and, with `needs_domain`, a domain. Its other faults are left
-/// to the store and to warnings, because PSP clients read their cookies back without a browser.
-pub(super) fn check_document(document: &[u8], needs_domain: bool) -> Result<(), DocumentError> {
+/// What one cookie of a PSP document must have. PSP clients read their cookies back without a browser.
+#[derive(Clone, Copy)]
+pub(super) enum Requirement {
+    /// A name. It may be empty if the value is not.
+    Name,
+    /// A name and a domain.
+    Domain,
+    /// All that a browser demands.
+    Browser,
+}
+
+/// Refuses a PSP document in which no cookie meets the requirement. Other faults are left to the store and to warnings.
+pub(super) fn check_document(
+    document: &[u8],
+    requirement: Requirement,
+) -> Result<(), DocumentError> {
     let document: Members<'_> = Object::read(document)?
         .iter()
         .filter(|(key, _)| key.is("cookies") || key.is("encryption"))
@@ -218,7 +231,13 @@ pub(super) fn check_document(document: &[u8], needs_domain: bool) -> Result<(), 
             };
             is_passed = Cookie::read(&sent).ok().is_none_or(|cookie| {
                 let has_name = cookie.name.is_some() && !stores::is_of_tough_cookie(&sent);
-                has_name && !(needs_domain && cookie.domain.is_empty())
+                let is_empty = cookie.name().is_empty() && cookie.value().is_empty();
+                let is_met = match requirement {
+                    Requirement::Name => true,
+                    Requirement::Domain => !cookie.domain.is_empty(),
+                    Requirement::Browser => accepted(cookie, &mut Warnings::default()).is_some(),
+                };
+                has_name && !is_empty && is_met
             });
         }
         Ok(())

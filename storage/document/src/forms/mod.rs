@@ -45,7 +45,7 @@ pub use export::{
     Exported, Output, cookie_header, export, has_doubtful_cookies, selenium_cookies,
     stored_cookie_warnings,
 };
-pub use import::{Form, Imported, Storage, import, import_for};
+pub use import::{Form, Imported, Storage, check_login, import, import_for};
 pub use omissions::has_only_expired_cookies;
 pub use sniff::is_plain_psp;
 

@@ -86,7 +86,7 @@ fn begins_with_usable_cookie(reader: &mut Reader<'_>) -> Result<bool, DocumentEr
     reader.enter_object()?;
     while let Some(key) = reader.next_key()? {
         let value = reader.capture()?.text;
-        has_name |= key.is("name") && value.starts_with(b"\"");
+        has_name |= key.is("name") && value.starts_with(b"\"") && value != b"\"\"";
         has_domain |=
             key.is("domain") && matches!(value, [b'"', b'.' | b'0'..=b'[' | b'a'..=b'z', ..]);
         if has_name && has_domain {
