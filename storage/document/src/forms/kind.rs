@@ -12,7 +12,7 @@ use super::super::tokenizer::Reader;
 use super::address::{Address, canonical_host};
 use super::cookie::is_named;
 use super::import::for_each;
-use super::stores;
+use super::{steel, stores};
 
 /// What a JSON object is.
 pub(super) enum ObjectKind<'a> {
@@ -49,7 +49,7 @@ pub(super) enum Tool<'a> {
 pub(super) fn tool_of<'a>(object: &Members<'a>) -> Result<Option<Tool<'a>>, DocumentError> {
     if object
         .iter()
-        .any(|(key, value)| is_only_of_document(*key, value.starts_with(b"{")))
+        .any(|(key, value)| is_only_of_document(*key, value.starts_with(b"{") || *value == b"null"))
     {
         return Ok(None);
     }
@@ -75,13 +75,15 @@ pub(super) fn tool_of<'a>(object: &Members<'a>) -> Result<Option<Tool<'a>>, Docu
 /// Whether an object has storage, all of it by site, and cookies or a site's name. An empty object alone proves nothing.
 fn is_of_steel(object: &Members<'_>) -> Result<bool, DocumentError> {
     let has_cookies = matches!(value(object, "cookies"), Some([b'[', ..]));
-    let mut is_context = false;
+    let has = |name: &&str| object.iter().any(|(key, _)| is_named(*key, name));
+    // Steel's package for Python writes null for storage that a context lacks.
+    let mut is_context = has_cookies && steel::AREAS.iter().all(has);
     for (name, opening) in [
         ("localStorage", b"{"),
         ("sessionStorage", b"{"),
         ("indexedDB", b"["),
     ] {
-        if let Some(sites) = value(object, name) {
+        if let Some(sites) = steel::storage(object, name) {
             let is_of_site = |(_, data): (Text<'_>, &[u8])| data.starts_with(opening);
             let by_site = Object::read(sites)?;
             if !sites.starts_with(b"{") || !by_site.iter().all(is_of_site) {
@@ -125,9 +127,9 @@ fn is_index(domains: &Members<'_>) -> Result<bool, DocumentError> {
     Ok(false)
 }
 
-/// Whether a top-level key is in no form but a document and a storage state. Steel has an object as `indexedDB`.
-pub(super) fn is_only_of_document(key: Text<'_>, is_object: bool) -> bool {
-    let is_shared = key.is("cookies") || (key.is("indexedDB") && is_object);
+/// Whether a top-level key is in no form but a document and a storage state. Steel's `indexedDB` is no list.
+pub(super) fn is_only_of_document(key: Text<'_>, is_object_or_null: bool) -> bool {
+    let is_shared = key.is("cookies") || (key.is("indexedDB") && is_object_or_null);
     is_of_document(key) && !is_shared
 }
 

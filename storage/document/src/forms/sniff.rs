@@ -56,7 +56,7 @@ fn begins_as_document(object: &[u8]) -> Result<bool, DocumentError> {
             (awaits_cookies, may_be_cookie) = (false, false);
         } else if key.is("value") && may_be_cookie {
             return Ok(false);
-        } else if is_only_of_document(key, reader.kind()? == Kind::Object) {
+        } else if is_only_of_document(key, matches!(reader.kind()?, Kind::Object | Kind::Null)) {
             is_document = true;
             may_be_cookie &= key.is("name");
         } else {

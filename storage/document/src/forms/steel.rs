@@ -9,24 +9,33 @@ use std::collections::BTreeMap;
 use super::super::error::DocumentError;
 use super::super::members::{members, members_text};
 use super::super::object::Object;
-use super::super::playwright::{Members, field};
+use super::super::playwright::Members;
 use super::super::size_limit::check_import_size;
 use super::super::text::{Text, push_json};
 use super::address::Address;
-use super::cookie::push_item;
+use super::cookie::{is_named, push_item};
 use super::warnings::Warnings;
 
-const AREAS: [&str; 2] = ["localStorage", "sessionStorage"];
+/// The kinds of storage that are kept.
+pub(super) const AREAS: [&str; 2] = ["localStorage", "sessionStorage"];
 
 /// The JSON objects with the entries of an origin, for each of [`AREAS`].
 type Areas<'a> = [Vec<&'a [u8]>; 2];
+
+/// A kind of storage, unless it is null. Steel's package for Python has names such as `local_storage`.
+pub(super) fn storage<'a>(context: &Members<'a>, name: &str) -> Option<&'a [u8]> {
+    context
+        .iter()
+        .find(|(key, value)| is_named(*key, name) && *value != b"null")
+        .map(|(_, value)| *value)
+}
 
 /// The `origins` of a document.
 pub(super) fn origins(
     context: &Members<'_>,
     warnings: &mut Warnings,
 ) -> Result<Vec<u8>, DocumentError> {
-    for (site, databases) in members(field(context, "indexedDB").unwrap_or_default())? {
+    for (site, databases) in members(storage(context, "indexedDB").unwrap_or_default())? {
         if databases != b"[]" {
             warnings.add(
                 "Steel's IndexedDB lacks versions and key paths, so it is not kept for",
@@ -34,8 +43,12 @@ pub(super) fn origins(
             );
         }
     }
-    let is_known = |name: &str| AREAS.contains(&name) || matches!(name, "cookies" | "indexedDB");
-    for (key, _) in context.iter().filter(|(key, _)| !is_known(&key.lossy())) {
+    let is_known = |key: Text<'_>| {
+        key.is("cookies")
+            || is_named(key, "indexedDB")
+            || AREAS.iter().any(|name| is_named(key, name))
+    };
+    for (key, _) in context.iter().filter(|(key, _)| !is_known(*key)) {
         warnings.add("not kept, and no field of a context of Steel", &key.lossy());
     }
     let mut list = vec![b'['];
@@ -60,7 +73,7 @@ fn by_origin<'a>(
 ) -> Result<BTreeMap<String, Areas<'a>>, DocumentError> {
     let mut sites: Vec<(usize, (Text<'a>, &'a [u8]))> = Vec::new();
     for (area, name) in AREAS.into_iter().enumerate() {
-        let of_area = members(field(context, name).unwrap_or_default())?;
+        let of_area = members(storage(context, name).unwrap_or_default())?;
         sites.extend(of_area.into_iter().map(|site| (area, site)));
     }
     // Origins come first.
