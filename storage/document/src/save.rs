@@ -11,7 +11,8 @@ use primitives::time::UnixMillis;
 use super::change::{PreparedDocument, patched, read_patch, remove_and_replace, replace_from};
 use super::error::DocumentError;
 use super::field::Field;
-use super::members::{begin_member, end_object};
+use super::members::{begin_member, end_object, members_text, push_key};
+use super::object::Object;
 use super::parse::{BodyOrigin, FieldValue, Parsed, is_encrypted};
 use super::sections::Sections;
 use super::text::push_json;
@@ -38,6 +39,14 @@ const NOTED_STORAGE: [&str; 3] = [
     r#""opfs":[{"#,
     r#""credentials":[{"#,
     r#""sessionStorage":[{"#,
+];
+/// Unknown fields in which earlier releases stored the storage of a context of Steel, each as an object.
+const STEEL_STORAGE: [&str; 5] = [
+    "localStorage",
+    "sessionStorage",
+    "local_storage",
+    "session_storage",
+    "indexed_db",
 ];
 /// The fields by which people and API keys find a session.
 const LABELS: [Field; 3] = [Field::Name, Field::Description, Field::Tags];
@@ -111,8 +120,9 @@ impl Save {
             let warning = mix_warning(current, &document.sections, given);
             return Ok(Saved { document, warning });
         }
+        let of_steel = remove_steel_storage(&mut base, &self.0)?;
         let document = remove_and_replace(base, &LOGIN, self.0)?;
-        let warning = removal_warning(current, &document.sections);
+        let warning = removal_warning(current, &document.sections, &of_steel);
         Ok(Saved { document, warning })
     }
 }
@@ -157,11 +167,40 @@ fn has_entries(sections: &Sections, field: Field) -> bool {
     text != b"[]"
 }
 
-fn removal_warning(before: &Sections, after: &Sections) -> Option<String> {
+/// Removes the [`STEEL_STORAGE`] that has entries and that the body does not replace. Returns its names in backticks.
+fn remove_steel_storage(
+    sections: &mut Sections,
+    body: &Parsed,
+) -> Result<Vec<String>, DocumentError> {
+    let given = Object::read(&body.rest)?;
+    let (mut kept, mut removed) = (Vec::new(), Vec::new());
+    for (key, value) in Object::read(&sections.rest)?.iter() {
+        if let Some(name) = STEEL_STORAGE.into_iter().find(|name| key.is(name))
+            && members_text(value).is_some()
+            && matches!(given.get(name), None | Some(b"null"))
+        {
+            removed.push(format!("`{name}`"));
+        } else {
+            begin_member(&mut kept);
+            push_key(&mut kept, key);
+            kept.extend_from_slice(value);
+        }
+    }
+    if !removed.is_empty() {
+        end_object(&mut kept);
+        sections.rest = kept.into();
+    }
+    Ok(removed)
+}
+
+/// `others`: the names of removed fields beside [`NAMED_PARTS`].
+fn removal_warning(before: &Sections, after: &Sections, others: &[String]) -> Option<String> {
     let removed = NAMED_PARTS
         .into_iter()
         .filter(|(field, _)| has_entries(before, *field) && !has_entries(after, *field));
-    let names = removed.map(|(_, name)| name).collect::<Vec<_>>().join(", ");
+    let mut names: Vec<&str> = removed.map(|(_, name)| name).collect();
+    names.extend(others.iter().map(String::as_str));
+    let names = names.join(", ");
     (!names.is_empty()).then(|| {
         format!("the body replaced the whole login, and removed what it does not have: {names}")
     })
