@@ -2,7 +2,8 @@
 //!
 //! Its requests and responses are replayed into a jar in the order of their times. So the result is what the browser
 //! had at the end, without the cookies that a logout has removed. A request may show a cookie that was set before the
-//! recording. Only Chromium writes the attributes of such a cookie.
+//! recording. Only Chromium writes the attributes of such a cookie. A deletion by a script shows only in later
+//! requests that lack the cookie.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -49,7 +50,11 @@ pub(super) fn read(
         steps_left: entries.len().min(MAX_STEPS),
         ..Jar::default()
     };
-    for message in messages(entries)? {
+    for (position, message) in messages(entries)?.into_iter().enumerate() {
+        jar.current = Place {
+            position,
+            is_request: message.is_request,
+        };
         let Some(url) = scalar(message.url).and_then(|url| Address::parse(&url)) else {
             continue;
         };
@@ -60,7 +65,8 @@ pub(super) fn read(
             jar.replay_response(&json, &url, message.time)?;
         }
     }
-    if jar.count == 0 {
+    jar.remove_deleted(entries.len().min(MAX_STEPS), warnings);
+    if jar.entries.values().all(Vec::is_empty) {
         return Err(refused(
             "the body is a HAR without cookies at its end; in Chrome, allow and choose the export \"with sensitive \
              data\"",
@@ -169,12 +175,54 @@ struct Jar<'a> {
     entries: BTreeMap<(String, String), Vec<Entry<'a>>>,
     count: usize,
     steps_left: usize,
+    /// The message that is being replayed.
+    current: Place,
+    /// By the last two labels of the host, in the order of their times.
+    requests: BTreeMap<String, Vec<Request>>,
+}
+
+/// The place of a message in the replay.
+#[derive(Clone, Copy, Default)]
+struct Place {
+    position: usize,
+    is_request: bool,
+}
+
+/// A replayed request.
+struct Request {
+    position: usize,
+    url: Address,
+    /// Whether it has cookies, and `SameSite` has held none back.
+    is_complete: bool,
+}
+
+/// Whether a request loads a top-level page, and no other site has caused it.
+fn is_own_navigation(request: &Members<'_>) -> Result<bool, DocumentError> {
+    if header_lines(request, "sec-fetch-dest")?.trim() != "document" {
+        return Ok(false);
+    }
+    let site = header_lines(request, "sec-fetch-site")?;
+    Ok(matches!(site.trim(), "same-origin" | "same-site" | "none"))
 }
 
 struct Entry<'a> {
     cookie: Cookie<'a>,
     /// Whether only the name, the value and one host are known.
     is_guessed: bool,
+    /// The last message that had the cookie.
+    seen: Place,
+}
+
+impl Entry<'_> {
+    fn is_for(&self, url: &Address) -> bool {
+        url.has_domain(&self.cookie.domain) && url.has_path(&self.cookie.path)
+    }
+
+    /// Whether each complete request to its URLs must have the cookie. One that was never sent may have arrived after
+    /// the request left, and one with `SameSite=None` may be in another partition.
+    fn is_always_sent(&self) -> bool {
+        self.seen.is_request && !self.is_guessed && self.cookie.same_site != Some("None")
+    }
 }
 
 fn key(host: &str, name: &str) -> (String, String) {
@@ -224,7 +272,50 @@ impl<'a> Jar<'a> {
         for (name, value) in pairs() {
             self.observe(url, name, value, is_repeated.get(name) == Some(&true))?;
         }
+        let has_cookies = has_attributes || !is_repeated.is_empty();
+        let (site, _) = key(&url.host, "");
+        let requests = self
+            .requests
+            .entry(site)
+            .or_insert_with(|| Vec::with_capacity(1));
+        requests.push(Request {
+            position: self.current.position,
+            url: url.clone(),
+            is_complete: has_cookies && is_own_navigation(request)?,
+        });
         Ok(())
+    }
+
+    /// Removes the cookies that later requests prove deleted, and warns of others that they lack. After `steps`
+    /// comparisons, each cookie with a later request to its site gets the warning.
+    fn remove_deleted(&mut self, mut steps: usize, warnings: &mut Warnings) {
+        for ((site, name), entries) in &mut self.entries {
+            let Some(requests) = self.requests.get(site) else {
+                continue;
+            };
+            entries.retain(|entry| {
+                let mut is_doubtful = false;
+                let is_later = |request: &&Request| request.position > entry.seen.position;
+                for request in requests.iter().rev().take_while(is_later) {
+                    if steps == 0 {
+                        is_doubtful = true;
+                        break;
+                    }
+                    steps = steps.saturating_sub(1);
+                    let is_allowed = !entry.cookie.secure || request.url.is_trusted();
+let is_missing = is_allowed && entry.is_for(&request.url);
+                    if is_missing && request.is_complete && entry.is_always_sent() {
+                        warnings.add("cookies that the browser no longer had at the end of the HAR are not kept", name);
+                        return false;
+                    }
+                    is_doubtful |= is_missing;
+                }
+                if is_doubtful {
+                    warnings.add("kept, but later requests of the HAR lack them, so a script may have deleted them", name);
+                }
+                true
+            });
+        }
     }
 
     fn replay_response(
@@ -275,6 +366,7 @@ impl<'a> Jar<'a> {
             |Entry {
                  cookie: old,
                  is_guessed,
+                 ..
              }| {
                 if *is_guessed {
                     let is_below =
@@ -286,8 +378,11 @@ impl<'a> Jar<'a> {
             },
         );
         if !has_ended(&cookie, now) {
-            let is_guessed = false;
-            entries.push(Entry { cookie, is_guessed });
+            entries.push(Entry {
+                cookie,
+                is_guessed: false,
+                seen: self.current,
+            });
         }
         self.put(key, entries)
     }
@@ -303,18 +398,23 @@ impl<'a> Jar<'a> {
     ) -> Result<(), DocumentError> {
         let key = key(&url.host, name);
         let mut entries = self.take(&key)?;
-        let mut sent: Vec<&mut Cookie<'a>> = entries
+        let mut sent: Vec<&mut Entry<'a>> = entries
             .iter_mut()
-            .map(|entry| &mut entry.cookie)
-            .filter(|cookie| url.has_domain(&cookie.domain) && url.has_path(&cookie.path))
+            .filter(|entry| entry.is_for(url))
             .collect();
-        let is_known = is_repeated || sent.iter().any(|cookie| cookie.value() == value);
+        let is_known = sent.iter().any(|entry| entry.cookie.value() == value);
+        for entry in &mut sent {
+            if !is_known || is_repeated || entry.cookie.value() == value {
+                entry.seen = self.current;
+            }
+        }
         match sent.pop() {
-            Some(_) if is_known => {}
-            Some(cookie) => cookie.value = Some(Content::plain(value.to_owned().into())),
+            Some(_) if is_known || is_repeated => {}
+            Some(entry) => entry.cookie.value = Some(Content::plain(value.to_owned().into())),
             None => entries.push(Entry {
                 cookie: header::sent_to(url, name, value),
                 is_guessed: true,
+                seen: self.current,
             }),
         }
         self.put(key, entries)

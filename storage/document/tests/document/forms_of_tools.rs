@@ -173,7 +173,7 @@ fn a_har_gives_the_cookies_that_the_browser_had_at_its_end() {
             21,
             0,
             url,
-            "step=3",
+            "sid=ada; cart=7; step=3",
             "old=; Path=/; Expires=Thu, 01-Jan-70 00:00:01 GMT",
         ),
         entry(22, 0, "data:text/plain,a", "", ""),
