@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use model::id::TenantId;
@@ -98,9 +98,17 @@ impl Drop for PoolPermit {
 pub struct Admission {
     requests: Arc<Semaphore>,
     conversions: Arc<Semaphore>,
+    /// Each tenant's places in the queue of `conversions`. Its other conversions wait here, behind only its own.
+    conversion_places: Mutex<HashMap<TenantId, Weak<Semaphore>>>,
     /// Memory for bodies, in units of [`PIECE`].
     pieces: Arc<Pool>,
     watches: Arc<Pool>,
+}
+
+/// The turn of a large conversion. Dropping it starts the next one.
+pub(crate) struct ConversionPermit {
+    _turn: OwnedSemaphorePermit,
+    _place: OwnedSemaphorePermit,
 }
 
 /// A reservation of memory for bodies. Dropping it returns the bytes.
@@ -124,6 +132,7 @@ impl Admission {
         Self {
             requests: Arc::new(Semaphore::new(requests)),
             conversions: Arc::new(Semaphore::new(MAX_CONVERSIONS)),
+            conversion_places: Mutex::default(),
             pieces: Pool::new(limits.body_bytes / PIECE),
             watches: Pool::new(limits.watches),
         }
@@ -138,16 +147,38 @@ impl Admission {
         place.map_err(|_full| overloaded())
     }
 
-    /// Waits at most `wait` for the turn of a conversion that may be large.
+    /// Waits at most `wait` for the turn of a conversion that may be large. Tenants take turns: each has at most
+    /// [`MAX_CONVERSIONS`] that run or are in the shared queue.
     ///
     /// # Errors
     /// [`Code::Overloaded`].
     pub(crate) async fn acquire_conversion(
         &self,
+        tenant: TenantId,
         wait: Duration,
-    ) -> Result<OwnedSemaphorePermit, ApiError> {
-        let turn = timeout(wait, Arc::clone(&self.conversions).acquire_owned()).await;
-        turn.ok().and_then(Result::ok).ok_or_else(overloaded)
+    ) -> Result<ConversionPermit, ApiError> {
+        let places = self.conversion_places_of(tenant);
+        let acquire = async {
+            let place = places.acquire_owned().await.ok()?;
+            let turn = Arc::clone(&self.conversions).acquire_owned().await.ok()?;
+            Some(ConversionPermit {
+                _turn: turn,
+                _place: place,
+            })
+        };
+        let permit = timeout(wait, acquire).await;
+        permit.ok().flatten().ok_or_else(overloaded)
+    }
+
+    fn conversion_places_of(&self, tenant: TenantId) -> Arc<Semaphore> {
+        let mut tenants = self.conversion_places.lock();
+        if let Some(places) = tenants.get(&tenant).and_then(Weak::upgrade) {
+            return places;
+        }
+        tenants.retain(|_, places| places.strong_count() > 0);
+        let places = Arc::new(Semaphore::new(MAX_CONVERSIONS));
+        tenants.insert(tenant, Arc::downgrade(&places));
+        places
     }
 
     /// Reserves a place for one watch.
@@ -318,7 +349,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_large_conversion_waits_for_one_of_two_turns() {
         let admission = Admission::new(&LimitsConfig::default());
-        let acquire = || admission.acquire_conversion(Duration::from_secs(10));
+        let acquire = || admission.acquire_conversion(LOUD, Duration::from_secs(10));
         let (first, second) = (acquire().await, acquire().await);
         assert!(first.is_ok() && second.is_ok());
         assert!(acquire().await.is_err());

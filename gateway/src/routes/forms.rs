@@ -216,8 +216,8 @@ pub(super) async fn import(
         return Ok(forms::import_for(&body, form, url.as_ref())?);
     }
     let turn = if most_output > LARGE_OUTPUT_BYTES {
-        let wait = call.app.limits.request_timeout;
-        Some(call.app.admission.acquire_conversion(wait).await?)
+        let (tenant, wait) = (call.caller.tenant, call.app.limits.request_timeout);
+        Some(call.app.admission.acquire_conversion(tenant, wait).await?)
     } else {
         None
     };
