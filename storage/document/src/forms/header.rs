@@ -98,14 +98,21 @@ pub(super) fn read(
         ));
     };
     let mut names = BTreeSet::new();
+    let mut has_attribute = false;
     for (name, value) in pairs(header_value(text)) {
-        if matches!(
-            (name, value),
-            ("", "Secure" | "HttpOnly") | ("Path", "/") | ("Max-Age" | "SameSite", _)
-        ) {
+        let is_doubtful = !names.is_empty() && is_like_attribute(name, value);
+        // One such pair may be a cookie, but hardly two.
+        if is_attribute(name, value) || (is_doubtful && has_attribute) {
             return Err(refused(
                 "the body has the attributes of a `Set-Cookie` header; send only names and values, as in `a=1; b=2`",
             ));
+        }
+        if is_doubtful {
+            has_attribute = true;
+            warnings.add(
+                "kept as a cookie, but it looks like an attribute of `Set-Cookie`",
+                name,
+            );
         }
         if names.insert(name) {
             list.push(sent_to(url, name, value), warnings)?;
@@ -114,6 +121,25 @@ pub(super) fn read(
         }
     }
     Ok(())
+}
+
+/// Whether a [`pair`] is a flag of `Set-Cookie`, or an attribute in the standard's spelling.
+fn is_attribute(name: &str, value: &str) -> bool {
+    let is_flag = |flag: &&str| name.is_empty() && value.eq_ignore_ascii_case(flag);
+    ["Secure", "HttpOnly", "Partitioned"].iter().any(is_flag)
+        || matches!((name, value), ("Path", "/") | ("Max-Age" | "SameSite", _))
+}
+
+/// Whether a [`pair`] has the name of an attribute in any letter case, and a value that fits it.
+fn is_like_attribute(name: &str, value: &str) -> bool {
+    match name.to_ascii_lowercase().as_str() {
+        "path" => value.starts_with('/'),
+        "domain" => value.contains('.') || value == "localhost",
+        "expires" => expiry::of_cookie_date(value).is_some(),
+        "max-age" => value.parse::<i64>().is_ok(),
+        "samesite" => same_site(value).is_some(),
+        _ => false,
+    }
 }
 
 /// The cookie in a `Set-Cookie` header that arrived at `now`. Domain and path are empty if it names none.
