@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use api::admin::{Checked, Unopened};
 use client::Http;
+use environment::console;
 use environment::exit::{Exit, Problem};
 use model::backup::Frame;
 use model::codec::Blob;
 use model::id::{SessionKey, TenantId};
 
 use super::findings::{Findings, Unusable};
-use super::keys::{KeyFile, NAME_KEYS};
+use super::keys::{KeyFile, MissingKey, NAME_KEYS};
 use super::lists::{name_key_row, salvage_list};
 use super::packs::{PackReader, StoredSession};
 use super::send::post;
@@ -84,7 +85,7 @@ pub(crate) fn or_unchecked<T: Default>(checked: Result<T, Problem>) -> Result<T,
     }
 }
 
-/// The name keys of a backup's tenants, each as a [`Frame::NameKey`].
+/// The name keys of a backup's tenants, each as a [`Frame::NameKey`]. Reports those that are needed and missing.
 pub(crate) async fn name_keys(
     place: &BackupStore,
     set: &BackupSet,
@@ -96,10 +97,21 @@ pub(crate) async fn name_keys(
     if file.condition != Condition::Missing || set.format >= FORMAT_WITH_LEDGERS {
         findings.add_object(&file.name, file.condition);
     }
-    let keys = tenants.all.values().filter_map(|tenant| {
-        let form = file.find(name_key_row(tenant.id, tenant.made_by))?;
-        let form = Blob(form.to_vec().into());
-        Some((tenant.id, Frame::NameKey(tenant.id, form)))
-    });
-    Ok(keys.collect())
+    let mut keys = Vec::new();
+    for tenant in tenants.all.values() {
+        if let Some(form) = file.find(name_key_row(tenant.id, tenant.made_by)) {
+            let form = Blob(form.to_vec().into());
+            keys.push((tenant.id, Frame::NameKey(tenant.id, form)));
+        } else if tenants.needs_name_key(tenant) {
+            if file.missing_key(set) == MissingKey::Lost {
+                findings.add_name_key(tenant.id, Unusable::NoKey);
+            } else {
+                console::note(&format!(
+                    "the backup has no name key of {}, so its names stay sealed: this is expected only if it was erased since, or its region did not answer",
+                    tenant.name
+                ));
+            }
+        }
+    }
+    Ok(keys)
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use environment::exit::{Exit, OrProblem as _, Problem};
 use model::backup::Frame;
 use model::id::TenantId;
-use model::tenant::{Plans, Tenant};
+use model::tenant::{Plans, Tenant, is_sealed};
 
 /// Plans, tenants and API keys of a backup, or of a cluster.
 #[derive(Default)]
@@ -35,6 +35,17 @@ impl Tenants {
             }
         }
         Ok(read)
+    }
+
+    /// Whether a tenant is not erased, and has a sealed title, member or name of an API key.
+    pub(crate) fn needs_name_key(&self, tenant: &Tenant) -> bool {
+        let is_sealed_key = |(of, frame): &(TenantId, Frame)| {
+            *of == tenant.id && matches!(frame, Frame::ApiKey(_, key) if is_sealed(&key.name))
+        };
+        tenant.erased.is_none()
+            && (is_sealed(&tenant.title)
+                || tenant.has_sealed_members()
+                || self.keys.iter().any(is_sealed_key))
     }
 
     /// Whether these include this tenant.
