@@ -9,7 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use http::header::{self, HeaderName, HeaderValue};
-use interface::{WatchEvent, WatchStream};
+use interface::{NoPermit, ReadReply, ReadRequest, WatchEvent, WatchStream};
 use model::id::{SessionId, Version};
 use tokio::time::Interval;
 
@@ -28,7 +28,7 @@ const HEARTBEAT: &[u8] = b": still here\n\n";
 /// `GET /api/v2/sessions/{id}/events`.
 pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
-    let from = last_version(&call, session)?;
+    let from = last_version(&call, session).await?;
     let place = WatchPermit::take(&call.app, &call.caller)?;
     let watch = changes(&call.app, &call.caller, session, from).await?;
     let feed = Feed {
@@ -57,7 +57,7 @@ pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> 
 }
 
 /// The version of `session` after which the client wants to continue.
-fn last_version(call: &Call, session: SessionId) -> Result<Option<Version>, ApiError> {
+async fn last_version(call: &Call, session: SessionId) -> Result<Option<Version>, ApiError> {
     let parse = |text: &str| {
         EventId::parse(text).map_err(|error| ApiError::new(Code::InvalidRequest, error.to_string()))
     };
@@ -70,8 +70,21 @@ fn last_version(call: &Call, session: SessionId) -> Result<Option<Version>, ApiE
     if last.session.is_none() && call.name().is_some() {
         // Releases before 0.10.0 sent this id, perhaps for an earlier session of the name. So its version is sent again.
         version.revision = version.revision.saturating_sub(1);
+        if !Box::pin(call.wait_for_regions(is_past(call, session, version))).await {
+            version = Version::ZERO;
+        }
     }
     Ok(Some(version))
+}
+
+/// Whether a session is known to have a later version, so that a watch after `version` begins with an event.
+async fn is_past(call: &Call, session: SessionId, version: Version) -> bool {
+    let request = ReadRequest {
+        tag: call.caller.access.tag.clone(),
+        ..ReadRequest::new(call.caller.tenant, session, call.app.limits.request_timeout)
+    };
+    let read = call.app.sessions.read(request, &NoPermit).await;
+    matches!(read, Ok(ReadReply::Found { stored, .. }) if stored.version > version)
 }
 
 /// The first event: how long a client waits before it reconnects, in milliseconds, and the id from which it then
