@@ -80,6 +80,21 @@ fn lost_tags_warning(before: &Sections, after: &Sections) -> Option<String> {
     })
 }
 
+/// The document without the field `tags`, which it can then inherit.
+fn without_tags(prepared: &PreparedDocument) -> Result<PreparedDocument, DocumentError> {
+    document::patch(&prepared.sections, &Bytes::from_static(br#"{"tags":null}"#))
+}
+
+/// The [`PreparedDocument::labels`] of a stored document.
+fn labels_of(sections: &Sections) -> Bytes {
+    let stored = PreparedDocument {
+        sections: sections.clone(),
+        summary: sections.summary().clone(),
+        expires: sections.expires(),
+    };
+    stored.labels()
+}
+
 /// The document that a write makes.
 pub(super) struct Merged {
     pub(super) document: PreparedDocument,
@@ -140,13 +155,16 @@ impl Merge {
 
     /// The first document of a session.
     pub(super) fn create(&self) -> Result<Merged, DocumentError> {
-        let document = match &self.op {
+        let mut document = match &self.op {
             WriteOp::CreateV1(body) => document::create_v1(&body.0)?,
             WriteOp::Create(body) | WriteOp::Put(body) => document::create(&body.0)?,
             WriteOp::Patch(_) | WriteOp::Clean | WriteOp::Delete => {
                 unreachable!("only a creation and a save by name make a session")
             }
         };
+        if self.options.predecessor.is_some() && self.ignores_tags_of(&document)? {
+            document = without_tags(&document)?;
+        }
         let mut merged = self.finish(Merged::of(document))?;
         let sections = &merged.document.sections;
         if self.options.replaces_login && Storage::of(sections) == Storage::default() {
@@ -196,6 +214,17 @@ impl Merge {
         self.name.as_ref().is_some_and(NameCheck::is_by_name)
     }
 
+    /// Whether a key for a tag saves an empty list of tags by name. Exports have one, and it would lock the key out.
+    fn ignores_tags_of(&self, document: &PreparedDocument) -> Result<bool, DocumentError> {
+        match &self.tag {
+            // An empty summary is no proof, because it leaves out long tags.
+            Some(tag) if self.is_by_name() && document.summary.tags.is_empty() => {
+                Ok(self.is_in_scope(&document.clone().or_tagged(tag)?))
+            }
+            _ => Ok(false),
+        }
+    }
+
     fn put(
         &self,
         current: &Sections,
@@ -226,6 +255,9 @@ impl Merge {
         let (has_login, has_cookies) = (save.has_login(), save.has_cookies());
         let mut merged = Merged::of_saved(save.apply(current, rule)?);
         merged.needs_new_session = needs_new_session;
+        if has_login && self.ignores_tags_of(&merged.document)? {
+            merged.document = without_tags(&merged.document)?.inherit(&labels_of(current))?;
+        }
         let sections = &merged.document.sections;
         if has_login {
             merged.warnings.extend(lost_tags_warning(current, sections));
