@@ -131,8 +131,13 @@ impl Names {
         let tag = IdempotencyTag { key, ..tag };
         let Some(session) = session else {
             let slots = [slot_for_idempotency_key(&key)].into();
-            let query = IdempotencyQuery { tenant, slots, tag };
-            return self.router.query(group, query, deadline).await;
+            let query = IdempotencyQuery {
+                tenant,
+                slots,
+                sessions: Vec::new(),
+                tag,
+            };
+            return Ok(self.router.query(group, query, deadline).await?.outcome);
         };
         let command = Command::Name(tenant, NameStep::RememberErasure(session, tag));
         let outcome = self.proposer.propose_to_group(group, &command, deadline);

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::{Decode, Encode};
+use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use interface::{
     Failure, NamedWrite, Refused, RunPermit, WriteOp, WriteReply, WriteReport, WriteRequest,
@@ -14,7 +15,7 @@ use model::codec::Blob;
 use model::format::Format;
 use model::id::{GroupId, SessionId, SessionKey, Slot, TenantId, Version};
 use model::limits::IDEMPOTENCY_TTL;
-use model::shard::{self, FormerSession, IdempotencyTag, NameBinding, Outcome};
+use model::shard::{self, FormerSession, IdempotencyTag, NameBinding, Outcome, Record};
 use tokio::time::Instant;
 
 use super::Names;
@@ -24,6 +25,9 @@ use crate::node::local_node::LocalNode;
 use crate::regions::homes::SEARCH_TIMEOUT;
 use crate::routing::router::query::{GroupQuery, Queried};
 use crate::routing::wire::name_check::{NameAction, NameCheck};
+
+/// The epoch of a former session of which only the id is stored.
+const UNKNOWN_EPOCH: u32 = u32::MAX;
 
 /// A write by name with an idempotency key, which may be a repetition.
 pub(super) struct Repeat<'a> {
@@ -39,7 +43,7 @@ pub(super) struct Repeat<'a> {
 /// What one group is asked.
 #[derive(Default)]
 struct Question {
-    slots: BTreeSet<Slot>,
+    sessions: Vec<SessionId>,
     /// Whether one of the sessions was born in the group's region.
     has_birth: bool,
 }
@@ -93,7 +97,7 @@ impl<'a> Repeat<'a> {
         let previous = binding.and_then(|binding| binding.previous);
         let previous = previous.map(|previous| FormerSession {
             session: previous.session,
-            epoch: u32::MAX,
+            epoch: UNKNOWN_EPOCH,
             until: previous.replaced.plus(IDEMPOTENCY_TTL),
         });
         let (now, mut unasked) = (self.names.node.clock.now(), Vec::new());
@@ -157,10 +161,12 @@ impl<'a> Repeat<'a> {
         }))
     }
 
-    /// Asks the shards in which these sessions may have been written by the name, all at once.
+    /// Asks the shards in which these sessions may have been written by the name, all at once. Keys move with their
+    /// session, so the answer of its last home makes the others needless.
     async fn outcome_of(&self, former: &[FormerSession]) -> Result<Option<Outcome>, TryError> {
         let (regions, links) = (&self.names.regions, self.names.node.links()?);
         let mut questions: BTreeMap<GroupId, Question> = BTreeMap::new();
+        let mut awaited: Vec<(GroupId, FormerSession)> = Vec::new();
         for former in former {
             let key = SessionKey::new(self.write.request.tenant, former.session);
             let birth = key.session.birth_region();
@@ -169,37 +175,47 @@ impl<'a> Repeat<'a> {
                 let is_birth = group.region() == Some(birth);
                 if is_birth || may_be_elsewhere {
                     let question = questions.entry(group).or_default();
-                    question.slots.insert(key.session.slot());
+                    question.sessions.push(key.session);
                     question.has_birth |= is_birth;
+                    awaited.push((group, *former));
                 }
             }
         }
         let mut answers = FuturesUnordered::new();
         for (group, question) in questions {
-            answers.push(self.ask(group, question));
+            answers.push(self.ask(group, question).map(move |answer| (group, answer)));
         }
         let mut end = Ok(None);
-        while let Some(answer) = answers.next().await {
+        while let Some((group, answer)) = answers.next().await {
             match answer {
-                Ok(Some(outcome)) => return Ok(Some(outcome)),
-                Ok(None) => {}
+                Ok(answer) => {
+                    awaited.retain(|(asked, former)| *asked != group && !answer.is_home_of(former));
+                    if answer.outcome.is_some() || awaited.is_empty() {
+                        return Ok(answer.outcome);
+                    }
+                }
                 Err(error) => end = Err(error),
             }
         }
         end
     }
 
-    async fn ask(&self, group: GroupId, question: Question) -> Result<Option<Outcome>, TryError> {
+    async fn ask(&self, group: GroupId, question: Question) -> Result<IdempotencyAnswer, TryError> {
         let regions = &self.names.regions;
         if group.region().is_some_and(|region| regions.is_lost(region)) {
             if self.is_deletion() {
                 return Err(TryError::NotReady(NotReadyReason::Unreachable));
             }
-            return Ok(None);
+            return Ok(IdempotencyAnswer::default());
         }
         let query = IdempotencyQuery {
             tenant: self.write.request.tenant,
-            slots: question.slots,
+            slots: question
+                .sessions
+                .iter()
+                .map(|session| session.slot())
+                .collect(),
+            sessions: question.sessions,
             tag: self.tag,
         };
         if self.is_deletion() || question.has_birth {
@@ -211,8 +227,7 @@ impl<'a> Repeat<'a> {
             .router
             .query(group, query, until)
             .await
-            .ok()
-            .flatten())
+            .unwrap_or_default())
     }
 
     /// The answer that a session's leader remembers for the key. Nothing is written.
@@ -241,22 +256,61 @@ impl<'a> Repeat<'a> {
 pub(crate) struct IdempotencyQuery {
     pub(super) tenant: TenantId,
     pub(super) slots: BTreeSet<Slot>,
+    /// The sessions whose home is asked for.
+    pub(super) sessions: Vec<SessionId>,
     pub(super) tag: IdempotencyTag,
+}
+
+/// The answer to an [`IdempotencyQuery`].
+#[derive(Default, Encode, Decode)]
+pub(crate) struct IdempotencyAnswer {
+    pub(super) outcome: Option<Outcome>,
+    /// The epochs of the sessions of which the shard has all keys.
+    homes: BTreeMap<SessionId, u32>,
+}
+
+impl IdempotencyAnswer {
+    fn is_home_of(&self, former: &FormerSession) -> bool {
+        let epoch = self.homes.get(&former.session);
+        epoch.is_some_and(|epoch| *epoch >= former.epoch || former.epoch == UNKNOWN_EPOCH)
+    }
+}
+
+/// The epoch of a session that lives in this shard or was deleted in it. `None` after a takeover, which may lose keys.
+fn epoch_at_home(record: &Record) -> Option<u32> {
+    match record {
+        Record::Live(live) if live.lost_branches.is_empty() => Some(live.version.epoch),
+        // A tombstone that a redirect has made has the revision 0.
+        Record::Tombstone(ended)
+            if ended.deleted_in.is_none()
+                && ended.version.revision > 0
+                && ended.lost.is_empty() =>
+        {
+            Some(ended.version.epoch)
+        }
+        _ => None,
+    }
 }
 
 impl GroupQuery for IdempotencyQuery {
     const NUMBER: u8 = 40;
-    type Answer = Option<Outcome>;
+    type Answer = IdempotencyAnswer;
     type Part = LocalNode;
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        let now = at.group.log_time();
+        let (now, mut answer) = (at.group.log_time(), IdempotencyAnswer::default());
         for slot in &self.slots {
-            let outcome = shard::outcome_of_key(&at.view, self.tenant, *slot, &self.tag, now)?;
-            if outcome.is_some() {
-                return Ok(outcome);
+            answer.outcome = shard::outcome_of_key(&at.view, self.tenant, *slot, &self.tag, now)?;
+            if answer.outcome.is_some() {
+                return Ok(answer);
             }
         }
-        Ok(None)
+        for session in &self.sessions {
+            let record = Record::load(&at.view, self.tenant, *session)?;
+            if let Some(epoch) = record.as_ref().and_then(epoch_at_home) {
+                answer.homes.insert(*session, epoch);
+            }
+        }
+        Ok(answer)
     }
 }
