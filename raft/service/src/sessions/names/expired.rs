@@ -14,34 +14,33 @@ use super::assign::nothing_changed;
 pub(super) struct Succession {
     /// What the next session inherits, once the expired one is gone.
     pub(super) predecessor: Option<Box<ExpiredSession>>,
-    /// The session, if this save has deleted it.
+    /// The session, if this save has deleted it or may have.
     pub(super) deleted: Option<SessionId>,
 }
 
 impl Names {
-    /// Deletes the session, unless it has changed.
+    /// Deletes the session, unless it has changed, and notes that in `succession`.
     pub(super) async fn delete_expired(
         &self,
         key: SessionKey,
         expired: Box<ExpiredSession>,
+        succession: &mut Succession,
         deadline: Instant,
-    ) -> Result<Succession, Failure> {
+    ) -> Result<(), Failure> {
         let request = WriteRequest {
             op: WriteOp::Delete,
             if_match: Some(vec![expired.version]),
             ..self.empty_write(key, deadline)
         };
-        let deleted = match self.writes.write(request, None, &NoPermit).await {
-            Ok(reply) => Some(reply.session),
-            Err(Failure::Refused(Refused::NotFound)) => None,
-            Err(Failure::Refused(Refused::VersionMismatch { .. })) => {
-                return Ok(Succession::default());
-            }
+        let end = self.writes.write(request, None, &NoPermit).await;
+        if matches!(end, Ok(_) | Err(Failure::Unknown)) {
+            succession.deleted = Some(key.session);
+        }
+        succession.predecessor = match end {
+            Ok(_) | Err(Failure::Refused(Refused::NotFound)) => Some(expired),
+            Err(Failure::Refused(Refused::VersionMismatch { .. })) => None,
             Err(failure) => return Err(nothing_changed(failure)),
         };
-        Ok(Succession {
-            predecessor: Some(expired),
-            deleted,
-        })
+        Ok(())
     }
 }

@@ -66,7 +66,12 @@ impl NamedSessions for Service {
         write: NamedWrite,
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
-        let (tenant, policy) = (write.request.tenant, write.request.policy);
+        let tenant = write.request.tenant;
+        // The limit that has refused a save must not refuse the undeletion, too.
+        let policy = Policy {
+            session_limit: None,
+            ..write.request.policy
+        };
         let mut succession = Succession::default();
         let written = {
             let written = pin!(self.parts.names.write_named(write, &mut succession, permit));

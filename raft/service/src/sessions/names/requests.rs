@@ -75,8 +75,7 @@ impl Names {
             let check = NameCheck::new(action.clone(), &binding);
             let state = match self.writes.write(request, Some(&check), permit).await {
                 Err(Failure::Refused(Refused::OutdatedBinding(NameState::Expired(expired)))) => {
-                    let deleted = Box::pin(self.delete_expired(key, expired, deadline));
-                    *succession = deleted.await?;
+                    Box::pin(self.delete_expired(key, expired, succession, deadline)).await?;
                     continue;
                 }
                 Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
