@@ -6,7 +6,7 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 
 use crate::codec::Blob;
-use crate::id::{NodeId, RegionId, Version};
+use crate::id::{NodeId, RegionId, SessionId, Version};
 use crate::name::SessionName;
 use crate::time::UnixMillis;
 
@@ -150,6 +150,8 @@ pub enum NameState {
 /// An expired session, and what the next session of its name inherits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiredSession {
+    /// Its id.
+    pub session: SessionId,
     /// Its version.
     pub version: Version,
     /// A document with its `name`, `description` and `tags`.
@@ -158,7 +160,7 @@ pub struct ExpiredSession {
     pub creator_tag: Option<String>,
 }
 
-crate::tagged_fields!(ExpiredSession { 1: version, 2: labels, 3: creator_tag } optional {});
+crate::tagged_fields!(ExpiredSession { 1: version, 2: labels, 3: creator_tag, 4: session } optional {});
 
 /// The state of an erasure. It is complete when no region and no node is missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

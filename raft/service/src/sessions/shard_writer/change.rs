@@ -166,6 +166,7 @@ impl ShardWriter {
             }
             if merged.needs_new_session {
                 let expired = Box::new(ExpiredSession {
+                    session: session_key.session,
                     version,
                     labels: Blob(merged.document.labels()),
                     creator_tag: merged.document.summary.creator_tag,

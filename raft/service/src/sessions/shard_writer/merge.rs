@@ -284,7 +284,10 @@ impl Merge {
             if let Some(tag) = &predecessor.creator_tag {
                 merged.document.note_creator(tag);
             }
-            merged.warnings.push(SUCCEEDED.to_owned());
+            let old = predecessor.session;
+            merged.warnings.push(format!(
+                "{SUCCEEDED}; to remove the old login at once, erase session {old}"
+            ));
         }
         // A key for a tag can take any free name, and then reads what other keys save there.
         let summary = &merged.document.summary;
