@@ -1,10 +1,13 @@
 //! Erases sessions, shows the receipts, and restores deleted sessions.
 
+use std::time::Duration;
+
 use api::sessions::{SessionReceipt, Status};
 use axum::response::Response;
 use http::HeaderValue;
-use interface::Receipt;
+use interface::{Failure, Receipt, Refused, WriteOp, WriteRequest};
 use model::id::{SessionId, SessionKey, Version};
+use model::name::SessionName;
 use model::shard::IdempotencyTag;
 
 use super::{check_exists, sessions};
@@ -12,7 +15,7 @@ use crate::address::{by_name, visible};
 use crate::answers::outcome;
 use crate::auth::Permission;
 use crate::body::ReceivedBody;
-use crate::call::Call;
+use crate::call::{Call, new_request_id};
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
 use crate::respond::{Answer, append_warning};
@@ -42,6 +45,57 @@ async fn check_condition(
     if !is_gone || call.caller.access.tag.is_some() {
         return removed;
     }
+    check_deleted(call, session, versions).await
+}
+
+/// Checks `If-Match` and changes nothing. A deletion that permits no version is refused with the current one, also
+/// where a read is not possible: for an expired session, and at a spending cap.
+async fn probe_condition(
+    call: &Call,
+    key: SessionKey,
+    versions: &[Version],
+) -> Result<(), ApiError> {
+    let not_after = call.app.clock.now().plus(call.deadline(0).time);
+    let request = WriteRequest {
+        if_match: Some(Vec::new()),
+        tag: call.caller.access.tag.clone(),
+        ..WriteRequest::new(key, new_request_id(), not_after, WriteOp::Delete)
+    };
+    match call.app.sessions.write(request, call.permit()).await {
+        Err(Failure::Refused(Refused::VersionMismatch { current }))
+            if versions.contains(&current) =>
+        {
+            Ok(())
+        }
+        Err(Failure::Refused(Refused::NotFound)) if call.caller.access.tag.is_none() => {
+            check_deleted(call, key.session, versions).await
+        }
+        end => end.map(drop).map_err(ApiError::from),
+    }
+}
+
+/// Ties an idempotency key to the session, unless `If-Match` refuses the erasure. This must come before the deletion,
+/// which frees the name.
+async fn remember(call: &Call, name: &SessionName, tag: IdempotencyTag) -> Result<(), ApiError> {
+    let key = SessionKey::new(call.caller.tenant, call.session()?);
+    if let Some(versions) = call.if_match()? {
+        probe_condition(call, key, &versions).await?;
+    }
+    let (store, timeout) = (by_name(&*call.app.sessions)?, call.deadline(0).time);
+    let first = store.remember_erasure(key, name, tag, timeout);
+    if call.wait_for_regions(first).await? != key.session {
+        // A concurrent try has found another session. The next try finds that one.
+        return Err(ApiError::retry(Code::Unavailable, Duration::from_secs(1)));
+    }
+    Ok(())
+}
+
+/// Checks `If-Match` for a session that is not live.
+async fn check_deleted(
+    call: &Call,
+    session: SessionId,
+    versions: &[Version],
+) -> Result<(), ApiError> {
     // All tags of the header are of other sessions.
     if versions.is_empty() {
         return Err(Code::VersionMismatch.into());
@@ -70,9 +124,9 @@ pub(super) async fn erase(call: Call) -> Result<Response, ApiError> {
     // An invalid address does not count towards the tenant's rate of changes.
     call.address()?;
     let admin = call.audited_admin()?;
-    let mut replayed = false;
+    let (mut idempotency, mut replayed) = (None, false);
     if call.name().is_some() {
-        let idempotency = call.idempotency(&ReceivedBody::default()).await?;
+        idempotency = call.idempotency(&ReceivedBody::default()).await?;
         replayed = resolve_last(&call, idempotency).await?;
     }
     let session = call.session()?;
@@ -85,6 +139,9 @@ pub(super) async fn erase(call: Call) -> Result<Response, ApiError> {
     {
         let text = "No session with this id is known. Use an owner's key to erase it from backups";
         return Err(ApiError::new(Code::SessionNotFound, text));
+    }
+    if !replayed && let Some((name, tag)) = call.name().zip(idempotency) {
+        Box::pin(remember(&call, name, tag)).await?;
     }
     if let Some(versions) = call.if_match()? {
         check_condition(&call, session, &versions).await?;

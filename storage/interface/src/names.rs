@@ -89,7 +89,7 @@ pub trait NamedSessions: Send + Sync {
     ) -> Result<SessionId, Failure>;
 
     /// The same for an erasure or an undeletion. It also finds a session whose region does not answer. With an
-    /// idempotency key, a repeated call finds the session of the first one, also after its erasure.
+    /// idempotency key, it finds the session that [`Self::remember_erasure`] has stored, also after its erasure.
     ///
     /// # Errors
     /// As for [`Self::resolve`]; [`Refused::KeyReused`](super::Refused::KeyReused).
@@ -100,6 +100,19 @@ pub trait NamedSessions: Send + Sync {
         idempotency: Option<IdempotencyTag>,
         timeout: Duration,
     ) -> Result<LastSession, Failure>;
+
+    /// Stores that the erasure by name with this idempotency key is for this session. Returns the session of the key's
+    /// first use.
+    ///
+    /// # Errors
+    /// See [`Failure`]; [`Refused::KeyReused`](super::Refused::KeyReused).
+    async fn remember_erasure(
+        &self,
+        key: SessionKey,
+        name: &SessionName,
+        idempotency: IdempotencyTag,
+        timeout: Duration,
+    ) -> Result<SessionId, Failure>;
 
     /// Gives a name to a session that has none. The call can be repeated. The caller must have checked that the client
     /// may change the session. `tag`: the tag to which the client's API key is limited.

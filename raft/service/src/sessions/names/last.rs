@@ -34,23 +34,44 @@ impl Names {
             Err(Failure::Refused(Refused::NotFound)) => None,
             Err(failure) => return Err(failure),
         };
+        let first = match idempotency {
+            Some(tag) => {
+                self.session_of_key(tenant, name, tag, None, deadline)
+                    .await?
+            }
+            None => None,
+        };
+        Ok(LastSession {
+            session: first.or(session).ok_or(Refused::NotFound)?,
+            replayed: first.is_some(),
+        })
+    }
+
+    /// The session of the erasure with this key. If the key is new, `session` is stored for it. `None` before format 15.
+    pub(super) async fn session_of_key(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        tag: IdempotencyTag,
+        session: Option<SessionId>,
+        deadline: Instant,
+    ) -> Result<Option<SessionId>, Failure> {
         let remembers = self
             .node
             .writes_format(Format::NAME_HISTORY)
             .map_err(unchanged)?;
-        let Some(tag) = idempotency.filter(|_| remembers) else {
-            let (session, replayed) = (session.ok_or(Refused::NotFound)?, false);
-            return Ok(LastSession { session, replayed });
-        };
+        if !remembers {
+            return Ok(None);
+        }
         let outcome = Box::pin(self.first_session(tenant, name, tag, session, deadline)).await;
         match outcome.map_err(unchanged)? {
-            Some(Outcome::Deleted { session, replayed }) => Ok(LastSession { session, replayed }),
+            Some(Outcome::Deleted { session, .. }) => Ok(Some(session)),
             Some(Outcome::Rejected(Rejection::TooManyKeys)) => {
                 let retry_after = RETRY_AFTER;
                 Err(Refused::TooManyRequests { retry_after }.into())
             }
             Some(_) => Err(Refused::KeyReused.into()),
-            None => Err(Refused::NotFound.into()),
+            None => Ok(None),
         }
     }
 

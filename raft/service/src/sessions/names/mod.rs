@@ -125,6 +125,19 @@ impl NamedSessions for Service {
             .await
     }
 
+    async fn remember_erasure(
+        &self,
+        key: SessionKey,
+        name: &SessionName,
+        idempotency: IdempotencyTag,
+        timeout: Duration,
+    ) -> Result<SessionId, Failure> {
+        let (names, deadline) = (&self.parts.names, deadline_in(timeout));
+        let first =
+            names.session_of_key(key.tenant, name, idempotency, Some(key.session), deadline);
+        Ok(first.await?.unwrap_or(key.session))
+    }
+
     async fn give_name(
         &self,
         key: SessionKey,
