@@ -1,16 +1,20 @@
-//! `pspd session save` and `put`: sends a file as it is. The server detects its encoding and its form.
+//! `pspd session save` and `put`: sends a file as it is, but for labels that would undo `--name` and `--tag`. The
+//! server detects its encoding and its form.
 //!
 //! A write is repeated once if its outcome is unknown, with an `Idempotency-Key`. A save without a condition needs no
 //! key, and asks the server to write nothing if nothing has changed. A new session without a name has no key unless the
 //! user gives one, because that key would choose its region.
 
+use std::collections::BTreeMap;
 use std::io::Read as _;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use api::document::{Session, SessionInput};
 use api::sessions::Written;
 use http::Method;
-use serde_json::json;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 use super::address::{Address, SESSIONS};
 use super::{if_at, word_of};
@@ -46,7 +50,10 @@ pub(super) async fn store(
     options: WriteOptions,
     output: Option<Output>,
 ) -> Result<(), Problem> {
-    let body = read(file.to_owned()).await?;
+    let mut body = read(file.to_owned()).await?;
+    if to.session.is_some() {
+        replace_own_labels(&mut body, &options);
+    }
     progress::say(&format!("storing {} bytes", body.len()));
     let stored = send(cluster, body, &to, &options).await?;
     let Written {
@@ -73,6 +80,43 @@ pub(super) async fn store(
         Some(_) => output::compact(&result, output),
         None => output::print(id),
     }
+}
+
+/// Puts `--name` and `--tag` into a document that has these fields. Otherwise each save would remove them from the
+/// session, until [`set_labels`] has set them again. All other bytes stay.
+fn replace_own_labels(body: &mut Vec<u8>, options: &WriteOptions) {
+    if let Some(name) = &options.name
+        && let Some(range) = find_field(body, "name")
+    {
+        body.splice(range, json!(name).to_string().into_bytes());
+    }
+    if !options.tags.is_empty()
+        && let Some(range) = find_field(body, "tags")
+        && let Ok(mut tags) = serde_json::from_slice::<Vec<String>>(&body[range.clone()])
+    {
+        // With `null`, the session keeps its tags, and a new one gets that of the API key.
+        let value = if tags.is_empty() {
+            Value::Null
+        } else {
+            add_tags(&mut tags, options);
+            json!(tags)
+        };
+        body.splice(range, value.to_string().into_bytes());
+    }
+}
+
+/// Where a document in UTF-8 has the value of a field. `None` for other files, such as one cookie with its `name`.
+fn find_field(body: &[u8], field: &str) -> Option<Range<usize>> {
+    let text = body.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(body);
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(text).ok()?;
+    let is_document = ["cookies", "origins", "tags"]
+        .into_iter()
+        .filter_map(|list| fields.get(list))
+        .any(|list| list.get().starts_with('['));
+    let value = fields.get(field).filter(|_| is_document)?.get();
+    // The raw value is a slice of `body`.
+    let start = value.as_ptr().addr().checked_sub(body.as_ptr().addr())?;
+    Some(start..start.saturating_add(value.len()))
 }
 
 /// Gives `--name` and `--tag` to a session that was seen with this `ETag`. Returns its `ETag` afterwards. A patch
@@ -169,15 +213,20 @@ fn labels(session: Option<&Session>, options: &WriteOptions) -> SessionInput {
     let tags = session.and_then(|session| typed(&session.tags).ok());
     let mut tags: Vec<String> = tags.unwrap_or_default();
     let before = tags.len();
-    for tag in &options.tags {
-        if !tags.contains(tag) {
-            tags.push(tag.clone());
-        }
-    }
+    add_tags(&mut tags, options);
     SessionInput {
         name: options.name.clone().filter(is_new),
         tags: (tags.len() > before).then_some(tags),
         ..SessionInput::default()
+    }
+}
+
+/// Adds each `--tag` that the list lacks.
+fn add_tags(tags: &mut Vec<String>, options: &WriteOptions) {
+    for tag in &options.tags {
+        if !tags.contains(tag) {
+            tags.push(tag.clone());
+        }
     }
 }
 
