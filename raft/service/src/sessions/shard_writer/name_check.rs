@@ -65,6 +65,10 @@ impl ShardWriter {
         if check.permits(&state, record.is_some()) {
             return Ok(None);
         }
+        // A node of release 0.9.0 or earlier does not wait for the end of a naming: it would answer the save with 404.
+        if state == NameState::Pending && check.may_create() && !job.request.options.wants_report {
+            return Err(TryError::NotReady(NotReadyReason::Timeout));
+        }
         // A write that began while the binding was open may be in the log, and not applied yet. Any entry after it
         // shows that, and moves the log time of all later leaders past the binding's end.
         let may_be_late = ShardHead::load(view)?.log_time <= check.open_until.plus(MAX_NOT_AFTER);
