@@ -141,15 +141,11 @@ impl Findings {
 
     pub(crate) fn add_name_key(&mut self, tenant: TenantId, why: Unusable) {
         console::note(&format!("the name key of {}: {why}", self.name_of(tenant)));
-        if let Unusable::NoMasterKey(number) = why {
-            self.locked.entry(number).or_default();
-        } else {
-            self.objects.insert("keys/names".to_owned());
-        }
+        self.objects.insert("keys/names".to_owned());
     }
 
     pub(crate) fn is_intact(&self) -> bool {
-        self.damaged == 0 && self.objects.is_empty() && self.locked.is_empty()
+        self.damaged == 0 && self.objects.is_empty()
     }
 
     /// Fails if anything is damaged.

@@ -327,6 +327,12 @@ async fn restore_name_keys(
             continue;
         }
         match check::or_unchecked(check::name_key(servers, &frame).await)? {
+            // With its API keys, the tenant could get a new name key, which no later restore replaces.
+            Some(Unusable::NoMasterKey(number)) => {
+                let text = format!("a name key needs master key {number}, which the cluster lacks");
+                let hint = "no API key or session is restored yet: add the key to the file of each node, and restore again, with --keys if the cluster has other tenants";
+                return Err(Problem::new(Exit::Failed, text).hint(hint));
+            }
             Some(why) => restored.findings.add_name_key(tenant, why),
             None => send_one(servers, &frame).await?,
         }
