@@ -303,7 +303,7 @@ impl<'a> Jar<'a> {
                     }
                     steps = steps.saturating_sub(1);
                     let is_allowed = !entry.cookie.secure || request.url.is_trusted();
-let is_missing = is_allowed && entry.is_for(&request.url);
+                    let is_missing = is_allowed && entry.is_for(&request.url);
                     if is_missing && request.is_complete && entry.is_always_sent() {
                         warnings.add("cookies that the browser no longer had at the end of the HAR are not kept", name);
                         return false;
