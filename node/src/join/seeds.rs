@@ -75,21 +75,17 @@ where
             for address in addresses {
                 match timeout(limit, ask(address)).await {
                     Ok(Ok(admitted)) => return Ok(admitted),
+                    // A seed of 0.9.0 or before would remove the old node without these checks.
+                    Ok(Err(ClusterChangeError::Refused(reason))) if reason.contains("replace") => {
+                        return Err(refused(ClusterChangeError::Refused(reason)));
+                    }
                     Ok(Err(error)) => failures.note(seed, error),
                     Err(_late) => failures.note_transient(seed, "it does not answer"),
                 }
             }
         }
         if let Some(refusal) = failures.refusal {
-            let text = "the cluster refuses to let this node join";
-            let hint = "a token admits a limited number of nodes, for a limited time: make another one with `pspd node join-token`";
-            let is_of_token = refusal.to_string().contains("token");
-            let problem = Problem::new(Exit::Config, text).because(refusal);
-            return Err(if is_of_token {
-                problem.hint(hint)
-            } else {
-                problem
-            });
+            return Err(refused(refusal));
         }
         let Some(last) = failures.transient else {
             let text = "no node in cluster.join.seeds has the authority's key, ca.key";
@@ -102,6 +98,18 @@ where
         }
         limit = ANSWER_TIMEOUT;
         sleep(ROUND_INTERVAL).await;
+    }
+}
+
+fn refused(refusal: ClusterChangeError) -> Problem {
+    let text = "the cluster refuses to let this node join";
+    let hint = "a token admits a limited number of nodes, for a limited time: make another one with `pspd node join-token`";
+    let is_of_token = refusal.to_string().contains("token");
+    let problem = Problem::new(Exit::Config, text).because(refusal);
+    if is_of_token {
+        problem.hint(hint)
+    } else {
+        problem
     }
 }
 
