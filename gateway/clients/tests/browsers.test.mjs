@@ -85,6 +85,23 @@ for (const [name, tool] of Object.entries({ Playwright: chromium, Puppeteer: pup
       assert.equal(await page.evaluate('document.cookie'), 'theme=dark');
     }
   });
+
+  test(`a restore into ${name} warns of storage that stays on the login's hosts`, async (t) => {
+    const browser = await launch(t, tool);
+    const context = tool === chromium ? await browser.newContext() : browser.defaultBrowserContext();
+    const warningsOf = async (saved) =>
+      (await psp.restore(saved, context)).warnings.map((it) => it.split(', which')[0]);
+    await psp.save('bob', { origins: [{ origin: shop.url, localStorage: [{ name: 'user', value: 'Bob' }] }] });
+    await psp.save('ada', 'sid=ada', { url: shop.url });
+    const page = await context.newPage();
+    await page.goto(`${other.url}/login`);
+    await page.evaluate('sessionStorage.user = "Eve"');
+    assert.deepEqual([await warningsOf('ada'), await warningsOf('bob')], [[], []]);
+    assert.deepEqual(await warningsOf('ada'), [`The browser keeps the localStorage or IndexedDB of ${shop.url}`]);
+    await page.goto(shop.url);
+    await page.evaluate('sessionStorage.user = "Ada"');
+    assert.deepEqual(await warningsOf('bob'), [`An open tab keeps the sessionStorage of ${shop.url}`]);
+  });
 }
 
 test('a save reads a tab that was open before Playwright connected', async (t) => {

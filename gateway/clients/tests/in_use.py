@@ -89,3 +89,24 @@ def test_data_without_a_format_replaces_the_login(context: BrowserContext) -> No
     psp.save("python-data", "sid=1", url=SHOP)
     state = psp.load("python-data")
     assert ([it["name"] for it in state["cookies"]], state["origins"]) == (["sid"], [])
+
+
+@pytest.mark.parametrize("is_attached", [False, True])
+def test_a_restore_warns_of_storage_that_stays(context: BrowserContext, tmp_path: Path, is_attached: bool) -> None:
+    """Only for the login's hosts, and also if no tab has shown the origin."""
+    psp = PSP()
+
+    def warnings_of(name: str) -> list[str]:
+        loaded = psp.restore(name, address_in(tmp_path) if is_attached else context)
+        return [it.split(", which")[0] for it in loaded.warnings]
+
+    psp.save("python-bob", {"origins": [{"origin": SHOP, "localStorage": [{"name": "user", "value": "Bob"}]}]})
+    psp.save("python-ada", "sid=ada", url=SHOP)
+    page = context.pages[0]
+    page.goto(f"{OTHER}/login")
+    page.evaluate("sessionStorage.user = 'Eve'")
+    assert warnings_of("python-ada") == warnings_of("python-bob") == []
+    assert warnings_of("python-ada") == [f"The browser keeps the localStorage or IndexedDB of {SHOP}"]
+    page.goto(SHOP)
+    page.evaluate("sessionStorage.user = 'Ada'")
+    assert warnings_of("python-bob") == [f"An open tab keeps the sessionStorage of {SHOP}"]

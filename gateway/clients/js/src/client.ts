@@ -2,11 +2,11 @@
 
 import { randomUUID } from 'node:crypto';
 import { withTarget } from './attach.js';
-import { apply, capture, originOf } from './browser.js';
+import { apply, capture, leftovers, originOf } from './browser.js';
 import { invalid, members, unexpected } from './errors.js';
 import { lostOnCapture, lostOnRestore } from './losses.js';
 import { installed } from './playwright.js';
-import { encode, formatOf, isDetectable } from './sources.js';
+import { encode, formatOf, isDetectable, refuseFileName } from './sources.js';
 import { type Answer, Transport } from './transport.js';
 import type {
   Browser, Format, Formats, LoadOptions, Loaded, Options, SaveOptions, Saved, StorageState,
@@ -145,8 +145,10 @@ export class PSP {
     return withTarget(browser, timeoutMs, async (target) => {
       const loaded = await this.get(name, { playwrightVersion: target.version });
       await apply(target, loaded.state, timeoutMs);
+      const known = [...new Set([...this.#origins.values()].flat())].flatMap(originOf);
+      const kept = await leftovers(target, loaded.state, known, timeoutMs);
       this.#remember(name, loaded.state);
-      return loaded;
+      return { ...loaded, warnings: [...loaded.warnings, ...this.#warn(name, kept)] };
     });
   }
 
@@ -158,6 +160,7 @@ export class PSP {
   }
 
   async #capture(name: string, browser: Browser, options: SaveOptions): Promise<{ body: string; lost: string[] }> {
+    refuseFileName(browser);
     const asked = options.origins ?? [];
     if (asked.some((origin) => originOf(origin).length === 0)) {
       throw invalid('Each of `origins` must begin with http:// or https://.');

@@ -5,6 +5,7 @@ import pickle
 import traceback
 from collections.abc import Callable
 from importlib import metadata
+from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
@@ -75,6 +76,14 @@ def test_what_stands_for_a_browser_is_not_sent_as_data(client: MakeClient, node:
     for source in [f" {only.url}/?token=1", Session(id="1")]:
         assert "no CDP address" in str(failure(client(only).save, "shop", source))
     assert only.requests == []
+
+
+def test_a_file_name_is_refused_with_the_advice_to_read_it(client: MakeClient, node: MakeNode) -> None:
+    psp = client(node(CREATED))
+    for source in ["al.json", "C:\\logins\\cookies.txt", Path("al")]:
+        assert str(failure(psp.save, "shop", source)).startswith("This looks like a file name: read the file")
+    for source in ["localhost:9222", "127.0.0.1"]:
+        assert "no CDP address" in str(failure(psp.save, "shop", source))
 
 
 def test_a_source_that_is_neither_a_browser_nor_data_is_refused(client: MakeClient, node: MakeNode) -> None:

@@ -13,9 +13,10 @@ from ._base import (
     format_of,
     is_detectable,
     load_request,
+    refuse_file_name,
     save_request,
 )
-from ._browser import apply, capture
+from ._browser import apply_and_check, capture
 from ._transport import send_async
 from ._types import Format, Loaded, Saved, SaveFormat
 
@@ -55,6 +56,7 @@ class AsyncPSP(Base):
         format = format or format_of(source)
         is_captured = format is None and not is_detectable(source)
         if is_captured:
+            refuse_file_name(source)
             more = self._origins_to_read(name, origins)
             source = await run_async(source, lambda target: capture(target, more), self._cluster.timeout)
             self._remember(name, source)
@@ -86,9 +88,12 @@ class AsyncPSP(Base):
     async def restore(self, name: str, browser: object) -> Loaded:
         """Puts a login into a running browser. Open pages see it after a reload. Other sites stay logged in."""
         loaded = await self.get(name)
-        await run_async(browser, lambda target: apply(target, loaded.state), self._cluster.timeout)
+        known = self._known_origins()
+        kept = await run_async(
+            browser, lambda target: apply_and_check(target, loaded.state, known), self._cluster.timeout
+        )
         self._remember(name, loaded.state)
-        return loaded
+        return Loaded(loaded.state, loaded.etag, loaded.warnings + self._warn(name, kept))
 
     async def delete(self, name: str) -> None:
         """Deletes a login. Raises `SessionNotFoundError` if there is none."""

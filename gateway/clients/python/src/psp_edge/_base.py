@@ -1,6 +1,7 @@
 """What both clients share: their settings, the requests that they make, and how they read the answers."""
 
 import json
+import os
 import re
 import sys
 import threading
@@ -61,6 +62,16 @@ def is_detectable(source: object) -> bool:
         return False
     # A subclass of dict may stand for a browser.
     return not hasattr(source, "cdp_url") and not hasattr(source, "capabilities")
+
+
+def refuse_file_name(source: object) -> None:
+    """Refuses a file name in the place of a browser. The error leaves it out, because a token can look the same."""
+    has_extension = isinstance(source, str) and "://" not in source and re.search(r"\.[A-Za-z]+$", source)
+    if has_extension or isinstance(source, os.PathLike):
+        raise PSPError(
+            "This looks like a file name: read the file and pass its text or bytes, as in "
+            "`save(name, Path(path).read_bytes())`. A CDP address begins with http:// or ws://."
+        )
 
 
 def _content_type_of(format: SaveFormat | None) -> str:
@@ -162,6 +173,10 @@ class Base:
         if not all(origins_of([origin]) for origin in asked):
             raise PSPError("`origins` must be a list of addresses that begin with http:// or https://.")
         return [*asked, *self._origins.get(name, [])]
+
+    def _known_origins(self) -> list[str]:
+        with self._lock:
+            return [origin for origins in self._origins.values() for origin in origins]
 
     def _remember(self, name: str, state: State) -> None:
         with self._lock:

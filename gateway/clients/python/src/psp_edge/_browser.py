@@ -168,7 +168,7 @@ async def _set_whole(context: Any, state: State) -> None:
     raise PSPError("A database lost its records three times: close the site's pages.", code="browser_failed")
 
 
-async def apply(target: Target, saved: State) -> None:
+async def _apply(target: Target, saved: State) -> None:
     """Replaces the cookies of the login's domains and the storage of its origins. Other sites keep theirs."""
     context = target.context
     if not hasattr(context, "set_storage_state"):
@@ -189,3 +189,59 @@ async def apply(target: Target, saved: State) -> None:
         busy = [it for it in present["origins"] if it.get("indexedDB") and it["origin"] in shown]
     await _release_databases(context, [it["origin"] for it in busy])
     await _set_whole(context, _merge(saved, present))
+
+
+_TAB_TIMEOUT_MS = 2_000
+"""How long a tab may take to answer: one that shows a dialog never does."""
+
+
+def _covers(saved: State, origin: str) -> bool:
+    """Whether a login has storage for an origin, or a cookie that its host gets."""
+    host = re.sub(r":\d+$", "", urlsplit(origin).netloc)
+    return any(it["origin"] == origin for it in saved["origins"]) or any(
+        f".{host}".endswith(it["domain"]) if it["domain"].startswith(".") else host == it["domain"]
+        for it in saved["cookies"]
+    )
+
+
+async def _tab_origins_with(context: Any, saved: State, expression: str) -> list[str]:
+    """The origins of the login's open tabs in which an expression is true."""
+    urls = []
+    for page in context.pages:
+        if any(_covers(saved, origin) for origin in origins_of([page.url])):
+            with suppress(Exception):
+                if await _done(page.locator(":root").evaluate(expression, timeout=_TAB_TIMEOUT_MS)):
+                    urls.append(page.url)
+    return origins_of(urls)
+
+
+async def _leftovers(target: Target, saved: State, known: list[str]) -> list[str]:
+    context = target.context
+    replaced = {it["origin"] for it in saved["origins"]}
+
+    def kept(urls: list[str]) -> list[str]:
+        return [origin for origin in origins_of(urls) if origin not in replaced and _covers(saved, origin)]
+
+    if target.attached:
+        await _announce_origins(context, kept(known + await _visited_urls(context)))
+    stored = [it["origin"] for it in (await _done(context.storage_state(indexed_db=True)))["origins"]]
+    stored += await _tab_origins_with(context, saved, _HAS_STORAGE)
+    tabs = await _tab_origins_with(context, saved, "sessionStorage.length > 0")
+    risk = "which may be another user's. To change users,"
+    return [
+        f"The browser keeps the localStorage or IndexedDB of {origin}, {risk} use a new context or profile."
+        for origin in kept(stored)
+    ] + [f"An open tab keeps the sessionStorage of {origin}, {risk} use a new tab." for origin in tabs]
+
+
+async def apply_and_check(target: Target, saved: State, known: list[str]) -> list[str]:
+    """Applies a login, and returns warnings of the storage that is left on its hosts.
+
+    That storage is not cleared, because callers add cookies to the storage of the same user. `known` origins are read
+    in addition to those that the tabs know.
+    """
+    await _apply(target, saved)
+    try:
+        return await _leftovers(target, saved, known)
+    except Exception:
+        return ["The login is restored, but the browser could not be checked for another user's storage."]

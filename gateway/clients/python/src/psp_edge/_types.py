@@ -35,4 +35,4 @@ class Loaded:
     etag: str
     """The version that was read, for `if_match`. Empty for `cookie-header`."""
     warnings: list[str]
-    """What the format cannot hold."""
+    """What the format cannot hold, and what storage a restore has left on the login's hosts."""
