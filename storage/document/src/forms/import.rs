@@ -244,13 +244,10 @@ fn checked(text: &Bytes) -> Result<Bytes, DocumentError> {
 
 /// Like [`checked`], for a list of cookies. `sqlite3 -json` prints Chrome's encrypted values as raw bytes.
 fn checked_list(text: &Bytes) -> Result<Bytes, DocumentError> {
-    checked(text).map_err(|error| match error {
-        DocumentError::InvalidUtf8 { .. }
-            if memchr::memmem::find(text, b"\"encrypted_value\"").is_some() =>
-        {
-            all_encrypted()
-        }
-        other => other,
+    checked(text).map_err(|error| {
+        let is_encrypted = matches!(error, DocumentError::InvalidUtf8 { .. })
+            && memchr::memmem::find(text, b"\"encrypted_value\"").is_some();
+        if is_encrypted { all_encrypted() } else { error }
     })
 }
 
