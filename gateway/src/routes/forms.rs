@@ -126,6 +126,12 @@ impl View {
             let text = "all cookies have expired, so a browser sends none; log in again and save the new login";
             append_warning(&mut headers, text);
         }
+        let has = forms::Storage::of(&stored.sections);
+        let is_for_tool = matches!(self.format(), None | Some(Format::Tool(_)));
+        if is_for_tool && !(has.has_cookies || has.has_origins || has.has_databases) {
+            let text = "the session has no cookies and no storage, so it logs no browser in; save it after the login";
+            append_warning(&mut headers, text);
+        }
         let parts = |Exported { body, warnings }| (Bytes::from(body), warnings);
         let (body, warnings) = match self {
             Self::Tagged(Format::Tool(output)) => {

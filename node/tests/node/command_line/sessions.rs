@@ -100,6 +100,10 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
         6
     );
 
+    user.complains("session load shop out.TXT", 0, "--format netscape");
+    let said = user.ends("session load shop out.txt --format netscape", 0);
+    assert!(!said.contains("JSON"), "{said}");
+
     user.complains("session rm shop", 6, "@shop");
     assert_eq!(user.text("session rm @shop"), id);
     let said = user.ends(&format!("session undelete {id}"), 0);

@@ -140,6 +140,8 @@ pub fn cookie_header(
     warn_of_session_storage(sections, &mut warnings)?;
     // Why cookies are not sent: those of the host, and the others.
     let (mut of_host, mut of_others) = (Warnings::default(), Warnings::default());
+    // A login is usually in an `HttpOnly` cookie, and others outlast it.
+    let mut expired = Warnings::default();
     for_each_accepted(sections, &mut warnings, |cookie, _, warnings| {
         let name = cookie.name();
         let path = canonical_path(&cookie.path);
@@ -154,6 +156,9 @@ pub fn cookie_header(
             return Ok(());
         }
         let refusal = if cookie.end().is_some_and(|end| end <= seconds(now)) {
+            if cookie.http_only {
+                expired.add("the header lacks HttpOnly cookies that have expired", name);
+            }
             Some("the header is empty, because cookies for `url` have expired, such as")
         } else if cookie.secure && !url.is_trusted() {
             Some("the header is empty, because `url` is not https, and its cookies are secure")
@@ -181,9 +186,11 @@ pub fn cookie_header(
     let mut pairs: Vec<_> = jar.into_values().collect();
     pairs.sort_by_key(|(order, _)| *order);
     let pairs: Vec<String> = pairs.into_iter().filter_map(|(_, pair)| pair).collect();
-    // The caller warns if the cookies of all sites have expired.
     let mut reasons = Vec::new();
-    if pairs.is_empty() && !has_only_expired_cookies(sections, now) {
+    if !pairs.is_empty() {
+        reasons = expired.finish();
+    } else if !has_only_expired_cookies(sections, now) {
+        // The caller warns if the cookies of all sites have expired.
         reasons = of_host.finish();
         if reasons.is_empty() {
             reasons = of_others.finish();

@@ -246,3 +246,15 @@ fn a_clients_own_notes_still_give_a_storage_state() {
     let (state, _) = loaded(&stored(body, Some(Form::Psp)).0, Output::Playwright(None));
     assert_eq!(state, r#"{"cookies":[],"x":null}"#);
 }
+
+#[test]
+fn a_cookie_header_names_the_expired_login_that_another_cookie_outlasts() {
+    let sections = login(&[
+        ("sid", r#""domain":"a.test","expires":1,"httpOnly":true"#),
+        ("banner", r#""domain":"a.test","expires":1"#),
+        ("lang", r#""domain":"a.test""#),
+    ]);
+    let (sent, warnings) = header(&sections, "https://a.test");
+    assert_eq!(sent, "lang=1");
+    assert!(warnings.ends_with("have expired: `sid`"), "{warnings}");
+}

@@ -81,6 +81,7 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
         } => {
             let document =
                 read::fetch(cluster, &Address::name(&name)?, format, read, output).await?;
+            read::warn_of_json_as_text(&document, file.as_deref());
             read::deliver(&document, file.as_deref())
         }
         SessionCommand::Get { id, format, read } => {

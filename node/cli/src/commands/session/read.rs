@@ -97,6 +97,14 @@ fn cookie_table(state: StorageState) -> Table {
     table
 }
 
+/// Warns of JSON in a file such as `cookies.txt`: curl and wget would send no cookie, without an error.
+pub(super) fn warn_of_json_as_text(document: &[u8], file: Option<&Path>) {
+    let extension = file.and_then(Path::extension).unwrap_or_default();
+    if extension.eq_ignore_ascii_case("txt") && matches!(document, [b'{' | b'[', ..]) {
+        console::note("warning: the file gets JSON; curl, wget and yt-dlp need --format netscape");
+    }
+}
+
 /// Writes a document to a file, or to standard output. A regular file is replaced in one step, with mode 0600.
 pub(super) fn deliver(document: &[u8], file: Option<&Path>) -> Result<(), Problem> {
     let Some(file) = file.filter(|file| *file != Path::new("-")) else {
