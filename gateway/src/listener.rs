@@ -137,7 +137,9 @@ where
         tasks: app.tasks.clone(),
         cut: app.cut_off.clone(),
     };
-    let service = service_fn(move |request| server.clone().answer(wanted.count(request, &unread)));
+    // Without the box, hyper keeps room for this large future in each idle connection.
+    let service =
+        service_fn(move |request| Box::pin(server.clone().answer(wanted.count(request, &unread))));
     let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
