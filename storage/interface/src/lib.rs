@@ -13,12 +13,16 @@
 mod list;
 mod names;
 mod permit;
+mod sharing;
+mod write_op;
 mod write_options;
 
 pub use list::{Cursor, ListReply, ListRequest, ListedSession};
 pub use model::service::{ExpiredSession, Failure, GatewayInfo, NameState, Receipt, Refused};
 pub use names::{LastSession, NamedRead, NamedSessions, NamedWrite};
 pub use permit::{LOCAL_WORK_TIME, NoPermit, Released, RunPermit, release_after, wait_released};
+pub use sharing::{LockStatus, ShareOp, SharingReport};
+pub use write_op::WriteOp;
 pub use write_options::{WriteOptions, WriteReport};
 
 use std::pin::Pin;
@@ -28,29 +32,11 @@ use async_trait::async_trait;
 use bincode::{Decode, Encode};
 use document::{CleanReport, Sections};
 use futures::Stream;
-use model::codec::Blob;
 use model::id::{RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
 use model::shard::{IdempotencyTag, Revision};
 use model::tagged::Added;
 use model::tenant::Policy;
 use model::time::UnixMillis;
-
-/// The kind of a write. The body has the client's bytes without their content coding, not yet parsed.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum WriteOp {
-    /// Creates a session from a body of API version 2.
-    Create(Blob),
-    /// Creates a session from a body of API version 1.
-    CreateV1(Blob),
-    /// Replaces those fields of the session that the body has.
-    Put(Blob),
-    /// Applies a JSON merge patch (RFC 7396) to the whole document.
-    Patch(Blob),
-    /// Removes expired cookies.
-    Clean,
-    /// Deletes the session.
-    Delete,
-}
 
 /// A write, as the gateway passes it to the store and as the store sends it to the leader's node.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -1,8 +1,12 @@
-//! The options of a write, and the leader's report of it. Both are new in release 0.10.0. They change no log entry, so
-//! they need no format.
+//! The options of a write, and the leader's report of it. Both are new in release 0.10.0. Only the fields of
+//! sharing need a format, which is 15.
 
+use document::sharing::SaveBySite;
 use model::service::ExpiredSession;
+use model::sharing::LockToken;
 use model::tagged_fields;
+
+use crate::sharing::SharingReport;
 
 /// How the leader carries out a write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,9 +20,15 @@ pub struct WriteOptions {
     pub predecessor: Option<Box<ExpiredSession>>,
     /// Whether a write that changes nothing may be answered with the current version (`Prefer: skip-unchanged`).
     pub skip_unchanged: bool,
+    /// The token of the session's lock (`PSP-Lock`).
+    pub lock: Option<LockToken>,
+    /// For a `Put`: which sites it saves, and how they are merged.
+    pub by_site: Option<Box<SaveBySite>>,
 }
 
-tagged_fields!(WriteOptions {} optional { 1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged });
+tagged_fields!(WriteOptions {} optional {
+    1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged, 5: lock, 6: by_site
+});
 
 /// What the leader has noticed in a write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +37,10 @@ pub struct WriteReport {
     pub warnings: Vec<String>,
     /// Whether nothing was written because of [`WriteOptions::skip_unchanged`].
     pub is_skipped: bool,
+    /// The sites whose change was not taken.
+    pub kept: Vec<String>,
+    /// The answer to a [`ShareOp`](crate::ShareOp).
+    pub sharing: Option<Box<SharingReport>>,
 }
 
-tagged_fields!(WriteReport {} optional { 1: warnings, 2: is_skipped });
+tagged_fields!(WriteReport {} optional { 1: warnings, 2: is_skipped, 3: kept, 4: sharing });
