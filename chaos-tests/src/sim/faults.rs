@@ -180,6 +180,8 @@ const REGIONS: &[Fault] = &[
     LoseRegion, LoseRegion, CutOffRegion, CutOffRegion, CutRegions, CutRegionsOneWay, RotateMasterKey, LateMasterKey, BackUp, BackUp,
     Kill, PowerCut,
 ];
+#[rustfmt::skip]
+const LOCKS: &[Fault] = &[LoseRegion, CutOffRegion, CutRegions, CutRegionsOneWay, BackUp, Kill, KillLeader, PowerCut];
 
 /// The faults of a style. A fault that is listed several times is drawn more often.
 const fn faults_of(style: Style) -> &'static [Fault] {
@@ -196,6 +198,7 @@ const fn faults_of(style: Style) -> &'static [Fault] {
         Style::Files => FILES,
         Style::Moves => MOVES,
         Style::Regions => REGIONS,
+        Style::Locks => LOCKS,
     }
 }
 
@@ -217,7 +220,7 @@ const MIN_SEEDS_OF_REGIONS: u64 = 8;
 pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) -> BTreeSet<String> {
     let enough = match style {
         None => MIN_SEEDS,
-        Some(Style::Regions) => MIN_SEEDS_OF_REGIONS,
+        Some(Style::Regions | Style::Locks) => MIN_SEEDS_OF_REGIONS,
         Some(_) => MIN_SEEDS_OF_A_STYLE,
     };
     if seeds < enough {
@@ -228,6 +231,7 @@ pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) ->
     let names = menus.map(|fault| fault.name());
     let others: &[&str] = match style {
         Some(Style::Regions) => &regions::REQUIRED_EVENTS,
+        Some(Style::Locks) => &regions::locks::REQUIRED_EVENTS,
         Some(Style::Moves) => &moves::REQUIRED_EVENTS,
         _ => &[DECAY],
     };

@@ -45,11 +45,13 @@ pub enum Style {
     Moves,
     /// Three regions are cut off, lost and return, while sessions move, keys are rotated and backups are taken.
     Regions,
+    /// Agents lock sessions and names in three regions, across moves, takeovers, deletions and a restore.
+    Locks,
 }
 
 impl Style {
     /// All styles.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Mixed,
         Self::Crashes,
         Self::Links,
@@ -62,6 +64,7 @@ impl Style {
         Self::Files,
         Self::Moves,
         Self::Regions,
+        Self::Locks,
     ];
     /// Number of styles, from the first one on, in which a node is replaced only if its disk is lost.
     const OF_A_FIXED_CLUSTER: usize = 7;

@@ -1,5 +1,5 @@
 //! Runs seeds of the simulation: new ones for a minute, those that once found bugs, some with several regions, some in
-//! which replicas move, and some twice to compare their traces.
+//! which replicas move, some with locks, and some twice to compare their traces.
 //!
 //! Each run uses the same seeds, from 1 on. `SEED=n` starts with another seed, `SECONDS=600` runs longer. For
 //! campaigns, there is the program `simulate`.
@@ -26,6 +26,8 @@ const SECONDS: u64 = 60;
 const REGION_SEEDS: RangeInclusive<u64> = 1..=24;
 /// The same for runs in which replicas move.
 const MOVE_SEEDS: RangeInclusive<u64> = 1..=16;
+/// The same for runs with locks.
+const LOCK_SEEDS: RangeInclusive<u64> = 1..=8;
 /// Events that only one seed in ten or fewer has. Campaigns check them.
 const RARE: [&str; 2] = ["fault LateMasterKey", "lost branch stayed as a conflict"];
 
@@ -108,6 +110,11 @@ fn runs_with_several_regions_hold() {
 #[test]
 fn runs_in_which_replicas_move_hold() {
     style_holds(Style::Moves, "moves", MOVE_SEEDS);
+}
+
+#[test]
+fn runs_with_locks_hold() {
+    style_holds(Style::Locks, "locks", LOCK_SEEDS);
 }
 
 /// Runs seeds of one style, which must pass and together have all its faults. `name` is the style's name in `simulate`.

@@ -179,7 +179,7 @@ impl Backup {
     }
 
     /// The frames for a restore.
-    fn frames(&self) -> Vec<Frame> {
+    pub(super) fn frames(&self) -> Vec<Frame> {
         let mut frames = Vec::new();
         for (SessionKey { tenant, session }, kept) in &self.sessions {
             let Some(key) = self.keys.get(&SessionKey::new(*tenant, *session)) else {
@@ -235,7 +235,7 @@ async fn export(
 }
 
 /// Takes a backup of all shards. Returns it with the number of missing sessions.
-async fn take(lab: &Lab, dice: &mut StdRng) -> Result<(Backup, usize), Failure> {
+pub(super) async fn take(lab: &Lab, dice: &mut StdRng) -> Result<(Backup, usize), Failure> {
     let mut backup = Backup {
         began: lab.trace.now(),
         since: lab.true_time(),

@@ -26,10 +26,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const CHECK_INTERVAL_OF_REGIONS: Duration = Duration::from_millis(250);
 
 impl Plan {
-    /// Adds the regions if the style is [`Style::Regions`]. Other plans stay unchanged.
+    /// Adds the regions if the style is [`Style::Regions`] or [`Style::Locks`]. Other plans stay unchanged.
     #[must_use]
     pub(in crate::sim) fn with_regions(mut self) -> Self {
-        if self.style != Style::Regions {
+        if !matches!(self.style, Style::Regions | Style::Locks) {
             return self;
         }
         let mut dice = rng(self.seed, 20);
@@ -50,6 +50,10 @@ impl Plan {
         self.sessions = 3 * dice.random_range(1..=3);
         self.think = 10..=dice.random_range(100..=500);
         self.tuning.log_bytes = 256 << 10;
+        if self.style == Style::Locks {
+            // The agents make most of the load.
+            (self.clients, self.sessions, self.think) = (3, 3, 500..=2_000);
+        }
         self
     }
 

@@ -14,12 +14,14 @@
 //! | `users.rs`, `history.rs` | the users, their operations, and the rules for these |
 //! | `backup.rs` | backups, and a restore into the same cluster |
 //! | `heal.rs` | what must hold at the end |
+//! | `locks` | the agents and rules of the style `locks` |
 
 mod backup;
 mod faults;
 mod heal;
 mod history;
 mod layout;
+pub(super) mod locks;
 mod master_keys;
 mod users;
 
@@ -98,6 +100,7 @@ pub(super) async fn play(lab: &Arc<Lab>, world: &mut World) -> Result<(), Violat
         };
         users.spawn(user.run());
     }
+    let locks = Box::pin(locks::Locks::start(lab, &mut users, &stop)).await?;
     world.schedule(CALM_MILLIS, Action::Fault);
     let end = Instant::now() + lab.plan.faults;
     while Instant::now() < end {
@@ -125,7 +128,11 @@ pub(super) async fn play(lab: &Arc<Lab>, world: &mut World) -> Result<(), Violat
     world.until_copies_catch_up().await?;
     heal::last_reads(lab).await?;
     world.check_single_home()?;
-    world.check_replicas()
+    world.check_replicas()?;
+    if let Some(locks) = locks {
+        Box::pin(locks.finish(world)).await?;
+    }
+    Ok(())
 }
 
 async fn make_tenants(lab: &Arc<Lab>, world: &mut World) -> Result<(), Violation> {
