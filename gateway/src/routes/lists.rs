@@ -1,6 +1,8 @@
 //! Lists a tenant's sessions, a page at a time.
 
 use axum::response::Response;
+use document::sharing::Health;
+use document::site::site_of;
 use http::StatusCode;
 use interface::ListRequest;
 use model::limits::MAX_LIST;
@@ -54,6 +56,8 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
         limit,
         tag: text("tag"),
         name: text("name"),
+        site: text("site").as_deref().map(parse_site).transpose()?,
+        health: text("health").as_deref().map(parse_health).transpose()?,
         timeout: deadline.time,
         scope: call.caller.access.tag.clone(),
     };
@@ -64,11 +68,23 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
         .map(|after| call.app.tokens.seal_cursor(call.caller.tenant, after));
     let body = answers::list_reply(&reply, Page { limit, offset }, next);
     let mut answer = Answer::json(StatusCode::OK, vec![body]);
-    for filter in ["tag", "name"] {
+    for filter in ["tag", "name", "site", "health"] {
         if query.get(filter) == Some("") {
             let text = format!("the filter `{filter}` is ignored, because it is empty");
             append_warning(&mut answer.headers, &text);
         }
     }
     answer.send(&call).await
+}
+
+/// The error does not repeat the text, because a URL may have a token.
+fn parse_site(text: &str) -> Result<String, ApiError> {
+    let why = "site must be a host or a URL, as in shop.example";
+    site_of(text).ok_or_else(|| ApiError::new(Code::InvalidQuery, why))
+}
+
+fn parse_health(text: &str) -> Result<Health, ApiError> {
+    let why = "health must be ok, ends_soon, needs_login or unknown";
+    text.parse()
+        .map_err(|_unknown| ApiError::new(Code::InvalidQuery, why))
 }

@@ -13,9 +13,11 @@ use crate::answers;
 use crate::call::{CONSISTENCY, Call};
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Tag};
-use crate::respond::{Answer, empty, insert_name};
+use crate::respond::{Answer, append_warning, empty, insert_name};
 
 const STALENESS: HeaderName = HeaderName::from_static("psp-staleness-ms");
+const LACKS_ANSWER: &str = "the saved state lacks the newest answer to a refresh request, so its refresh token is \
+    spent; load it again after the next save, or apply the answers of GET /refresh";
 
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     let view = View::of(&call)?;
@@ -34,7 +36,7 @@ pub(super) async fn read_as(call: Call, view: View) -> Result<Response, ApiError
             .collect(),
         Some(Condition::Any) | None => Vec::new(),
     };
-    let found = fetch(&call, address, &known).await?;
+    let mut found = fetch(&call, address, &known).await?;
     let version = found.version();
     if let Some(wanted) = call.if_match()?
         && !wanted.contains(&version)
@@ -62,6 +64,9 @@ pub(super) async fn read_as(call: Call, view: View) -> Result<Response, ApiError
             return Ok(response);
         }
     };
+    if stored.lacks_answer {
+        append_warning(&mut found.headers, LACKS_ANSWER);
+    }
     let answer = view.answer(&call, *stored, found.headers).await?;
     answer.send(&call).await
 }

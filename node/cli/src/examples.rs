@@ -29,9 +29,11 @@ pspd session get @github -o table
 pspd session get @github --format playwright --playwright-version 1.66
 pspd session ls
 pspd session ls --tag ci --limit 1000 -o json
+pspd session ls --site github.com --health needs_login
 pspd session watch @github
 pspd session watch @github --count 1 --timeout 5m -o json
 pspd session name 00000cd9-f8aa-8ab7-8c3b-e81499f9205b github
+pspd session unlock github
 pspd session rm @github
 pspd session conflicts
 pspd session conflicts @github

@@ -344,12 +344,17 @@ fn refusal(exit: Exit, status: StatusCode, body: &[u8]) -> Problem {
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
     let member = |name: &str| body[name].as_str().map(printable);
     let mut text = member("error").unwrap_or_else(|| "no reason was given".to_owned());
-    for name in ["path", "version", "details"] {
+    for name in ["path", "version", "details", "holder", "expires"] {
         if let Some(value) = member(name).filter(|value| !text.contains(value.as_str())) {
             text.push_str(&format!(" ({name}: {value})"));
         }
     }
     let problem = Problem::new(exit, format!("{}: {text}", status.as_u16()));
+    if status == StatusCode::LOCKED {
+        return problem.hint(
+            "another client holds the session's lock: try again after its end, or break it with `pspd session unlock NAME`",
+        );
+    }
     let Some(request) = member("requestId") else {
         return problem;
     };

@@ -7,6 +7,7 @@ use primitives::name::SessionName;
 use primitives::time::UnixMillis;
 
 use super::serve::DEFAULT_SOURCE;
+use super::sharing::Health;
 use super::text::push_json;
 use primitives::date::format_date;
 
@@ -105,6 +106,8 @@ pub struct ListEntry<'a> {
     pub size: u64,
     /// The document's summary.
     pub summary: &'a Summary,
+    /// The health of its sites. The entry has no member `health` if this is empty.
+    pub health: &'a [(String, Health)],
 }
 
 /// Appends the JSON object of a session in a list.
@@ -172,6 +175,22 @@ pub fn write_list_entry(out: &mut Vec<u8>, line: &ListEntry<'_>) {
     out.extend_from_slice(b",\"version\":");
     push_json(out, &line.version.to_string());
     push_number(out, "size", line.size);
+    push_health(out, line.health);
+    out.push(b'}');
+}
+
+/// Appends `,"health":{"site":"ok"}`, or nothing without a site.
+fn push_health(out: &mut Vec<u8>, sites: &[(String, Health)]) {
+    if sites.is_empty() {
+        return;
+    }
+    out.extend_from_slice(b",\"health\":");
+    for (place, (site, health)) in sites.iter().enumerate() {
+        out.push(if place == 0 { b'{' } else { b',' });
+        push_json(out, site);
+        out.push(b':');
+        push_json(out, health.as_str());
+    }
     out.push(b'}');
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use document::Summary;
+use document::sharing::Health;
 use model::id::{RegionId, SessionId, TenantId, Version};
 use model::time::UnixMillis;
 
@@ -31,10 +32,28 @@ pub struct ListRequest {
     pub tag: Option<String>,
     /// Lists only sessions with this name.
     pub name: Option<String>,
+    /// Lists only sessions with this site, as `document::site::site_of` writes it. Needs format 15.
+    pub site: Option<String>,
+    /// Lists only sessions in which a site has this health; with `site`, that site. Needs format 15.
+    pub health: Option<Health>,
     /// If set, the caller can only see sessions with this tag.
     pub scope: Option<String>,
     /// The time limit.
     pub timeout: Duration,
+}
+
+impl ListRequest {
+    /// Whether the request leaves out sessions by their content.
+    #[must_use]
+    pub const fn is_filtered(&self) -> bool {
+        self.tag.is_some() || self.name.is_some() || self.scope.is_some() || self.filters_sites()
+    }
+
+    /// Whether the request names a site or a health.
+    #[must_use]
+    pub const fn filters_sites(&self) -> bool {
+        self.site.is_some() || self.health.is_some()
+    }
 }
 
 /// A session in a list.
@@ -56,6 +75,8 @@ pub struct ListedSession {
     pub bytes: u64,
     /// What a list shows of the document. It has no cookie's value.
     pub summary: Summary,
+    /// The health of at most 64 sites, sorted by site. Empty if no site is known.
+    pub health: Vec<(String, Health)>,
 }
 
 /// A page of a list.

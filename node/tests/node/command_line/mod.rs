@@ -4,5 +4,6 @@ mod local;
 mod master_key;
 mod outages;
 mod sessions;
+mod sharing;
 mod tenants;
 mod user;

@@ -56,6 +56,8 @@ pub(crate) enum Job {
     MaintainStoredBytes,
     /// Removes the chunks of a write that has failed.
     DropFailedChunks,
+    /// Gives sessions of earlier formats their site tables and index tokens.
+    IndexSites,
 }
 
 /// Which rounds of a job take place.
@@ -89,6 +91,7 @@ impl Job {
             Self::DeliverConflicts => (1000, 1000, Runs::WithOtherRegions),
             Self::MaintainKeys => (100, 1000, Runs::Always),
             Self::RemoveUnusedBindings => (HOUR, 24 * HOUR, Runs::Always),
+            Self::IndexSites => (10_000, MINUTE, Runs::Always),
             Self::MaintainStoredBytes | Self::DropFailedChunks => (0, 0, Runs::OnEvents),
         }
     }

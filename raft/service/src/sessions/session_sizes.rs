@@ -189,6 +189,7 @@ impl SessionSizes {
             tag: None,
             name: None,
             scope: None,
+            sites: model::tagged::Added::default(),
             scan: 1,
             timeout: QUERY_TIMEOUT,
         };

@@ -66,6 +66,8 @@ pub(crate) fn first_page(tenant: TenantId, limit: usize, timeout: Duration) -> L
         limit,
         tag: None,
         name: None,
+        site: None,
+        health: None,
         scope: None,
         timeout,
     }

@@ -42,6 +42,7 @@ fn a_list_entry_has_the_fields_of_both_reference_servers_and_no_value() {
         expired: false,
         size: 42,
         summary: &input.summary,
+        health: &[],
     };
     write_list_entry(&mut out, &line);
     let text = String::from_utf8(out).unwrap();

@@ -4,11 +4,12 @@
 //! key belongs to the tenant and the shard, and is stored with the keys of the tenant's sessions ([`INDEX_KEY_ID`]). So
 //! equal texts have equal tokens only within a tenant and a shard.
 //!
-//! Invariant: the index has exactly the tokens in the records of the sessions that live here.
+//! Invariant: the index has exactly the tokens in the records of the sessions that live here, but [`SITES_INDEXED`].
 
 use bytes::Bytes;
 
 use crate::id::{SessionId, SessionKey, TenantId};
+use crate::shard::indexed_sites::{self, SITES_INDEXED};
 use crate::state::{Key, StateError, StateRead, StateWrite};
 
 /// An index token: the keyed hash of a name or tag. Two texts may have the same token, so the caller must compare the
@@ -24,13 +25,22 @@ pub(super) fn update_tokens(
     SessionKey { tenant, session }: SessionKey,
     old: &[IndexToken],
     new: &[IndexToken],
-) {
+) -> Result<(), StateError> {
     for gone in old.iter().filter(|token| !new.contains(token)) {
-        state.delete(Key::IndexToken(tenant, *gone, session));
+        if *gone == SITES_INDEXED {
+            indexed_sites::add(state, tenant, -1)?;
+        } else {
+            state.delete(Key::IndexToken(tenant, *gone, session));
+        }
     }
     for come in new.iter().filter(|token| !old.contains(token)) {
-        state.put(Key::IndexToken(tenant, *come, session), Bytes::new());
+        if *come == SITES_INDEXED {
+            indexed_sites::add(state, tenant, 1)?;
+        } else {
+            state.put(Key::IndexToken(tenant, *come, session), Bytes::new());
+        }
     }
+    Ok(())
 }
 
 /// A tenant's sessions with this index token, in the order of their ids, from `from` on, at most `limit`.

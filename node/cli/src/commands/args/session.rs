@@ -78,6 +78,22 @@ pub(crate) struct ReadOptions {
     pub(crate) playwright_version: Option<String>,
 }
 
+/// The health of a site's login.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub(crate) enum Health {
+    /// An agent reported that it works, or it ends in more than a day.
+    Ok,
+    /// It ends within a day.
+    #[value(alias = "ends-soon")]
+    EndsSoon,
+    /// An agent found it logged out, a refresh was interrupted, or it has ended.
+    #[value(alias = "needs-login")]
+    NeedsLogin,
+    /// It has no report and no known end.
+    Unknown,
+}
+
 /// The options of `ls`.
 #[derive(Debug, Args)]
 pub(crate) struct ListOptions {
@@ -87,6 +103,12 @@ pub(crate) struct ListOptions {
     /// List only sessions whose document has this `name`, or with `@NAME` the session that was saved under it.
     #[arg(long)]
     pub(crate) name: Option<String>,
+    /// List only sessions with this site, given as any of its hosts or URLs.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) site: Option<String>,
+    /// List only sessions in which a site has this health; with `--site`, that site.
+    #[arg(long, value_enum, ignore_case = true)]
+    pub(crate) health: Option<Health>,
     /// Upper bound of sessions in the list.
     #[arg(long, default_value_t = 100)]
     pub(crate) limit: u32,
@@ -184,6 +206,11 @@ pub(crate) enum SessionCommand {
         /// The name: 1 to 128 of letters, digits, `.`, `_` and `-`. Case counts.
         name: String,
     },
+    /// Break a session's lock, so that its holder can no longer save. Needs an owner's key.
+    Unlock {
+        /// Name of the session, or its id.
+        name: String,
+    },
     /// Delete sessions. They can be restored for 7 days.
     #[command(alias = "delete")]
     Rm {
@@ -244,7 +271,7 @@ impl SessionCommand {
             | Self::Erase { id, .. } => std::slice::from_ref(id),
             Self::Put { id, .. } | Self::Conflicts { id } => id.as_slice(),
             Self::Rm { ids } | Self::Undelete { ids } => ids,
-            Self::Save { .. } | Self::Load { .. } | Self::Ls(_) => &[],
+            Self::Save { .. } | Self::Load { .. } | Self::Unlock { .. } | Self::Ls(_) => &[],
         }
     }
 

@@ -8,12 +8,18 @@ use model::limits::MAX_LIST;
 use serde_json::Value;
 
 use super::address::{Address, SESSIONS};
+use super::word_of;
 use crate::commands::args::session::ListOptions;
 use crate::commands::output::{Output, cells, print, table, take_list};
 use client::{Http, get, percent_encode, typed};
-use environment::exit::Problem;
+use environment::exit::{Exit, Problem};
 use environment::printable::printable;
 use environment::{console, progress};
+
+/// Most sites in a row of the table.
+const MAX_SHOWN_SITES: usize = 3;
+/// The order of the sites in a row. `unknown` is last, because most such sites have no login.
+const HEALTH_ORDER: [&str; 4] = ["needs_login", "ends_soon", "ok", "unknown"];
 
 /// The sessions that were read. `-o json` prints the server's JSON, which may have members of a later version.
 struct Listed {
@@ -79,9 +85,10 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
         console::note(&format!("{shown} has expired, and cannot be loaded"));
     }
     let heads = [
-        "ID", "@NAME", "NAME", "TAGS", "VERSION", "COOKIES", "ORIGINS", "BYTES", "UPDATED",
+        "ID", "@NAME", "NAME", "TAGS", "VERSION", "COOKIES", "ORIGINS", "BYTES", "UPDATED", "SITES",
     ];
     let rows = sessions.into_iter().map(|(session, _)| {
+        let sites = shown_sites(&session);
         let saved_as = session.psp_name.map(|name| format!("@{name}"));
         let facts = session.facts;
         cells![
@@ -93,10 +100,38 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
             facts.cookie_count,
             facts.origin_count,
             facts.size,
-            facts.updated
+            facts.updated,
+            sites
         ]
     });
     table(heads, rows)
+}
+
+/// The first sites as `SITE:HEALTH`, and the number of the others.
+fn shown_sites(session: &Summary) -> Vec<String> {
+    let mut sites: Vec<_> = session.health.iter().collect();
+    sites.sort_by_key(|(_, health)| {
+        HEALTH_ORDER
+            .iter()
+            .position(|word| *word == health.as_str())
+    });
+    let others = sites.len().saturating_sub(MAX_SHOWN_SITES);
+    let first = sites.iter().take(MAX_SHOWN_SITES);
+    first
+        .map(|(site, health)| format!("{site}:{health}"))
+        .chain((others > 0).then(|| format!("+{others}")))
+        .collect()
+}
+
+/// Fails if an older server has ignored `--site` or `--health`: each session that matches them has a site.
+fn check_filtered(options: &ListOptions, list: &List) -> Result<(), Problem> {
+    let filters_sites = options.site.is_some() || options.health.is_some();
+    let mut sessions = list.sessions.iter();
+    if filters_sites && sessions.any(|session| session.health.is_empty()) {
+        let text = "the server ignores --site and --health";
+        return Err(Problem::new(Exit::Refused, text).hint("upgrade it, or leave them out"));
+    }
+    Ok(())
 }
 
 /// Reads at most `limit` sessions. Pages can be short if there is a filter.
@@ -111,10 +146,13 @@ async fn pages(cluster: &Http, options: &ListOptions, limit: usize) -> Result<Li
             session.psp_name.as_deref() == Some(saved_as.bare()) || Some(&*session.name) == name
         })
     };
+    let health = options.health.map(|health| word_of(&health));
     let mut filter = String::new();
     for (parameter, value) in [
         ("tag", options.tag.as_deref()),
         ("name", name.filter(|_| saved_as.is_none())),
+        ("site", options.site.as_deref()),
+        ("health", health.as_deref()),
     ] {
         if let Some(value) = value {
             filter.push_str(&format!("&{parameter}={}", percent_encode(value)));
@@ -126,6 +164,7 @@ async fn pages(cluster: &Http, options: &ListOptions, limit: usize) -> Result<Li
         let left = if saved_as.is_some() { MAX_LIST } else { left };
         let mut page = get(cluster, &format!("{SESSIONS}?limit={left}{filter}{cursor}")).await?;
         let list: List = typed(&page)?;
+        check_filtered(options, &list)?;
         let more = list
             .sessions
             .into_iter()

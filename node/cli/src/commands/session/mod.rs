@@ -14,7 +14,7 @@ use api::sessions::{
 use api::tenants::{ErasureStatus, TenantReceipt};
 use http::Method;
 use model::id::SessionId;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Context;
 use super::args::session::{Keep, SessionCommand};
@@ -99,6 +99,7 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
             let named = send(cluster, Method::PUT, &path, &NameInput { name }).await?;
             output::text(&id, &named, output)
         }
+        SessionCommand::Unlock { name } => unlock(cluster, &name, output).await,
         SessionCommand::Rm { ids } => for_each(cluster, &ids, Method::DELETE, "", output).await,
         SessionCommand::Undelete { ids } => {
             for_each(cluster, &ids, Method::POST, "/undelete", output).await
@@ -150,6 +151,19 @@ async fn for_each(
         output::text(&id, &answer, output)?;
     }
     Ok(())
+}
+
+/// Breaks a lock. The request is not repeated, because a repetition could break the next holder's lock.
+async fn unlock(cluster: &Http, name: &str, output: Option<Output>) -> Result<(), Problem> {
+    let session = if name.parse::<SessionId>().is_ok() {
+        Address::parse(name)?
+    } else {
+        Address::name(name)?
+    };
+    let path = session.path() + "/lock?force=true";
+    cluster.call(&Call::new(Method::DELETE, &path)).await?;
+    let result = json!({"session": session.to_string(), "status": "unlocked"});
+    output::if_asked(&result, output)
 }
 
 async fn conflicts(

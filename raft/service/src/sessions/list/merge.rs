@@ -205,8 +205,7 @@ impl Lists {
         counted: Vec<(GroupId, Counted)>,
         deadline: Instant,
     ) -> Result<ListReply, TryError> {
-        let is_filtered =
-            request.tag.is_some() || request.name.is_some() || request.scope.is_some();
+        let is_filtered = request.is_filtered();
         let total: u64 = counted.iter().map(|(_, counted)| counted.live).sum();
         let mut page = ListReply {
             total: if is_filtered { 0 } else { total },

@@ -12,6 +12,8 @@
 pub(crate) mod merge;
 mod moved;
 mod scan;
+pub(crate) mod site_indexer;
+mod sites;
 
 pub(crate) use scan::ids;
 
@@ -48,10 +50,10 @@ const BYTES_OF_WORK_PER_RECORD: usize = 4096;
 
 impl PartRequest {
     const fn is_filtered(&self) -> bool {
-        self.tag.is_some() || self.name.is_some() || self.scope.is_some()
+        self.tag.is_some() || self.name.is_some() || self.scope.is_some() || self.sites.0.is_set()
     }
 
-    /// An index token that all requested sessions have.
+    /// The index token of a name or tag that all requested sessions have.
     fn index_token(&self, tokenizer: &IndexTokenizer) -> Option<IndexToken> {
         let name = self.name.iter().map(|name| tokenizer.of_name(name));
         let tags = self.tag.iter().chain(&self.scope);
@@ -124,6 +126,9 @@ impl Lists {
         permit: &dyn RunPermit,
     ) -> Result<ListReply, TryError> {
         let links = self.node.links()?;
+        if request.filters_sites() {
+            self.node.needs_format(Format::SHARING)?;
+        }
         let all = self.regions.shards_of(&links, request.tenant)?;
         let _released = (all.iter()).find_map(|group| release_if_far(&self.node, *group, permit));
         self.successors
@@ -152,7 +157,7 @@ impl Lists {
         counts: &[Counted],
         deadline: Instant,
     ) -> Result<ListReply, TryError> {
-        let filtered = request.tag.is_some() || request.name.is_some() || request.scope.is_some();
+        let filtered = request.is_filtered();
         let begin = |after: Cursor| group_in_region(links, after.session, after.region);
         let first = request.after.map(begin);
         let first = first.transpose()?;
@@ -319,6 +324,8 @@ impl Lists {
         let now = group.log_time().max(ShardHead::load(&view)?.log_time);
         let live = shard::live_sessions(&view, request.tenant)?;
         let records = usize::try_from(live).unwrap_or(usize::MAX);
+        let opens_documents =
+            request.sites.is_set() && shard::has_unindexed_sites(&view, request.tenant)?;
         let keys = Arc::clone(&self.node.keys);
         let (tenant, deadline) = (request.tenant, deadline_in(request.timeout));
         let notes = self.replication.last_acknowledged(group, tenant)?;
@@ -329,10 +336,15 @@ impl Lists {
                 request: &request,
                 now,
                 notes: &notes,
+                opens_documents,
             };
             reader.scan(among)
         };
-        let work = records.saturating_mul(BYTES_OF_WORK_PER_RECORD);
+        let work = if opens_documents {
+            usize::MAX
+        } else {
+            records.saturating_mul(BYTES_OF_WORK_PER_RECORD)
+        };
         let scanned = self.node.worker_threads.run(work, job).await??;
         self.replication
             .until_all_acknowledged(group, tenant, &scanned.changes, deadline)
@@ -354,5 +366,6 @@ fn listed(row: Row) -> ListedSession {
         expired: row.expired,
         bytes: row.bytes,
         summary: row.summary,
+        health: row.health.0,
     }
 }

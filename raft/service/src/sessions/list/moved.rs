@@ -14,6 +14,7 @@ use interface::ListRequest;
 use model::id::{GroupId, RegionId, SessionId, SessionKey};
 use model::limits::MAX_LIST;
 use model::shard::Location;
+use model::tagged::Added;
 use tokio::time::{Instant, sleep};
 
 use super::Lists;
@@ -21,7 +22,7 @@ use crate::error::{NotReadyReason, TryError};
 use crate::regions::homes::LocationQuery;
 use crate::routing::deadline::time_left;
 use crate::routing::links::{Links, group_in_region};
-use crate::routing::wire::payloads::{Part, PartRequest, Row};
+use crate::routing::wire::payloads::{Part, PartRequest, Row, SiteFilter};
 use crate::routing::wire::{Reply, Request};
 
 /// Sessions that are looked for at a time.
@@ -222,6 +223,10 @@ pub(super) fn part_of(
         after,
         skip: 0,
         limit: 0,
+        sites: Added(SiteFilter {
+            site: request.site.clone(),
+            health: request.health,
+        }),
         tag: request.tag.clone(),
         name: request.name.clone(),
         scope: request.scope.clone(),

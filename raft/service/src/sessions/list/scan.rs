@@ -2,16 +2,21 @@
 
 use std::collections::HashMap;
 
+use document::sharing::Health;
 use model::codec;
 use model::id::{SessionId, SessionKey, TenantId};
 use model::limits::MAX_LIST;
 use model::shard::{self, IndexToken, Live, Record};
 use model::state::{Key, StateError, StateRead};
+use model::tagged::Added;
 use model::time::UnixMillis;
 
+use super::sites::{lacks_table, table_of_document};
 use crate::encryption::content::{self, ContentError};
 use crate::encryption::index_tokens::IndexTokenizer;
-use crate::encryption::keys::KeyRing;
+use crate::encryption::keys::{KeyRing, SealingKey};
+use crate::encryption::sharing::{circumstances, open_sites};
+use crate::node::view::job_size;
 use crate::regions::replication::last_acknowledged::AcknowledgedVersion;
 use crate::routing::wire::payloads::{Part, PartRequest, Row};
 
@@ -20,6 +25,8 @@ const MAX_PART_BYTES: usize = 4 * 1024 * 1024;
 /// Fewest and most records that are read from the state at a time.
 const MIN_PAGE_RECORDS: usize = 16;
 const MAX_PAGE_RECORDS: usize = 256;
+/// This many bytes of a document that a filter opens count as one record that was read.
+const DOCUMENT_BYTES_PER_RECORD: usize = 1024;
 /// Most records that [`ids`] reads.
 const MAX_ID_RECORDS: usize = 10_000;
 
@@ -121,6 +128,8 @@ pub(super) struct Reader<'a, V> {
     pub(super) now: UnixMillis,
     /// The versions to show of sessions whose newest versions may not be acknowledged yet.
     pub(super) notes: &'a HashMap<SessionId, AcknowledgedVersion>,
+    /// Whether the request filters by site or health, and the index lacks the sites of some sessions.
+    pub(super) opens_documents: bool,
 }
 
 impl<V: StateRead> Reader<'_, V> {
@@ -140,7 +149,7 @@ impl<V: StateRead> Reader<'_, V> {
         let among = match request.is_filtered() {
             false => None,
             true => match IndexTokenizer::load(self.view, self.keys, tenant)? {
-                Some(tokenizer) => request.index_token(&tokenizer),
+                Some(tokenizer) => self.index_token(&tokenizer),
                 // The tenant never had a session here.
                 None => return Ok(scanned),
             },
@@ -168,6 +177,13 @@ impl<V: StateRead> Reader<'_, V> {
             }
         }
         Ok(scanned)
+    }
+
+    /// An index token that all requested sessions have.
+    fn index_token(&self, tokenizer: &IndexTokenizer) -> Option<IndexToken> {
+        let of_sites = self.request.sites.index_token(tokenizer);
+        let of_sites = of_sites.filter(|_| !self.opens_documents);
+        self.request.index_token(tokenizer).or(of_sites)
     }
 
     /// Reads the sessions that have come from other regions lately.
@@ -220,6 +236,10 @@ impl<V: StateRead> Reader<'_, V> {
         scanned.part.last = Some(session);
         let note = self.notes.get(&session);
         let note = note.filter(|note| note.is_same_history(&record));
+        // The stored document is not that of the noted version. So the filter waits for the newest version instead.
+        let note = note.filter(|note| {
+            !(self.request.sites.is_set() && note.live.as_deref().is_some_and(lacks_table))
+        });
         if note.is_some() {
             scanned.shown_acknowledged.extend(record.feed_position());
         }
@@ -257,22 +277,45 @@ impl<V: StateRead> Reader<'_, V> {
         if !matches {
             return Ok(0);
         }
+        let sites = self.health(&key, session_key, live, part)?;
+        let Some(health) = request.sites.select(sites) else {
+            return Ok(0);
+        };
         if part.skipped < request.skip {
             part.skipped += 1;
             return Ok(0);
         }
-        let bytes = codec::encode(&summary).len();
+        let bytes = codec::encode(&(&summary, &health)).len();
         part.rows.push(Row {
             session,
             version: live.version,
             created: live.created,
             updated: live.updated,
+            health: Added(health),
             expires: live.expires,
             expired: live.expires.is_some_and(|at| at <= self.now),
             bytes: live.plain_bytes,
             summary,
         });
         Ok(bytes)
+    }
+
+    /// The health of all sites of a session. Only a filter opens the document of a session that has no table yet.
+    fn health(
+        &self,
+        key: &SealingKey,
+        session_key: SessionKey,
+        live: &Live,
+        part: &mut Part,
+    ) -> Result<Vec<(String, Health)>, ContentError> {
+        let table = if self.opens_documents && lacks_table(live) {
+            part.scanned += job_size(live.plain_bytes) / DOCUMENT_BYTES_PER_RECORD;
+            Some(table_of_document(self.view, key, session_key, live)?)
+        } else {
+            open_sites(key, session_key, live.sharing())?
+        };
+        let health = table.map(|table| table.health(circumstances(live, self.now)));
+        Ok(health.unwrap_or_default())
     }
 }
 

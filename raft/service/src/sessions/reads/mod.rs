@@ -417,6 +417,7 @@ impl Reads {
             updated: written,
             expires: sections.expires(),
             sections,
+            lacks_answer: false,
         };
         Ok(ReadReply::Found {
             stored: Box::new(stored),

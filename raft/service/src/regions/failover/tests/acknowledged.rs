@@ -34,6 +34,7 @@ impl Clients {
             tag: None,
             name: None,
             scope: None,
+            sites: model::tagged::Added::default(),
             scan: 100,
             timeout,
         };
