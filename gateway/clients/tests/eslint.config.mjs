@@ -14,7 +14,7 @@ export default defineConfig(
     rules: { 'max-len': ['error', 120], 'max-lines': ['error', 500] },
   },
   {
-    files: ['js/src/*.ts'],
+    files: ['js/src/**/*.ts'],
     extends: [typescript.configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
   },

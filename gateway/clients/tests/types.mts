@@ -16,3 +16,14 @@ new Headers({ Cookie: await psp.load('shop', { format: 'cookie-header', url: 'ht
 await psp.save('shop', 'a=b', { format: 'cookie-header', url: 'https://shop.example' });
 // @ts-expect-error A HAR is detected, and has no format.
 await psp.save('shop', { log: { entries: [] } }, { format: 'har' });
+
+const title: string = await psp.use('shop', playwright, {
+  check: (page) => page.getByText('Sign out').isVisible(),
+  login: (page) => page.getByText('Sign in').click(),
+  context: { locale: 'de' },
+}, async (shared) => (await shared.newPage()).title());
+const tabs: number = await psp.use(title, playwright, (shared) => shared.pages().length);
+await psp.lock('shop', { waitSeconds: tabs }, () => psp.save('shop', puppeteer, { sites: ['shop.example'], base: etag }));
+await playwright.newContext({ storageState: await psp.refresh('shop', (state) => state) });
+// @ts-expect-error Only Playwright's browser can be shared.
+await psp.use('shop', puppeteer, () => undefined);

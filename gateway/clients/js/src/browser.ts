@@ -187,6 +187,18 @@ export function apply({ context, attached }: Target, saved: StorageState, timeou
   return step('restore the login', timeoutMs, write());
 }
 
+/** Replaces the whole state of the user's own context by one that is made from the present one. */
+export function rewrite(context: BrowserContext, change: (present: StorageState) => StorageState, timeoutMs: number) {
+  const write = async () => {
+    const present: StorageState = await context.storageState({ indexedDB: true });
+    const open = new Set(openOrigins(context));
+    const busy = present.origins.filter((it) => it.indexedDB?.length && open.has(it.origin));
+    await releaseDatabases(context, busy.map(({ origin }) => origin));
+    await setWhole(context, change(present));
+  };
+  return step('restore the login', timeoutMs, write());
+}
+
 /** How long a tab may take to answer: one that shows a dialog never does. */
 const TAB_TIMEOUT_MS = 2_000;
 

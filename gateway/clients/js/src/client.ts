@@ -6,6 +6,10 @@ import { apply, capture, leftovers, originOf } from './browser.js';
 import { invalid, members, unexpected } from './errors.js';
 import { lostOnCapture, lostOnRestore } from './losses.js';
 import { installed } from './playwright.js';
+import { Sharing } from './sharing/index.js';
+import type {
+  AnyContext, HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported, UseArguments,
+} from './sharing/types.js';
 import { encode, formatOf, isDetectable, refuseFileName } from './sources.js';
 import { type Answer, Transport } from './transport.js';
 import type {
@@ -60,6 +64,7 @@ function strings(list: unknown): string[] {
 /** A client of one cluster. It holds no connection that has to be closed. */
 export class PSP {
   readonly #transport: Transport;
+  readonly #sharing: Sharing;
   readonly #onWarning: (warning: string) => void;
   /** The origins that each name had last. A save reads them again, also if no tab has shown them since. */
   readonly #origins = new Map<string, string[]>();
@@ -67,6 +72,45 @@ export class PSP {
   constructor(options: Options = {}) {
     this.#transport = new Transport(options);
     this.#onWarning = options.onWarning ?? ((warning) => { process.emitWarning(warning, 'PSPWarning'); });
+    this.#sharing = new Sharing({
+      transport: this.#transport,
+      playwrightVersion: () => installed()[0]?.version ?? FALLBACK_VERSION,
+      warn: (name, warnings) => this.#warn(name, warnings),
+    });
+    this.#transport.lockTokenFor = (name) => this.#sharing.tokenFor(name);
+  }
+
+  /**
+   * Runs work in a new context of a Playwright browser, with a login that other agents use at the same time. Saves what
+   * has changed, closes the context, and returns what the work returns. Throws `NotLoggedInError` without a login.
+   */
+  async use<Context extends AnyContext, ContextOptions, Result>(
+    name: string,
+    browser: { newContext(options?: ContextOptions): Promise<Context> },
+    ...rest: UseArguments<NoInfer<Context>, NoInfer<ContextOptions>, Result>
+  ): Promise<Awaited<Result>> {
+    checkName(name);
+    return (await this.#sharing.use(name, browser, rest)) as Awaited<Result>;
+  }
+
+  /** Runs work while no other client can write the session. This client's writes inside the work carry the token. */
+  lock<Result>(name: string, work: (lock: HeldLock) => Result, options?: LockOptions): Promise<Awaited<Result>>;
+  lock<Result>(name: string, options: LockOptions, work: (lock: HeldLock) => Result): Promise<Awaited<Result>>;
+  async lock(name: string, ...rest: unknown[]): Promise<unknown> {
+    checkName(name);
+    return this.#sharing.lock(name, rest);
+  }
+
+  /** Refreshes a login without a browser. Of concurrent callers, one runs `renew`, and all get the new state. */
+  async refresh(name: string, renew: Renew, options: RefreshOptions = {}): Promise<StorageState> {
+    checkName(name);
+    return this.#sharing.refresh(name, renew, options);
+  }
+
+  /** Tells the server whether a site's login works. It makes no version. */
+  async report(name: string, report: Report): Promise<Reported> {
+    checkName(name);
+    return this.#sharing.report(name, report);
   }
 
   /**
@@ -81,7 +125,8 @@ export class PSP {
     const { body, lost } = isData ? { body: encode(source), lost: [] } : await this.#capture(name, source, options);
     const format = isData ? named : 'playwright';
     const mayBeDocument = !format || format === 'psp';
-    const query: Record<string, string> = format ? { format } : {};
+    const query = await this.#sharing.queryOf(name, options);
+    if (format) query.format = format;
     // The server would merge a PSP document with the earlier login.
     if (mayBeDocument) query.replace = 'login';
     if (options.url !== undefined) query.url = options.url;
@@ -93,15 +138,18 @@ export class PSP {
     ];
     const answer = await this.#transport.send({
       method: 'PUT',
+      // A repeated merge would meet its own first attempt.
+      idempotencyKey: options.base && crypto.randomUUID(),
       name,
       query,
       headers: { ...condition, 'Content-Type': type, ...(prefer.length > 0 && { Prefer: prefer.join(', ') }) },
       body,
     });
-    const { id, warnings } = members(answer.text);
+    const { id, warnings, kept } = members(answer.text);
     if (typeof id !== 'string') throw unexpected(answer.node, answer.status);
     const created = answer.status === 201;
-    return { id, created, etag: etagOf(answer), warnings: this.#warn(name, [...lost, ...strings(warnings)]) };
+    const saved = { id, created, etag: etagOf(answer), kept: strings(kept) };
+    return { ...saved, warnings: this.#warn(name, [...lost, ...strings(warnings)]) };
   }
 
   /** Returns a login, by default as Playwright's `storageState`. Throws `SessionNotFoundError` if there is none. */

@@ -43,10 +43,23 @@ export class VersionMismatchError extends PSPError {
   override name = 'VersionMismatchError';
 }
 
+/** The agent is not logged in, and cannot log in. The message says why. */
+export class NotLoggedInError extends PSPError {
+  override name = 'NotLoggedInError';
+}
+
+/** Whether an error is of this package, with one of these codes. */
+export function hasCode(error: unknown, ...codes: string[]): boolean {
+  return error instanceof PSPError && codes.includes(error.code);
+}
+
 const ADVICE: Record<string, string> = {
   session_not_found: 'Log in and save it first. Names are case-sensitive, and a restricted key sees only its sessions.',
   session_expired: 'Delete it, log in and save it again.',
   version_mismatch: 'Read the session again and save with its etag, or save without a condition.',
+  locked: 'Write inside `lock`, which waits for the holder, or raise its `waitSeconds`.',
+  lock_lost: 'Another agent may have changed the session: begin again. If this process stalls, raise `ttlSeconds`.',
+  base_too_old: 'Load the session again, and save with its etag as `base`.',
   unauthorized: 'Set PSP_API_KEY to a valid key of this cluster.',
   forbidden: 'Use a key whose role and scope permit this.',
   out_of_scope: 'Use a key that is not restricted to a tag.',
@@ -84,20 +97,30 @@ export function members(text: string): Record<string, unknown> {
 }
 
 /** The error for an answer that is no success. */
-export function refusal(request: { method: string; name: string }, response: Response, text: string): PSPError {
+export function refusal(
+  request: { method: string; name: string; id?: string; path?: string },
+  response: Response,
+  text: string,
+): PSPError {
   const { status } = response;
   const wait = response.headers.get('retry-after') ?? '';
   const retryAfter = /^\d{1,9}$/.test(wait) ? Number(wait) : undefined;
-  const { code, error, path, details } = members(text);
+  const { code, error, path, details, holder, expires } = members(text);
   if (typeof code !== 'string' || typeof error !== 'string') {
     return unexpected(new URL(response.url).origin, status, retryAfter);
+  }
+  if (request.path && [404, 405, 501].includes(status) && !response.headers.has('psp-sharing')) {
+    const message = `Session "${request.name}": this server cannot lock or save by site, so nothing was written. ` +
+      `Upgrade the cluster. ${ADVICE.route_not_found}`;
+    return new PSPError(message, { code: 'sharing_unsupported', status });
   }
   let kind = PSPError;
   let advice = ADVICE[code] ?? (status === 429 || status >= 500 ? 'Try again later.' : 'Correct the request.');
   if (code === 'version_mismatch') kind = VersionMismatchError;
-  else if (code === 'session_not_found' && request.method === 'PUT') advice = NO_NAMES;
+  else if (code === 'session_not_found' && request.method === 'PUT' && !request.id && !request.path) advice = NO_NAMES;
   else if (code === 'session_not_found' || code === 'session_expired') kind = SessionNotFoundError;
-  const facts = [`${status} ${code}`, path, details].filter((fact) => typeof fact === 'string').join(', ');
+  const held = typeof holder === 'string' && `held by ${JSON.stringify(holder)} until ${String(expires)}`;
+  const facts = [`${status} ${code}`, path, details, held].filter((fact) => typeof fact === 'string').join(', ');
   const requestId = response.headers.get('x-request-id') ?? undefined;
   const message = `Session "${request.name}": ${error.replace(/\.$/, '')} (${facts}). ${advice}`;
   return new kind(message, { code, status, requestId, retryAfter });

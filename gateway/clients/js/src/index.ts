@@ -1,5 +1,6 @@
 // The package's public names.
 
 export { PSP } from './client.js';
-export { PSPError, SessionNotFoundError, VersionMismatchError } from './errors.js';
+export { NotLoggedInError, PSPError, SessionNotFoundError, VersionMismatchError } from './errors.js';
+export type * from './sharing/types.js';
 export type * from './types.js';

@@ -27,8 +27,14 @@ const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|bad
 
 /** A request for the session with a name. */
 export interface Request {
-  method: 'GET' | 'PUT' | 'DELETE';
+  method: 'GET' | 'PUT' | 'DELETE' | 'POST' | 'PATCH';
   name: string;
+  /** Addresses the session in place of its name. */
+  id?: string;
+  /** A route of sharing below the session, such as `/lock`. */
+  path?: string;
+  /** A key that stays the same over several calls of `send`. */
+  idempotencyKey?: string;
   query?: Record<string, string>;
   headers?: Record<string, string>;
   body?: string | Uint8Array;
@@ -88,6 +94,8 @@ function isRetried({ code, status = 0, retryAfter = 0 }: PSPError): boolean {
 /** The nodes of a cluster, and the key for them. */
 export class Transport {
   readonly timeoutMs: number;
+  /** The token of the lock in whose callback a write is made. */
+  lockTokenFor?: (name: string) => string | undefined;
   readonly #nodes: string[];
   readonly #key: string;
   readonly #attempts: number;
@@ -163,12 +171,15 @@ export class Transport {
 
   async #attempt(base: string, request: Request, timeoutMs: number): Promise<Answer | PSPError> {
     const node = new URL(base).origin;
-    const url = new URL(`${base}/api/v2/sessions/@${request.name}`);
+    const url = new URL(`${base}/api/v2/sessions/${request.id ?? `@${request.name}`}${request.path ?? ''}`);
     url.search = new URLSearchParams(request.query).toString();
+    const token = request.method === 'GET' || request.path ? undefined : this.lockTokenFor?.(request.name);
+    const headers: Record<string, string> = { ...(token && { 'PSP-Lock': token }), ...request.headers };
+    if (request.idempotencyKey) headers['Idempotency-Key'] = request.idempotencyKey;
     try {
       const response = await fetch(url, {
         method: request.method,
-        headers: { ...request.headers, Authorization: `Bearer ${this.#key}` },
+        headers: { ...headers, Authorization: `Bearer ${this.#key}` },
         body: request.body,
         redirect: 'manual',
         signal: AbortSignal.timeout(timeoutMs),

@@ -66,6 +66,10 @@ export interface SaveOptions {
   url?: string;
   /** More origins whose storage is saved, if the browser is not Playwright's and no tab shows or has shown them. */
   origins?: string[];
+  /** Replaces only these sites, each given by a host or URL. The other sites of the name stay. */
+  sites?: string[];
+  /** The `etag` that the source was loaded with. The save is then merged with later ones, site by site. */
+  base?: string;
 }
 
 /** The settings of `load` and `get`. */
@@ -85,6 +89,8 @@ export interface Saved {
   created: boolean;
   /** The new version, for `ifMatch`. */
   etag: string;
+  /** The sites whose change was not taken, because the stored login is newer. */
+  kept: string[];
   /** What was removed, changed or could not be kept. */
   warnings: string[];
 }

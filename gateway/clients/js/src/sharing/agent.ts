@@ -1,0 +1,273 @@
+// One `use` from its start to its end: it gets a login that works, serves refreshes during the work, and saves.
+
+import { NotLoggedInError } from '../errors.js';
+import type { Snapshot } from './api.js';
+import type { Generations, HeldRequest, Interceptor } from './driver.js';
+import { Logins, type Parts } from './logins.js';
+import { Queue } from './queue.js';
+import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
+import { Rotations } from './rotations.js';
+import { changedSites, saveChanges } from './saves.js';
+import { isSame } from './states.js';
+
+/** Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change. */
+const UNLOCKED_TRIES = 3;
+/** Refresh requests of one context that wait. Further ones fail. */
+const MAX_HELD_REQUESTS = 256;
+
+/** A stored login that does not work. */
+interface Failed {
+  snapshot: Snapshot;
+  reason: string;
+}
+
+export class Agent implements Interceptor {
+  readonly #parts: Parts;
+  readonly #logins: Logins;
+  readonly #rotations: Rotations;
+  /** Refreshes, restores and the last save of a context never overlap. */
+  readonly #queue = new Queue();
+  #isOpen = false;
+  #isWorking = false;
+  #isSealed = false;
+  /** Why a refresh request could not be served. Nothing is saved after that. */
+  #failure?: Error;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#logins = new Logins(parts);
+    this.#rotations = new Rotations(parts, this.#logins);
+  }
+
+  /** Returns what the work returns. */
+  async run<T>(work: () => T | Promise<T>): Promise<T> {
+    const { lock, settings } = this.#parts;
+    const end = performance.now() + settings.waitForLogin * 1000;
+    const attempt = async () => (await this.#open()) ?? { result: await this.#work(work) };
+    try {
+      for (;;) {
+        const outcome = await (settings.isExclusive ? lock.hold(attempt) : attempt());
+        if ('result' in outcome) return outcome.result;
+        await this.#logins.awaitOther(outcome.snapshot, outcome.reason, end);
+      }
+    } finally {
+      await this.#seal();
+    }
+  }
+
+  patterns(): string[] {
+    return this.#logins.patterns;
+  }
+
+  generations(): Generations {
+    return new Map(this.#parts.copy.generations);
+  }
+
+  warn(warning: string): void {
+    this.#parts.api.warn(warning);
+  }
+
+  drain(): Promise<void> {
+    return this.#queue.run(() => undefined);
+  }
+
+  async handle(request: HeldRequest): Promise<void> {
+    if (this.#queue.length >= MAX_HELD_REQUESTS) return request.abort();
+    await this.#queue.run(async () => {
+      // The request stays unanswered: an error could make the page log out, also at the site.
+      if (this.#isSealed || this.#failure) return;
+      try {
+        await this.#rotations.handle(request);
+        if (this.#isWorking) await this.#note();
+      } catch (error) {
+        this.#failure = error instanceof Error ? error : new Error(String(error));
+        await this.#parts.driver.close();
+      }
+    });
+  }
+
+  /** Leaves the context logged in, or returns why an agent without `login` is not. */
+  async #open(): Promise<Failed | undefined> {
+    const { lock } = this.#parts;
+    for (let tries = 1; ; tries++) {
+      const isLast = tries > UNLOCKED_TRIES;
+      const attempt = async () => {
+        const failed = await this.#try();
+        return failed && this.#queue.run(() => this.#recover(failed, isLast));
+      };
+      const outcome = await (isLast ? lock.hold(attempt) : attempt());
+      if (outcome !== 'again') return outcome;
+    }
+  }
+
+  /** Puts the stored login into the context, and checks it. */
+  async #try(): Promise<Failed | undefined> {
+    const { api, copy, driver, settings } = this.#parts;
+    api.id = undefined;
+    const snapshot = await this.#logins.load();
+    const reason = this.#logins.problemOf(snapshot);
+    if (reason === REASONS.missing && settings.mayStartEmpty) {
+      api.warn('No login is stored, so the work begins logged out. Pass `login` or `check` to prevent that.');
+    } else if (reason !== undefined) return { snapshot, reason };
+    api.id = snapshot.sites.body.id;
+    await this.#queue.run(async () => {
+      if (this.#isOpen) return driver.restore(snapshot.state, () => true, () => copy.restored(snapshot));
+      copy.restored(snapshot);
+      await driver.open(snapshot.state, this);
+      this.#isOpen = true;
+    });
+    this.#rotations.unshown.clear();
+    await this.#configure();
+    await this.#note();
+    const isLoggedIn = await this.#check().catch(async (error: unknown) => {
+      await this.#seal();
+      // A site that is down has rotated nothing.
+      if (!this.#failure && isSame(await driver.read(), copy.baseline)) await this.#removeNotes();
+      throw error;
+    });
+    if (!isLoggedIn) {
+      api.id = undefined;
+      return { snapshot, reason: REASONS.check };
+    }
+    const { home } = this.#logins;
+    if (settings.hasCheck && home !== undefined) await this.#logins.report('ok', copy.base(home));
+    return undefined;
+  }
+
+  /** Logs in or reports, unless another agent has stored a login meanwhile. */
+  async #recover(failed: Failed, isLast: boolean): Promise<Failed | 'again'> {
+    const { api, lock, copy, settings } = this.#parts;
+    const confirm = async () => {
+      const snapshot = await this.#logins.load();
+      const isUnchanged = failed.reason === REASONS.check && !copy.isOutdatedBy(snapshot, this.#logins.home);
+      const reason = this.#logins.problemOf(snapshot) ?? (isUnchanged || isLast ? failed.reason : undefined);
+      return reason === undefined ? undefined : { snapshot, reason };
+    };
+    if (!settings.hasLogin) {
+      const confirmed = await confirm();
+      if (confirmed) await this.#logins.report('needs_login', confirmed.snapshot.version);
+      return confirmed ?? 'again';
+    }
+    await lock.hold(async ({ token }) => {
+      const confirmed = await confirm();
+      if (!confirmed) return;
+      const { snapshot, reason } = confirmed;
+      // Another agent's death can interrupt even a new login. Any other failure would only repeat.
+      if (this.#logins.count >= (reason === REASONS.interrupted ? UNLOCKED_TRIES : 1)) {
+        await this.#logins.report('needs_login', snapshot.version);
+        throw notLoggedIn(api.name, this.#logins.home, `${REASONS.notRestored} (${reason})`, ADVICE.mendSites);
+      }
+      await this.#logins.logIn(token, snapshot);
+    });
+    return 'again';
+  }
+
+  /** Stores the given pattern and group, so that they also hold for agents that name none. */
+  async #configure(): Promise<void> {
+    const { api, copy, settings: { refresh, group } } = this.#parts;
+    const { home } = this.#logins;
+    if (!copy.sites.body.id) return;
+    if (refresh !== undefined && home !== undefined && !copy.sites.status(home).refresh.includes(refresh)) {
+      copy.sites = await api.configure(home, { refresh: [refresh] });
+    }
+    const [first, ...others] = group.map((host) => copy.siteOf(host));
+    if (first !== undefined && !others.every((site) => copy.groupOf(first).includes(site))) {
+      copy.sites = await api.configure(first, { group });
+    }
+  }
+
+  /** Any page of an exclusive agent may spend the token. With the note, its death leads to a login, not to a reuse. */
+  async #note(): Promise<void> {
+    const { api, lock: { token }, copy, settings } = this.#parts;
+    const { home } = this.#logins;
+    if (!settings.isExclusive || !settings.hasLogin || home === undefined || token === undefined) return;
+    const { generation, refreshState } = copy.sites.status(home);
+    if (refreshState !== 'idle') return;
+    copy.sites = await api.beginRefresh(token, home, generation);
+    copy.noted.add(home);
+  }
+
+  async #removeNotes(): Promise<void> {
+    const { api, lock: { token }, copy } = this.#parts;
+    if (token === undefined) return;
+    for (const site of copy.noted) {
+      if ((await copy.inspect()).status(site).refreshState === 'refreshing') await api.cancelRefresh(token, site);
+    }
+    copy.noted.clear();
+  }
+
+  #check(): Promise<boolean> {
+    return this.#unlessFailed(() => this.#logins.check());
+  }
+
+  /** A failure closes the context. The user needs its cause, and not the errors that follow from it. */
+  async #unlessFailed<T>(task: () => T | Promise<T>): Promise<T> {
+    let result: T;
+    try {
+      result = await task();
+    } catch (error) {
+      throw this.#failure ?? error;
+    }
+    if (this.#failure) throw this.#failure;
+    return result;
+  }
+
+  async #work<T>(work: () => T | Promise<T>): Promise<T> {
+    this.#isWorking = true;
+    await this.#queue.run(() => this.#note());
+    let result: T;
+    try {
+      result = await this.#unlessFailed(work);
+    } catch (error) {
+      if (!this.#failure) {
+        await this.#finish(this.#parts.settings.isExclusive).catch((failure: Error) => {
+          this.warn(`The login was not saved after the work had failed: ${failure.message}`);
+        });
+      }
+      throw error;
+    }
+    await this.#finish(true);
+    return result;
+  }
+
+  /** Lets a running refresh end, and saves. A login that ends after the work does not undo the work. */
+  async #finish(savesChanges: boolean): Promise<void> {
+    this.#rotations.isEnding = true;
+    try {
+      await this.#unlessFailed(() => this.#save(savesChanges));
+    } catch (error) {
+      if (!(error instanceof NotLoggedInError)) throw error;
+      this.warn(`The work is done, but its state was not saved. ${error.message}`);
+    }
+  }
+
+  async #save(savesChanges: boolean): Promise<void> {
+    const { api, copy, driver, settings } = this.#parts;
+    await (savesChanges ? this.drain() : this.#seal());
+    // A page that goes on running could rotate an exclusive agent's cookie after the save.
+    if (settings.isExclusive || this.#rotations.unshown.size > 0) await driver.unload();
+    const hasChanges = await this.#queue.run(async () => {
+      await this.#rotations.saveLate();
+      return savesChanges && changedSites(this.#parts, this.#logins, await driver.read()).length > 0;
+    });
+    const isLoggedIn = !hasChanges || (await this.#check());
+    await this.#seal();
+    if (this.#failure) return;
+    if (!isLoggedIn) {
+      const snapshot = await this.#logins.load();
+      if (!copy.isOutdatedBy(snapshot, this.#logins.home)) await this.#logins.report('needs_login', snapshot.version);
+      throw notLoggedIn(api.name, this.#logins.home, REASONS.check, 'The stored login stays as it was.');
+    }
+    if (hasChanges) {
+      const unsafe = [...this.#rotations.unshown.keys(), ...(settings.hasCheck ? [] : copy.doubtful)];
+      await saveChanges(this.#parts, this.#logins, await driver.read(), unsafe);
+    }
+    await this.#removeNotes();
+  }
+
+  /** Waits for the refresh that has begun. No other one begins. */
+  #seal(): Promise<void> {
+    this.#isSealed = true;
+    return this.drain();
+  }
+}

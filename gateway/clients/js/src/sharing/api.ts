@@ -1,0 +1,248 @@
+// The routes of docs/sharing-api.md for a session. Each write has an idempotency key, so it is safe to repeat.
+
+import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { PSPError, SessionNotFoundError, hasCode, invalid, members, unexpected } from '../errors.js';
+import type { Answer, Request, Transport } from '../transport.js';
+import type { StorageState } from '../types.js';
+import type { SiteAnswer, StoredAnswer } from './answers.js';
+import { EMPTY_STATE } from './states.js';
+import type { Health, Report } from './types.js';
+
+/** How long a call is repeated once the cluster has answered. To give up in the middle of a refresh costs a login. */
+const PATIENCE_MS = 60_000;
+const PAUSE_MS = 500;
+const MAX_LOADS = 3;
+const PASSING = new Set([429, 500, 502, 503, 504]);
+
+/** The version of a free name. */
+export const NO_VERSION = '0.0';
+
+/** What the server knows of a site. */
+export interface SiteStatus {
+  stored: boolean;
+  generation: number;
+  savedGeneration: number;
+  refreshState: 'idle' | 'refreshing' | 'interrupted';
+  health: Health;
+  reason: 'reported' | 'interrupted' | 'end' | 'none';
+  refresh: string[];
+  group: string[];
+}
+
+const UNKNOWN_SITE: SiteStatus = {
+  stored: false, generation: 0, savedGeneration: 0, refreshState: 'idle', health: 'unknown', reason: 'none',
+  refresh: [], group: [],
+};
+
+interface SitesBody {
+  id?: string;
+  version: string;
+  site?: string;
+  encrypted?: boolean;
+  ignored?: boolean;
+  sites?: Record<string, Partial<SiteStatus>>;
+  answers?: StoredAnswer[];
+}
+
+/** The sites of a session at one time. A free name has none. */
+export class Sites {
+  constructor(readonly body: SitesBody = { version: NO_VERSION }) {}
+
+  get names(): string[] {
+    return Object.keys(this.body.sites ?? {});
+  }
+
+  status(site: string): SiteStatus {
+    return { ...UNKNOWN_SITE, ...this.body.sites?.[site] };
+  }
+
+  /** These sites and all others of their groups. */
+  withGroups(sites: string[]): string[] {
+    return [...new Set(sites.flatMap((site) => [site, ...this.status(site).group]))];
+  }
+
+  /** Whether a site of this one's group meets a condition. */
+  anyInGroup(site: string, meets: (status: SiteStatus, member: string) => boolean): boolean {
+    return this.withGroups([site]).some((member) => meets(this.status(member), member));
+  }
+}
+
+/** A stored login, and its sites with `savedGeneration` as of its version. */
+export interface Snapshot {
+  state: StorageState;
+  version: string;
+  sites: Sites;
+}
+
+/** The parameters of a save by site. */
+export interface SiteSave {
+  sites: string[];
+  base?: string;
+  generations?: Map<string, number>;
+  keepsOnConflict?: boolean;
+  refresh?: string;
+  group?: string[];
+}
+
+/** What the sessions of one client have in common. */
+export interface Connection {
+  transport: Transport;
+  playwrightVersion: () => string;
+  warn: (name: string, warnings: string[]) => void;
+}
+
+/** One session: by its name, or by `id` once that is set. */
+export class SessionApi {
+  id?: string;
+  readonly #warned = new Set<string>();
+  #hasAnswered = false;
+
+  constructor(readonly connection: Connection, readonly name: string) {}
+
+  /** Passes a warning on, once. */
+  warn(warning: string): void {
+    if (!this.#warned.has(warning)) this.connection.warn(this.name, [warning]);
+    this.#warned.add(warning);
+  }
+
+  /** Also shows that the server can save by site: it throws `sharing_unsupported` otherwise. */
+  async inspect(asOf?: string): Promise<Sites> {
+    try {
+      return await this.#sites({ method: 'GET', path: '/sites', query: asOf ? { version: asOf } : {} });
+    } catch (error) {
+      if (error instanceof SessionNotFoundError && !this.id) return new Sites();
+      throw error;
+    }
+  }
+
+  /** Loads the login. A free name has an empty one. */
+  async load(): Promise<Snapshot> {
+    for (let attempt = 1; ; attempt++) {
+      let sites = await this.inspect();
+      if (!sites.body.id) return { state: EMPTY_STATE, version: NO_VERSION, sites };
+      if (sites.body.encrypted) {
+        throw invalid(`Session "${this.name}" is encrypted by its client, so its sites are hidden: use \`lock\`.`);
+      }
+      const query = { format: 'playwright', version: this.connection.playwrightVersion() };
+      const answer = await this.#send({ method: 'GET', id: sites.body.id, query });
+      const version = this.#versionIn(answer);
+      if (version !== sites.body.version) {
+        if (attempt < MAX_LOADS) continue;
+        sites = await this.inspect(version);
+      }
+      return { state: { ...EMPTY_STATE, ...members(answer.text) }, version, sites };
+    }
+  }
+
+  /** Saves some sites of a state. */
+  async save(token: string, state: StorageState, save: SiteSave): Promise<{ version: string; kept: string[] }> {
+    const parameters = {
+      format: 'playwright',
+      sites: save.sites.join(),
+      base: save.base ?? '',
+      generations: [...(save.generations ?? [])].map((entry) => entry.join(':')).join(),
+      conflict: save.keepsOnConflict ? 'keep' : '',
+      refresh: save.refresh ?? '',
+      group: save.group?.join() ?? '',
+    };
+    const query = Object.fromEntries(Object.entries(parameters).filter(([, value]) => value));
+    const headers = { Prefer: 'return=minimal' };
+    const answer = await this.#send({ method: 'PUT', query, headers, token, json: state });
+    const { kept = [], warnings = [] } = members(answer.text) as { kept?: string[]; warnings?: string[] };
+    for (const warning of warnings) this.warn(warning);
+    return { version: this.#versionIn(answer), kept };
+  }
+
+  /** Returns the token. Calls with one `ticket` keep their place in the queue. */
+  async acquire(ticket: string, json: { ttlSeconds: number; waitSeconds: number; holder: string }): Promise<string> {
+    const answer = await this.#send({ method: 'POST', path: '/lock', idempotencyKey: ticket, json });
+    const { token } = members(answer.text);
+    if (typeof token !== 'string') throw unexpected(answer.node, answer.status);
+    return token;
+  }
+
+  async renew(token: string, ttlSeconds: number): Promise<void> {
+    await this.#send({ method: 'PUT', path: '/lock', token, json: { ttlSeconds } }, 0);
+  }
+
+  async release(token: string): Promise<void> {
+    await this.#send({ method: 'DELETE', path: '/lock', token }, 0);
+  }
+
+  configure(site: string, lists: { refresh?: string[]; group?: string[] }): Promise<Sites> {
+    return this.#sites({ method: 'PATCH', path: '/sites', json: { site, ...lists } });
+  }
+
+  report(json: Report): Promise<Sites> {
+    return this.#sites({ method: 'POST', path: '/health', json });
+  }
+
+  /** The sites, with the stored answers of one after a generation. */
+  answers(site: string, after: number): Promise<Sites> {
+    return this.#sites({ method: 'GET', path: '/refresh', query: { site, after: String(after) } });
+  }
+
+  /** The site of a host. Only the server has the Public Suffix List. */
+  async siteOf(host: string): Promise<string> {
+    return (await this.answers(host, Number.MAX_SAFE_INTEGER)).body.site ?? host;
+  }
+
+  beginRefresh(token: string, site: string, generation: number): Promise<Sites> {
+    return this.#sites({ method: 'POST', path: '/refresh', token, json: { site, generation } });
+  }
+
+  storeAnswer(token: string, site: string, answer: SiteAnswer): Promise<Sites> {
+    return this.#sites({ method: 'PUT', path: '/refresh', token, json: { site, answer } });
+  }
+
+  cancelRefresh(token: string, site: string): Promise<Sites> {
+    return this.#sites({ method: 'DELETE', path: '/refresh', token, query: { site } });
+  }
+
+  #versionIn(answer: Answer): string {
+    const version = /\d+\.\d+/.exec(answer.headers.get('etag') ?? '')?.[0];
+    if (version === undefined) throw unexpected(answer.node, answer.status);
+    return version;
+  }
+
+  async #sites(call: Call): Promise<Sites> {
+    const answer = await this.#send(call);
+    const body = members(answer.text);
+    if (!answer.headers.has('psp-sharing') || typeof body.version !== 'string') {
+      throw unexpected(answer.node, answer.status);
+    }
+    return new Sites({ ...body, version: body.version });
+  }
+
+  async #send({ token, json, ...call }: Call, patienceMs = PATIENCE_MS): Promise<Answer> {
+    const request: Request = {
+      name: this.name,
+      id: this.id,
+      idempotencyKey: call.method === 'GET' ? undefined : randomUUID(),
+      ...call,
+      headers: { ...call.headers, ...(token && { 'PSP-Lock': token }), ...(json && JSON_TYPE) },
+      body: json && JSON.stringify(json),
+    };
+    const end = performance.now() + patienceMs;
+    let outcomeUnknown = false;
+    for (;;) {
+      try {
+        const answer = await this.connection.transport.send(request);
+        this.#hasAnswered = true;
+        return answer;
+      } catch (error) {
+        if (!(error instanceof PSPError)) throw error;
+        outcomeUnknown = error.outcomeUnknown ||= outcomeUnknown;
+        this.#hasAnswered ||= error.status !== undefined && !hasCode(error, 'unexpected_answer', 'upgrading');
+        const mayPass = hasCode(error, 'unreachable') || PASSING.has(error.status ?? 0);
+        const pauseMs = Math.max(PAUSE_MS, (error.retryAfter ?? 0) * 1000);
+        if (!mayPass || !this.#hasAnswered || performance.now() + pauseMs >= end) throw error;
+        await sleep(pauseMs);
+      }
+    }
+  }
+}
+
+type Call = Omit<Request, 'name' | 'body'> & { token?: string; json?: object };
+const JSON_TYPE = { 'Content-Type': 'application/json' };

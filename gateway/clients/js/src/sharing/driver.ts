@@ -1,0 +1,68 @@
+// What the protocol needs of a browser. The folder `playwright` beside this file provides it.
+
+import type { StorageState } from '../types.js';
+import type { SiteAnswer } from './answers.js';
+import type { HostFilter } from './states.js';
+import type { SiteRequest } from './tokens.js';
+
+/** The generation of each site. A site that is missing has 0. */
+export type Generations = Map<string, number>;
+
+/** A request that matches a pattern. It waits in the browser until one of the methods ends it. */
+export interface HeldRequest extends SiteRequest {
+  /** The host of the document that has made the request. */
+  pageHost: string;
+  /** The document's generations when it made the request. */
+  generations: Generations;
+  /** Whether that document is still loaded. */
+  isAlive(): boolean;
+  /** Notes that the document has reached a generation. */
+  advance(site: string, generation: number): void;
+  /** Sends it once. The context gets the answer's cookies, and the page nothing. */
+  send(): Promise<SiteAnswer | 'not_sent' | 'unknown'>;
+  /** Gives the page an answer. `isOwnSite`: the page may read it, whatever its CORS headers say. */
+  answer(answer: SiteAnswer, isOwnSite: boolean): Promise<void>;
+  /** Lets the browser send it. */
+  pass(): Promise<void>;
+  abort(): Promise<void>;
+  /** Loads its tab again. */
+  reload(): Promise<void>;
+}
+
+/** What the browser asks of the protocol. */
+export interface Interceptor {
+  patterns(): string[];
+  /** The generations of a document that is loaded now. */
+  generations(): Generations;
+  /** It never throws. */
+  handle(request: HeldRequest): Promise<void>;
+  /** Waits for the requests that are held now. */
+  drain(): Promise<void>;
+  warn(warning: string): void;
+}
+
+/** The result of the user's `login`. */
+export interface NewLogin {
+  state: StorageState;
+  /** The hosts that its tabs have shown, in order. */
+  visited: string[];
+  /** The hosts that got a refresh request. */
+  refreshed: string[];
+}
+
+/** One context, and the user's callbacks. `guess` is a page for them, if the user has named none. */
+export interface Driver {
+  /** Makes the context. */
+  open(state: StorageState, interceptor: Interceptor): Promise<void>;
+  read(): Promise<StorageState>;
+  /** Unloads the tabs of some hosts, replaces their state, calls `restored`, and loads the tabs again. */
+  restore(state: StorageState, has: HostFilter, restored: () => void): Promise<void>;
+  /** Runs `check` in a new tab. `host` is the first one that the tab was sent to. */
+  check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string }>;
+  /** Runs `login` and `check` in a clean context. Returns nothing if `check` is false. */
+  logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | undefined>;
+  /** Lets running requests end, and unloads all tabs. */
+  unload(): Promise<void>;
+  /** Closes the context, so that the work fails at its next step. */
+  close(): Promise<void>;
+}

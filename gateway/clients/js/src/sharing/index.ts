@@ -1,0 +1,126 @@
+// Joins the parts of `use`, `lock`, `refresh` and `report` for one client.
+//
+// | files                                      | job                                          |
+// |--------------------------------------------|----------------------------------------------|
+// | api, lock                                  | the server's routes                          |
+// | states, answers, tokens, patterns          | pure rules                                   |
+// | agent, logins, rotations, saves, copy      | the protocol of `use`, against `Driver`      |
+// | renewal                                    | the protocol of `refresh`                    |
+// | playwright/                                | `Driver` for Playwright                      |
+
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { Browser, BrowserContext, Page } from 'playwright-core';
+import { invalid } from '../errors.js';
+import type { SaveOptions, StorageState } from '../types.js';
+import { Agent } from './agent.js';
+import { type Connection, SessionApi } from './api.js';
+import { WorkingCopy } from './copy.js';
+import { Lock } from './lock.js';
+import { checkFunction, checkOptions, checkUseOptions, hostsIn } from './options.js';
+import { Lent, PlaywrightDriver } from './playwright/driver.js';
+import { refresh } from './renewal.js';
+import { hostOf } from './states.js';
+import type { HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported, UseOptions } from './types.js';
+
+/** The locks whose callbacks the present code runs in, the innermost last. */
+const scopes = new AsyncLocalStorage<{ owner: Sharing; name: string; lock: Lock }[]>();
+
+export class Sharing {
+  readonly #connection: Connection;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+  }
+
+  async use(name: string, browser: unknown, rest: unknown[]): Promise<unknown> {
+    const options = (rest.length > 1 ? (rest[0] ?? {}) : {}) as UseOptions<Page>;
+    const work = rest.at(-1) as (context: BrowserContext) => unknown;
+    if (typeof (browser as Browser | undefined)?.newContext !== 'function') {
+      throw invalid('`use` needs a Playwright browser, not a context. Other tools have `lock`, `refresh` and `sites`.');
+    }
+    checkFunction('The last argument of `use`', work);
+    checkUseOptions(options);
+    const { sites, group, check, login, url, exclusive = false, waitForLogin = 0 } = options;
+    const settings = {
+      sites: sites && hostsIn('sites', sites),
+      group: group ? hostsIn('group', group) : [],
+      refresh: options.refresh,
+      host: url && hostOf(url),
+      hasCheck: Boolean(check),
+      hasLogin: Boolean(login),
+      mayStartEmpty: !check && !login && waitForLogin === 0 && !(browser instanceof Lent),
+      isExclusive: exclusive,
+      waitForLogin,
+    };
+    const { api, lock } = this.#session(name, options.lock);
+    const inLock = login && ((page: Page) => this.#inside(name, lock, () => login(page)));
+    const { timeoutMs } = this.#connection.transport;
+    const driver = new PlaywrightDriver(browser as Browser, { ...options, login: inLock }, timeoutMs);
+    const run = () => work(driver.context);
+    try {
+      const agent = new Agent({ api, lock, copy: new WorkingCopy(api), driver, settings });
+      return await agent.run(exclusive ? () => this.#inside(name, lock, run) : run);
+    } finally {
+      await driver.dispose();
+    }
+  }
+
+  async lock(name: string, rest: unknown[]): Promise<unknown> {
+    const [work, options] = (typeof rest[0] === 'function' ? rest : [rest[1], rest[0]]) as
+      [(held: HeldLock) => unknown, LockOptions?];
+    checkFunction('The last argument of `lock`', work);
+    const { lock } = this.#session(name, options);
+    const { result, signal } = await lock.hold(async (held) =>
+      ({ result: await this.#inside(name, lock, () => work(held)), signal: held.signal }));
+    // The work was not alone for all of its time.
+    signal.throwIfAborted();
+    return result;
+  }
+
+  refresh(name: string, renew: Renew, options: RefreshOptions): Promise<StorageState> {
+    checkFunction('The second argument of `refresh`', renew);
+    checkOptions(options, { site: 'string', login: 'function', lock: 'object' });
+    const [site] = options.site === undefined ? [] : hostsIn('site', [options.site]);
+    const { api, lock } = this.#session(name, options.lock);
+    return this.#inside(name, lock, () => refresh(api, lock, renew, { ...options, site }));
+  }
+
+  async report(name: string, report: Report): Promise<Reported> {
+    const [host = ''] = hostsIn('site', [report?.site]);
+    const { api } = this.#session(name);
+    const sites = await api.report({ ...report, site: host });
+    const { site = host, ignored = false } = sites.body;
+    return { site, health: sites.status(site).health, ignored };
+  }
+
+  /** The query of a save by site. An older server would ignore it and replace all sites, so it is asked first. */
+  async queryOf(name: string, { sites, base }: SaveOptions): Promise<Record<string, string>> {
+    if (sites === undefined && base === undefined) return {};
+    const query = {
+      ...(sites !== undefined && { sites: hostsIn('sites', sites).join() }),
+      ...(base !== undefined && { base }),
+    };
+    await this.#session(name).api.inspect();
+    return query;
+  }
+
+  /** The token for a write, if the caller runs in the callback of the name's lock. */
+  tokenFor(name: string): string | undefined {
+    return this.#enclosing(name)?.token;
+  }
+
+  #enclosing(name: string): Lock | undefined {
+    return scopes.getStore()?.findLast((it) => it.owner === this && it.name === name && it.lock.token)?.lock;
+  }
+
+  #inside<T>(name: string, lock: Lock, task: () => T): T {
+    const held = (scopes.getStore() ?? []).filter((scope) => scope.lock.token);
+    return scopes.run([...held, { owner: this, name, lock }], task);
+  }
+
+  #session(name: string, options: LockOptions = {}): { api: SessionApi; lock: Lock } {
+    checkOptions(options, { ttlSeconds: 'number', waitSeconds: 'number', holder: 'string' });
+    const api = new SessionApi(this.#connection, name);
+    return { api, lock: new Lock(api, options, this.#enclosing(name)) };
+  }
+}

@@ -1,0 +1,180 @@
+// Gets an agent a login that works: it runs `login` under the lock, or reports and waits for another agent's.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { SessionApi, Snapshot } from './api.js';
+import { type WorkingCopy, onlySite } from './copy.js';
+import type { Driver, NewLogin } from './driver.js';
+import type { Lock } from './lock.js';
+import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
+import { hostOf, isEmpty, sitesIn, supersedes } from './states.js';
+
+const POLL_MS = 1_000;
+
+/** The options of `use`, as the protocol needs them. Sites are given by hosts. */
+export interface Settings {
+  sites?: string[];
+  group: string[];
+  refresh?: string;
+  /** The host of `url`. */
+  host?: string;
+  hasCheck: boolean;
+  hasLogin: boolean;
+  /** Whether the work may begin without a login, to log in itself. */
+  mayStartEmpty: boolean;
+  isExclusive: boolean;
+  waitForLogin: number;
+}
+
+/** What the parts of one `use` share. */
+export interface Parts {
+  api: SessionApi;
+  lock: Lock;
+  copy: WorkingCopy;
+  driver: Driver;
+  settings: Settings;
+}
+
+export class Logins {
+  /** How often this agent has logged in. */
+  count = 0;
+  readonly #parts: Parts;
+  #namedHost?: string;
+  #guessedSite?: string;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.#namedHost = parts.settings.host ?? parts.settings.sites?.[0];
+  }
+
+  /** The site that `check` and `login` are about, if it is known. */
+  get home(): string | undefined {
+    const { copy } = this.#parts;
+    const site = this.#namedHost === undefined ? this.#guessedSite : copy.siteOf(this.#namedHost);
+    // The page's own site may have no part of the login.
+    const candidates = [...(site === undefined ? [] : [site]), ...(this.wanted ?? [])];
+    return candidates.find((candidate) => copy.sites.status(candidate).stored) ?? site;
+  }
+
+  /** The sites that the agent may save, with their groups; undefined for all. */
+  get wanted(): string[] | undefined {
+    const { copy, settings: { sites, group } } = this.#parts;
+    return sites && copy.sites.withGroups([...sites, ...group].map((host) => copy.siteOf(host)));
+  }
+
+  /** The given pattern and the stored ones. */
+  get patterns(): string[] {
+    const { copy: { sites }, settings } = this.#parts;
+    const stored = sites.names.flatMap((site) => sites.status(site).refresh);
+    return [...new Set([...(settings.refresh === undefined ? [] : [settings.refresh]), ...stored])];
+  }
+
+  /** Loads the session, and learns the sites of the hosts in the options. */
+  async load(): Promise<Snapshot> {
+    const { copy, settings } = this.#parts;
+    const snapshot = await copy.load();
+    for (const host of [this.#namedHost ?? '', ...(settings.sites ?? []), ...settings.group]) await copy.resolve(host);
+    this.#guessedSite ??= onlySite(snapshot);
+    return snapshot;
+  }
+
+  /** Why a snapshot is not worth a try. With `check`, the page decides over reports and expiry times. */
+  problemOf({ state, sites }: Snapshot, site = this.home): string | undefined {
+    const { copy, settings } = this.#parts;
+    if (isEmpty(site === undefined ? state : copy.part(state, site))) {
+      return settings.hasCheck && !settings.sites && !isEmpty(state) ? undefined : REASONS.missing;
+    }
+    if (site === undefined) return undefined;
+    if (sites.anyInGroup(site, ({ refreshState }) => refreshState === 'interrupted')) return REASONS.interrupted;
+    const { health, reason } = sites.status(site);
+    if (settings.hasCheck || health !== 'needs_login') return undefined;
+    if (reason === 'reported') return REASONS.reported;
+    return settings.hasLogin && this.count === 0 ? REASONS.end : undefined;
+  }
+
+  /** Runs `check`, if there is one. */
+  async check(): Promise<boolean> {
+    const { copy, driver, settings } = this.#parts;
+    if (!settings.hasCheck) return true;
+    const { isLoggedIn, host } = await driver.check(this.#guessPage(copy.baseline));
+    this.#namedHost ??= host;
+    return isLoggedIn;
+  }
+
+  /** Whether `login` is for this site. */
+  canLogIn(site: string): boolean {
+    const { copy, settings } = this.#parts;
+    const { home, wanted = [] } = this;
+    return settings.hasLogin && (home === undefined || [...copy.groupOf(home), ...wanted].includes(site));
+  }
+
+  /** Runs `login`, and saves it in the place of the one that has failed. The caller holds the lock. */
+  async logIn(token: string, failed: Snapshot, site = this.home): Promise<void> {
+    const { api, copy, driver, settings } = this.#parts;
+    const refuse = (reason: string) => notLoggedIn(api.name, site, reason, ADVICE.mendLogin);
+    let login: NewLogin | undefined;
+    try {
+      login = await driver.logIn(this.#guessPage(failed.state), this.patterns);
+      if (!login) throw refuse(REASONS.loginFailed);
+    } catch (error) {
+      // The user needs the error of the login more than that of the report.
+      await this.report('needs_login', failed.version, site).catch(() => undefined);
+      throw error;
+    }
+    const { state, visited, refreshed } = login;
+    this.#namedHost ??= this.#guessedSite ?? visited[0];
+    const joined = refreshed.length > 0 ? [...refreshed, ...visited.slice(0, 1)] : [];
+    const group = [...new Set([...settings.group, ...joined].map((host) => copy.siteOf(host)))];
+    const sites = copy.sites.withGroups([...(this.wanted ?? this.#sitesOf(login, failed, site)), ...group]);
+    // For a free name, only the server knows that www.shop.example has the cookies of shop.example.
+    const tailOf = (host: string) => host.split('.').slice(-2).join('.');
+    if (!sitesIn(state, copy.known).some((it) => sites.map(tailOf).includes(tailOf(it)))) {
+      throw refuse(REASONS.loginEmpty);
+    }
+    const save = { sites, refresh: settings.refresh, group: group.length > 1 ? group : undefined };
+    if ((await api.save(token, state, save)).kept.length > 0) throw refuse(REASONS.loginSpent);
+    this.count++;
+  }
+
+  /** Reports a site's health, unless the server knows it already. */
+  async report(status: 'ok' | 'needs_login', version: string, site = this.home): Promise<void> {
+    const { api, copy } = this.#parts;
+    if (site === undefined) return;
+    const { stored, health, reason } = copy.sites.status(site);
+    const isKnown = status === 'ok'
+      ? health === 'ok' || health === 'ends_soon'
+      : health === 'needs_login' && reason !== 'end';
+    if (stored && !isKnown) copy.sites = await api.report({ site, status, version });
+  }
+
+  /** Waits until the session has another login than one that has failed. Throws at `end`, a time of `performance`. */
+  async awaitOther(failed: Snapshot, reason: string, end: number, site = this.home): Promise<void> {
+    const { api, copy } = this.#parts;
+    const isDown = () => site !== undefined && copy.sites.anyInGroup(site, ({ health }) => health === 'needs_login');
+    const wasDown = isDown();
+    while (performance.now() < end) {
+      await sleep(Math.min(POLL_MS, end - performance.now()));
+      const { id, version } = (await copy.inspect()).body;
+      if (id !== failed.sites.body.id || version !== failed.version || (wasDown && !isDown())) return;
+    }
+    throw notLoggedIn(api.name, site, reason, ADVICE.wait);
+  }
+
+  /** The sites of a login for which the user has named none. A tracker's cookie must not replace another login. */
+  #sitesOf({ state, visited }: NewLogin, failed: Snapshot, site: string | undefined): string[] {
+    const { copy } = this.#parts;
+    const shown = visited.map((host) => copy.siteOf(host));
+    const found = sitesIn(state, copy.known).filter((it) =>
+      shown.includes(it) || supersedes(copy.part(state, it), copy.part(failed.state, it)));
+    return site !== undefined && shown.includes(site) ? [site, ...found] : found;
+  }
+
+  #guessPage({ origins }: Snapshot['state']): string | undefined {
+    const { copy, settings } = this.#parts;
+    const host = settings.sites?.[0] ?? this.#guessedSite;
+    if (host === undefined) return undefined;
+    const stored = origins.map(({ origin }) => origin).filter((it) => copy.within([host])(hostOf(it)));
+    // An address or a local name says nothing of scheme and port.
+    const isPublic = /\.[a-z][^.]*$/.test(host) && !host.endsWith('.localhost');
+    return stored.sort((a, b) => a.length - b.length)[0] ?? (isPublic ? `https://${host}` : undefined);
+  }
+}

@@ -1,0 +1,54 @@
+// Checks arguments before anything is sent. A misspelled option would otherwise turn a protection off in silence.
+
+import { invalid } from '../errors.js';
+import { compile } from './patterns.js';
+import { hostOf } from './states.js';
+import type { UseOptions } from './types.js';
+
+const DAY_SECONDS = 86_400;
+const USE_OPTIONS = {
+  sites: 'object', group: 'object', refresh: 'string', check: 'function', login: 'function', url: 'string',
+  exclusive: 'boolean', waitForLogin: 'number', context: 'object', lock: 'object',
+};
+
+export function checkSeconds(name: string, value: number, least = 0, most = DAY_SECONDS): void {
+  if (!(value >= least && value <= most)) throw invalid(`${name} is ${value}: use ${least} to ${most} seconds.`);
+}
+
+export function checkFunction(name: string, value: unknown): void {
+  if (typeof value !== 'function') throw invalid(`${name} is of type ${typeof value}: pass a function.`);
+}
+
+/** The hosts of a list of sites. An empty list is refused: it could mean all sites or none. */
+export function hostsIn(name: string, sites: unknown): string[] {
+  const hosts = Array.isArray(sites) ? sites.map((site) => (typeof site === 'string' ? hostOf(site) : '')) : [];
+  if (hosts.length === 0 || hosts.some((host) => /^$|[,*]/.test(host))) {
+    throw invalid(`\`${name}\` is invalid: name each site by a host or URL, such as shop.example, and at least one.`);
+  }
+  return hosts;
+}
+
+/** Checks that each option is known and has its type. */
+export function checkOptions(options: object, types: Record<string, string>): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (!types[name]) throw invalid(`There is no option \`${name}\`: use ${Object.keys(types).join(', ')}.`);
+    if (value !== undefined && typeof value !== types[name]) {
+      const wanted = ['sites', 'group'].includes(name) ? 'array' : types[name];
+      throw invalid(`The option \`${name}\` is of type ${typeof value}: pass a value of type ${wanted}.`);
+    }
+  }
+}
+
+export function checkUseOptions(options: UseOptions<never>): void {
+  checkOptions(options, USE_OPTIONS);
+  checkSeconds('waitForLogin', options.waitForLogin ?? 0);
+  if (options.refresh !== undefined && !(/^(\*\*|http)/.test(options.refresh) && compile(options.refresh))) {
+    throw invalid(`\`refresh\` is "${options.refresh}": use a glob for the whole URL, such as **/api/refresh.`);
+  }
+  if (options.url !== undefined && !(/^https?:\/\//i.test(options.url) && URL.canParse(options.url))) {
+    throw invalid('`url` must begin with http:// or https://.');
+  }
+  if (options.context && 'storageState' in options.context) {
+    throw invalid('`context` must not have a storageState: the session is the state. Save yours under the name first.');
+  }
+}

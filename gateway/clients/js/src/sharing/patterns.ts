@@ -1,0 +1,31 @@
+// Tells refresh requests from others. A pattern is a glob as in Playwright: `**`, `*`, `{a,b}`, and `\` to escape.
+
+/** The expression for a glob; none if its braces do not match. */
+export function compile(glob: string): RegExp | undefined {
+  let depth = 0;
+  const source = glob.replace(/\\.|(?<=\/)\*{2,}\/|\*+|\W/g, (part) => {
+    if (part.startsWith('**')) return part.endsWith('/') ? '(?:.*/)?' : '.*';
+    if (part === '*') return '[^/]*';
+    if (part === '{' || part === '}') {
+      depth += part === '{' ? 1 : -1;
+      return part === '{' ? '(?:' : ')';
+    }
+    return part === ',' && depth > 0 ? '|' : part.slice(-1).replace(/\W/, '\\$&');
+  });
+  try {
+    return new RegExp(`^${source}$`);
+  } catch {
+    return undefined;
+  }
+}
+
+/** A URL without its query, which may hold a token or change with each request. */
+export function endpointOf(url: string): string {
+  return url.replace(/[?#].*/s, '');
+}
+
+/** Whether a pattern matches a URL, with its query or without. */
+export function matches(pattern: string, url: string): boolean {
+  const expression = compile(pattern);
+  return expression !== undefined && (expression.test(url) || expression.test(endpointOf(url)));
+}

@@ -1,0 +1,101 @@
+// Runs the user's `check` and `login`. A page that is still loading or refreshing is not taken for logged out.
+
+import type { BrowserContext, Page } from 'playwright-core';
+import { capture } from '../../browser.js';
+import { PSPError, invalid } from '../../errors.js';
+import type { NewLogin } from '../driver.js';
+import { endpointOf, matches } from '../patterns.js';
+import { hostOf } from '../states.js';
+import type { UseOptions } from '../types.js';
+import { ignore } from './routes.js';
+import { Traffic, frameOf } from './traffic.js';
+
+/** After each false `check`, the page gets so long without a request, and is asked again. */
+const RECHECK_QUIET_MS = [100, 300, 700];
+/** The time in which a page stores an answer or sends its next request. */
+export const QUIET_MS = 150;
+
+/** Collects the hosts to which tabs are sent. */
+export function visitsOf(source: Page | BrowserContext): string[] {
+  const hosts: string[] = [];
+  (source as Page).on('request', (request) => {
+    if (request.isNavigationRequest() && !frameOf(request)?.parentFrame()) hosts.push(hostOf(request.url()));
+  });
+  return hosts;
+}
+
+/** Opens the page for a callback. If a guessed one fails, the callback may still open its own. */
+export async function visit(page: Page, url: string | undefined, guess: string | undefined): Promise<void> {
+  const address = url ?? guess;
+  if (address === undefined) return;
+  const response = await page.goto(address).catch(async (failure: unknown) => {
+    if (url !== undefined) throw failure;
+    // Chromium's error page would interrupt the callback's own navigation.
+    await page.waitForURL(/^chrome-error:/, { timeout: 1_000 }).catch(ignore);
+  });
+  const status = response?.status() ?? 0;
+  if (status < 500 && status !== 429) return;
+  const message = `${endpointOf(address)} answered with status ${status}, so the login is unknown. Try again later.`;
+  throw new PSPError(message, { code: 'site_failed' });
+}
+
+/** Asks `check` until it is true or the page has come to rest. */
+export async function passes(
+  page: Page,
+  check: NonNullable<UseOptions<Page>['check']>,
+  rest: (quietMs: number) => Promise<void>,
+): Promise<boolean> {
+  for (const quietMs of [0, ...RECHECK_QUIET_MS]) {
+    if (quietMs > 0) await rest(quietMs);
+    const result: unknown = await check(page);
+    if (result === undefined) throw invalid('`check` returned nothing: return whether the page is logged in.');
+    if (result) return true;
+  }
+  return false;
+}
+
+/** Logs in, in a clean context. No other agent has this login yet, so its refresh requests go out as they are. */
+export async function logIn(
+  context: BrowserContext,
+  { url, login, check }: UseOptions<Page>,
+  { guess, patterns, timeoutMs }: { guess?: string; patterns: string[]; timeoutMs: number },
+): Promise<(NewLogin & { lastUrl: string }) | undefined> {
+  const [traffic, visited, refreshed] = [new Traffic(context), visitsOf(context), new Set<string>()];
+  const isRefresh = (address: string) => patterns.some((pattern) => matches(pattern, address));
+  let isSealed = false;
+  if (patterns.length > 0) {
+    await context.route(({ href }) => isRefresh(href), async (route) => {
+      refreshed.add(hostOf(route.request().url()));
+      if (isSealed) traffic.forget(route.request());
+      else await route.fallback();
+    });
+  }
+  // A navigation or a capture in the middle of a refresh would keep the spent token.
+  const rest = async (quietMs: number) => {
+    const end = performance.now() + timeoutMs;
+    for (;;) {
+      await traffic.rest(quietMs);
+      if (!traffic.running.some((request) => isRefresh(request.url()))) return;
+      if (performance.now() < end) continue;
+      throw new PSPError('The site did not answer a refresh during `login`. Try again later.', { code: 'site_failed' });
+    }
+  };
+  const page = await context.newPage();
+  await visit(page, url, guess);
+  await login?.(page);
+  await rest(QUIET_MS);
+  const lastUrl = page.url();
+  if (check) {
+    // The same tab, because two tabs could each send the token. `check` may navigate, too.
+    await visit(page, url, guess ?? frontPageOf(lastUrl));
+    await rest(QUIET_MS);
+    if (!(await passes(page, check, rest))) return undefined;
+  }
+  isSealed = true;
+  await rest(QUIET_MS);
+  return { state: await capture({ context }, [], timeoutMs), visited, refreshed: [...refreshed], lastUrl };
+}
+
+export function frontPageOf(url: string): string | undefined {
+  return url.startsWith('http') ? new URL(url).origin : undefined;
+}

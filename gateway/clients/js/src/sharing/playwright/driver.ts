@@ -1,0 +1,156 @@
+// The protocol's `Driver` for a Playwright browser: one context for the work, and a clean one for each login.
+
+import type { Browser, BrowserContext, BrowserContextOptions, Page } from 'playwright-core';
+import { capture, rewrite } from '../../browser.js';
+import { invalid } from '../../errors.js';
+import { lostOnCapture } from '../../losses.js';
+import type { StorageState } from '../../types.js';
+import type { Driver, Interceptor, NewLogin } from '../driver.js';
+import { type HostFilter, hostOf, splice } from '../states.js';
+import type { UseOptions } from '../types.js';
+import { QUIET_MS, frontPageOf, logIn, passes, visit, visitsOf } from './callbacks.js';
+import { Requests } from './requests.js';
+import { ignore } from './routes.js';
+import { Traffic } from './traffic.js';
+
+/** How often `check` begins again because a restore has replaced its page. */
+const MAX_CHECKS = 10;
+/** What `serviceWorkers: 'block'` does, for a context that exists already. */
+const BLOCK_WORKERS = 'if (self.ServiceWorkerContainer) ServiceWorkerContainer.prototype.register = async () => {};';
+
+/** A browser whose context for the work is made and closed by a test runner. */
+export class Lent {
+  constructor(readonly browser: Browser, readonly context: BrowserContext) {}
+
+  newContext(options?: BrowserContextOptions): Promise<BrowserContext> {
+    return this.browser.newContext(options);
+  }
+}
+
+interface Opened {
+  context: BrowserContext;
+  interceptor: Interceptor;
+  requests: Requests;
+  traffic: Traffic;
+  close: BrowserContext['close'];
+}
+
+export class PlaywrightDriver implements Driver {
+  readonly #browser: Browser | Lent;
+  readonly #options: UseOptions<Page, BrowserContextOptions>;
+  readonly #timeoutMs: number;
+  #opened?: Opened;
+  /** The front page of the site at which `login` has ended. */
+  #loginPage?: string;
+
+  constructor(browser: Browser | Lent, options: UseOptions<Page, BrowserContextOptions>, timeoutMs: number) {
+    const url = options.url ?? options.sites?.slice(0, 1).find((site) => /^https?:\/\//.test(site));
+    this.#browser = browser;
+    this.#options = { ...options, url: url ?? options.context?.baseURL };
+    this.#timeoutMs = timeoutMs;
+  }
+
+  get context(): BrowserContext {
+    return this.#open.context;
+  }
+
+  get #open(): Opened {
+    if (!this.#opened) throw new Error('The context is used before it is open.');
+    return this.#opened;
+  }
+
+  async open(state: StorageState, interceptor: Interceptor): Promise<void> {
+    const lent = this.#browser instanceof Lent ? this.#browser.context : undefined;
+    // `rewrite` reads databases back, since Playwright can lose their records.
+    const isPlain = !lent && !state.origins.some(({ indexedDB }) => indexedDB?.length);
+    const context = lent ?? (await this.#newContext(isPlain ? state : undefined));
+    const requests = new Requests(context, interceptor);
+    const close = context.close.bind(context);
+    this.#opened = { context, interceptor, requests, traffic: new Traffic(context), close };
+    // Work that closes its context would cut off a running refresh, and leave nothing to save.
+    context.close = () => Promise.resolve();
+    await lent?.addInitScript(BLOCK_WORKERS);
+    if (!isPlain) await rewrite(context, () => state, this.#timeoutMs);
+    await requests.intercept();
+  }
+
+  async read(): Promise<StorageState> {
+    const state = await capture({ context: this.context }, [], this.#timeoutMs);
+    for (const warning of lostOnCapture(JSON.stringify(state))) this.#open.interceptor.warn(warning);
+    return state;
+  }
+
+  async restore(state: StorageState, has: HostFilter, restored: () => void): Promise<void> {
+    const { context, requests } = this.#open;
+    const pages = context.pages().filter((page) => page.frames().some((frame) => has(hostOf(frame.url()))));
+    await requests.intercept();
+    await requests.reload(pages, async () => {
+      await rewrite(context, (present) => splice(present, state, has), this.#timeoutMs);
+      restored();
+    });
+  }
+
+  async check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string }> {
+    const { context, interceptor, requests } = this.#open;
+    for (let attempt = 1; ; attempt++) {
+      const { reloads } = requests;
+      const page = await context.newPage();
+      const visited = visitsOf(page);
+      const [outcome] = await Promise.allSettled([this.#checkPage(page, guess ?? this.#loginPage)]);
+      await interceptor.drain();
+      await page.close().catch(ignore);
+      const isLoggedIn = outcome.status === 'fulfilled' && outcome.value;
+      if (!isLoggedIn && requests.reloads !== reloads && attempt < MAX_CHECKS) continue;
+      if (outcome.status === 'rejected') throw outcome.reason;
+      return { isLoggedIn, host: visited[0] };
+    }
+  }
+
+  async logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | undefined> {
+    const context = await this.#newContext(undefined);
+    try {
+      const login = await logIn(context, this.#options, { guess, patterns, timeoutMs: this.#timeoutMs });
+      this.#loginPage = login && frontPageOf(login.lastUrl);
+      return login;
+    } finally {
+      await context.close().catch(ignore);
+    }
+  }
+
+  async unload(): Promise<void> {
+    await this.#open.traffic.rest(0);
+    await Promise.all(this.context.pages().map((page) => page.goto('about:blank').catch(ignore)));
+  }
+
+  async close(): Promise<void> {
+    await this.#opened?.close({ reason: 'The shared login has ended: see the result of psp.use.' }).catch(ignore);
+  }
+
+  /** Closes the context, or gives it back to the test runner. Its refresh requests stay blocked. */
+  async dispose(): Promise<void> {
+    if (this.#opened) this.context.close = this.#opened.close;
+    if (!(this.#browser instanceof Lent)) await this.close();
+  }
+
+  async #checkPage(page: Page, guess: string | undefined): Promise<boolean> {
+    const { url, check = () => true, exclusive } = this.#options;
+    const traffic = new Traffic(page);
+    const rest = async (quietMs: number) => {
+      await this.#open.interceptor.drain();
+      await traffic.rest(quietMs);
+    };
+    await visit(page, url, guess);
+    const isLoggedIn = await passes(page, check, rest);
+    if (!isLoggedIn && !page.url().startsWith('http')) {
+      throw invalid('`check` returned false without a page of the site: pass `url`, and check that the site is up.');
+    }
+    // The answer to any request may rotate an exclusive agent's cookie.
+    if (exclusive) await rest(QUIET_MS);
+    return isLoggedIn;
+  }
+
+  /** An undefined `storageState` is named, so that Playwright Test does not put its own in. */
+  #newContext(storageState: StorageState | undefined): Promise<BrowserContext> {
+    return this.#browser.newContext({ ...this.#options.context, storageState, serviceWorkers: 'block' });
+  }
+}

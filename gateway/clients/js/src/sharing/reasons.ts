@@ -1,0 +1,30 @@
+// Says why an agent is not logged in, and what the user can do.
+
+import { NotLoggedInError } from '../errors.js';
+
+export const REASONS = {
+  missing: 'no login is stored',
+  check: '`check` returned false',
+  reported: 'an agent has reported that the login no longer works',
+  end: 'its cookies and tokens have expired',
+  interrupted: 'a refresh ended without a stored answer, so its token may be spent',
+  unsaved: 'the stored login lacks the newest answer to a refresh, so its token is spent',
+  unanswered: 'the site did not answer the refresh request, so its token may be spent',
+  refused: (status: number) => `the site answered the refresh request with status ${status}`,
+  loginFailed: '`check` returned false after `login`, so nothing was saved',
+  loginEmpty: '`login` left no cookies or storage for these sites, so nothing was saved',
+  loginSpent: 'the new state has credentials that an earlier refresh has spent, so it was not saved',
+  notRestored: 'the login does not work after a restore',
+};
+
+export const ADVICE = {
+  logIn: 'Pass `login` for this site, or log in and save the session again.',
+  wait: 'Pass `login` for this site, or log in and save the session again. `waitForLogin` waits for that.',
+  mendLogin: 'Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`.',
+  mendSites: 'Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared.',
+};
+
+export function notLoggedIn(name: string, site: string | undefined, reason: string, advice: string): NotLoggedInError {
+  const message = `Session "${name}" is not logged in${site ? ` to ${site}` : ''}: ${reason}. ${advice}`;
+  return new NotLoggedInError(message, { code: 'needs_login' });
+}

@@ -1,0 +1,294 @@
+// One refresh for all: decides what becomes of a page's refresh request, as docs/design/sharing.md describes.
+//
+// A request leaves only under the lock, after its note, and at most once. The caller passes one request at a time.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { PSPError, hasCode } from '../errors.js';
+import type { StorageState } from '../types.js';
+import { type SiteAnswer, bridge, portable } from './answers.js';
+import type { HeldRequest } from './driver.js';
+import type { Logins, Parts } from './logins.js';
+import { matches } from './patterns.js';
+import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
+import { hostOf, isSame } from './states.js';
+import { NO_GENERATION, Step, spendsNothing } from './tokens.js';
+
+/** How long a page may take to store an answer. After that, other agents go on with the stored answer. */
+const STORE_TIMEOUT_MS = 5_000;
+const MAX_POLL_MS = 250;
+/** How often a request may lose its lock or find its plan outdated. */
+const MAX_ROUNDS = 5;
+/** Logins, or restores of one version, with no good refresh between them. More would repeat without end. */
+const MAX_REPAIRS = 3;
+const OVERTAKEN = ['lock_lost', 'outdated_generation', 'refresh_interrupted', 'refresh_in_progress'];
+
+/** A request on its way through the protocol. */
+interface Refresh {
+  request: HeldRequest;
+  site: string;
+  generation: number;
+  /** Whether its page belongs to the site. */
+  isOwnSite: boolean;
+  isSent: boolean;
+}
+
+type Plan =
+  | { kind: 'send' | 'restore' | 'done' }
+  | { kind: 'replay'; answer: SiteAnswer; to: number }
+  | { kind: 'login'; reason: string };
+
+export class Rotations {
+  /** Set when the work is over: a new login would serve no purpose. */
+  isEnding = false;
+  /** The newest answer of each site that a page has got, and that the storage does not show yet. */
+  readonly unshown = new Map<string, { step: Step; to: number }>();
+  readonly #parts: Parts;
+  readonly #logins: Logins;
+  #repairs = 0;
+
+  constructor(parts: Parts, logins: Logins) {
+    this.#parts = parts;
+    this.#logins = logins;
+  }
+
+  /** Ends a request, or replaces its page. Throws if the agent cannot go on. */
+  async handle(request: HeldRequest): Promise<void> {
+    const refresh = await this.#identify(request);
+    if (!refresh) return request.pass();
+    for (let round = 1; ; round++) {
+      try {
+        return await this.#decide(refresh);
+      } catch (error) {
+        if (!hasCode(error, ...OVERTAKEN) || round === MAX_ROUNDS) throw error;
+      }
+    }
+  }
+
+  /** Saves the answers that pages have stored late, as some do when they unload. */
+  async saveLate(): Promise<void> {
+    const { copy, driver } = this.#parts;
+    for (const [site, { step, to }] of this.unshown) {
+      const state = copy.part(await driver.read(), site);
+      if (!step.isShownBy(state, 0, false) || copy.history(site).hasSpent(state)) continue;
+      this.unshown.delete(site);
+      copy.generations.set(site, to);
+      await this.#saveIfMissing(site, state);
+    }
+  }
+
+  /** Finds a request's site, and stores pattern and group. Returns nothing if it spends no token of the session. */
+  async #identify(request: HeldRequest): Promise<Refresh | undefined> {
+    const { api, copy, settings } = this.#parts;
+    if (spendsNothing(request) || !copy.sites.body.id) return undefined;
+    const site = await copy.resolve(hostOf(request.url));
+    const pageSite = request.pageHost ? await copy.resolve(request.pageHost) : site;
+    const involved = copy.sites.withGroups([site, pageSite].filter((it) => copy.has(it)));
+    const isWanted = (it: string) => this.#logins.wanted?.includes(it) ?? true;
+    const stored = involved.flatMap((it) => copy.sites.status(it).refresh);
+    const given = settings.refresh !== undefined && involved.some(isWanted) ? [settings.refresh] : [];
+    const pattern = [...stored, ...given].find((it) => matches(it, request.url));
+    if (pattern === undefined) return undefined;
+    if (!stored.includes(pattern)) copy.sites = await api.configure(site, { refresh: [pattern] });
+    const isGrouped = copy.groupOf(site).includes(pageSite);
+    if (!isGrouped && copy.has(pageSite)) copy.sites = await api.configure(site, { group: [site, pageSite] });
+    const generation = copy.history(site).generationOf(request, request.generations.get(site) ?? 0);
+    return { request, site, generation, isOwnSite: site === pageSite, isSent: false };
+  }
+
+  async #decide(refresh: Refresh): Promise<void> {
+    const { lock, copy } = this.#parts;
+    const { site } = refresh;
+    let plan = await this.#plan(refresh);
+    // Only the lock's holder can tell a running refresh from an interrupted one.
+    if (plan.kind === 'send' || plan.kind === 'login') {
+      plan = await lock.hold(({ token }) => this.#decideLocked(refresh, token));
+    }
+    if (plan.kind === 'replay') await this.#replay(refresh, plan.answer, plan.to);
+    else if (plan.kind === 'login') await this.#awaitLogin(site, plan.reason);
+    else if (plan.kind === 'restore') {
+      const isTabBehind = copy.groupOf(site).some((it) =>
+        (refresh.request.generations.get(it) ?? 0) < copy.generation(it));
+      const isContextBehind = copy.sites.anyInGroup(site, (status, it) => status.generation !== copy.generation(it));
+      if (isTabBehind && !isContextBehind && !refresh.isSent) await refresh.request.reload();
+      else await this.#restore(site);
+    }
+  }
+
+  /** Returns what is left to do without the lock. */
+  async #decideLocked(refresh: Refresh, token: string): Promise<Plan> {
+    let plan = await this.#plan(refresh);
+    if (plan.kind === 'send') plan = await this.#send(refresh, token);
+    if (plan.kind !== 'login' || this.isEnding || !this.#logins.canLogIn(refresh.site)) return plan;
+    this.#countRepair(refresh.site, plan.reason);
+    await this.#logins.logIn(token, await this.#logins.load(), refresh.site);
+    await this.#parts.copy.inspect();
+    return { kind: 'restore' };
+  }
+
+  async #plan({ request, site, generation, isSent }: Refresh): Promise<Plan> {
+    const { api, copy } = this.#parts;
+    if (!request.isAlive() && !isSent) {
+      await request.abort();
+      return { kind: 'done' };
+    }
+    const sites = (copy.sites = await api.answers(site, Math.max(generation, 0)));
+    const { generation: to, savedGeneration } = sites.status(site);
+    if (copy.isBlocked(site)) return { kind: 'login', reason: REASONS.interrupted };
+    if (!sites.anyInGroup(site, ({ stored }) => stored)) return { kind: 'login', reason: REASONS.missing };
+    const isGroupAhead = sites.anyInGroup(site, (status, member) =>
+      member !== site && status.savedGeneration > (request.generations.get(member) ?? 0));
+    if (isGroupAhead || generation > to || generation === NO_GENERATION) return { kind: 'restore' };
+    if (generation === to) return isSent ? { kind: 'login', reason: REASONS.interrupted } : { kind: 'send' };
+    const answer = bridge(sites.body.answers ?? [], request.url, { from: generation, to });
+    if (answer) return { kind: 'replay', answer, to };
+    return savedGeneration > generation ? { kind: 'restore' } : { kind: 'login', reason: REASONS.unsaved };
+  }
+
+  async #send(refresh: Refresh, token: string): Promise<Plan> {
+    const { api, copy } = this.#parts;
+    const { request, site, generation } = refresh;
+    const before = await this.#read(site);
+    if (copy.sites.status(site).refreshState === 'idle') await api.beginRefresh(token, site, generation);
+    // From here on, the note stands for this request, and stays if the request fails.
+    copy.noted.delete(site);
+    refresh.isSent = true;
+    const sent = await request.send();
+    if (sent === 'unknown') return { kind: 'login', reason: REASONS.unanswered };
+    if (sent === 'not_sent' || sent.status === 429) {
+      copy.sites = await api.cancelRefresh(token, site);
+      copy.doubtful.add(site);
+      await (sent === 'not_sent' ? request.abort() : request.answer(portable(sent), refresh.isOwnSite));
+      return { kind: 'done' };
+    }
+    if (sent.status < 200 || sent.status > 299) return { kind: 'login', reason: REASONS.refused(sent.status) };
+    const answer = portable(sent);
+    const isStored = await this.#store(token, site, answer);
+    const state = await this.#deliver(refresh, answer, generation + 1, before);
+    if (isStored) {
+      // The page has its answer, so the request must not be decided again. Another agent can save in its place.
+      if (state) await this.#save(token, site, state).catch(unlessLockLost);
+      return { kind: 'done' };
+    }
+    if (!state) return { kind: 'login', reason: REASONS.interrupted };
+    // Without a stored answer, the other agents restore this state as a new login.
+    const group = copy.groupOf(site);
+    copy.rebase(group, state, (await api.save(token, state, { sites: group })).version);
+    const sites = await copy.inspect();
+    for (const member of group) {
+      copy.generations.set(member, sites.status(member).savedGeneration);
+      request.advance(member, copy.generation(member));
+    }
+    return { kind: 'done' };
+  }
+
+  /** Returns false for an answer that is above the server's limits. */
+  async #store(token: string, site: string, answer: SiteAnswer): Promise<boolean> {
+    try {
+      this.#parts.copy.sites = await this.#parts.api.storeAnswer(token, site, answer);
+      return true;
+    } catch (error) {
+      if (error instanceof PSPError && (error.status === 400 || error.status === 413)) return false;
+      throw error;
+    }
+  }
+
+  async #replay(refresh: Refresh, answer: SiteAnswer, to: number): Promise<void> {
+    const { copy } = this.#parts;
+    const { site } = refresh;
+    const before = await this.#read(site);
+    const state = await this.#deliver(refresh, answer, to, before);
+    if (!state) return;
+    if (isSame(before, copy.part(copy.baseline, site))) copy.rebase(copy.groupOf(site), state);
+    await this.#saveIfMissing(site, state);
+  }
+
+  /** Gives the page an answer. Returns the state of the site's group once it shows the answer, or else nothing. */
+  async #deliver(refresh: Refresh, answer: SiteAnswer, to: number, before: StorageState) {
+    const { api, copy } = this.#parts;
+    const { request, site, generation: from } = refresh;
+    const [step, history] = [new Step(request, answer, before), copy.history(site)];
+    history.record(step, { from, to });
+    if (copy.generation(site) < to) this.unshown.set(site, { step, to });
+    this.#repairs = 0;
+    await request.answer(answer, refresh.isOwnSite);
+    const start = performance.now();
+    for (let pause = 10; ; pause = Math.min(2 * pause, MAX_POLL_MS)) {
+      await sleep(pause);
+      const [elapsed, wasAlive] = [performance.now() - start, request.isAlive()];
+      const state = await this.#read(site);
+      if (step.isShownBy(state, elapsed, request.isAlive()) && !history.hasSpent(state)) {
+        history.spend(step.droppedBy(state), from);
+        request.advance(site, to);
+        copy.generations.set(site, to);
+        copy.doubtful.delete(site);
+        this.unshown.delete(site);
+        return state;
+      }
+      if (!wasAlive) return undefined;
+      if (elapsed > STORE_TIMEOUT_MS) {
+        api.warn(`A page of ${site} has not stored the answer to its refresh. Eight such answers cost a new login.`);
+        return undefined;
+      }
+    }
+  }
+
+  /** The agent that stored an answer may have died before it saved. */
+  async #saveIfMissing(site: string, state: StorageState): Promise<void> {
+    const { lock, copy } = this.#parts;
+    const isMissing = () => copy.sites.status(site).savedGeneration < copy.generation(site);
+    if (isMissing()) await copy.inspect();
+    if (!isMissing()) return;
+    await lock.hold(async ({ token }) => {
+      await copy.inspect();
+      if (isMissing() && !copy.isBlocked(site)) await this.#save(token, site, state).catch(unlessLockLost);
+    });
+  }
+
+  async #save(token: string, site: string, state: StorageState): Promise<void> {
+    const { api, copy } = this.#parts;
+    const sites = copy.groupOf(site);
+    // The higher generation wins over any base, and the present version cannot be too old.
+    const save = { sites, base: copy.sites.body.version, generations: copy.claims(sites) };
+    const { version, kept } = await api.save(token, state, save);
+    if (kept.length === 0) copy.rebase(sites, state, version);
+  }
+
+  async #awaitLogin(site: string, reason: string): Promise<void> {
+    const { copy, settings } = this.#parts;
+    const { generation } = copy.sites.status(site);
+    // No other agent can save a login while an exclusive one has the lock.
+    const end = performance.now() + (this.isEnding || settings.isExclusive ? 0 : settings.waitForLogin * 1000);
+    await this.#logins.report('needs_login', copy.sites.body.version, site);
+    for (;;) {
+      const snapshot = await this.#logins.load();
+      if (snapshot.sites.status(site).generation !== generation) return this.#restore(site);
+      await this.#logins.awaitOther(snapshot, reason, end, site);
+    }
+  }
+
+  async #restore(site: string): Promise<void> {
+    const { copy, driver } = this.#parts;
+    const snapshot = await this.#logins.load();
+    if (snapshot.version === copy.base(site)) this.#countRepair(site, REASONS.notRestored);
+    // A new login may have replaced sites that are in no group with this one.
+    const replaced = (this.#logins.wanted ?? snapshot.sites.names).filter((it) =>
+      snapshot.sites.status(it).savedGeneration > copy.generation(it));
+    const sites = copy.sites.withGroups([site, ...replaced]);
+    await driver.restore(snapshot.state, copy.within(sites), () => copy.restored(snapshot, sites));
+    for (const member of sites) this.unshown.delete(member);
+  }
+
+  #countRepair(site: string, reason: string): void {
+    if (++this.#repairs <= MAX_REPAIRS) return;
+    const advice = `Check that \`refresh\` matches only the refresh request. ${ADVICE.mendSites}`;
+    throw notLoggedIn(this.#parts.api.name, site, `${reason}, also after ${MAX_REPAIRS} attempts`, advice);
+  }
+
+  async #read(site: string): Promise<StorageState> {
+    return this.#parts.copy.part(await this.#parts.driver.read(), site);
+  }
+}
+
+function unlessLockLost(error: unknown): void {
+  if (!hasCode(error, 'lock_lost')) throw error;
+}

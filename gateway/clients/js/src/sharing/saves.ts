@@ -1,0 +1,61 @@
+// The save at the end of an agent's work. It takes only sites that have changed and whose tokens are current.
+
+import type { StorageState } from '../types.js';
+import type { Logins, Parts } from './logins.js';
+import { isProlonged, isSame, sitesIn } from './states.js';
+
+/** The sites that the work has changed and may save, with their groups. */
+export function changedSites({ copy }: Parts, logins: Logins, state: StorageState): string[] {
+  const found = [...sitesIn(state, copy.known), ...sitesIn(copy.baseline, copy.known)];
+  // For a free name, only the server knows which hosts the wanted sites have.
+  if (!copy.sites.body.id) return found.length > 0 ? (logins.wanted ?? found) : [];
+  return copy.sites.withGroups((logins.wanted ?? found).filter((site) => {
+    const [present, earlier] = [copy.part(state, site), copy.part(copy.baseline, site)];
+    return !isSame(present, earlier) || isProlonged(present, earlier);
+  }));
+}
+
+/**
+ * Saves what has changed, except the groups of `unsafe` sites. It takes the lock: otherwise a refresh could be
+ * interrupted just before the save, and the server would take this state, with its spent token, for a new login.
+ */
+export async function saveChanges(parts: Parts, logins: Logins, state: StorageState, unsafe: string[]): Promise<void> {
+  const { api, lock, copy, settings } = parts;
+  if (changedSites(parts, logins, state).length === 0) return;
+  await lock.hold(async ({ token }) => {
+    const stored = await logins.load();
+    const byBase = new Map<string | undefined, string[]>();
+    const kept: string[] = [];
+    const seen = new Set<string>();
+    for (const site of changedSites(parts, logins, state)) {
+      if (seen.has(site)) continue;
+      const group = copy.groupOf(site);
+      for (const member of group) seen.add(member);
+      const [ours, theirs] = [copy.part(state, site), copy.part(stored.state, site)];
+      if (stored.sites.body.id && isSame(ours, theirs) && !isProlonged(ours, theirs)) continue;
+      const isStale = copy.sites.anyInGroup(site, (status, member) =>
+        unsafe.includes(member) ||
+        status.generation !== copy.generation(member) ||
+        copy.history(member).hasSpent(ours));
+      if (isStale || copy.isBlocked(site)) {
+        kept.push(...group);
+        continue;
+      }
+      // After a replay, the baseline is a state that another agent has saved.
+      const merged = isSame(theirs, copy.part(copy.baseline, site)) ? stored.version : copy.base(site);
+      // Any change by an exclusive agent may be a rotation. A save without a base raises the generation.
+      const base = settings.isExclusive ? undefined : merged;
+      byBase.set(base, [...(byBase.get(base) ?? []), ...group]);
+    }
+    for (const [base, sites] of byBase) {
+      const merge = base === undefined ? {} : { base, generations: copy.claims(sites), keepsOnConflict: true };
+      const isFirst = !stored.sites.body.id;
+      const group = isFirst && settings.group.length > 1 ? settings.group : [];
+      const refresh = isFirst || settings.sites ? settings.refresh : undefined;
+      kept.push(...(await api.save(token, state, { sites: [...sites, ...group], refresh, group, ...merge })).kept);
+    }
+    if (kept.length > 0) {
+      api.warn(`The changes to ${kept.join(', ')} were not saved: another agent or a refresh has changed the login.`);
+    }
+  });
+}

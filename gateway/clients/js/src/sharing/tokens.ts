@@ -1,0 +1,216 @@
+// Follows the values of a refresh through request, answer and storage. It has no I/O.
+//
+// The package does not know how a site's script keeps its tokens. So it looks for the values themselves. In doubt, a
+// state or request counts as behind: that costs a replay, while the opposite error would spend a token twice.
+
+import type { StorageState } from '../types.js';
+import { type SiteAnswer, textOf } from './answers.js';
+import { isEmpty, isSame } from './states.js';
+
+const REFRESH_NAME = /refresh[_.-]?(token)?$|^rt$/i;
+const SECRET_NAME = /(token|refresh|access|session|auth|authorization|sid|jwt)$|^[ar]t$/i;
+const SECRET_LENGTH = 16;
+const MAX_DEPTH = 24;
+/** How many spent and new values of a site are remembered. */
+const MAX_VALUES = 1_024;
+/** The time that a live page gets to store an answer that cannot be found in its storage. */
+const SHORT_GRACE_MS = 300;
+const LONG_GRACE_MS = 3_000;
+
+/** A request of a page. The names of its headers are in lower case, and `cookie` is among them. */
+export interface SiteRequest {
+  url: string;
+  method: string;
+  headers: Record<string, string>;
+  body: string;
+}
+
+interface Field {
+  name: string;
+  value: string;
+}
+
+function decoded(text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}
+
+/** The strings and numbers in a value, also in JSON that a string holds. */
+function leaves(name: string, value: unknown, depth = 0): Field[] {
+  if (depth > MAX_DEPTH || value === null) return [];
+  if (typeof value === 'object') return Object.entries(value).flatMap(([key, it]) => leaves(key, it, depth + 1));
+  if (typeof value !== 'string' && typeof value !== 'number') return [];
+  const text = decoded(String(value)).trim().replace(/^Bearer /i, '');
+  try {
+    if (/^["[{]/.test(text)) return leaves(name, JSON.parse(text), depth + 1);
+  } catch {
+    // It only begins like JSON.
+  }
+  return /^(|true|false|null|undefined)$/.test(text) ? [] : [{ name, value: text }];
+}
+
+function pairFields(pairs: Iterable<[string, string]>): Field[] {
+  return [...pairs].flatMap(([name, value]) => leaves(name, value));
+}
+
+function bodyFields(text: string): Field[] {
+  if (/^[\w.%-]+=[^=]/.test(text)) return pairFields(new URLSearchParams(text));
+  const parts = [...text.matchAll(/form-data; name="([^"]*)"\r\n\r\n(.*)/g)];
+  return parts.length > 0 ? parts.flatMap(([, name = '', value]) => leaves(name, value)) : leaves('', text);
+}
+
+function cookiePair(text: string): [string, string] {
+  const [name = '', ...value] = text.replace(/;.*/s, '').split('=');
+  return [name.trim(), value.join('=')];
+}
+
+function sentCookies({ headers }: SiteRequest): Field[] {
+  return pairFields((headers.cookie ?? '').split(';').map(cookiePair));
+}
+
+function scriptHeaders(headers: [string, string][]): Field[] {
+  return pairFields(headers.filter(([name]) => SECRET_NAME.test(name)));
+}
+
+/** What the page's script has put into a request. */
+function sentFields({ url, headers, body }: SiteRequest): Field[] {
+  return [...bodyFields(body), ...pairFields(new URL(url).searchParams), ...scriptHeaders(Object.entries(headers))];
+}
+
+function stateFields({ cookies, origins }: StorageState): Field[] {
+  const entries = [...cookies, ...origins.flatMap(({ localStorage }) => localStorage ?? [])];
+  const databases = origins.flatMap(({ indexedDB }) => leaves('', indexedDB));
+  return [...entries.flatMap(({ name, value }) => leaves(name, value)), ...databases];
+}
+
+const valuesOf = (fields: Field[]) => fields.map(({ value }) => value);
+const storedValues = (state: StorageState) => new Set(valuesOf(stateFields(state)));
+/** A small number is a flag or a time, whatever its name. */
+const isDistinct = (value: string) => !/^\d{1,7}$/.test(value);
+const isRefreshToken = ({ name, value }: Field) => REFRESH_NAME.test(name) && isDistinct(value);
+const isSecret = ({ name, value }: Field) =>
+  value.length >= SECRET_LENGTH || (SECRET_NAME.test(name) && isDistinct(value));
+const hasName = (fields: Field[], name: string) => fields.some((field) => field.name === name);
+const firstFilled = (...lists: Field[][]) => lists.find((list) => list.length > 0) ?? [];
+
+/** Whether a request to a refresh endpoint spends no refresh token: a preflight, or another grant of OAuth. */
+export function spendsNothing(request: SiteRequest): boolean {
+  const grant = sentFields(request).find(({ name }) => /^grant_?type$/i.test(name));
+  return request.method === 'OPTIONS' || (grant !== undefined && !/refresh/i.test(grant.value));
+}
+
+/** What one answer changes in a browser. */
+export class Step {
+  /** The values of the request that the answer has replaced for certain. */
+  readonly replaced: string[];
+  /** The values by which a later request shows that its page has the answer. */
+  readonly proofs: string[];
+  /** All values of the answer. */
+  readonly answered: Set<string>;
+  readonly #before: StorageState;
+  /** The request's secrets that came from the storage. */
+  readonly #carried: string[];
+  /** The new values that the page should store. */
+  readonly #expected: string[];
+  readonly #rotatedCookies: Field[];
+  readonly #hasSuccessor: boolean;
+  readonly #isInCookies: boolean;
+
+  /** `before` is the state of the site's group before the browser got anything of the answer. */
+  constructor(request: SiteRequest, answer: SiteAnswer, before: StorageState) {
+    const [sent, cookies, stored] = [sentFields(request), sentCookies(request), storedValues(before)];
+    const headers = answer.headers.map(({ name, value }): [string, string] => [name, value]);
+    const lines = headers.filter(([name]) => name === 'set-cookie');
+    const set = pairFields(new Map(lines.map(([, line]) => cookiePair(line))));
+    const got = [...bodyFields(textOf(answer)), ...scriptHeaders(headers)];
+    const [asked, answered] = [new Set(valuesOf([...sent, ...cookies])), new Set(valuesOf([...got, ...set]))];
+
+    const issued = got.filter(({ value }) => !asked.has(value));
+    const secrets = firstFilled(sent.filter(isRefreshToken), sent.filter(isSecret));
+    const namesakes = issued.filter((field) => isSecret(field) && hasName(secrets, field.name));
+    const successors = firstFilled(issued.filter(isRefreshToken), namesakes);
+    const oldTokens = issued.some(isRefreshToken) ? sent.filter(isRefreshToken) : [];
+    const unseen = issued.filter(({ value }) => !stored.has(value));
+    const rotated = set.filter((it) => isSecret(it) && hasName(cookies, it.name) && !asked.has(it.value));
+    const oldCookies = cookies.filter(({ name }) => hasName(rotated, name));
+
+    this.answered = answered;
+    this.#before = before;
+    this.#carried = valuesOf(secrets).filter((value) => stored.has(value) && !answered.has(value));
+    this.#rotatedCookies = rotated;
+    this.#hasSuccessor = successors.length > 0;
+    this.#isInCookies = rotated.length > 0 && secrets.length === 0 && !this.#hasSuccessor;
+    this.#expected = valuesOf(firstFilled(successors, unseen.filter(isSecret), this.#isInCookies ? [] : unseen));
+    this.replaced = valuesOf([...oldTokens, ...oldCookies]).filter((value) => !answered.has(value));
+    this.proofs = valuesOf(this.#isInCookies ? rotated : successors);
+  }
+
+  /** Whether a state has the answer. The page got it `elapsedMs` ago, and `isPageAlive` if it is still loaded. */
+  isShownBy(state: StorageState, elapsedMs: number, isPageAlive: boolean): boolean {
+    const fields = stateFields(state);
+    const stored = new Set(valuesOf(fields));
+    const isStored = (value: string) => stored.has(value);
+    if (isEmpty(state) || this.replaced.some(isStored)) return false;
+    if (!this.#rotatedCookies.every(({ name }) => hasName(fields, name))) return false;
+    if (this.#expected.some(isStored)) return true;
+    // The page has dropped its token and has stored no other one: it has logged out.
+    if (this.#carried.some((value) => !isStored(value) && !this.replaced.includes(value))) return false;
+    if (this.#expected.length === 0) return true;
+    // From here on, the page keeps the new values in its memory, or in a form that cannot be read.
+    if (this.#isInCookies) return elapsedMs >= SHORT_GRACE_MS || !isPageAlive;
+    if (this.#hasSuccessor && (this.#carried.length > 0 || isSame(state, this.#before))) return false;
+    return isPageAlive && elapsedMs >= LONG_GRACE_MS;
+  }
+
+  /** The request's secrets that the page has removed from its storage. */
+  droppedBy(state: StorageState): string[] {
+    const stored = storedValues(state);
+    return this.#carried.filter((value) => !stored.has(value));
+  }
+}
+
+function remember(known: Map<string, number>, values: string[], generation: number): void {
+  for (const value of values) known.set(value, generation);
+  for (const value of [...known.keys()].slice(0, -MAX_VALUES)) known.delete(value);
+}
+
+/** The generation of a request that only a restore can help. */
+export const NO_GENERATION = -1;
+
+/** The generations of the values that one browser has seen of one site. */
+export class TokenHistory {
+  readonly #spent = new Map<string, number>();
+  readonly #issued = new Map<string, number>();
+
+  /** Notes an answer that leads from one generation to another. A cookie can return to an earlier value. */
+  record(step: Step, gap: { from: number; to: number }): void {
+    this.spend(step.replaced, gap.from);
+    for (const value of step.answered) this.#spent.delete(value);
+    remember(this.#issued, step.proofs, gap.to);
+  }
+
+  spend(values: string[], generation: number): void {
+    remember(this.#spent, values, generation);
+  }
+
+  /** A tab can keep a token over a restore, in sessionStorage. */
+  restore(earlier: StorageState, state: StorageState): void {
+    this.spend(valuesOf(stateFields(earlier).filter(isRefreshToken)), NO_GENERATION);
+    this.#issued.clear();
+    for (const value of storedValues(state)) this.#spent.delete(value);
+  }
+
+  hasSpent(state: StorageState): boolean {
+    return stateFields(state).some(({ value }) => this.#spent.has(value));
+  }
+
+  /** The page's generation, unless the request's values show another one: tabs share storage, but not memory. */
+  generationOf(request: SiteRequest, ofPage: number): number {
+    const values = valuesOf([...sentFields(request), ...sentCookies(request)]);
+    const proven = Math.max(ofPage, ...values.flatMap((value) => this.#issued.get(value) ?? []));
+    return Math.min(proven, ...values.flatMap((value) => this.#spent.get(value) ?? []));
+  }
+}
