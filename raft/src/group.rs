@@ -108,6 +108,8 @@ impl ShardGroup for ShardReplica {
             | Command::Undelete { .. }
             | Command::Restore(..)
             | Command::ReportCalls(_) => false,
+            // A lock would prevent the deletion of its session.
+            Command::Share(share) => share.lock == model::shard::LockUpdate::End,
             Command::Move(_, _, step) => !matches!(step, MoveStep::Stage(_)),
             Command::Replicate(step) => !matches!(step, ReplicationStep::ApplyBatch(_)),
             Command::Name(_, step) => !matches!(step, NameStep::Swap { new: Some(_), .. }),

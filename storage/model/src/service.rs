@@ -8,6 +8,7 @@ use bincode::{Decode, Encode};
 use crate::codec::Blob;
 use crate::id::{NodeId, RegionId, SessionId, Version};
 use crate::name::SessionName;
+use crate::sharing::SharingRefusal;
 use crate::time::UnixMillis;
 
 /// A final refusal. Nothing was changed, and the same request would be refused again.
@@ -95,6 +96,9 @@ pub enum Refused {
         /// The invoice's total, in micro-dollars.
         spent: i64,
     },
+    /// A lock, a refresh or a save by site is refused. Since format 15.
+    #[error(transparent)]
+    Sharing(#[from] SharingRefusal),
 }
 
 /// Why a call has no result.

@@ -171,6 +171,12 @@ pub enum Key {
     /// The sessions that names have lost within a day, by the first bytes of the names' keyed hashes (a
     /// `Vec<shard::FormerSession>`).
     FormerSessions(TenantId, [u8; 2]),
+    /// The lock of a session that does not exist yet (a `shard::SharingState` and its due time).
+    Placeholder(TenantId, SessionId),
+    /// The number of a tenant's placeholders (a `u64`).
+    PlaceholderCount(TenantId),
+    /// The number of a tenant's live sessions with `shard::SITES_INDEXED` (a `u64`).
+    SitesIndexed(TenantId),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.
@@ -194,6 +200,8 @@ pub enum Due {
     AbortMove(TenantId, SessionId),
     /// A former session of a name whose idempotency keys have all expired.
     FormerSession(TenantId, [u8; 2]),
+    /// A placeholder whose lock has ended.
+    Placeholder(TenantId, SessionId),
 }
 
 /// The state cannot be read: the disk failed, or a checksum is wrong. A client's request never causes it.

@@ -36,6 +36,7 @@ fn is_cached(key: &Key) -> bool {
                 | Key::Retained(..)
                 | Key::RetainedBytes(_)
                 | Key::TenantCounters(_)
+                | Key::SitesIndexed(_)
         )
 }
 
@@ -311,6 +312,7 @@ mod tests {
                 tenant,
                 session,
                 request,
+                guard: model::tagged::Added::default(),
                 idempotency: None,
                 key: Blob::default(),
                 content,
@@ -320,6 +322,7 @@ mod tests {
                 tenant,
                 session,
                 request,
+                guard: model::tagged::Added::default(),
                 idempotency: None,
                 expected: Version {
                     revision: u64::from(revision - 1),

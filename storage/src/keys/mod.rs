@@ -102,6 +102,9 @@ mod kind {
     pub(super) const REGION_CALLS: u8 = 0x44;
     pub(super) const REGION_SETTINGS: u8 = 0x45;
     pub(super) const FORMER_SESSIONS: u8 = 0x46;
+    pub(super) const PLACEHOLDER: u8 = 0x47;
+    pub(super) const PLACEHOLDER_COUNT: u8 = 0x48;
+    pub(super) const SITES_INDEXED: u8 = 0x49;
 
     pub(super) const DUE_EXPIRE: u8 = 0x01;
     pub(super) const DUE_PURGE: u8 = 0x02;
@@ -112,6 +115,7 @@ mod kind {
     pub(super) const DUE_REVISION: u8 = 0x07;
     pub(super) const DUE_ABORT_MOVE: u8 = 0x08;
     pub(super) const DUE_FORMER_SESSION: u8 = 0x09;
+    pub(super) const DUE_PLACEHOLDER: u8 = 0x0A;
 }
 
 /// Bytes that are no valid key, because they are damaged.
@@ -261,6 +265,9 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::FormerSessions(tenant, prefix) => {
             of_tenant(kind::FORMER_SESSIONS, *tenant).and(prefix)
         }
+        Key::Placeholder(tenant, id) => of_session(kind::PLACEHOLDER, *tenant, id),
+        Key::PlaceholderCount(tenant) => of_tenant(kind::PLACEHOLDER_COUNT, *tenant),
+        Key::SitesIndexed(tenant) => of_tenant(kind::SITES_INDEXED, *tenant),
         Key::Target(group) => KeyBytes::new(kind::TARGET).and(&group.to_raw().to_be_bytes()),
         Key::TokenUses(hash) => KeyBytes::new(kind::TOKEN_USES).and(hash),
         Key::Revision(tenant, id, at) => versioned(KeyBytes::new(kind::REVISION), *tenant, id, *at),
@@ -289,6 +296,7 @@ fn due(out: KeyBytes, due: &Due) -> KeyBytes {
         Due::Chunk(chunk) => out.and(&[kind::DUE_CHUNK]).and(&chunk.0),
         Due::Credential(hash) => out.and(&[kind::DUE_API_KEY]).and(&hash.0),
         Due::AbortMove(tenant, id) => session(out.and(&[kind::DUE_ABORT_MOVE]), *tenant, id),
+        Due::Placeholder(tenant, id) => session(out.and(&[kind::DUE_PLACEHOLDER]), *tenant, id),
         Due::FormerSession(tenant, prefix) => out
             .and(&[kind::DUE_FORMER_SESSION])
             .and(&tenant.0.to_be_bytes())
@@ -341,7 +349,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
-pub fn first_of_kinds() -> [Key; 70] {
+pub fn first_of_kinds() -> [Key; 73] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version::ZERO;
@@ -417,6 +425,9 @@ pub fn first_of_kinds() -> [Key; 70] {
         Key::RegionCalls(tenant, Day(0)),
         Key::RegionSettings(region),
         Key::FormerSessions(tenant, [0; 2]),
+        Key::Placeholder(tenant, id),
+        Key::PlaceholderCount(tenant),
+        Key::SitesIndexed(tenant),
     ]
 }
 

@@ -153,6 +153,9 @@ impl Reader<'_> {
             }
             kind::NAME_ERASURE => self.of_session(Key::NameErasure)?,
             kind::FORMER_SESSIONS => Key::FormerSessions(self.tenant()?, self.take()?),
+            kind::PLACEHOLDER => self.of_session(Key::Placeholder)?,
+            kind::PLACEHOLDER_COUNT => Key::PlaceholderCount(self.tenant()?),
+            kind::SITES_INDEXED => Key::SitesIndexed(self.tenant()?),
             kind::TARGET => Key::Target(GroupId::from_raw(u32::from_be_bytes(self.take()?))?),
             kind::TOKEN_USES => Key::TokenUses(self.take()?),
             kind => return self.billing_key(kind),
@@ -213,6 +216,7 @@ impl Reader<'_> {
             kind::DUE_API_KEY => Due::Credential(KeyHash(self.take()?)),
             kind::DUE_ABORT_MOVE => self.of_session(Due::AbortMove)?,
             kind::DUE_FORMER_SESSION => Due::FormerSession(self.tenant()?, self.take()?),
+            kind::DUE_PLACEHOLDER => self.of_session(Due::Placeholder)?,
             kind::DUE_REVISION => self.of_version(Due::Revision)?,
             _ => return None,
         })

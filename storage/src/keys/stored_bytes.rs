@@ -205,6 +205,13 @@ fn the_bytes_of_the_keys_of_names_stay() {
             format!("3101020304{id_hex}{token_hex}"),
         ),
         (Key::NameErasure(tenant, id), format!("3201020304{id_hex}")),
+        (Key::Placeholder(tenant, id), format!("4701020304{id_hex}")),
+        (Key::PlaceholderCount(tenant), "4801020304".to_owned()),
+        (Key::SitesIndexed(tenant), "4901020304".to_owned()),
+        (
+            Key::Due(UnixMillis(258), Due::Placeholder(tenant, id)),
+            format!("0c00000000000001020a01020304{id_hex}"),
+        ),
         (
             Key::FormerSessions(tenant, [5, 6]),
             "46010203040506".to_owned(),

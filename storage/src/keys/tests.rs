@@ -30,6 +30,7 @@ fn any_due() -> impl Strategy<Value = Due> {
         any::<[u8; 32]>().prop_map(|hash| Due::Credential(KeyHash(hash))),
         versioned().prop_map(|(t, id, at)| Due::Revision(t, id, at)),
         session_key().prop_map(|(t, id)| Due::AbortMove(t, id)),
+        session_key().prop_map(|(t, id)| Due::Placeholder(t, id)),
         any::<(u32, [u8; 2])>().prop_map(|(t, prefix)| Due::FormerSession(TenantId(t), prefix)),
     ]
 }
@@ -99,6 +100,9 @@ fn any_counter_key() -> impl Strategy<Value = Key> {
         (session_key(), any::<[u8; 16]>())
             .prop_map(|((t, id), token)| Key::NameOfSession(t, id, token)),
         session_key().prop_map(|(t, id)| Key::NameErasure(t, id)),
+        session_key().prop_map(|(t, id)| Key::Placeholder(t, id)),
+        tenant().prop_map(Key::PlaceholderCount),
+        tenant().prop_map(Key::SitesIndexed),
         any::<(u32, [u8; 2])>().prop_map(|(t, prefix)| Key::FormerSessions(TenantId(t), prefix)),
         any::<u32>().prop_map(|raw| Key::Target(GroupId::from_raw(raw).unwrap_or(GroupId::Meta))),
         any::<[u8; 32]>().prop_map(Key::TokenUses),

@@ -196,6 +196,7 @@ fn arrival(version: Version) -> SessionTransfer {
         chunks: 0,
         revisions: 0,
         equal_versions: Default::default(),
+        sharing: Default::default(),
         moving: None,
         highest_epoch: version.epoch,
         active_months: MonthSet::default(),

@@ -15,6 +15,7 @@ use crate::encryption::content::{ContentError, check_body, open_summary};
 use crate::encryption::keys::{KeyRing, SealingKey};
 use crate::encryption::seal::{self, Kind, Owner, SealError};
 use crate::encryption::secret::Secret;
+use crate::encryption::sharing::open_sites;
 
 /// Size of the job for the worker threads: large enough to keep it off the threads that serve requests.
 const WORK_BYTES: usize = usize::MAX;
@@ -97,6 +98,7 @@ fn open_session(
     let owner = Owner::session(session_key.tenant, session_key.session);
     let key = SealingKey(open_key(ring, Kind::Transport, owner, &transfer.key.0)?);
     open_summary(&key, session_key, &transfer.live.summary)?;
+    open_sites(&key, session_key, transfer.live.sharing())?;
     let older = transfer.revisions.iter().map(|(_, _, body)| body);
     let mut bodies = older.chain([&transfer.body]);
     bodies.try_for_each(|body| check_body(&key, session_key, body, hashes))

@@ -119,6 +119,9 @@ impl Backups {
                     if arrival.has_equal_versions() {
                         self.node.needs_format(Format::EQUAL_VERSIONS)?;
                     }
+                    if arrival.has_sharing() {
+                        self.node.needs_format(Format::SHARING)?;
+                    }
                     arrival.prepare_restore(self.node.clock.now());
                     let home = session.birth_region();
                     let restore = Command::Restore(tenant, session, home, arrival);

@@ -5,7 +5,8 @@
 //! of a lost branch never gets another content.
 
 use crate::id::{RequestId, SessionId, TenantId, Version};
-use crate::shard::{IdempotencyTag, RequestTag};
+use crate::shard::{IdempotencyTag, RequestTag, WriteGuard};
+use crate::tagged::Added;
 use crate::tagged_fields;
 use crate::tenant::Policy;
 use crate::time::UnixMillis;
@@ -33,11 +34,13 @@ pub struct Touch {
     pub expires: Option<UnixMillis>,
     /// The settings of the tenant that `apply` needs.
     pub policy: Policy,
+    /// What the write expects of the sharing state, and changes there.
+    pub guard: Added<Option<Box<WriteGuard>>>,
 }
 
 tagged_fields!(Touch {
     1: tenant, 2: session, 3: request, 4: idempotency, 5: expected, 6: predecessor, 7: expires, 8: policy
-} optional {});
+} optional { 9: guard });
 
 /// Versions of one epoch that follow each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -23,6 +23,7 @@ use crate::shard::encryption_keys::{self, TenantKeys};
 use crate::shard::moves::install;
 use crate::shard::record::{Live, Record};
 use crate::shard::retained::Retained;
+use crate::shard::sharing::placeholder;
 use crate::shard::transfer::SessionTransfer;
 use crate::shard::{
     Event, EventKind, INDEX_KEY_ID, Outcome, Rejection, TenantCounters, blind_index, chunk,
@@ -89,6 +90,7 @@ pub fn erasure(
 pub fn has_remains(state: &impl StateRead, tenant: TenantId) -> Result<bool, StateError> {
     if state.get(&Key::WrappedKey(tenant, INDEX_KEY_ID))?.is_some()
         || !names::first_of_tenant(state, tenant)?.is_empty()
+        || placeholder::count(state, tenant)? > 0
     {
         return Ok(true);
     }
@@ -131,6 +133,7 @@ fn erase_session(
     if matches!(record, Some(Record::Erased(_))) {
         return Ok(0);
     }
+    placeholder::remove(state, key)?;
     destroy(state, key, record, now, events)?;
     let number = encryption_keys::count_erasure(state)?;
     Record::Erased(Erasure { number, at: now }).put(state, key);
@@ -170,7 +173,7 @@ fn destroy(
         Some(Record::Live(live)) => {
             replication::update_counts(state, tenant, live.feed_position, None)?;
             write::remove_content(state, key, &live)?;
-            blind_index::update_tokens(state, key, &live.index_tokens, &[]);
+            blind_index::update_tokens(state, key, &live.index_tokens, &[])?;
             let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
             counters.deleted(live.plain_bytes);
             counters.put(state, tenant);
@@ -214,6 +217,7 @@ fn remove_rest(
     }
     state.delete(Key::WrappedKey(tenant, INDEX_KEY_ID));
     names::remove_first_of_tenant(state, tenant)?;
+    placeholder::remove_first_of_tenant(state, tenant)?;
     let first = Key::Session(tenant, SessionId::from_bytes([0; 16]));
     let mut changed: u32 = 0;
     for (key, value) in state.scan(&first, MAX_SESSIONS_PER_COMMAND)? {
@@ -283,7 +287,7 @@ pub(super) fn undelete(
     };
     replication::update_counts(state, tenant, None, live.feed_position)?;
     write::schedule_expiry(state, key, live.expires);
-    blind_index::update_tokens(state, key, &[], &live.index_tokens);
+    blind_index::update_tokens(state, key, &[], &live.index_tokens)?;
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.add_session(live.plain_bytes);
     counters.put(state, tenant);
@@ -339,6 +343,7 @@ pub(super) fn restore(
     let epoch = live.highest_epoch.max(live.version.epoch).saturating_add(1);
     let mut arrival = arrival.clone();
     arrival.live.highest_epoch = epoch;
+    arrival.live.end_lock_and_drop_answers();
     // This cluster's settings decide where the session has copies.
     arrival.live.feed_position = None;
     replication::add_lost_branch(&mut arrival.live.lost_branches, live.version, epoch);

@@ -7,10 +7,12 @@
 //! |---|---|
 //! | `write.rs`, `rename.rs` | `Create`, `Update`, `Touch`, `Rename`, `Delete` |
 //! | `equal_versions.rs` | the versions that have one content |
+//! | `sharing/` | `Share`: locks, site tables, answers and placeholders; the guards of writes |
 //! | `tombstone.rs` | tombstones, and the removal of a session's content |
 //! | `outcome.rs` | the outcomes of commands, and the events for watches |
+//! | `weight.rs` | the sizes of commands |
 //! | `chunk.rs` | `PutChunk`, `DropChunks`; references to chunks |
-//! | `sweep.rs` | `Sweep`: expiry and purge of sessions, keys and chunks |
+//! | `sweep.rs`, `expiry.rs` | `Sweep`: expiry and purge of sessions, keys and chunks |
 //! | `idempotency.rs` | remembered outcomes of idempotency keys |
 //! | `record.rs` | the stored record and body of a session |
 //! | `moves.rs`, `transfer.rs` | `Move`: moves a session to another region |
@@ -49,8 +51,10 @@ mod chunk;
 mod encryption_keys;
 mod equal_versions;
 mod erase;
+mod expiry;
 mod former_sessions;
 mod idempotency;
+mod indexed_sites;
 mod invoices;
 mod key_seats;
 mod ledger;
@@ -69,6 +73,7 @@ mod replication;
 mod retained;
 mod revision;
 mod sessions_elsewhere;
+mod sharing;
 mod stored_counter;
 mod sweep;
 mod tenant_counters;
@@ -76,6 +81,7 @@ mod tenant_counters;
 mod tests;
 mod tombstone;
 mod transfer;
+mod weight;
 mod write;
 
 pub use activation_rights::{ActivationRights, GrantedRights, RightsRequest, RightsStep};
@@ -99,6 +105,7 @@ pub use equal_versions::{EqualVersions, Touch};
 pub use erase::{Erase, Erasure, erasure, has_remains};
 pub use former_sessions::{FormerSession, former_sessions};
 pub use idempotency::{IdempotencyOutcome, IdempotencyTag, outcome_of_key};
+pub use indexed_sites::{SITES_INDEXED, has_unindexed_sites};
 pub use invoices::InvoiceSource;
 pub use key_seats::most_keys;
 pub use ledger::{
@@ -131,6 +138,10 @@ pub use replication::{
 pub use retained::retained_bytes;
 pub use revision::{Revision, revisions};
 pub use sessions_elsewhere::{ElsewhereCount, ElsewhereStep, SessionsElsewhere};
+pub use sharing::{
+    AnswersUpdate, ChangeStamp, Lock, LockUpdate, PLACEHOLDER_GRACE, Share, SharingState,
+    SitesUpdate, WriteGuard, placeholder,
+};
 pub use sweep::next_due;
 pub use tenant_counters::{DailyFigures, TenantCounters, daily_figures, live_sessions};
 pub use transfer::{SessionTransfer, backup_transfer, prepared_transfer, staged_sessions};
@@ -145,6 +156,7 @@ use crate::codec::{self, Blob};
 use crate::format::Format;
 use crate::id::{ChunkId, RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
 use crate::state::{self, Key, StateError, StateRead, StateWithFormat, StateWrite};
+use crate::tagged::Added;
 use crate::tenant::Policy;
 use crate::time::UnixMillis;
 use sessions_elsewhere::is_at_limit;
@@ -181,6 +193,8 @@ pub enum Command {
         session: SessionId,
         /// The request.
         request: RequestTag,
+        /// What the write expects of the sharing state, and changes there. Since format 15.
+        guard: Added<Option<Box<WriteGuard>>>,
         /// The client's idempotency key, if it sent one.
         idempotency: Option<IdempotencyTag>,
         /// The session's key, wrapped by its tenant's newest key.
@@ -198,6 +212,8 @@ pub enum Command {
         session: SessionId,
         /// The request.
         request: RequestTag,
+        /// What the write expects of the sharing state, and changes there. Since format 15.
+        guard: Added<Option<Box<WriteGuard>>>,
         /// The client's idempotency key, if it sent one.
         idempotency: Option<IdempotencyTag>,
         /// The version from which the content was made. If the session has another one, the command is refused.
@@ -218,6 +234,8 @@ pub enum Command {
         session: SessionId,
         /// The request.
         request: RequestTag,
+        /// What the write expects of the sharing state, and changes there. Since format 15.
+        guard: Added<Option<Box<WriteGuard>>>,
         /// The client's idempotency key, if it sent one.
         idempotency: Option<IdempotencyTag>,
         /// The version that the session must have, if the client named one.
@@ -315,43 +333,11 @@ pub enum Command {
     Touch(Touch),
     /// Changes a session's name without billing the session. Since format 15.
     Rename(Box<Rename>),
+    /// Changes a session's lock, site table or answers, and makes no version. Since format 15.
+    Share(Box<Share>),
 }
 
 impl Command {
-    /// The approximate size of the command in a log entry, in bytes.
-    #[must_use]
-    pub fn weight(&self) -> usize {
-        const HEAD: usize = 128;
-        HEAD.saturating_add(match self {
-            Self::Create { content, key, .. } => content.weight().saturating_add(key.0.len()),
-            Self::Update { content, .. } => content.weight(),
-            Self::Rename(rename) => rename.content.weight(),
-            Self::PutChunk { data, .. } => data.0.len(),
-            Self::Book(rows) => rows.len().saturating_mul(64),
-            Self::DropBooked(rows) => rows.len().saturating_mul(24),
-            Self::DropChunks { chunks, .. } => chunks.len().saturating_mul(16),
-            Self::RewrapKeys(keys) => keys.len().saturating_mul(256),
-            Self::Replicate(step) => step.weight(),
-            Self::Billing(step) => step.weight(),
-            Self::ApiKey(_) | Self::ReportCalls(_) | Self::Audit(..) | Self::TenantKey(..) => 512,
-            Self::Move(_, _, MoveStep::Stage(arrival)) | Self::Restore(.., arrival) => {
-                arrival.weight()
-            }
-            Self::Delete { .. }
-            | Self::Touch(_)
-            | Self::Sweep
-            | Self::Activate { .. }
-            | Self::Correct { .. }
-            | Self::SinkAcknowledged { .. }
-            | Self::Move(..)
-            | Self::Erase(..)
-            | Self::Undelete { .. }
-            | Self::TrimRetained { .. }
-            | Self::Name(..)
-            | Self::GrantCalls(_) => 0,
-        })
-    }
-
     /// Adds the tenants that may have new events for the usage sink after this command.
     #[expect(
         clippy::wildcard_enum_match_arm,
@@ -431,6 +417,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
                 chunk,
                 data,
             } => chunk::put(state, *tenant, *chunk, data, now)?,
+            Command::Share(share) => share.apply(state, now)?,
             Command::Sweep => sweep::apply(state, now, false, &mut applied.events)?,
             Command::Activate { tenant, session } => {
                 activations::activate(state, SessionKey::new(*tenant, *session), now)?

@@ -196,6 +196,7 @@ fn prepare(
         until: now.plus(PREPARE_TIMEOUT),
     };
     live.moving = Some(moving);
+    live.remove_ended_lock(now);
     state.put(Key::Session(tenant, session), Record::Live(live).encode());
     let due = Key::Due(moving.until, Due::AbortMove(tenant, session));
     state.put(due, Bytes::new());
@@ -254,7 +255,7 @@ fn commit(
         return Ok(Outcome::Rejected(Rejection::Moving));
     };
     state.delete(Key::Due(moving.until, Due::AbortMove(tenant, session)));
-    blind_index::update_tokens(state, key, &live.index_tokens, &[]);
+    blind_index::update_tokens(state, key, &live.index_tokens, &[])?;
     replication::update_counts(state, tenant, live.feed_position, None)?;
     let version = live.version;
     let bytes = live.plain_bytes;
@@ -405,7 +406,7 @@ pub(super) fn install(
         idempotency::import(state, tenant, hash, &kept)?;
     }
     write::schedule_expiry(state, key, live.expires);
-    blind_index::update_tokens(state, key, &[], &live.index_tokens);
+    blind_index::update_tokens(state, key, &[], &live.index_tokens)?;
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.add_session(live.plain_bytes);
     if from != home {

@@ -77,7 +77,7 @@ pub enum NameStep {
     /// Removes the bindings to an erased session, and counts that as an erasure if there were any.
     Erase(SessionId),
     /// In the shard of a session that a claim may still create: refuses its id from now on, unless the shard has a
-    /// record of it. Since format 15.
+    /// record of it or a placeholder whose lock lives. Since format 15.
     Abandon(SessionId),
     /// Remembers that the erasure by name with this idempotency key is for this session. The outcome is
     /// [`Outcome::Deleted`], with the session of the key's first use. Since format 15.

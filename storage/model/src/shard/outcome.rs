@@ -95,6 +95,10 @@ pub enum Rejection {
     OutdatedRound,
     /// The tenant has a spending cap, and the shard has no right to activate a session. Since format 13.
     NoActivationRight,
+    /// The session has another sequence or another live lock than the command expects. Since format 15.
+    SharingChanged,
+    /// The tenant already has the maximum number of placeholders in this shard. Since format 15.
+    TooManyPlaceholders,
 }
 
 /// A committed change of a session, for its watches.

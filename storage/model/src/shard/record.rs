@@ -13,7 +13,7 @@ use crate::shard::erase::Erasure;
 use crate::shard::moves::{Moved, PendingMove};
 use crate::shard::{
     EqualVersions, FeedPosition, IndexToken, LostBranch, Outcome, RememberedRequests,
-    SessionReplica,
+    SessionReplica, SharingState,
 };
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tagged::Added;
@@ -63,7 +63,7 @@ impl Body {
 pub struct Content {
     /// The encrypted summary, for lists.
     pub summary: Blob,
-    /// The index tokens of the name and the tags, without duplicates.
+    /// The index tokens of the name, the tags, the sites and their health, without duplicates.
     pub index_tokens: Vec<IndexToken>,
     /// The encrypted body.
     pub body: Body,
@@ -122,7 +122,7 @@ pub struct Live {
     pub expires: Option<UnixMillis>,
     /// The encrypted summary, for lists.
     pub summary: Blob,
-    /// The index tokens of the name and the tags, without duplicates.
+    /// The index tokens of the name, the tags, the sites and their health, without duplicates.
     pub index_tokens: Vec<IndexToken>,
     /// Length of the document's sections before compression, in bytes.
     pub plain_bytes: u64,
@@ -140,6 +140,8 @@ pub struct Live {
     pub active_months: MonthSet,
     /// The newest requests, oldest first.
     pub remembered: RememberedRequests,
+    /// The lock, the site table and the answers, if the session ever had any. Since format 15.
+    pub sharing: Added<Option<Box<SharingState>>>,
     /// The session's position in the shard's feed, if other regions have copies of it.
     pub feed_position: Option<FeedPosition>,
     /// The branches of the session's history that were lost with a region, oldest first.
@@ -229,7 +231,8 @@ impl Record {
     pub(super) fn encode(&self) -> Bytes {
         let about = |live: &Live| {
             let index_tokens = size_of_val(live.index_tokens.as_slice());
-            live.summary.0.len().saturating_add(index_tokens)
+            let sealed = live.summary.0.len().saturating_add(live.sharing_weight());
+            sealed.saturating_add(index_tokens)
         };
         let summary = match self {
             Self::Live(live) => about(live),

@@ -15,6 +15,7 @@ use crate::format::Format;
 use crate::id::{SessionId, SessionKey, TenantId};
 use crate::limits::{MAX_SWEEP_ITEMS, PURGE_AFTER, TOMBSTONE_TTL};
 use crate::shard::record::{Live, Record};
+use crate::shard::sharing::placeholder;
 use crate::shard::{
     Event, EventKind, Outcome, api_keys, chunk, former_sessions, idempotency, moves, replication,
     revision, write,
@@ -62,6 +63,9 @@ pub(super) fn apply(
             }
             Due::FormerSession(tenant, prefix) => {
                 former_sessions::remove_expired(state, tenant, prefix, now)?;
+            }
+            Due::Placeholder(tenant, session) => {
+                placeholder::remove(state, SessionKey { tenant, session })?;
             }
             Due::Chunk(id) => chunk::remove_if_unreferenced(state, id)?,
             Due::Credential(hash) => api_keys::remove_expired(state, hash, now)?,

@@ -8,6 +8,7 @@ use crate::id::{SessionKey, Version};
 use crate::limits::TOMBSTONE_TTL;
 use crate::shard::record::{Live, Record, Tombstone};
 use crate::shard::retained::Retained;
+use crate::shard::sharing::placeholder;
 use crate::shard::{
     Event, EventKind, RememberedRequests, TenantCounters, blind_index, chunk, redirects,
     replication, revision, write,
@@ -33,11 +34,12 @@ pub(super) fn write_tombstone(
     }
     let change = replication::refresh_position(state, key, live.feed_position)?;
     replication::update_counts(state, tenant, live.feed_position.take(), None)?;
-    blind_index::update_tokens(state, key, &live.index_tokens, &[]);
+    blind_index::update_tokens(state, key, &live.index_tokens, &[])?;
     if live.home != session.birth_region() {
         // The birth region, which requests ask first, must learn of the deletion.
         redirects::schedule(state, key, live.home);
     }
+    live.end_lock_and_drop_answers();
     let version = live.version.next();
     let (remembered, bytes) = (std::mem::take(&mut live.remembered), live.plain_bytes);
     let tombstone = Tombstone {
@@ -63,7 +65,7 @@ pub(super) fn write_tombstone(
 }
 
 /// Writes a tombstone with [`Version::ZERO`] for a session that was never created, so that no write in progress creates
-/// it. Returns `false` if the shard has a record of the session.
+/// it. Returns `false` if the shard has a record of the session, or a placeholder whose lock lives.
 pub(super) fn abandon(
     state: &mut impl StateWrite,
     key: SessionKey,
@@ -72,6 +74,10 @@ pub(super) fn abandon(
     if Record::load(state, key.tenant, key.session)?.is_some() {
         return Ok(false);
     }
+    if placeholder(state, key)?.is_some_and(|sharing| sharing.live_lock(now).is_some()) {
+        return Ok(false);
+    }
+    placeholder::remove(state, key)?;
     let tombstone = Tombstone {
         version: Version::ZERO,
         deleted: now,

@@ -84,6 +84,12 @@ impl SessionTransfer {
             || older.any(|(_, revision, _)| !revision.equal_versions.is_empty())
     }
 
+    /// Whether it has a sharing state, which needs [`Format::SHARING`](crate::format::Format::SHARING).
+    #[must_use]
+    pub const fn has_sharing(&self) -> bool {
+        self.live.sharing.0.is_some()
+    }
+
     /// The chunks to which its bodies refer, each as often as it is referred to.
     #[must_use]
     pub fn chunks(&self) -> Vec<ChunkId> {
@@ -100,9 +106,17 @@ impl SessionTransfer {
         let summary = self.live.summary.0.len();
         let index_tokens = size_of_val(self.live.index_tokens.as_slice());
         let remembered = self.live.remembered.weight();
-        [kept, summary, index_tokens, remembered, self.key.0.len()]
-            .into_iter()
-            .fold(bodies, usize::saturating_add)
+        let sharing = self.live.sharing_weight();
+        [
+            kept,
+            summary,
+            index_tokens,
+            remembered,
+            sharing,
+            self.key.0.len(),
+        ]
+        .into_iter()
+        .fold(bodies, usize::saturating_add)
     }
 }
 
@@ -127,7 +141,7 @@ pub fn prepared_transfer(
 /// Most idempotency keys that are sent with a change to the session's copies.
 const MAX_COPIED_KEYS: usize = 64;
 
-/// A session that lives here, for a backup.
+/// A session that lives here, for a backup: without its lock and its answers, which a restore would drop.
 ///
 /// # Errors
 /// When the state cannot be read.
@@ -138,6 +152,7 @@ pub fn backup_transfer(
 ) -> Result<SessionTransfer, StateError> {
     // A backup ignores a prepared move.
     live.moving = None;
+    live.end_lock_and_drop_answers();
     let moving = stays(&live);
     all_of(state, key, live, moving, true)
 }

@@ -1,24 +1,23 @@
 //! `Create`, `Update`, `Touch` and `Delete`. Each is applied at most once, and only to the version from which it was made.
 //!
 //! All of them check in the same order: whether the request was carried out before (by its id, then by its idempotency
-//! key), whether it is too late, whether the session exists in the expected version, whether its chunks exist, and
-//! whether the session can remember the request. Only then does anything change.
+//! key), whether it is too late, whether its guard fits, whether the session exists in the expected version, whether its
+//! chunks exist, and whether the session can remember the request. Only then does anything change.
 
+pub(super) use crate::shard::expiry::{cancel_expiry, schedule_expiry};
 pub(super) use crate::shard::tombstone::{remove_content, remove_deleted_content, write_tombstone};
-
-use bytes::Bytes;
 
 use crate::calendar::{Day, MonthSet};
 use crate::codec::{self, Blob};
 use crate::id::{RequestId, SessionId, SessionKey, TenantId, Version};
-use crate::limits::PURGE_AFTER;
 use crate::shard::record::{Body, Content, Live, Record, RequestOutcome};
+use crate::shard::sharing::{SharingState, SitesUpdate, UNSHARED, guard_of, placeholder};
 use crate::shard::{
     Command, Event, EventKind, IdempotencyTag, Outcome, Rejection, RememberedRequest,
     RememberedRequests, RequestTag, TenantCounters, Touch, activation_rights, activations,
     blind_index, chunk, encryption_keys, idempotency, is_at_limit, replication, revision,
 };
-use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
+use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tagged::Added;
 use crate::tenant::{Policy, ReplicationKind};
 use crate::time::UnixMillis;
@@ -31,6 +30,7 @@ struct Target<'a> {
     idempotency: Option<&'a IdempotencyTag>,
     /// Whether a write makes the session active in this month.
     is_use: bool,
+    sites: Option<&'a SitesUpdate>,
     now: UnixMillis,
 }
 
@@ -44,6 +44,7 @@ impl<'a> Target<'a> {
                 request: rename.request,
                 idempotency: None,
                 is_use: false,
+                sites: None,
                 now,
             };
         }
@@ -84,6 +85,7 @@ impl<'a> Target<'a> {
             request: *request,
             idempotency: idempotency.as_ref(),
             is_use: true,
+            sites: guard_of(command).and_then(|guard| guard.update.as_ref()),
             now,
         }
     }
@@ -109,6 +111,16 @@ pub(super) fn apply(
     if let Some(outcome) = known_outcome(state, &target, record.as_ref())? {
         return Ok(outcome);
     }
+    if let Some(Record::Live(live)) = &record
+        && !matches!(command, Command::Create { .. })
+    {
+        if live.moving.is_some() {
+            return Ok(Outcome::Rejected(Rejection::Moving));
+        }
+        if !live.sharing().admits(command, now) {
+            return Ok(Outcome::Rejected(Rejection::SharingChanged));
+        }
+    }
     match (command, record) {
         (
             Command::Create {
@@ -118,7 +130,14 @@ pub(super) fn apply(
                 ..
             },
             None,
-        ) => create(state, &target, key, content, *policy, events),
+        ) => {
+            let inherited = placeholder(state, SessionKey::new(target.tenant, target.session))?;
+            if inherited.as_ref().unwrap_or(&UNSHARED).admits(command, now) {
+                create(state, &target, inherited, key, content, *policy, events)
+            } else {
+                Ok(Outcome::Rejected(Rejection::SharingChanged))
+            }
+        }
         (Command::Create { .. }, Some(_)) => Ok(Outcome::Rejected(Rejection::Exists)),
         (
             Command::Update {
@@ -130,36 +149,28 @@ pub(super) fn apply(
             },
             Some(Record::Live(live)),
         ) => {
-            if live.moving.is_some() {
-                Ok(Outcome::Rejected(Rejection::Moving))
-            } else if live.version == *expected && is_made_by(&live, *after) {
+            if live.version == *expected && is_made_by(&live, *after) {
                 update(state, &target, live, content, *policy, events)
             } else {
                 Ok(mismatch(&live))
             }
         }
         (Command::Touch(command), Some(Record::Live(live))) => {
-            if live.moving.is_some() {
-                Ok(Outcome::Rejected(Rejection::Moving))
-            } else if live.version == command.expected && is_made_by(&live, command.predecessor) {
+            if live.version == command.expected && is_made_by(&live, command.predecessor) {
                 touch(state, &target, live, command, events)
             } else {
                 Ok(mismatch(&live))
             }
         }
         (Command::Rename(rename), Some(Record::Live(live))) => {
-            if live.moving.is_some() {
-                Ok(Outcome::Rejected(Rejection::Moving))
-            } else if live.version == rename.expected {
+            if live.version == rename.expected {
                 update(state, &target, live, &rename.content, rename.policy, events)
             } else {
                 Ok(mismatch(&live))
             }
         }
         (Command::Delete { expected, .. }, Some(Record::Live(live))) => {
-            if live.moving.is_some() {
-                Ok(Outcome::Rejected(Rejection::Moving))
-            } else if expected.is_none_or(|expected| live.version == expected) {
+            if expected.is_none_or(|expected| live.version == expected) {
                 delete(state, &target, live, events)
             } else {
                 Ok(mismatch(&live))
@@ -212,6 +223,7 @@ pub fn earlier_outcome(
         request,
         idempotency,
         is_use: true,
+        sites: None,
         now,
     };
     known_outcome(state, &target, record)
@@ -241,6 +253,7 @@ fn known_outcome(
 fn create(
     state: &mut impl StateWrite,
     target: &Target<'_>,
+    inherited: Option<SharingState>,
     key: &Blob,
     content: &Content,
     policy: Policy,
@@ -265,6 +278,9 @@ fn create(
         Key::WrappedKey(target.tenant, target.session),
         key.0.clone(),
     );
+    if inherited.is_some() {
+        placeholder::remove(state, SessionKey::new(target.tenant, target.session))?;
+    }
     let live = Live {
         home: target.session.birth_region(),
         version: Version::FIRST,
@@ -281,6 +297,7 @@ fn create(
         highest_epoch: Version::FIRST.epoch,
         active_months: MonthSet::default(),
         remembered: RememberedRequests::default(),
+        sharing: Added(inherited.map(Box::new)),
         feed_position: None,
         lost_branches: Vec::new(),
     };
@@ -405,10 +422,13 @@ fn store(
     let kept = policy.retention.end(live.created, now);
     live.expires = content.expires.into_iter().chain(kept).min();
     live.summary = content.summary.clone();
-    blind_index::update_tokens(state, key, &live.index_tokens, &content.index_tokens);
+    blind_index::update_tokens(state, key, &live.index_tokens, &content.index_tokens)?;
     live.index_tokens.clone_from(&content.index_tokens);
     live.plain_bytes = content.plain_bytes;
     live.chunks = u32::try_from(content.body.chunks().len()).unwrap_or(u32::MAX);
+    if let Some(update) = target.sites {
+        update.apply_to(live.sharing.get_or_insert_default());
+    }
     schedule_expiry(state, key, live.expires);
     let ending = RequestOutcome::Written(version);
     live.remembered.remember(&target.remembered(ending), now);
@@ -449,34 +469,4 @@ fn delete(
         session,
         replayed: false,
     })
-}
-
-/// Schedules the expiry and the purge of a session.
-pub(super) fn schedule_expiry(
-    state: &mut impl StateWrite,
-    SessionKey { tenant, session }: SessionKey,
-    expires: Option<UnixMillis>,
-) {
-    if let Some(expires) = expires {
-        let expire = Key::Due(expires, Due::Expire(tenant, session));
-        state.put(expire, Bytes::new());
-        let purge = Due::Purge(tenant, session);
-        state.put(Key::Due(expires.plus(PURGE_AFTER), purge), Bytes::new());
-    }
-}
-
-/// Removes what [`schedule_expiry`] stored for the same `expires`.
-pub(super) fn cancel_expiry(
-    state: &mut impl StateWrite,
-    tenant: TenantId,
-    session: SessionId,
-    expires: Option<UnixMillis>,
-) {
-    if let Some(expires) = expires {
-        state.delete(Key::Due(expires, Due::Expire(tenant, session)));
-        state.delete(Key::Due(
-            expires.plus(PURGE_AFTER),
-            Due::Purge(tenant, session),
-        ));
-    }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use model::id::{GroupId, RegionId, SessionKey, TenantId, Version};
 use model::limits::MAX_CHUNK_BYTES;
 use model::placement;
-use model::shard::{self, FeedBatch, FeedUpdate, Record, ShardHead, TenantKeys};
+use model::shard::{self, ChangeStamp, FeedBatch, FeedUpdate, Record, ShardHead, TenantKeys};
 use model::time::UnixMillis;
 use tokio::time::Instant;
 
@@ -156,17 +156,14 @@ fn expedited_position(view: &View, key: SessionKey) -> Result<Option<(u64, Sessi
     Ok(position.map(|position| (position.number, key)))
 }
 
-/// The version that an update brings. A pointer has only an epoch.
-fn version_of(update: &FeedUpdate) -> Version {
+/// The stamp that an update brings. A pointer has only an epoch.
+fn stamp_of(update: &FeedUpdate) -> ChangeStamp {
     match update {
-        FeedUpdate::Live(transfer) => transfer.live.version,
-        FeedUpdate::Deleted(version, _) => *version,
+        FeedUpdate::Live(transfer) => transfer.live.stamp(),
+        FeedUpdate::Deleted(version, _) => (*version).into(),
         FeedUpdate::Pointer(pointer)
         | FeedUpdate::Withheld(pointer, _)
-        | FeedUpdate::PointerAndReplica(_, pointer) => Version {
-            epoch: pointer.epoch,
-            revision: 0,
-        },
+        | FeedUpdate::PointerAndReplica(_, pointer) => Version::new(pointer.epoch, 0).into(),
     }
 }
 
@@ -324,7 +321,7 @@ impl Feed {
                 FeedAction::Skip => continue,
             };
             bytes += weight_of(&update);
-            sessions.push((key, version_of(&update), number));
+            sessions.push((key, stamp_of(&update), number));
             let target_group = placement::group_in_region(key.session, target.to, target.shards);
             let batch = batches.entry(target_group).or_default();
             batch.push((key.tenant, key.session, update));

@@ -3,15 +3,15 @@
 //! Parts of the feed are under way at the same time, and may be acknowledged in any order. The region has a session's
 //! change in two cases:
 //! - The change's position in the feed is not after [`State::upto`].
-//! - An acknowledged part had the session in this version or a later one.
+//! - An acknowledged part had the session with this [`ChangeStamp`] or a later one. A lock changes no version.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use model::id::{SessionKey, TenantId, Version};
-use model::shard::Record;
+use model::id::{SessionKey, TenantId};
+use model::shard::{ChangeStamp, Record};
 use model::tenant::replication::{ReplicationMode, SilentSuccessor};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -24,8 +24,8 @@ use crate::error::{NotReadyReason, TryError};
 use crate::node::view::View;
 use raft_api::shard::ShardGroup;
 
-/// A session, its version, and its position in the feed.
-pub(crate) type FeedEntry = (SessionKey, Version, u64);
+/// A session, its stamp, and its position in the feed.
+pub(crate) type FeedEntry = (SessionKey, ChangeStamp, u64);
 
 /// A successor that lacks a write for this long does not answer: it is silent.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,13 +36,13 @@ struct State {
     upto: u64,
     /// The ends of the parts under way, and whether each is acknowledged.
     parts: BTreeMap<u64, bool>,
-    /// Sessions that were acknowledged out of order, with their versions and positions in the feed.
-    out_of_order: HashMap<SessionKey, (Version, u64)>,
+    /// Sessions that were acknowledged out of order, with their stamps and positions in the feed.
+    out_of_order: HashMap<SessionKey, (ChangeStamp, u64)>,
     waiting: BTreeMap<SessionKey, Vec<Waiter>>,
     /// Sessions that requests wait for and that were not expedited yet, by their positions in the feed.
     urgent: BTreeMap<u64, SessionKey>,
     /// Sessions in expedited parts that are under way.
-    expedited: HashMap<SessionKey, Version>,
+    expedited: HashMap<SessionKey, ChangeStamp>,
     /// Since when requests have waited without any acknowledgement.
     unanswered_since: Option<Instant>,
     /// When the region last had all changes that there were.
@@ -66,7 +66,7 @@ impl State {
 struct Waiter {
     /// The session's position in the feed.
     number: u64,
-    version: Version,
+    stamp: ChangeStamp,
     done: oneshot::Sender<()>,
 }
 
@@ -111,7 +111,7 @@ impl AckTracker {
 
     /// These sessions are under way in an expedited part. Further requests for them only wait.
     pub(crate) fn expedited_started(&self, sessions: &[FeedEntry]) {
-        let known = sessions.iter().map(|(key, version, _)| (*key, *version));
+        let known = sessions.iter().map(|(key, stamp, _)| (*key, *stamp));
         self.state.lock().expedited.extend(known);
     }
 
@@ -141,21 +141,18 @@ impl AckTracker {
         state.unanswered_since = None;
         self.silent.store(false, Ordering::Relaxed);
         let done = state.upto;
-        for (key, version, number) in sessions.iter().filter(|it| it.2 > done) {
-            let known = state
-                .out_of_order
-                .entry(*key)
-                .or_insert((*version, *number));
-            *known = (known.0.max(*version), known.1.max(*number));
+        for (key, stamp, number) in sessions.iter().filter(|it| it.2 > done) {
+            let known = state.out_of_order.entry(*key).or_insert((*stamp, *number));
+            *known = (known.0.max(*stamp), known.1.max(*number));
         }
-        for (key, version, _) in sessions {
-            if state.expedited.get(key).is_some_and(|it| it <= version) {
+        for (key, stamp, _) in sessions {
+            if state.expedited.get(key).is_some_and(|it| it <= stamp) {
                 state.expedited.remove(key);
             }
             let Some(waiting) = state.waiting.get_mut(key) else {
                 continue;
             };
-            for it in waiting.extract_if(.., |it| it.version <= *version) {
+            for it in waiting.extract_if(.., |it| it.stamp <= *stamp) {
                 // The request may have ended by itself.
                 it.done.send(()).unwrap_or_default();
             }
@@ -241,7 +238,7 @@ impl AckTracker {
             state.urgent.remove(&number);
             let mut waiting = state.waiting.get(&key).into_iter().flatten();
             let under_way = state.expedited.get(&key);
-            let lacks = |it: &Waiter| under_way.is_none_or(|there| *there < it.version);
+            let lacks = |it: &Waiter| under_way.is_none_or(|there| *there < it.stamp);
             if waiting.any(|it| !it.done.is_closed() && lacks(it)) {
                 return Some(key);
             }
@@ -254,15 +251,15 @@ impl AckTracker {
         since.is_some_and(|since| since.elapsed() >= SUCCESSOR_TIMEOUT)
     }
 
-    /// Whether the region has a session's version, which is at position `number` in the feed. If not, a request can
+    /// Whether the region has a session's stamp, which is at position `number` in the feed. If not, a request can
     /// wait.
-    fn check(&self, key: SessionKey, number: u64, version: Version) -> AckState {
+    fn check(&self, key: SessionKey, number: u64, stamp: ChangeStamp) -> AckState {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         if state
             .out_of_order
             .get(&key)
-            .is_some_and(|(there, _)| *there >= version)
+            .is_some_and(|(there, _)| *there >= stamp)
         {
             return AckState::Acknowledged;
         }
@@ -272,12 +269,12 @@ impl AckTracker {
         let (done, waits) = oneshot::channel();
         let waiting = state.waiting.entry(key).or_default();
         waiting.retain(|it| !it.done.is_closed());
-        if waiting.iter().all(|it| it.version < version) {
+        if waiting.iter().all(|it| it.stamp < stamp) {
             state.urgent.insert(number, key);
         }
         waiting.push(Waiter {
             number,
-            version,
+            stamp,
             done,
         });
         let since = *state.unanswered_since.get_or_insert_with(Instant::now);
@@ -287,7 +284,7 @@ impl AckTracker {
 
 impl Replication {
     /// Waits until a session may be acknowledged or shown as this replica has it. With `geo-sync`, the successor must
-    /// have this version, too. In any case, this region must still be allowed to serve the session. This node must lead
+    /// have this state, too. In any case, this region must still be allowed to serve the session. This node must lead
     /// the session's shard.
     pub(crate) async fn until_replicated(
         &self,
@@ -298,7 +295,7 @@ impl Replication {
         if !self.node.has_other_regions() {
             return Ok(());
         }
-        let Some((change, version)) = feed_position(group, key)? else {
+        let Some((change, stamp)) = feed_position(group, key)? else {
             return Ok(());
         };
         let settings = self.tenant_replication(key.tenant)?;
@@ -311,7 +308,7 @@ impl Replication {
             }
             self.degraded.lock().insert((group.id(), key.tenant));
         }
-        self.last_acknowledged.drop_before(key, version);
+        self.last_acknowledged.drop_before(key, stamp);
         self.leases.may_serve(group.id(), Some(change))
     }
 
@@ -352,7 +349,7 @@ impl Replication {
         let Some(to) = self.tenant_replication(key.tenant)?.successor else {
             return Ok(false);
         };
-        let Some((mut change, version)) = feed_position(group, key)? else {
+        let Some((mut change, stamp)) = feed_position(group, key)? else {
             return Ok(true);
         };
         let sent = self.ack_tracker(group.id(), to);
@@ -366,7 +363,7 @@ impl Replication {
             if is_held_back(change.number)? {
                 return Ok(false);
             }
-            match sent.check(key, change.number, version) {
+            match sent.check(key, change.number, stamp) {
                 AckState::Acknowledged => return Ok(true),
                 AckState::IfUnchanged => match feed_position(group, key)? {
                     Some((now, _)) if now.number != change.number => change = now,
@@ -397,7 +394,7 @@ impl Replication {
 
 #[cfg(test)]
 mod tests {
-    use model::id::SessionId;
+    use model::id::{SessionId, Version};
     use tokio::sync::oneshot::error::TryRecvError;
 
     use super::*;
@@ -406,11 +403,11 @@ mod tests {
         SessionKey::new(TenantId(1), SessionId::from_bytes([number; 16]))
     }
 
-    const fn version(revision: u64) -> Version {
-        Version { epoch: 1, revision }
+    fn stamp(revision: u64) -> ChangeStamp {
+        Version::new(1, revision).into()
     }
 
-    fn waits(sent: &AckTracker, number: u8, place: (u64, Version)) -> oneshot::Receiver<()> {
+    fn waits(sent: &AckTracker, number: u8, place: (u64, ChangeStamp)) -> oneshot::Receiver<()> {
         match sent.check(key(number), place.0, place.1) {
             AckState::Wait(waits, _) => waits,
             AckState::Acknowledged | AckState::IfUnchanged => panic!("it was not sent"),
@@ -422,27 +419,27 @@ mod tests {
         let sent = AckTracker::default();
         sent.begin_stream(10);
         assert!(matches!(
-            sent.check(key(1), 10, version(1)),
+            sent.check(key(1), 10, stamp(1)),
             AckState::IfUnchanged
         ));
-        let mut first = waits(&sent, 1, (12, version(2)));
-        let mut second = waits(&sent, 2, (20, version(1)));
-        let mut third = waits(&sent, 2, (21, version(3)));
+        let mut first = waits(&sent, 1, (12, stamp(2)));
+        let mut second = waits(&sent, 2, (20, stamp(1)));
+        let mut third = waits(&sent, 2, (21, stamp(3)));
         sent.part_started(12);
         sent.part_started(20);
-        sent.acknowledge(Some(20), &[(key(2), version(2), 20)]);
+        sent.acknowledge(Some(20), &[(key(2), stamp(2), 20)]);
         assert!(second.try_recv().is_ok() && first.try_recv().is_err());
         assert!(third.try_recv().is_err());
         assert_eq!(sent.upto(), 10);
         assert!(matches!(
-            sent.check(key(2), 20, version(2)),
+            sent.check(key(2), 20, stamp(2)),
             AckState::Acknowledged
         ));
-        sent.acknowledge(Some(12), &[(key(1), version(2), 12)]);
+        sent.acknowledge(Some(12), &[(key(1), stamp(2), 12)]);
         assert!(first.try_recv().is_ok());
         assert_eq!(sent.upto(), 20);
         assert!(matches!(
-            sent.check(key(2), 20, version(2)),
+            sent.check(key(2), 20, stamp(2)),
             AckState::IfUnchanged
         ));
     }
@@ -451,42 +448,42 @@ mod tests {
     fn a_session_is_expedited_once_and_requests_ask_again_when_a_new_stream_begins() {
         let sent = AckTracker::default();
         sent.begin_stream(10);
-        let mut early = waits(&sent, 1, (12, version(1)));
-        drop(waits(&sent, 4, (400, version(1))));
-        let mut late = waits(&sent, 2, (500, version(3)));
-        let again = waits(&sent, 2, (500, version(3)));
+        let mut early = waits(&sent, 1, (12, stamp(1)));
+        drop(waits(&sent, 4, (400, stamp(1))));
+        let mut late = waits(&sent, 2, (500, stamp(3)));
+        let again = waits(&sent, 2, (500, stamp(3)));
         let hurried = || sent.next_urgent(100, 500);
         assert_eq!(sent.next_urgent(100, 499), None);
         assert_eq!((hurried(), hurried()), (Some(key(2)), None));
         drop(again);
-        sent.expedited_started(&[(key(2), version(3), 500)]);
-        let second = waits(&sent, 2, (500, version(3)));
+        sent.expedited_started(&[(key(2), stamp(3), 500)]);
+        let second = waits(&sent, 2, (500, stamp(3)));
         assert_eq!(hurried(), None, "it is under way");
         drop(second);
         sent.part_started(100);
         sent.part_started(500);
-        sent.acknowledge(None, &[(key(2), version(3), 500)]);
+        sent.acknowledge(None, &[(key(2), stamp(3), 500)]);
         assert!(late.try_recv().is_ok() && early.try_recv().is_err());
         assert_eq!(sent.upto(), 10);
         // That the region has the session is remembered until its turn in the feed, and not after it.
         assert!(matches!(
-            sent.check(key(2), 500, version(3)),
+            sent.check(key(2), 500, stamp(3)),
             AckState::Acknowledged
         ));
         assert!(sent.has_out_of_order(key(2), 500) && !sent.has_out_of_order(key(2), 501));
         // Session 5 has got another position in the feed: a request that waits for the old one asks again.
-        let mut moved = waits(&sent, 5, (90, version(1)));
-        sent.acknowledge(Some(100), &[(key(1), version(1), 12)]);
+        let mut moved = waits(&sent, 5, (90, stamp(1)));
+        sent.acknowledge(Some(100), &[(key(1), stamp(1), 12)]);
         assert_eq!(moved.try_recv(), Err(TryRecvError::Closed));
         sent.acknowledge(Some(500), &[]);
         assert_eq!(sent.upto(), 500);
         assert!(sent.state.lock().out_of_order.is_empty());
         assert!(sent.state.lock().urgent.is_empty());
         assert!(sent.state.lock().expedited.is_empty());
-        let mut lost = waits(&sent, 3, (600, version(1)));
+        let mut lost = waits(&sent, 3, (600, stamp(1)));
         sent.begin_stream(700);
         assert_eq!(lost.try_recv(), Err(TryRecvError::Closed));
-        let asked = sent.check(key(3), 600, version(1));
+        let asked = sent.check(key(3), 600, stamp(1));
         assert!(matches!(asked, AckState::IfUnchanged));
     }
 }

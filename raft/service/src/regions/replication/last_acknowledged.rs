@@ -13,9 +13,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use model::codec::Blob;
 use model::id::{GroupId, SessionId, SessionKey, TenantId, Version};
 use model::lru::Lru;
-use model::shard::{FeedPosition, Live, Record, RememberedRequests};
+use model::shard::{ChangeStamp, FeedPosition, Live, Record, RememberedRequests};
 use model::tenant::replication::{ReplicationMode, SilentSuccessor};
 use parking_lot::Mutex;
 
@@ -37,8 +38,8 @@ pub(crate) struct AcknowledgedVersion {
 }
 
 impl AcknowledgedVersion {
-    fn version(&self) -> Option<Version> {
-        self.live.as_ref().map(|live| live.version)
+    fn stamp(&self) -> Option<ChangeStamp> {
+        self.live.as_ref().map(|live| live.stamp())
     }
 
     /// Whether the note is about the session as it is in this record. If the session has come back from another region
@@ -52,7 +53,8 @@ impl AcknowledgedVersion {
             }
             _ => return false,
         };
-        self.version().unwrap_or(Version::FIRST).epoch == epoch
+        let noted = self.stamp().map_or(Version::FIRST, |stamp| stamp.version);
+        noted.epoch == epoch
     }
 }
 
@@ -65,13 +67,10 @@ impl LastAcknowledged {
         self.0.lock().insert(key, note);
     }
 
-    /// Drops the note if it is older than this version, which is about to be acknowledged or shown.
-    pub(super) fn drop_before(&self, key: SessionKey, version: Version) {
+    /// Drops the note if it is older than this state, which is about to be acknowledged or shown.
+    pub(super) fn drop_before(&self, key: SessionKey, stamp: ChangeStamp) {
         let mut notes = self.0.lock();
-        if notes
-            .peek(&key)
-            .is_some_and(|it| it.version() < Some(version))
-        {
+        if notes.peek(&key).is_some_and(|it| it.stamp() < Some(stamp)) {
             notes.remove(&key);
         }
     }
@@ -106,10 +105,10 @@ impl TenantReplication {
     }
 }
 
-fn version_of(record: Option<&Record>) -> Option<Version> {
+fn stamp_of(record: Option<&Record>) -> Option<ChangeStamp> {
     match record? {
-        Record::Live(live) => Some(live.version),
-        Record::Tombstone(tombstone) => Some(tombstone.version),
+        Record::Live(live) => Some(live.stamp()),
+        Record::Tombstone(tombstone) => Some(tombstone.version.into()),
         Record::Moved(_) | Record::Replica(_) | Record::Erased(_) => None,
     }
 }
@@ -130,10 +129,16 @@ impl Replication {
         }
         let leadership = (group.id(), group.term());
         let record = Record::load(&View::of(group)?, key.tenant, key.session)?;
-        let version = version_of(record.as_ref());
+        let stamp = stamp_of(record.as_ref());
         let live = match record {
             None if is_new => None,
-            Some(Record::Live(live)) if self.is_acknowledged(group, key, live.feed_position)? => {
+            Some(Record::Live(mut live))
+                if self.is_acknowledged(group, key, live.feed_position)? =>
+            {
+                if let Some(sharing) = live.sharing.as_deref_mut() {
+                    // Lists only need to know whether there are answers.
+                    sharing.answers = sharing.answers.is_some().then(Blob::default);
+                }
                 Some(Box::new(Live {
                     // Lists do not need these fields.
                     feed_position: None,
@@ -149,7 +154,7 @@ impl Replication {
             .add(key, AcknowledgedVersion { leadership, live });
         // An earlier write may have been applied and acknowledged since the record was read.
         let now = Record::load(&View::of(group)?, key.tenant, key.session)?;
-        if let Some(now) = version_of(now.as_ref()).filter(|now| Some(*now) != version) {
+        if let Some(now) = stamp_of(now.as_ref()).filter(|now| Some(*now) != stamp) {
             self.last_acknowledged.drop_before(key, now);
         }
         Ok(())
@@ -194,7 +199,7 @@ impl Replication {
             let key = SessionKey::new(tenant, session);
             let record = Record::load(&view, tenant, session)?;
             let position = record.as_ref().and_then(Record::feed_position);
-            match version_of(record.as_ref()).filter(|newest| Some(*newest) > note.version()) {
+            match stamp_of(record.as_ref()).filter(|newest| Some(*newest) > note.stamp()) {
                 // The successor has the newest version by now. This list shows it, so no later list may show an older
                 // one.
                 Some(newest) if self.is_acknowledged(group, key, position)? => {
@@ -232,7 +237,7 @@ mod tests {
         assert_eq!(notes.of_tenant(SESSION.tenant, TERM.0, TERM.1).len(), 1);
         assert_eq!(notes.of_tenant(SESSION.tenant, GroupId::Meta, 4).len(), 0);
         assert_eq!(notes.of_tenant(TenantId(2), TERM.0, TERM.1).len(), 0);
-        notes.drop_before(SESSION, Version::FIRST);
+        notes.drop_before(SESSION, Version::FIRST.into());
         assert_eq!(notes.of_tenant(SESSION.tenant, TERM.0, TERM.1).len(), 0);
     }
 

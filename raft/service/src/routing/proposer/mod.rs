@@ -68,6 +68,7 @@ pub(crate) const fn is_idempotent(command: &Command) -> bool {
         | Command::Update { .. }
         | Command::Rename(_)
         | Command::Touch(_)
+        | Command::Share(_)
         | Command::Delete { .. }
         | Command::Sweep => false,
     }

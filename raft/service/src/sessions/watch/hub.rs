@@ -116,7 +116,7 @@ fn weight(event: &Event) -> usize {
         Body::Inline(blob) => blob.0.len(),
         Body::Chunked { manifest, chunks } => manifest.0.len() + chunks.len() * 16,
     };
-    EVENT_BYTES + live.summary.0.len() + live.remembered.weight() + body
+    EVENT_BYTES + live.summary.0.len() + live.remembered.weight() + live.sharing_weight() + body
 }
 
 /// The changes and watchers of all groups on this node.
@@ -342,6 +342,7 @@ mod tests {
             chunks: 0,
             revisions: 0,
             equal_versions: Default::default(),
+            sharing: Default::default(),
             moving: None,
             highest_epoch: 1,
             active_months: MonthSet::default(),

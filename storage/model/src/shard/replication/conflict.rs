@@ -46,11 +46,16 @@ impl Conflict {
         state::load(state, &Key::Conflict(key.tenant, key.session, version))
     }
 
+    /// The approximate size in bytes, without the chunks.
+    pub(super) fn weight(&self) -> usize {
+        self.content.as_ref().map_or(0, |(live, body)| {
+            let sealed = live.summary.0.len().saturating_add(live.sharing_weight());
+            sealed.saturating_add(body.weight())
+        })
+    }
+
     pub(super) fn put(&self, state: &mut impl StateWrite, key: SessionKey, version: Version) {
-        let bytes = self.content.as_ref().map_or(0, |(live, body)| {
-            live.summary.0.len().saturating_add(body.weight())
-        });
-        let value = codec::encode_with_capacity(self, bytes.saturating_add(256));
+        let value = codec::encode_with_capacity(self, self.weight().saturating_add(256));
         state.put(Key::Conflict(key.tenant, key.session, version), value);
     }
 
@@ -209,13 +214,14 @@ fn keep_as(
         return Ok(());
     }
     chunk::add_references(state, body.chunks())?;
-    let live = Live {
+    let mut live = Live {
         revisions: 0,
         moving: None,
         feed_position: None,
         remembered: RememberedRequests::default(),
         ..live.clone()
     };
+    live.end_lock_and_drop_answers();
     let conflict = Conflict {
         found: now,
         content: Some((live, body)),

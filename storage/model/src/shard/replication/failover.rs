@@ -160,7 +160,7 @@ pub(super) fn replace_by_remote(
                 conflict::keep_as_conflict(state, key, live, now)?;
             }
             write::remove_content(state, key, live)?;
-            blind_index::update_tokens(state, key, &live.index_tokens, &[]);
+            blind_index::update_tokens(state, key, &live.index_tokens, &[])?;
             leave_feed(state, live.feed_position);
             update_counts(state, key.tenant, live.feed_position, None)?;
             let mut counters = TenantCounters::today(state, key.tenant, Day::of(now))?;
@@ -222,11 +222,7 @@ impl FailoverStep {
         match self {
             Self::Promote { sessions, .. } => sessions.len().saturating_mul(24),
             Self::AddConflict { conflict, key, .. } => {
-                let content = conflict.content.as_ref();
-                let bytes = content.map_or(0, |(live, body)| {
-                    live.summary.0.len().saturating_add(body.weight())
-                });
-                bytes.saturating_add(key.0.len())
+                conflict.weight().saturating_add(key.0.len())
             }
             Self::TakeoverCompleted(..)
             | Self::RegionReturned(..)
@@ -410,14 +406,14 @@ fn promote(
         return Ok(false);
     }
     let arriving = arrived.as_ref().map_or(0, |it| it.moving.epoch);
-    let before = copied.as_ref().map(|it| it.live.version);
+    let before = copied.as_ref().map(|it| it.live.stamp());
     if let Some(arrived) = &arrived {
         state.delete(Key::StagedSession(key.tenant, key.session));
-        if Some(arrived.live.version) < before {
+        if Some(arrived.live.stamp()) < before {
             chunk::remove_references(state, &arrived.chunks())?;
         }
     }
-    let newest = arrived.filter(|it| Some(it.live.version) >= before);
+    let newest = arrived.filter(|it| Some(it.live.stamp()) >= before);
     let is_staged_only = copied.is_none();
     let mut arrival = match (newest, copied) {
         // The staged session is complete. What its old region decided cannot be known.
@@ -438,6 +434,8 @@ fn promote(
     });
     let epoch = own.max(named.saturating_add(epoch_gap(state.format(), number, is_staged_only)));
     live.highest_epoch = epoch;
+    // The lost region may have ended this lock, and given out others.
+    live.end_lock();
     let last = live.version;
     add_lost_branch(&mut live.lost_branches, last, epoch);
     if let Some(month) = live.active_months.newest() {

@@ -241,7 +241,9 @@ impl FeedBatch {
             count_repeated_erasure(state, session_key, erasure)?;
             return Ok(Ok(()));
         }
-        if !is_newer(record.as_ref(), live.version) {
+        let is_late =
+            matches!(&record, Some(Record::Replica(copied)) if live.stamp() < copied.live.stamp());
+        if is_late || !is_newer(record.as_ref(), live.version) {
             return Ok(Ok(()));
         }
         if let Some(refusal) = encryption_keys::refusal(state, session_key.tenant, &arrival.key)? {

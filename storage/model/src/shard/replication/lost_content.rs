@@ -40,12 +40,13 @@ pub(super) fn take_lost_content(
     let mut counters = TenantCounters::today(state, key.tenant, Day::of(now))?;
     counters.written(live.plain_bytes, other.plain_bytes);
     counters.put(state, key.tenant);
-    blind_index::update_tokens(state, key, &live.index_tokens, &other.index_tokens);
+    blind_index::update_tokens(state, key, &live.index_tokens, &other.index_tokens)?;
     let epoch = live
         .highest_epoch
         .max(other.highest_epoch)
         .max(live.version.epoch);
     let epoch = epoch.saturating_add(1);
+    live.take_table_of(other, epoch);
     let live = Live {
         version: Version::new(epoch, live.version.revision.saturating_add(1)),
         highest_epoch: epoch,
@@ -85,6 +86,7 @@ pub(super) fn restore_lost_content(
         .max(other.highest_epoch);
     let epoch = named.max(ended.version.epoch).saturating_add(1);
     let mut live = other.clone();
+    live.take_table_of(other, epoch);
     live.version.revision = ended.version.revision.max(other.version.revision);
     (live.highest_epoch, live.lost_branches) = (epoch, ended.lost.clone());
     live.feed_position = ended.change;

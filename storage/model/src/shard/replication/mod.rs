@@ -17,7 +17,8 @@
 //! Invariants:
 //! - C-1: A session that lives here and has copies is in the feed once, under the number in its record. So are its
 //!   tombstone and the pointer that it leaves when it moves.
-//! - C-2: A copy is replaced only by the same or a later version, and a session that lives here only by a later epoch.
+//! - C-2: A copy is replaced only by the same or a later version and sequence, and a session that lives here only by a
+//!   later epoch.
 //! - C-3: Another region has all changes up to [`FeedProgress::received_upto`], as they were then or later.
 //! - C-4: A tombstone is kept for a week. A region that could not be reached for longer gets the whole feed again in a
 //!   new *round*, and removes the copies that were not in it.

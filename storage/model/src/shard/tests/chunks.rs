@@ -81,6 +81,7 @@ fn another_tenant_sees_neither_session_nor_chunk() {
         tenant: other,
         session: session(1),
         request,
+        guard: Added::default(),
         idempotency,
         expected,
     };
@@ -91,6 +92,7 @@ fn another_tenant_sees_neither_session_nor_chunk() {
         tenant: other,
         session: session(2),
         request,
+        guard: Added::default(),
         idempotency: None,
         key,
         content,

@@ -188,6 +188,7 @@ fn create_under(shard: &mut Shard, id: SessionId, number: u32) -> Outcome {
         tenant: TENANT,
         session: id,
         request,
+        guard: Added::default(),
         idempotency: None,
         key: form(number),
         content: content("a"),

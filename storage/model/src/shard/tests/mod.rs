@@ -20,6 +20,7 @@ mod replication;
 mod retained_bytes;
 mod revisions;
 mod sessions_elsewhere;
+mod sharing;
 mod three_regions;
 
 use std::collections::BTreeSet;
@@ -145,6 +146,7 @@ impl Shard {
             tenant: TENANT,
             session,
             request: self.tag(),
+            guard: Added::default(),
             idempotency: None,
             key: Blob(Bytes::from_static(b"key")),
             content,
@@ -173,6 +175,7 @@ impl Shard {
             tenant: TENANT,
             session,
             request,
+            guard: Added::default(),
             idempotency: None,
             expected,
             predecessor: None,
@@ -188,6 +191,7 @@ impl Shard {
             tenant: TENANT,
             session,
             request,
+            guard: Added::default(),
             idempotency,
             expected,
         })
@@ -355,6 +359,7 @@ fn a_session_remembers_its_last_requests_and_refuses_too_many_unexpired_ones() {
             tenant: TENANT,
             session: session(1),
             request,
+            guard: Added::default(),
             idempotency: None,
             expected: version(revision),
             predecessor: None,
@@ -382,6 +387,7 @@ fn a_deleted_session_is_gone_and_a_retried_delete_gets_its_first_outcome() {
         tenant: TENANT,
         session: session(1),
         request,
+        guard: Added::default(),
         idempotency,
         expected,
     };
@@ -413,6 +419,7 @@ fn an_idempotency_key_answers_with_the_first_session_for_a_day_and_refuses_anoth
             tenant: TENANT,
             session: session(id),
             request,
+            guard: Added::default(),
             idempotency,
             key,
             content,

@@ -279,6 +279,7 @@ fn everything_of_a_session_moves_with_it() {
         tenant: SESSION.tenant,
         session: SESSION.session,
         request,
+        guard: Added::default(),
         idempotency,
         expected: Version::FIRST,
         predecessor: None,

@@ -12,6 +12,7 @@ fn a_pipelined_update_is_applied_only_if_the_expected_request_made_its_base() {
             tenant: TENANT,
             session: session(1),
             request,
+            guard: Added::default(),
             idempotency: None,
             expected: version(revision),
             predecessor: after,

@@ -197,6 +197,7 @@ fn a_request_that_is_retried_in_a_region_with_a_copy_gets_the_first_outcome() {
             tenant: TENANT,
             session,
             request,
+            guard: Added::default(),
             idempotency,
             key,
             content,

@@ -90,6 +90,7 @@ fn sessions_deleted_in_an_older_format_are_not_counted() {
             tenant: TENANT,
             session: session(1),
             request,
+            guard: Added::default(),
             idempotency: None,
             expected: None,
         }],

@@ -36,6 +36,7 @@ impl Shard {
             tenant: TENANT,
             session: SESSION,
             request: self.tag(),
+            guard: Added::default(),
             idempotency: None,
             expected: live.version,
             predecessor: None,

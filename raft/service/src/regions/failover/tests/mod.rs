@@ -9,12 +9,14 @@
 //! | `quorum.rs` | all regions are isolated |
 //! | `operator.rs` | a region is evacuated, filled again, and declared lost |
 //! | `moves.rs` | sessions with copies move |
+//! | `locks.rs` | locks and their waiters across a move and a takeover |
 //! | `names.rs` | sessions by name |
 //! | `permits.rs` | requests release their run permits while they wait for other regions |
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
 //! | `refusals.rs` | what a node can tell a refused client: regions that are away, and why a key has ended |
 //! | `spending_caps.rs` | a spending cap holds over all regions |
 //! | `session_limits.rs` | a limit of live sessions counts older ones in all regions |
+//! | `sharing_copies.rs` | a change that makes no version reaches the successor |
 //! | `sink.rs` | invoices and marks for a usage sink, and the work for them |
 //! | `outages.rs` | a region that is down costs calls, and gives a credit by its share of the month |
 //! | `lists.rs` | sessions move while they are listed |
@@ -28,6 +30,7 @@ mod cut_off;
 mod expiry;
 mod leases;
 mod lists;
+mod locks;
 mod master_keys;
 mod moves;
 mod names;
@@ -38,6 +41,7 @@ mod quorum;
 mod reads;
 mod refusals;
 mod session_limits;
+mod sharing_copies;
 mod sink;
 mod spending_caps;
 mod successor;
