@@ -46,7 +46,7 @@ export async function startCluster(count) {
     const read = async () => JSON.parse(await readFile(join(folder, 'dev.json'), 'utf8'));
     const { nodes, keys } = await until('the cluster is ready', read);
     const env = { PSP_ENDPOINT: nodes.map((node) => node.http).join(','), PSP_API_KEY: keys.enterprise };
-    return { nodes, env, stop };
+    return { nodes, env, folder, stop };
   } catch (error) {
     await stop();
     throw error;

@@ -1,0 +1,92 @@
+// The rules of sharing that need neither a node nor a browser.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { test } from 'node:test';
+import { PSP } from '../js/dist/index.js';
+import { bridge, headersFor, textOf } from '../js/dist/sharing/answers.js';
+import { matches } from '../js/dist/sharing/patterns.js';
+import { Step, TokenHistory, spendsNothing } from '../js/dist/sharing/tokens.js';
+
+const url = 'https://shop.example/api/refresh';
+const request = (body, cookie = '') => ({ url, method: 'POST', headers: { cookie }, body });
+const answer = (json, headers = {}) => ({
+  url,
+  status: 200,
+  headers: Object.entries(headers).map(([name, value]) => ({ name, value })),
+  body: Buffer.from(JSON.stringify(json)).toString('base64'),
+});
+const storage = (entries) => ({
+  cookies: [],
+  origins: [{ origin: url, localStorage: Object.entries(entries).map(([name, value]) => ({ name, value })) }],
+});
+const browser = { newContext: assert.fail };
+
+test('a server without sharing gets no save, and wrong options reach no server', async (t) => {
+  const methods = [];
+  const server = createServer(({ method }, response) => {
+    methods.push(method);
+    response.writeHead(404).end('{"code": "route_not_found", "error": "No such route"}');
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  const psp = new PSP({ endpoint: `http://127.0.0.1:${server.address().port}`, apiKey: 'key' });
+  const wrong = [{ refesh: '**' }, { refresh: '/api' }, { refresh: /x/ }, { sites: [] }, { sites: 'a' }, { url: 'a' }];
+  for (const options of wrong) {
+    await assert.rejects(psp.use('shop', browser, options, assert.fail), { code: 'invalid_argument' });
+  }
+  const unsupported = { code: 'sharing_unsupported' };
+  await assert.rejects(psp.save('shop', [], { sites: ['shop.example'] }), unsupported);
+  await assert.rejects(psp.save('shop', [], { base: '"1.1"' }), unsupported);
+  await assert.rejects(psp.use('shop', browser, assert.fail), unsupported);
+  await assert.rejects(psp.refresh('shop', assert.fail), unsupported);
+  await assert.rejects(psp.lock('shop', assert.fail), unsupported);
+  assert.deepEqual(methods, ['GET', 'GET', 'GET', 'GET', 'POST']);
+});
+
+test('a pattern matches with or without the query, and other grants pass', () => {
+  for (const pattern of ['**/api/refresh', 'https://*.example/**/api/{token,refresh}', '**/refresh?t=*']) {
+    assert.ok(matches(pattern, `${url}?t=1`), pattern);
+  }
+  for (const pattern of ['*/refresh', '**/api', '**/api.refresh', '**/{']) assert.ok(!matches(pattern, url), pattern);
+  assert.ok(spendsNothing(request('grant_type=authorization_code&code=1')));
+  assert.ok(!spendsNothing(request('grant_type=refresh_token')));
+});
+
+test('several answers become one, if they cover the gap', () => {
+  const stored = [
+    { generation: 2, ...answer({ access: 'a2', refresh: 'r2' }, { 'Set-Cookie': 'a=2' }) },
+    { generation: 3, ...answer({ access: 'a3' }, { 'Set-Cookie': 'b=3', 'Content-Encoding': 'gzip' }) },
+  ];
+  const joined = bridge(stored, `${url}?t=1`, { from: 1, to: 3 });
+  assert.deepEqual(JSON.parse(textOf(joined)), { access: 'a3', refresh: 'r2' });
+  const headers = { 'set-cookie': 'a=2\nb=3', 'access-control-allow-origin': 'https://shop.example' };
+  assert.deepEqual(headersFor(joined, undefined), headers);
+  assert.equal(bridge(stored, url, { from: 0, to: 3 }), undefined);
+  assert.equal(bridge(stored, `${url}/other`, { from: 1, to: 3 }), undefined);
+});
+
+test('a state shows an answer only with the new token', () => {
+  for (const [sent, got] of [['refresh_token', 'refreshToken'], ['token', 'token'], ['token', 'refresh']]) {
+    const step = new Step(request(`${sent}=r1`), answer({ [got]: 'r2', access: 'a2' }), storage({ r: 'r1' }));
+    const states = [{ r: 'r1' }, { r: 'r1', a: 'a2' }, { theme: 'dark' }, {}, { r: '{"t": "r2"}' }];
+    const shown = states.map((entries) => step.isShownBy(storage(entries), 60_000, true));
+    assert.deepEqual(shown, [false, false, false, false, true]);
+  }
+});
+
+test('storage that cannot be read shows an answer if it has changed, and its page has had time', () => {
+  const step = new Step(request('refresh_token=r1'), answer({ refresh_token: 'r2' }), storage({ sealed: 'x' }));
+  const cases = [['x', 4_000, true], ['y', 10, true], ['y', 4_000, false], ['y', 4_000, true]];
+  const shown = cases.map(([sealed, ...page]) => step.isShownBy(storage({ sealed }), ...page));
+  assert.deepEqual(shown, [false, false, false, true]);
+});
+
+test('the token in a request counts more than the generation of its page', () => {
+  const history = new TokenHistory();
+  const rotated = answer({ refresh: 'r2' }, { 'set-cookie': 'sid=s2' });
+  history.record(new Step(request('refresh=r1', 'sid=s1'), rotated, storage({})), { from: 1, to: 2 });
+  assert.equal(history.generationOf(request('refresh=r1', 'sid=s2'), 2), 1);
+  assert.equal(history.generationOf(request('refresh=r2', 'sid=s2'), 1), 2);
+});

@@ -1,0 +1,46 @@
+// A process of agents. Each order from its parent makes one agent call the site's API. Any failure ends the process.
+
+import assert from 'node:assert/strict';
+import { EventEmitter, on } from 'node:events';
+import { chromium } from 'playwright';
+import { PSP } from '../../js/dist/index.js';
+import { optionsFor } from '../support/rotating-site.mjs';
+import { call, open, withoutBrowser } from './visitors.mjs';
+
+const { name, site, agents, ttlSeconds } = JSON.parse(process.argv[2]);
+const inbox = new EventEmitter();
+process.on('message', (order) => inbox.emit(order.agent, order));
+process.on('disconnect', () => process.exit());
+
+async function runBrowser(agent, orders) {
+  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
+  const options = { ...optionsFor(site.url), context: { userAgent: agent }, lock: { ttlSeconds, holder: agent } };
+  const next = async () => (await orders.next()).value[0];
+  for (;;) {
+    let order = await next();
+    await new PSP().use(name, browser, options, async (context) => {
+      context.setDefaultTimeout(180_000);
+      const page = await open(context, site);
+      for (; ; order = await next()) {
+        assert.ok(await call(page), `${agent} is logged out`);
+        if (order.endsWork) return;
+        process.send(agent);
+      }
+    });
+    process.send(agent);
+  }
+}
+
+async function runPlain(agent, orders) {
+  const { renew, login, works } = withoutBrowser(site, agent);
+  const psp = new PSP();
+  const renewIfNeeded = async (state) => ((await works(state)) ? state : renew(state));
+  for (let state; await orders.next(); process.send(agent)) {
+    for (let attempt = 1; !state || !(await works(state)); attempt++) {
+      assert.ok(attempt <= 20, `${agent} is logged out`);
+      state = await psp.refresh(name, renewIfNeeded, { login, lock: { ttlSeconds, holder: agent } });
+    }
+  }
+}
+
+await Promise.all(agents.map((agent) => (agent.startsWith('browser') ? runBrowser : runPlain)(agent, on(inbox, agent))));

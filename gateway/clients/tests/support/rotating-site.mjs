@@ -1,0 +1,143 @@
+// A site whose refresh token works once. A token that comes again is counted, and revokes its login.
+//
+//   localStorage  both tokens are in localStorage, and the page reads them for each request
+//   cookies       both are HttpOnly cookies
+//   memory        the page reads the refresh token once, and stores no access token: each load refreshes
+//   page          one cookie, which each load of / rotates
+//
+// / shows "Sign out" or a button "Sign in". Its `api()` says whether a call has worked, and refreshes if it must.
+// `node rotating-site.mjs MODE [HOST]` prints the address. /control/NAME calls a control and returns the counts.
+
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { text } from 'node:stream/consumers';
+import { fileURLToPath } from 'node:url';
+import { gzipSync } from 'node:zlib';
+
+export const MODES = ['localStorage', 'cookies', 'memory'];
+
+const app = (mode) => `<!doctype html><link rel="icon" href="data:,"><body><script>
+const mode = '${mode}';
+const stored = () => JSON.parse(localStorage.tokens ?? '{}');
+let memory = stored();
+const tokens = () => (mode === 'memory' ? memory : stored());
+async function getTokens(path) {
+  const response = await fetch(path, { method: 'POST', body: JSON.stringify({ token: tokens().refresh }) });
+  // Like many real sites, it logs out after any failure.
+  memory = response.ok ? await response.json() : {};
+  if (!memory.refresh) localStorage.removeItem('tokens');
+  else localStorage.tokens = JSON.stringify(mode === 'memory' ? { refresh: memory.refresh } : memory);
+  return response.ok;
+}
+async function api() {
+  for (let attempt = 0; attempt < 5; attempt++) {
+    const response = await fetch('/api/me', { headers: { Authorization: 'Bearer ' + tokens().access } });
+    if ((await response.json()).user) return true;
+    const canRefresh = mode === 'cookies' ? document.cookie.includes('known') : tokens().refresh;
+    if (!canRefresh || !(await getTokens((localStorage.provider ?? '') + '/api/refresh'))) break;
+  }
+  return false;
+}
+async function show() {
+  document.body.innerHTML = (await api()) ? 'Sign out' : '<button onclick="logIn()">Sign in</button>';
+}
+const logIn = () => getTokens('/api/login').then(show);
+show();
+</script>`;
+
+/** The options of `use` for the site at an address. */
+export function optionsFor(url) {
+  return {
+    url,
+    sites: [new URL(url).hostname],
+    refresh: '**/api/refresh',
+    check: (page) => page.getByText('Sign out').isVisible(),
+    login: async (page) => {
+      await page.getByText('Sign in').click();
+      await page.getByText('Sign out').waitFor();
+    },
+  };
+}
+
+/** Starts the site. `held` has the user agent of each refresh whose answer waits for `release`. */
+export async function startRotatingSite(mode, host = '127.0.0.1') {
+  const counts = { logins: 0, rotations: 0, reuses: 0, held: [] };
+  const [accessTokens, refreshTokens] = [new Map(), new Map()];
+  let gate, open, nextStatus, padding;
+  const controls = {
+    expire: () => accessTokens.clear(),
+    revoke: () => refreshTokens.forEach(({ login }) => (login.isRevoked = true)),
+    hold: () => void (gate = new Promise((resolve) => (open = resolve))),
+    release: () => {
+      gate = undefined;
+      counts.held = [];
+      open?.();
+    },
+    failOnce: (status) => void (nextStatus = Number(status)),
+    pad: (bytes) => void (padding = 'x'.repeat(bytes)),
+  };
+
+  function issue(login, response) {
+    const tokens = { access: randomUUID(), refresh: randomUUID() };
+    accessTokens.set(tokens.access, login);
+    refreshTokens.set(tokens.refresh, { login });
+    if (mode === 'localStorage' || mode === 'memory') return tokens;
+    const cookies = Object.entries(tokens).map(([name, value]) => `${name}=${value}; Path=/; HttpOnly`);
+    response.setHeader('Set-Cookie', [...cookies, 'known=1; Path=/']);
+    return { padding };
+  }
+
+  function rotate(value, response) {
+    const token = refreshTokens.get(value);
+    if (!token) return undefined;
+    if (token.isSpent) {
+      counts.reuses++;
+      token.login.isRevoked = true;
+    }
+    token.isSpent = true;
+    if (token.login.isRevoked) return undefined;
+    counts.rotations++;
+    return issue(token.login, response);
+  }
+
+  const server = createServer(async (request, response) => {
+    const [path, argument] = request.url.split('?');
+    const cookies = Object.fromEntries((request.headers.cookie ?? '').split('; ').map((pair) => pair.split('=')));
+    const body = await text(request).catch(() => '');
+    const json = (value, status = value ? 200 : 401) => response
+      .writeHead(status, { 'Content-Type': 'application/json', 'Content-Encoding': 'gzip' })
+      .end(gzipSync(JSON.stringify(value ?? {})));
+    response.setHeader('Cache-Control', 'no-store').setHeader('Access-Control-Allow-Origin', '*');
+    if (path.startsWith('/control/')) {
+      controls[path.slice('/control/'.length)]?.(argument);
+      response.end(JSON.stringify(counts));
+    } else if (path === '/api/login') {
+      counts.logins++;
+      json(issue({}, response));
+    } else if (path === '/api/me') {
+      const login = accessTokens.get(cookies.access ?? request.headers.authorization?.slice('Bearer '.length));
+      json(login && !login.isRevoked ? { user: 'ada' } : undefined);
+    } else if (path === '/api/refresh' && nextStatus) {
+      json({}, nextStatus);
+      nextStatus = undefined;
+    } else if (path === '/api/refresh') {
+      const answer = rotate(cookies.refresh ?? JSON.parse(body || '{}').token, response);
+      if (gate) counts.held.push(request.headers['user-agent']);
+      await gate;
+      json(answer);
+    } else {
+      if (mode === 'page') rotate(cookies.refresh, response);
+      response.setHeader('Content-Type', 'text/html').end(app(mode));
+    }
+  });
+  // A client may send a request again when a kept connection closes.
+  server.keepAliveTimeout = 0;
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://${host}:${server.address().port}`;
+  return { url, mode, counts, ...controls, options: optionsFor(url), stop: () => server.close().closeAllConnections() };
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  console.log((await startRotatingSite(process.argv[2], process.argv[3])).url);
+}
