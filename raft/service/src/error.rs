@@ -8,6 +8,7 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use interface::{Failure, Refused};
 use model::id::{NodeId, RegionId};
+use model::sharing::SharingRefusal;
 use model::state::StateError;
 use tokio::time::Instant;
 
@@ -149,6 +150,7 @@ const fn is_lasting(refused: &Refused) -> bool {
         | Refused::BadDocument { .. }
         | Refused::KeyReused
         | Refused::OutdatedBinding(_)
+        | Refused::Sharing(SharingRefusal::LockLost)
         | Refused::BranchLost => true,
         Refused::Expired { .. }
         | Refused::TooLarge
@@ -162,6 +164,7 @@ const fn is_lasting(refused: &Refused) -> bool {
         | Refused::Erased
         | Refused::NameTaken
         | Refused::AlreadyNamed
+        | Refused::Sharing(_)
         | Refused::Invalid(_) => false,
     }
 }

@@ -127,6 +127,7 @@ impl Service {
                 self.parts.key_rotation.maintain_keys(),
                 self.parts.core.storage_limits.maintain_stored_bytes(),
                 self.parts.names.remove_unused_bindings(),
+                self.parts.site_indexer.index_sites(),
                 self.parts.shard_writer.drop_failed_chunks()
             );
         })
@@ -208,6 +209,7 @@ impl EventSink for Service {
                 .cache
                 .remove(&SessionKey::new(it.tenant, it.session));
         });
+        self.parts.shard_writer.waiters.committed(&events);
         self.parts.watches.hub.committed(group, events);
     }
 

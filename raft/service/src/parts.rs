@@ -20,6 +20,7 @@ use crate::regions::residency::ResidencyEnforcer;
 use crate::sessions::admission::Admission;
 use crate::sessions::erase::Erasures;
 use crate::sessions::list::Lists;
+use crate::sessions::list::site_indexer::SiteIndexer;
 use crate::sessions::names::Names;
 use crate::sessions::reads::Reads;
 use crate::sessions::shard_writer::ShardWriter;
@@ -38,6 +39,7 @@ pub(crate) struct Parts {
     pub(crate) writes: Arc<Writes>,
     pub(crate) reads: Arc<Reads>,
     pub(crate) lists: Arc<Lists>,
+    pub(crate) site_indexer: SiteIndexer,
     pub(crate) watches: Arc<Watches>,
     pub(crate) names: Arc<Names>,
     pub(crate) erasures: Arc<Erasures>,
@@ -59,10 +61,13 @@ pub(crate) struct Parts {
     pub(crate) backups: Arc<Backups>,
     /// Limits the requests of other nodes.
     pub(crate) peer_admission: Admission,
+    /// Limits the waits of other nodes for locks and health, which must not displace their other requests.
+    pub(crate) peer_waits: Admission,
 }
 
 impl Parts {
     pub(crate) fn new(node: LocalNode) -> Self {
+        let peer_waits = Admission::new(node.config.max_peer_requests, usize::MAX);
         let peer_admission =
             Admission::new(node.config.max_peer_requests, node.config.max_peer_bytes);
         let core = Core::new(node);
@@ -90,6 +95,7 @@ impl Parts {
         Self {
             notices: Notices::new(&core, &sink),
             heartbeats: Heartbeats::new(&core),
+            site_indexer: SiteIndexer::new(&core),
             sink,
             core,
             shard_writer,
@@ -112,6 +118,7 @@ impl Parts {
             usage,
             backups,
             peer_admission,
+            peer_waits,
         }
     }
 }

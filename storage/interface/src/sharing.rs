@@ -52,7 +52,7 @@ pub enum ShareOp {
     },
     /// Answers like `Inspect`, once the health of the sites differs from `known`, or after `wait`.
     AwaitHealth {
-        /// The health of each site, as the caller knows it.
+        /// The health of each of [`SharingReport::sites`] in the last answer.
         known: Vec<(String, Health)>,
         /// How long to wait. The request's `not_after` must be later.
         wait: Duration,

@@ -5,9 +5,10 @@
 //! and wrapped like the keys of sessions.
 
 use document::Summary;
+use document::sharing::{Health, SiteTable};
 use model::id::{SessionKey, TenantId};
 use model::name::SessionName;
-use model::shard::{INDEX_KEY_ID, IndexToken, NameToken, TenantKeys};
+use model::shard::{INDEX_KEY_ID, IndexToken, NameToken, SITES_INDEXED, TenantKeys};
 use model::state::{Key, StateRead};
 
 use crate::encryption::content::ContentError;
@@ -18,6 +19,9 @@ use crate::encryption::secret::Secret;
 const NAME: u8 = 1;
 const TAG: u8 = 2;
 const UNIQUE_NAME: u8 = 3;
+const SITE: u8 = 4;
+const HEALTH: u8 = 5;
+const PLACEHOLDER_KEY: u8 = 6;
 
 /// Computes a tenant's index tokens in one shard.
 pub(crate) struct IndexTokenizer(Secret);
@@ -66,10 +70,30 @@ impl IndexTokenizer {
         self.token(TAG, tag)
     }
 
-    /// All tokens of a session, each once.
-    pub(crate) fn of(&self, summary: &Summary) -> Vec<IndexToken> {
+    /// The token of a site.
+    pub(crate) fn of_site(&self, site: &str) -> IndexToken {
+        self.token(SITE, site)
+    }
+
+    /// The token of the sessions in which a site can have this health before their next change.
+    pub(crate) fn of_health(&self, health: Health) -> IndexToken {
+        self.token(HEALTH, health.as_str())
+    }
+
+    /// The key that seals the holders of the tenant's placeholders in this shard.
+    pub(crate) fn placeholder_key(&self) -> SealingKey {
+        SealingKey(Secret::new(self.token(PLACEHOLDER_KEY, "")))
+    }
+
+    /// All tokens of a session, each once. With a table, even an empty one, its sites count as indexed.
+    pub(crate) fn of(&self, summary: &Summary, table: Option<&SiteTable>) -> Vec<IndexToken> {
         let tags = summary.tags.iter().map(|tag| self.of_tag(tag));
         let mut index_tokens: Vec<IndexToken> = tags.chain([self.of_name(&summary.name)]).collect();
+        if let Some(table) = table {
+            index_tokens.push(SITES_INDEXED);
+            index_tokens.extend(table.sites().map(|site| self.of_site(site)));
+            index_tokens.extend(table.possible_health().map(|health| self.of_health(health)));
+        }
         index_tokens.sort_unstable();
         index_tokens.dedup();
         index_tokens
@@ -92,6 +116,6 @@ mod tests {
             tags: ["a", "b", "a"].map(str::to_owned).into(),
             ..Summary::default()
         };
-        assert_eq!(one.of(&summary).len(), 3);
+        assert_eq!(one.of(&summary, None).len(), 3);
     }
 }

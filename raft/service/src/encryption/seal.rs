@@ -62,6 +62,12 @@ pub(crate) enum Kind {
     TenantKey = 6,
     /// A session's key on its way to another shard, wrapped by a master key.
     Transport = 7,
+    /// A session's site table.
+    Sites = 8,
+    /// A session's answers to refresh requests.
+    Answers = 9,
+    /// The name of a lock's holder.
+    Holder = 10,
 }
 
 /// What an envelope belongs to. The owner is authenticated.

@@ -16,6 +16,7 @@ use crate::error::{NotReadyReason, TryError};
 use crate::parts::Parts;
 use crate::routing::proposer::is_idempotent;
 use crate::routing::wire::name_check::NameCheck;
+use crate::routing::wire::sharing::share_op;
 use crate::routing::wire::{Reply, Request};
 use crate::sessions::shard_writer::WriteJob;
 use raft_api::shard::ShardGroup;
@@ -52,9 +53,13 @@ impl Parts {
         let local = links.directory.local_replica(group);
         let local = local.ok_or(TryError::NotReady(NotReadyReason::Unreachable))?;
         let bytes = request.weight();
-        let _admitted = self.peer_admission.admit(bytes).ok_or(TryError::Busy)?;
+        let admission = match request {
+            Request::Await(..) => &self.peer_waits,
+            _ => &self.peer_admission,
+        };
+        let _admitted = admission.admit(bytes).ok_or(TryError::Busy)?;
         let key = match &request {
-            Request::Write(it, _) | Request::WriteNamed(it, ..) => {
+            Request::Write(it, _) | Request::WriteNamed(it, ..) if share_op(it).is_none() => {
                 Some(SessionKey::new(it.tenant, it.session))
             }
             Request::Read(it) => Some(SessionKey::new(it.tenant, it.session)),
@@ -168,6 +173,12 @@ impl Parts {
                     .relocate_here(local, move_request, until(budget))
                     .await?;
                 Ok(Reply::Relocated(version))
+            }
+            Request::Await(key, awaited, time) => {
+                let waited = self
+                    .shard_writer
+                    .wait_here(local, key, &awaited, until(time));
+                Ok(Reply::Awaited(Box::pin(waited).await?))
             }
             Request::Node(_) => Err(TryError::NotReady(NotReadyReason::NotUnderstood)),
         }

@@ -17,6 +17,7 @@ use model::tenant::Policy;
 use crate::Service;
 use crate::routing::deadline::deadline_in;
 use crate::routing::wire::payloads::MoveRequest;
+use crate::routing::wire::sharing::share_op;
 
 #[async_trait]
 impl Sessions for Service {
@@ -62,6 +63,9 @@ impl Sessions for Service {
         request: WriteRequest,
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
+        if share_op(&request).is_some() {
+            return Box::pin(self.parts.writes.write_or_wait(request, None, permit)).await;
+        }
         self.parts.writes.write(request, None, permit).await
     }
 

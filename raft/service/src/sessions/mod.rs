@@ -8,9 +8,10 @@
 //! | `session_sizes.rs` | `SessionSizes` gives requests for large sessions more time |
 //! | `shard_writer/` | `ShardWriter`: a write on the leader's node: read, modify, seal, propose |
 //! | `writes.rs` | `Writes`: a client's write, sent to the leader's node and retried until it has an outcome |
+//! | `waits.rs`, `waiters.rs` | a request that waits for a lock or for health, and the leader's queues of these |
 //! | `older_leader.rs` | a write for a leader of an earlier release |
 //! | `reads/` | `Reads`: linearizable and local reads, older versions |
-//! | `list/` | `Lists`: lists over all shards |
+//! | `list/` | `Lists`: lists over all shards; `SiteIndexer`: indexes the sites of sessions of earlier formats |
 //! | `watch/` | `Watches`: the changes of a session, in order |
 //! | `names/` | `Names`: sessions by name |
 //! | `erase.rs` | `Erasures`: erasures and their receipts; undeletion |
@@ -27,5 +28,7 @@ pub(crate) mod queue;
 pub(crate) mod reads;
 pub(crate) mod session_sizes;
 pub(crate) mod shard_writer;
+pub(crate) mod waiters;
+mod waits;
 pub(crate) mod watch;
 pub(crate) mod writes;

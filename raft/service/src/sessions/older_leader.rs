@@ -1,7 +1,7 @@
 //! Writes for a leader of release 0.9.0 or earlier, which refuses [`WriteOptions`](interface::WriteOptions).
 //!
 //! Such a write still replaces a login, and is warned of an expired result. It renews no name, is never skipped, and
-//! has none of the leader's other warnings.
+//! has none of the leader's other warnings. A write with a lock or by site is never sent so: it would lose its protection.
 
 use interface::{WriteOp, WriteReply, WriteRequest};
 use model::codec::Blob;

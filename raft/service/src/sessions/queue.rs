@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use model::id::{RequestId, SessionKey, Version};
+use model::shard::{IndexToken, SharingState};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
@@ -26,6 +27,30 @@ use crate::sessions::cache::DecryptedDocument;
 
 /// Changes of one session that are proposed and have not ended, at most.
 const MAX_IN_PROGRESS: u32 = 16;
+
+/// What a write needs of the version before it, besides its document.
+#[derive(Clone, Default)]
+pub(crate) struct SharingBase {
+    /// Without the lock and the tickets.
+    pub(crate) state: SharingState,
+    /// Empty if they must be computed.
+    pub(crate) index_tokens: Vec<IndexToken>,
+}
+
+impl SharingBase {
+    pub(crate) fn of(state: &SharingState, index_tokens: &[IndexToken]) -> Self {
+        Self {
+            state: SharingState {
+                lock: None,
+                tickets: Vec::new(),
+                sites: state.sites.clone(),
+                answers: state.answers.clone(),
+                ..*state
+            },
+            index_tokens: index_tokens.to_vec(),
+        }
+    }
+}
 
 /// What a session becomes when its last proposed change is applied.
 #[derive(Clone)]
@@ -36,6 +61,8 @@ pub(crate) struct Pipelined {
     pub(crate) request: RequestId,
     /// Its document then.
     pub(crate) plain: Arc<DecryptedDocument>,
+    /// Its sites then.
+    pub(crate) sharing: Arc<SharingBase>,
 }
 
 /// The queue of one session.
@@ -263,6 +290,7 @@ mod tests {
                 key: crate::encryption::keys::SealingKey::for_test(),
                 sections,
             }),
+            sharing: Arc::default(),
         }
     }
 

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use interface::{
-    Failure, LOCAL_WORK_TIME, NameState, Refused, Released, RunPermit, WriteReply, WriteRequest,
-    release_after,
+    Failure, LOCAL_WORK_TIME, NameState, Refused, Released, RunPermit, ShareOp, WriteReply,
+    WriteRequest, release_after,
 };
+use model::format::Format;
 use model::id::{GroupId, NodeId, SessionId, SessionKey, Version};
 use model::limits::MAX_NOT_AFTER;
 use model::tagged::is_default;
@@ -32,6 +33,7 @@ use crate::routing::retry::retry_pause;
 use crate::routing::router::{RemoteCallError, Router, Target};
 use crate::routing::wire::name_check::NameCheck;
 use crate::routing::wire::payloads::body_bytes;
+use crate::routing::wire::sharing::{share_op, uses_sharing};
 use crate::routing::wire::{MAX_BODY_BYTES, Reply, Request};
 use crate::sessions::admission::{ByteLimit, busy_failure};
 use crate::sessions::older_leader;
@@ -53,15 +55,29 @@ fn says_ended(error: &TryError, name: Option<&NameCheck>) -> bool {
     is_gone && !name.is_some_and(NameCheck::only_inspects)
 }
 
+/// The answer to a refused request for the lock or the sites, of which an earlier try may have been applied.
+fn after_unknown_try(op: &ShareOp, refused: &Refused) -> Failure {
+    match (op, refused) {
+        // The caller has no lock, whatever that try did. Or the request goes on, with another binding of its name.
+        (
+            ShareOp::Acquire { .. } | ShareOp::Renew { .. },
+            Refused::Sharing(_) | Refused::NotFound | Refused::OutdatedBinding(_),
+        )
+        | (_, Refused::OutdatedBinding(NameState::Named(..))) => refused.clone().into(),
+        // The session remembers only its last tickets, and none after a deletion.
+        _ => Failure::Unknown,
+    }
+}
+
 /// Takes clients' writes to the leaders of their sessions.
 pub(crate) struct Writes {
-    node: Arc<LocalNode>,
-    router: Arc<Router>,
-    homes: Arc<Homes>,
+    pub(super) node: Arc<LocalNode>,
+    pub(super) router: Arc<Router>,
+    pub(super) homes: Arc<Homes>,
     replication: Arc<Replication>,
     sizes: Arc<SessionSizes>,
     access_log: Arc<AccessLog>,
-    shard_writer: Arc<ShardWriter>,
+    pub(super) shard_writer: Arc<ShardWriter>,
     /// The gateway limits the number of requests, and their bodies as they arrive. A converted body can be much larger.
     bodies: ByteLimit,
 }
@@ -94,6 +110,11 @@ impl Writes {
         if body_bytes(&request.op) > MAX_BODY_BYTES {
             return Err(Refused::TooLarge.into());
         }
+        if uses_sharing(&request) {
+            let format = self.node.needs_format(Format::SHARING);
+            format.map_err(|error| error.into_failure(false))?;
+        }
+        let is_read = share_op(&request).is_some_and(ShareOp::is_read);
         let now = self.node.clock.now();
         request.not_after = request.not_after.min(now.plus(MAX_NOT_AFTER));
         let begun = Instant::now();
@@ -103,8 +124,10 @@ impl Writes {
         let written = pin!(self.write_until(request, name, time, permit));
         let result = release_when_slow(&self.node, permit, written).await;
         // An outdated binding is a step of a lookup, and no end of a client's write.
-        if !matches!(result, Err(Failure::Refused(Refused::OutdatedBinding(_)))) {
-            self.node.metrics.write_ended(begun.elapsed(), &result);
+        match result {
+            Err(Failure::Refused(Refused::OutdatedBinding(_))) => {}
+            _ if is_read => self.node.metrics.read_ended(begun.elapsed(), &result),
+            _ => self.node.metrics.write_ended(begun.elapsed(), &result),
         }
         result
     }
@@ -145,6 +168,9 @@ impl Writes {
                     self.sizes.learn_size(&reply);
                     return Ok(reply);
                 }
+                Err(TryError::Unknown) if share_op(&request).is_some_and(ShareOp::is_read) => {
+                    TryError::NotReady(NotReadyReason::Unreachable)
+                }
                 Err(error) => error,
             };
             uncertain |= error == TryError::Unknown;
@@ -167,6 +193,11 @@ impl Writes {
                 && Instant::now() < deadline
             {
                 continue;
+            }
+            if uncertain
+                && let (Some(op), TryError::Refused(refused)) = (share_op(&request), &error)
+            {
+                return Err(after_unknown_try(op, refused));
             }
             // The session may have taken an earlier try, moved, and been deleted. Its birth region then remembers no
             // request, and says that there is no such session although the write was applied.
@@ -212,7 +243,9 @@ impl Writes {
         let deadline = self.node.try_deadline(time.deadline, bytes);
         match self.router.leader(&links, group, avoid)? {
             Target::Local(local) => {
-                self.access_log.note_local_use(group, key);
+                if share_op(request).is_none() {
+                    self.access_log.note_local_use(group, key);
+                }
                 let job = WriteJob {
                     group: &local,
                     request,
@@ -281,7 +314,7 @@ impl Writes {
                 Ok(Reply::Written(reply, replicated)) => break (*reply, replicated),
                 Ok(_) => return Err(TryError::Unknown),
                 Err(RemoteCallError::Failed(TryError::NotReady(NotReadyReason::NotUnderstood)))
-                    if !is_older && !is_default(&request.options) => {}
+                    if !is_older && !is_default(&request.options) && !uses_sharing(request) => {}
                 Err(error) => return Err(error.into_write_error()),
             }
             let (bytes, request) = (body_bytes(&request.op), request.clone());

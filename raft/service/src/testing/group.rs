@@ -280,6 +280,7 @@ impl ShardGroup for Handle {
             Command::Create { .. }
                 | Command::Update { .. }
                 | Command::Touch(_)
+                | Command::Share(_)
                 | Command::Delete { .. }
                 | Command::Activate { .. }
         );

@@ -7,6 +7,7 @@
 pub(crate) mod encoded;
 pub(crate) mod name_check;
 pub(crate) mod payloads;
+pub(crate) mod sharing;
 
 pub(crate) use encoded::Encoded;
 
@@ -26,6 +27,7 @@ use model::tagged::Added;
 use model::time::UnixMillis;
 use name_check::NameCheck;
 use payloads::{BindingRequest, MoveRequest, NameRecord, Part, PartRequest, body_bytes};
+use sharing::Awaited;
 
 use crate::error::{NotReadyReason, TryError};
 
@@ -67,6 +69,8 @@ pub(crate) enum Request {
     /// Read a session from the group's copy of it. The flag says that its home region does not answer. A program before
     /// 0.7.0 does not understand it, which counts as having no copy.
     ReadCopy(ReadRequest, bool),
+    /// Wait for a session's lock or health. The node must lead the group. Since format 15.
+    Await(SessionKey, Awaited, Duration),
 }
 
 /// The answer to a [`Request`].
@@ -86,6 +90,8 @@ pub(crate) enum Reply {
     /// Also the ids of sessions that are staged here, or have left again.
     ListedArrived(Part, Vec<SessionId>),
     Binding(NameRecord),
+    /// Whether the event has occurred.
+    Awaited(bool),
     Failed(TryError),
 }
 
@@ -107,6 +113,8 @@ struct StoredHead {
     version: Version,
     created: UnixMillis,
     updated: UnixMillis,
+    /// Never set before format 15.
+    lacks_answer: Added<bool>,
     expires: Option<UnixMillis>,
 }
 
@@ -141,6 +149,7 @@ enum ReplyHead {
     Binding(Option<NameBinding>),
     /// Since format 15, before which no name has former sessions.
     BindingAndFormer(Option<NameBinding>, Vec<FormerSession>),
+    Awaited(bool),
 }
 
 fn frame(head: &Bytes, body: &[u8]) -> Bytes {
@@ -173,7 +182,7 @@ const fn body_of(op: &mut WriteOp) -> Option<&mut Blob> {
         | WriteOp::CreateV1(body)
         | WriteOp::Put(body)
         | WriteOp::Patch(body) => Some(body),
-        WriteOp::Clean | WriteOp::Delete => None,
+        WriteOp::Clean | WriteOp::Delete | WriteOp::Share(_) => None,
     }
 }
 
@@ -192,6 +201,7 @@ impl Request {
             | Self::MoveSession(..)
             | Self::ListArrived(_)
             | Self::Binding(..)
+            | Self::Await(..)
             | Self::AwaitReplicated(..) => 0,
         }
     }
@@ -225,6 +235,7 @@ const fn head_of(stored: &StoredSession) -> StoredHead {
         version: stored.version,
         created: stored.created,
         updated: stored.updated,
+        lacks_answer: Added(stored.lacks_answer),
         expires: stored.expires,
     }
 }
@@ -237,6 +248,7 @@ fn stored_of(head: &StoredHead, body: &Bytes) -> Result<StoredSession, NotUnders
         updated: head.updated,
         expires: head.expires,
         sections: Sections::decode(body).map_err(|_content| NotUnderstood)?,
+        lacks_answer: head.lacks_answer.0,
     })
 }
 
@@ -255,6 +267,7 @@ impl Reply {
             | Self::Relocated(_)
             | Self::Replicated
             | Self::Binding(_)
+            | Self::Awaited(_)
             | Self::ListedArrived(..)
             | Self::Failed(_) => None,
         };
@@ -298,6 +311,7 @@ impl Reply {
                 ReplyHead::BindingAndFormer(record.binding, record.former),
                 None,
             ),
+            Self::Awaited(has_occurred) => (ReplyHead::Awaited(has_occurred), None),
             Self::Failed(error) => (ReplyHead::Failed(error), None),
         };
         frame(&codec::encode(&head), &body.unwrap_or_default())
@@ -340,6 +354,7 @@ impl Reply {
             ReplyHead::BindingAndFormer(binding, former) => {
                 Self::Binding(NameRecord { binding, former })
             }
+            ReplyHead::Awaited(has_occurred) => Self::Awaited(has_occurred),
             ReplyHead::Failed(error) => Self::Failed(error),
         })
     }

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use document::Summary;
+use document::sharing::Health;
 use interface::WriteOp;
 use model::id::{RegionId, SessionId, TenantId, Version};
 use model::name::SessionName;
 use model::shard::{FormerSession, NameBinding};
+use model::tagged::Added;
 use model::time::UnixMillis;
 
 /// A request for one shard's part of a page.
@@ -20,6 +22,8 @@ pub(crate) struct PartRequest {
     pub(crate) skip: usize,
     /// Most rows to return.
     pub(crate) limit: usize,
+    /// Never set before format 15.
+    pub(crate) sites: Added<SiteFilter>,
     pub(crate) tag: Option<String>,
     pub(crate) name: Option<String>,
     /// The requester can see only sessions with this tag.
@@ -27,6 +31,13 @@ pub(crate) struct PartRequest {
     /// Most records to read.
     pub(crate) scan: usize,
     pub(crate) timeout: Duration,
+}
+
+/// Selects the sessions in which one site meets all conditions that are set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct SiteFilter {
+    pub(crate) site: Option<String>,
+    pub(crate) health: Option<Health>,
 }
 
 /// One shard's part of a page.
@@ -50,6 +61,8 @@ pub(crate) struct Row {
     pub(crate) version: Version,
     pub(crate) created: UnixMillis,
     pub(crate) updated: UnixMillis,
+    /// Empty before format 15, because no session has a site table until then.
+    pub(crate) health: Added<Vec<(String, Health)>>,
     pub(crate) expires: Option<UnixMillis>,
     pub(crate) expired: bool,
     /// Length of the document before compression.
@@ -95,6 +108,6 @@ pub(crate) const fn body_bytes(op: &WriteOp) -> usize {
         | WriteOp::CreateV1(body)
         | WriteOp::Put(body)
         | WriteOp::Patch(body) => body.0.len(),
-        WriteOp::Clean | WriteOp::Delete => 0,
+        WriteOp::Clean | WriteOp::Delete | WriteOp::Share(_) => 0,
     }
 }

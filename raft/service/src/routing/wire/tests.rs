@@ -40,6 +40,7 @@ fn stored() -> StoredSession {
         sections: document::create(&Bytes::from_static(b"{\"name\":\"x\"}"))
             .unwrap()
             .sections,
+        lacks_answer: false,
     }
 }
 
@@ -58,6 +59,7 @@ fn replies() -> Vec<Reply> {
                 report: WriteReport {
                     warnings: vec!["a warning".to_owned()],
                     is_skipped: true,
+                    ..WriteReport::default()
                 },
             }),
             false,
@@ -97,6 +99,7 @@ fn requests() -> Vec<Request> {
             after: Some(session()),
             skip: 3,
             limit: 4,
+            sites: Added::default(),
             tag: Some("t".to_owned()),
             name: None,
             scan: 5,
@@ -157,6 +160,59 @@ fn the_options_of_a_write_have_these_bytes() {
     let frame = request.clone().encode();
     assert!(hex::encode(&frame).contains("00ff0101000002007b"));
     assert_eq!(Request::decode(&frame), Ok(request));
+}
+
+#[test]
+fn sites_and_health_have_bytes_only_where_they_are_used() {
+    let mut stored = stored();
+    let head = |stored: &StoredSession| hex::encode(&codec::encode(&head_of(stored))[17..]);
+    assert_eq!(head(&stored), "010101020103");
+    stored.lacks_answer = true;
+    assert_eq!(head(&stored), "01010102ff010103");
+
+    let health = document::sharing::Health::NeedsLogin;
+    let mut row = payloads::Row {
+        session: session(),
+        version: Version::FIRST,
+        created: UnixMillis(1),
+        updated: UnixMillis(2),
+        health: Added::default(),
+        expires: None,
+        expired: true,
+        bytes: 9,
+        summary: document::Summary::default(),
+    };
+    assert_eq!(hex::encode(&codec::encode(&row)[17..24]), "01010102000109");
+    row.health.push(("a".to_owned(), health));
+    assert_eq!(hex::encode(&codec::encode(&row)[21..27]), "ff0101610200");
+
+    let filter = Added(payloads::SiteFilter {
+        site: Some("a".to_owned()),
+        health: Some(health),
+    });
+    assert_eq!(hex::encode(codec::encode(&filter)), "06ff0101610102");
+}
+
+#[test]
+fn requests_of_sharing_have_these_bytes() {
+    let acquire = WriteOp::Share(Box::new(interface::ShareOp::Acquire {
+        ttl: Duration::from_secs(60),
+        wait: Duration::from_secs(2),
+        holder: "a".to_owned(),
+    }));
+    assert_eq!(hex::encode(codec::encode(&acquire)), "0606003c0002000161");
+    let turn = Awaited::Turn(model::sharing::Ticket([9; 16]));
+    let wait = Request::Await(
+        SessionKey::new(TenantId(1), session()),
+        turn,
+        Duration::from_secs(1),
+    );
+    let bytes = format!("060d01{}00{}0100", "07".repeat(16), "09".repeat(16));
+    assert_eq!(hex::encode(codec::encode(&wait)), bytes);
+    assert_eq!(
+        hex::encode(Reply::Awaited(true).encode()),
+        "0800000003060e01"
+    );
 }
 
 #[test]

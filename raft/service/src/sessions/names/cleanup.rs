@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures::future::join_all;
+use interface::NameState;
 use model::format::Format;
 use model::id::{GroupId, SessionKey, TenantId};
 use model::placement;
@@ -122,6 +123,11 @@ impl Names {
             .knows(SessionKey::new(tenant, binding.session))
             .await?
         {
+            return Ok(true);
+        }
+        // A locked placeholder keeps its binding open, and may have become a session just now.
+        let state = self.inspect(tenant, binding, Instant::now() + STEP_TIMEOUT);
+        if !matches!(state.await, Ok(NameState::Missing | NameState::Ended)) {
             return Ok(true);
         }
         let Some(previous) = binding.previous else {

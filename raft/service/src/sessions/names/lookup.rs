@@ -57,6 +57,11 @@ impl<'a> NameLookup<'a> {
         }
     }
 
+    /// Lets the request claim the name from now on, for an id like this one.
+    pub(super) const fn permit_claims(&mut self, birth: SessionId) {
+        self.birth = Some(birth);
+    }
+
     /// Whether the last binding came from the cache. Its session then had the name in its epoch.
     pub(super) const fn is_cached(&self) -> bool {
         self.is_cached

@@ -6,6 +6,7 @@
 //! | `cache.rs` | the bindings that this node has used |
 //! | `lookup.rs` | one request's way from a name to its session |
 //! | `requests.rs` | writes and reads by name |
+//! | `sharing.rs` | locks and saves by site in such a write |
 //! | `expired.rs` | deletes an expired session whose name a new login needs |
 //! | `repeats.rs` | finds the first try of a repeated write among the name's former sessions |
 //! | `last.rs` | the session that an erasure or an undeletion by name is for |
@@ -26,6 +27,7 @@ mod lookup;
 mod naming;
 pub(crate) mod repeats;
 mod requests;
+mod sharing;
 
 pub(crate) use cache::NameCache;
 
@@ -66,7 +68,7 @@ impl NamedSessions for Service {
         write: NamedWrite,
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
-        let tenant = write.request.tenant;
+        let (tenant, token) = (write.request.tenant, write.request.options.lock);
         // The limit that has refused a save must not refuse the undeletion, too.
         let policy = Policy {
             session_limit: None,
@@ -83,6 +85,15 @@ impl NamedSessions for Service {
             written,
             Ok(_) | Err(Failure::Unknown | Failure::Refused(Refused::VersionMismatch { .. }))
         );
+        if let Some(placeholder) = succession.placeholder.filter(|_| is_refused) {
+            let deadline = deadline_in(UNDELETE_TIMEOUT);
+            Box::pin(
+                self.parts
+                    .names
+                    .release_placeholder(placeholder, token, deadline),
+            )
+            .await;
+        }
         if let Some(session) = succession.deleted.filter(|_| is_refused)
             && let Err(error) = self
                 .undelete(tenant, session, policy, UNDELETE_TIMEOUT)

@@ -2,7 +2,7 @@
 
 use interface::{
     Failure, NameState, NamedRead, NamedWrite, NoPermit, ReadReply, ReadRequest, Refused,
-    RunPermit, WriteOp, WriteReply,
+    RunPermit, WriteReply,
 };
 use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::name::SessionName;
@@ -14,8 +14,10 @@ use super::assign::{nothing_changed, unbound};
 use super::expired::Succession;
 use super::lookup::NameLookup;
 use super::repeats::Repeat;
+use super::sharing::{can_create, of_former_session, shorten_wait, without_session};
 use crate::routing::deadline::deadline_in;
 use crate::routing::wire::name_check::{NameAction, NameCheck};
+use crate::routing::wire::sharing::share_op;
 
 /// The versions that belong to one session.
 fn versions_of(
@@ -40,24 +42,30 @@ impl Names {
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
         let NamedWrite { name, request, .. } = &write;
-        let may_create =
-            write.may_create && write.only.is_none() && matches!(request.op, WriteOp::Put(_));
+        let may_create = write.may_create && write.only.is_none() && can_create(request);
         let (action, birth) = if may_create {
-            (NameAction::Save(name.clone()), Some(request.session))
+            // A token belongs to the session or the placeholder that has the name already.
+            let birth = request.options.lock.is_none().then_some(request.session);
+            (NameAction::Save(name.clone()), birth)
         } else {
             (NameAction::Use(name.clone()), None)
         };
         let deadline = deadline_in(request.not_after.since(self.node.clock.now()));
         let mut lookup = NameLookup::new(self, request.tenant, name, birth, deadline, permit);
+        let wait_end = share_op(request).map(|op| deadline_in(op.wait()));
         let mut found = lookup.first().await;
         let mut repeat = Repeat::of(self, &write, deadline, permit);
+        // A request for the lock or the sites stores no key.
+        repeat.take_if(|_| share_op(request).is_some());
         loop {
             if let Some(repeat) = &mut repeat
                 && let Some(reply) = Box::pin(repeat.first_reply(&found, lookup.former())).await?
             {
-                return Ok(reply);
+                return Ok(of_former_session(reply, request));
             }
-            let binding = found.clone()?;
+            let binding = found
+                .clone()
+                .map_err(|failure| without_session(failure, request))?;
             if write.only.is_some_and(|only| only != binding.session) {
                 found = lookup.after_hidden().await;
                 continue;
@@ -73,14 +81,31 @@ impl Names {
                 versions.extend(versions_of(&write.if_match, binding.session));
             }
             let check = NameCheck::new(action.clone(), &binding);
-            let state = match self.writes.write(request, Some(&check), permit).await {
+            let token = request.options.lock;
+            let written = if let Some(end) = wait_end {
+                shorten_wait(&mut request, end);
+                Box::pin(self.writes.write_or_wait(request, Some(&check), permit)).await
+            } else if succession.lock.is_some() {
+                Box::pin(self.save_with_lock(request, &check, succession, permit)).await
+            } else {
+                self.writes.write(request, Some(&check), permit).await
+            };
+            let state = match written {
                 Err(Failure::Refused(Refused::OutdatedBinding(NameState::Expired(expired)))) => {
-                    Box::pin(self.delete_expired(key, expired, succession, deadline)).await?;
+                    Box::pin(self.delete_expired(key, expired, token, succession, deadline))
+                        .await?;
+                    if succession.lock.is_some() {
+                        lookup.permit_claims(write.request.session);
+                    }
                     continue;
                 }
                 Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
                 end => {
-                    if end.as_ref().is_ok_and(|reply| !reply.replayed) {
+                    // A placeholder has no version, and does not have the name yet.
+                    if end
+                        .as_ref()
+                        .is_ok_and(|reply| !reply.replayed && reply.version != Version::ZERO)
+                    {
                         lookup.succeeded(binding);
                     }
                     return end;

@@ -9,12 +9,13 @@ use document::DocumentError;
 use interface::{ExpiredSession, NameState, Refused, WriteOp};
 use model::codec::Blob;
 use model::format::Format;
-use model::id::SessionKey;
-use model::shard::{self, FeedPosition, Live, Record};
+use model::id::{SessionKey, Version};
+use model::shard::{self, FeedPosition, Live, Record, SharingState};
 use model::tenant::ReplicationKind;
 use model::time::UnixMillis;
 
 use super::merge::{Expiry, Merge, Merged};
+use super::sites::{NO_DOCUMENT, SiteWrite};
 use super::{Change, ChangeBase, ShardWriter, WriteJob};
 use crate::encryption::content::{self, ContentError};
 use crate::encryption::keys::SealingKey;
@@ -25,7 +26,7 @@ use crate::node::view::{View, job_size};
 use crate::routing::wire::name_check::NameCheck;
 use crate::routing::wire::payloads::body_bytes;
 use crate::sessions::cache::DecryptedDocument;
-use crate::sessions::queue::Pipelined;
+use crate::sessions::queue::{Pipelined, SharingBase};
 
 impl ShardWriter {
     /// Merges the change into the version that is not applied yet. `None` if only the applied state can tell the
@@ -65,7 +66,11 @@ impl ShardWriter {
             version,
             request: by,
             plain,
+            sharing,
         } = pipelined;
+        if !matches!(&record, Some(Record::Live(live)) if job.fits_lock(live.sharing(), now)) {
+            return Ok(None);
+        }
         let is_expired = plain.sections.expires().is_some_and(|at| at <= now)
             || matches!(&record, Some(Record::Live(live))
                 if Expiry::of(live, job.request.policy.retention, now) != Expiry::default());
@@ -78,16 +83,20 @@ impl ShardWriter {
         let room = self.uploads.admit(bytes, job).await?;
         let merge = Merge::of(job, &self.node, now)?;
         let (node, wants_to_skip) = (Arc::clone(&self.node), job.wants_to_skip());
+        let mut sites = SiteWrite::new(job, Arc::unwrap_or_clone(sharing), version, false, now);
         let work = move || {
             let merged = merge.change(&plain.sections, Expiry::default()).ok()?;
+            let merged = sites
+                .save(&node, &plain.key, &plain.sections, merged)
+                .ok()?;
             let (key, base) = (plain.key.clone(), ChangeBase::Version(version, Some(by)));
-            let is_equal = merged.document.sections == plain.sections;
+            let is_equal = !sites.changes_table() && merged.document.sections == plain.sections;
             if is_equal && wants_to_skip {
                 None
             } else if is_equal && can_touch(&node) {
-                Some(unsealed(merged, key, base))
+                Some(unsealed(merged, sites, key, base))
             } else {
-                Some(seal(merged, key, session_key, base))
+                Some(seal(merged, sites, key, session_key, base))
             }
         };
         let change = self.node.worker_threads.run(bytes, work).await?;
@@ -98,8 +107,8 @@ impl ShardWriter {
         }))
     }
 
-    /// Makes the first version of a session from the request's body.
-    pub(super) async fn new_session(&self, job: &WriteJob<'_>) -> Result<Change, TryError> {
+    /// Fails if this node may not make the session or its placeholder now.
+    pub(super) fn check_may_create(&self, job: &WriteJob<'_>) -> Result<(), TryError> {
         let session_key = job.session_key();
         // The gateway that chose this region may not know yet that the tenant may no longer use it.
         self.regions
@@ -116,19 +125,46 @@ impl ShardWriter {
         if self.node.keys.lacks_cluster_key() {
             return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
         }
+        Ok(())
+    }
+
+    /// Makes the first version of a session from the request's body, and the state of its placeholder.
+    pub(super) async fn new_session(
+        &self,
+        job: &WriteJob<'_>,
+        placeholder: &SharingState,
+    ) -> Result<Change, TryError> {
+        let session_key = job.session_key();
+        self.check_may_create(job)?;
         let keys =
             tenant_keys(&self.node.keys, job.group, session_key.tenant, job.deadline).await?;
         let created = self.node.keys.create_session_key(&keys, session_key);
         let (key, wrapped) = created.map_err(ContentError::from)?;
-        let merge = Merge::of(job, &self.node, job.group.log_time())?;
-        let work = move || {
-            let merged = merge.create();
-            merged.map(|merged| seal(merged, key, session_key, ChangeBase::New(wrapped)))
+        let (node, now) = (Arc::clone(&self.node), job.group.log_time());
+        let merge = Merge::of(job, &node, now)?;
+        let mut sites = SiteWrite::new(
+            job,
+            SharingBase::of(placeholder, &[]),
+            Version::ZERO,
+            false,
+            now,
+        );
+        let work = move || -> Result<Change, TryError> {
+            let merged = merge
+                .create()
+                .map_err(|error| from_document_error(&error))?;
+            let merged = sites.save(&node, &key, &NO_DOCUMENT, merged)?;
+            Ok(seal(
+                merged,
+                sites,
+                key,
+                session_key,
+                ChangeBase::New(wrapped),
+            ))
         };
         let bytes = body_bytes(&job.request.op);
         let room = self.uploads.admit(bytes, job).await?;
-        let change = self.node.worker_threads.run(bytes, work).await?;
-        let change = change.map_err(|error| from_document_error(&error))?;
+        let change = self.node.worker_threads.run(bytes, work).await??;
         if !job.is_in_scope(&change.plain.sections) {
             return Err(Refused::OutOfScope.into());
         }
@@ -158,6 +194,8 @@ impl ShardWriter {
         let version = live.version;
         let may_skip = self.may_skip(job, live, &plain.sections, now)?;
         let node = Arc::clone(&self.node);
+        let sharing = SharingBase::of(live.sharing(), &live.index_tokens);
+        let mut sites = SiteWrite::new(job, sharing, version, expiry.is_expired, now);
         let work = move || -> Result<Change, TryError> {
             let merged = merge.change(&plain.sections, expiry);
             let merged = merged.map_err(|error| from_document_error(&error))?;
@@ -173,23 +211,35 @@ impl ShardWriter {
                 });
                 return Err(Refused::OutdatedBinding(NameState::Expired(expired)).into());
             }
+            let merged = sites.save(&node, &plain.key, &plain.sections, merged)?;
             let (key, base) = (plain.key.clone(), ChangeBase::Version(version, None));
-            if merged.document.sections == plain.sections && (may_skip || can_touch(&node)) {
+            let is_equal = !sites.changes_table() && merged.document.sections == plain.sections;
+            if is_equal && (may_skip || can_touch(&node)) {
                 return Ok(Change {
                     is_skipped: may_skip,
-                    ..unsealed(merged, key, base)
+                    ..unsealed(merged, sites, key, base)
                 });
             }
-            Ok(seal(merged, key, session_key, base))
+            Ok(seal(merged, sites, key, session_key, base))
         };
         match self.node.worker_threads.run(bytes, work).await? {
+            // No load would return these sites, and the save may not create another session.
+            Ok(_) if expiry.is_past_retention && job.request.options.by_site.is_some() => {
+                let at = live.expires.map_or(now, |at| at.min(now));
+                Ok(Err(Refused::Expired { at }))
+            }
             // The condition of a save that only creates has waited for the merge.
             Ok(change) => Ok(job.permits(version).map(|()| Change {
                 before: Some(live.plain_bytes),
                 room,
                 ..change
             })),
-            Err(TryError::Refused(refused)) => Ok(Err(refused)),
+            Err(TryError::Refused(refused)) => {
+                if matches!(refused, Refused::OutdatedBinding(NameState::Expired(_))) {
+                    self.waiters.pause(session_key);
+                }
+                Ok(Err(refused))
+            }
             Err(error) => Err(error),
         }
     }
@@ -201,11 +251,12 @@ fn can_touch(node: &LocalNode) -> bool {
 }
 
 /// A change that stores no document.
-fn unsealed(merged: Merged, key: SealingKey, base: ChangeBase) -> Change {
+fn unsealed(merged: Merged, sites: Box<SiteWrite>, key: SealingKey, base: ChangeBase) -> Change {
     let sections = merged.document.sections;
     Change {
         plain: Arc::new(DecryptedDocument { key, sections }),
         content: None,
+        sites,
         chunks: Vec::new(),
         is_skipped: false,
         clean: merged.clean,
@@ -217,12 +268,19 @@ fn unsealed(merged: Merged, key: SealingKey, base: ChangeBase) -> Change {
 }
 
 /// A change with its compressed and encrypted document.
-fn seal(merged: Merged, key: SealingKey, session_key: SessionKey, base: ChangeBase) -> Change {
+fn seal(
+    merged: Merged,
+    sites: Box<SiteWrite>,
+    key: SealingKey,
+    session_key: SessionKey,
+    base: ChangeBase,
+) -> Change {
     let sealed = content::seal_document(&key, session_key, merged.document);
     let sections = sealed.sections;
     Change {
         plain: Arc::new(DecryptedDocument { key, sections }),
         content: Some(sealed.content),
+        sites,
         chunks: sealed.chunks,
         is_skipped: false,
         clean: merged.clean,
@@ -233,7 +291,7 @@ fn seal(merged: Merged, key: SealingKey, session_key: SessionKey, base: ChangeBa
     }
 }
 
-fn from_document_error(error: &DocumentError) -> TryError {
+pub(super) fn from_document_error(error: &DocumentError) -> TryError {
     match error {
         DocumentError::TooLarge { .. }
         | DocumentError::ExportTooLarge { .. }

@@ -33,7 +33,7 @@ pub(super) struct Expiry {
     /// Reads of it are refused.
     pub(super) is_expired: bool,
     /// It is older than the tenant's retention permits, so no write renews it.
-    is_past_retention: bool,
+    pub(super) is_past_retention: bool,
 }
 
 impl Expiry {
@@ -102,6 +102,8 @@ pub(super) struct Merged {
     pub(super) warnings: Vec<String>,
     /// The document must not be stored in this session: the name passes to a new one.
     pub(super) needs_new_session: bool,
+    /// The body of a `Put` has no part of a login, so the stored one stays.
+    pub(super) lacks_login: bool,
 }
 
 impl Merged {
@@ -111,6 +113,7 @@ impl Merged {
             clean: None,
             warnings: Vec::new(),
             needs_new_session: false,
+            lacks_login: false,
         }
     }
 
@@ -142,9 +145,12 @@ impl Merge {
         node: &LocalNode,
         now: UnixMillis,
     ) -> Result<Self, TryError> {
+        let mut options = job.request.options.0.clone();
+        // Half of one login must not stand beside half of another.
+        options.replaces_login |= options.by_site.is_some();
         Ok(Self {
             op: job.request.op.clone(),
-            options: job.request.options.0.clone(),
+            options,
             name: job.name.cloned(),
             tag: job.request.tag.clone(),
             notes_creator: job.request.tag.is_some() && node.writes_format(Format::CREATOR_TAGS)?,
@@ -158,7 +164,7 @@ impl Merge {
         let mut document = match &self.op {
             WriteOp::CreateV1(body) => document::create_v1(&body.0)?,
             WriteOp::Create(body) | WriteOp::Put(body) => document::create(&body.0)?,
-            WriteOp::Patch(_) | WriteOp::Clean | WriteOp::Delete => {
+            WriteOp::Patch(_) | WriteOp::Clean | WriteOp::Delete | WriteOp::Share(_) => {
                 unreachable!("only a creation and a save by name make a session")
             }
         };
@@ -197,7 +203,7 @@ impl Merge {
                     ..Merged::of(document)
                 }
             }
-            WriteOp::Create(_) | WriteOp::CreateV1(_) | WriteOp::Delete => {
+            WriteOp::Create(_) | WriteOp::CreateV1(_) | WriteOp::Delete | WriteOp::Share(_) => {
                 unreachable!("only operations that change a document are merged")
             }
         };
@@ -255,6 +261,14 @@ impl Merge {
         let (has_login, has_cookies) = (save.has_login(), save.has_cookies());
         let mut merged = Merged::of_saved(save.apply(current, rule)?);
         merged.needs_new_session = needs_new_session;
+        merged.lacks_login = !has_login;
+        // The site table puts the other sites back (`sites.rs`), so they are not lost.
+        let by_site = self.options.by_site.as_ref();
+        let keeps_others =
+            by_site.is_some_and(|by_site| by_site.sites.is_some() || by_site.base.is_some());
+        if keeps_others {
+            merged.warnings.clear();
+        }
         if has_login && self.ignores_tags_of(&merged.document)? {
             merged.document = without_tags(&merged.document)?.inherit(&labels_of(current))?;
         }
@@ -267,7 +281,7 @@ impl Merge {
         if has_cookies && has_only_expired_cookies(sections, self.now) {
             merged.warnings.push(ALL_EXPIRED.to_owned());
         }
-        if self.is_by_name() {
+        if self.is_by_name() && !keeps_others {
             let lost = document::lost_sites_warning(current, &merged.document.sections, self.now);
             merged.warnings.extend(lost?);
         }

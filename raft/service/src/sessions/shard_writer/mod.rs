@@ -9,6 +9,8 @@
 //! - A repeated request is answered from what the session remembers.
 //! - A write by name is checked against the session's name, and may create the session (`name_check.rs`).
 //! - A write whose result is expired has a warning. A login that is saved by name renews its session (`merge.rs`).
+//! - A write must fit the session's lock (`locks.rs`), and passes through its site table (`sites.rs`). `share.rs` has the
+//!   other requests for these.
 //! - Equal content is not stored again. If the client prefers it, nothing is written at all (`unwritten.rs`).
 //! - A refusal because of the session's state or the tenant's storage limit is given only if no other write of the
 //!   session is in progress, and after a barrier has shown that the view was not outdated.
@@ -16,10 +18,15 @@
 mod change;
 mod chunks;
 mod clean_report;
+mod kept_report;
+mod locks;
 pub(crate) mod merge;
 pub(crate) mod name_check;
 pub(crate) mod propose;
+mod share;
+mod sites;
 mod unwritten;
+mod wait;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -31,8 +38,10 @@ use interface::{
     Refused, RunPermit, WriteOp, WriteReply, WriteReport, WriteRequest, wait_released,
 };
 use model::calendar::Month;
+use model::format::Format;
 use model::id::{RequestId, SessionKey, TenantId, Version};
-use model::shard::{self, Content, Record, RequestTag};
+use model::shard::{self, Content, Record, RequestTag, SharingState};
+use model::time::UnixMillis;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
@@ -50,14 +59,17 @@ use crate::routing::deadline::time_left;
 use crate::routing::proposer::Proposer;
 use crate::routing::retry::retry_pause;
 use crate::routing::wire::name_check::NameCheck;
+use crate::routing::wire::sharing::uses_sharing;
 use crate::sessions::cache::DecryptedDocument;
 use crate::sessions::documents::Documents;
 use crate::sessions::queue::{LockError, SessionQueues, WriteLock};
+use crate::sessions::waiters::Waiters;
 use crate::tenancy::session_limits::SessionLimits;
 use crate::tenancy::storage_limits::StorageLimits;
 use chunks::Uploads;
 use merge::Expiry;
 use raft_api::shard::ShardGroup;
+use sites::SiteWrite;
 
 /// How long a refusal because of the storage limit waits for the tenant's writes in progress.
 const PENDING_WRITES_TIMEOUT: Duration = Duration::from_millis(350);
@@ -134,6 +146,8 @@ pub(crate) struct Change {
     pub(crate) plain: Arc<DecryptedDocument>,
     /// The sealed document. `None` if the version that the change is built on has the same.
     pub(crate) content: Option<Content>,
+    /// What the write does with the session's sites.
+    pub(crate) sites: Box<SiteWrite>,
     /// Chunks to store first.
     pub(crate) chunks: Vec<Chunk>,
     /// The document is the stored one, and the client prefers that nothing is written.
@@ -169,6 +183,7 @@ pub(crate) struct ShardWriter {
     proposer: Arc<Proposer>,
     queues: Arc<SessionQueues>,
     uploads: Arc<Uploads>,
+    pub(crate) waiters: Waiters,
 }
 
 impl ShardWriter {
@@ -185,12 +200,19 @@ impl ShardWriter {
             proposer: Arc::clone(&core.proposer),
             queues: Arc::clone(&core.queues),
             uploads: Arc::default(),
+            waiters: Waiters::default(),
         }
     }
 
     /// Carries out a write on the local replica, which leads. Returns when the write may be acknowledged.
     pub(crate) async fn write_here(&self, job: &WriteJob<'_>) -> Result<WriteReply, TryError> {
-        let mut reply = self.apply_here(job).await?;
+        if uses_sharing(job.request) {
+            self.node.needs_format(Format::SHARING)?;
+        }
+        let mut reply = match &job.request.op {
+            WriteOp::Share(op) => Box::pin(self.share_here(job, op)).await?,
+            _ => self.apply_here(job).await?,
+        };
         if !job.request.options.wants_report {
             reply.report = WriteReport::default();
         }
@@ -295,8 +317,17 @@ impl ShardWriter {
     async fn create(
         &self,
         job: &WriteJob<'_>,
+        view: &View,
+        now: UnixMillis,
         write_lock: WriteLock,
     ) -> Result<RoundResult, TryError> {
+        let placeholder = match job.name {
+            Some(_) => shard::placeholder(view, job.session_key())?.unwrap_or_default(),
+            None => SharingState::default(),
+        };
+        if !job.fits_lock(&placeholder, now) {
+            return self.refuse_for_lock(job, view, &placeholder, now).await;
+        }
         if job.request.policy.session_limit.is_some() {
             let counted = pin!(self.session_limits.count(
                 job.request.tenant,
@@ -305,7 +336,7 @@ impl ShardWriter {
             ));
             wait_released(job.permit, counted).await?;
         }
-        let change = self.new_session(job).await?;
+        let change = self.new_session(job, &placeholder).await?;
         self.propose_activating(job, change, write_lock, Activity::Create)
             .await
     }
@@ -346,7 +377,7 @@ impl ShardWriter {
             return self.finish_write(job, outcome, None).await;
         }
         if matches!(job.request.op, WriteOp::Create(_) | WriteOp::CreateV1(_)) {
-            return Box::pin(self.create(job, write_lock)).await;
+            return Box::pin(self.create(job, &view, now, write_lock)).await;
         }
         if let Some(name) = job.name {
             let checked = self.check_name(job, name, &view, record.as_ref(), now);
@@ -354,7 +385,7 @@ impl ShardWriter {
                 return Ok(end);
             }
             if record.is_none() && matches!(job.request.op, WriteOp::Put(_)) {
-                return Box::pin(self.create(job, write_lock)).await;
+                return Box::pin(self.create(job, &view, now, write_lock)).await;
             }
         }
         let Some(live) = find_live(&view, job.session_key(), record)? else {
@@ -372,6 +403,10 @@ impl ShardWriter {
             )
         {
             return Ok(RoundResult::Refuse(Refused::NotFound));
+        }
+        if !job.fits_lock(live.sharing(), now) {
+            locks::check_not_moving(&live)?;
+            return Box::pin(self.refuse_for_lock(job, &view, live.sharing(), now)).await;
         }
         let may_give_way =
             job.only_creates() && Expiry::of(&live, job.request.policy.retention, now).is_expired;

@@ -1,16 +1,17 @@
 //! On a session's leader: compares the session with the binding that a write by name has followed.
 //!
 //! Guarantee: once the leader has said that a binding can no longer create its session or give it the name, no write
-//! does so, also not one that was proposed earlier.
+//! does so, also not one that was proposed earlier. A binding is open for as long as its placeholder is locked.
 
 use interface::{NameState, Refused};
 use model::format::Format;
 use model::id::{SessionKey, Version};
 use model::limits::MAX_NOT_AFTER;
 use model::name::SessionName;
-use model::shard::{Command, Live, Record, ShardHead};
+use model::shard::{self, Command, Live, Record, ShardHead};
 use model::time::UnixMillis;
 
+use super::locks::commit_lock_end;
 use super::{RoundResult, ShardWriter, WriteJob};
 use crate::encryption::content;
 use crate::error::{NotReadyReason, TryError, from_tick_error};
@@ -30,7 +31,17 @@ impl ShardWriter {
         now: UnixMillis,
     ) -> Result<Option<RoundResult>, TryError> {
         let key = job.session_key();
-        let is_open = now <= check.open_until;
+        let placeholder = match record {
+            None => shard::placeholder(view, key)?,
+            Some(_) => None,
+        };
+        let mut is_open = now <= check.open_until;
+        if let Some(placeholder) = placeholder.as_ref().filter(|_| !is_open) {
+            if commit_lock_end(job, view, placeholder, now).await? {
+                return Ok(Some(RoundResult::Again));
+            }
+            is_open = placeholder.live_lock(now).is_some();
+        }
         if !matches!(record, Some(Record::Live(_))) {
             // Fails if the session lives in another region, or is arriving.
             find_live(view, key, record.cloned())?;
@@ -65,6 +76,15 @@ impl ShardWriter {
         if check.permits(&state, record.is_some()) {
             return Ok(None);
         }
+        // The lookup would find the name free, and take the lock for ended.
+        if check.is_by_name()
+            && job.request.options.lock.is_some()
+            && placeholder
+                .as_ref()
+                .is_some_and(|placeholder| job.fits_lock(placeholder, now))
+        {
+            return Ok(Some(RoundResult::Refuse(Refused::NotFound)));
+        }
         // A node of release 0.9.0 or earlier does not wait for the end of a naming: it would answer the save with 404.
         if state == NameState::Pending && check.may_create() && !job.request.options.wants_report {
             return Err(TryError::NotReady(NotReadyReason::Timeout));
@@ -75,7 +95,10 @@ impl ShardWriter {
         if may_be_late && matches!(state, NameState::Missing | NameState::Unnamed(_)) {
             let fence = job.group.propose(Command::Sweep, job.deadline).await;
             fence.map_err(from_tick_error)?;
-            if Record::load(&View::of(job.group)?, key.tenant, key.session)?.as_ref() != record {
+            let view = View::of(job.group)?;
+            if Record::load(&view, key.tenant, key.session)?.as_ref() != record
+                || record.is_none() && shard::placeholder(&view, key)? != placeholder
+            {
                 return Ok(Some(RoundResult::Again));
             }
         }

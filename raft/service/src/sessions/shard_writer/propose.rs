@@ -8,15 +8,18 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use document::{CleanReport, Summary};
+use document::CleanReport;
 use futures::future::FutureExt as _;
 use interface::{Refused, StoredSession, WriteOp, WriteReply, WriteReport, wait_released};
 use model::codec::Blob;
-use model::id::{SessionId, SessionKey, TenantId, Version};
+use model::id::{SessionId, SessionKey, Version};
 use model::shard::{Command, IndexToken, Live, Outcome, Record, Rejection, Rename, Touch};
+use model::sharing::SharingRefusal;
+use model::tagged::Added;
 use model::tenant::Policy;
 
 use super::merge::expiry_warning;
+use super::sites::{SiteWrite, guard};
 use super::{
     Change, ChangeBase, RoundResult, ShardWriter, WriteJob, lock_error, too_many_requests,
 };
@@ -34,6 +37,7 @@ pub(super) struct Made {
     plain: Arc<DecryptedDocument>,
     clean: Option<CleanReport>,
     warnings: Vec<String>,
+    kept: Vec<String>,
 }
 
 impl ShardWriter {
@@ -83,19 +87,17 @@ impl ShardWriter {
         let Change {
             plain,
             mut content,
+            mut sites,
             chunks,
-            clean,
-            warnings,
             base,
             room: _room,
             ..
         } = change;
         let (SessionKey { tenant, session }, request) = (job.session_key(), job.tag());
         if let Some(content) = &mut content {
-            content.index_tokens =
-                self.index_tokens(job.group, tenant, plain.sections.summary())?;
+            content.index_tokens = self.index_tokens(job, &plain, &mut sites)?;
         }
-        let idempotency = job.request.idempotency;
+        let (idempotency, guard) = (job.request.idempotency, Added(sites.take_guard()));
         let policy = Policy {
             replication_kind: self.replication.replication_kind(tenant)?,
             ..job.request.policy
@@ -107,6 +109,7 @@ impl ShardWriter {
                 session,
                 request,
                 idempotency,
+                guard,
                 key: Blob(wrapped),
                 content: content.expect("the first document of a session is sealed"),
                 policy,
@@ -116,6 +119,7 @@ impl ShardWriter {
                     version: expected.next(),
                     request: request.id,
                     plain: Arc::clone(&plain),
+                    sharing: Arc::new(sites.base),
                 });
                 match content {
                     Some(content) if self.is_unbilled(job)? => Command::Rename(Box::new(Rename {
@@ -132,6 +136,7 @@ impl ShardWriter {
                         idempotency,
                         expected,
                         predecessor: after,
+                        guard,
                         content,
                         policy,
                     },
@@ -142,6 +147,7 @@ impl ShardWriter {
                         idempotency,
                         expected,
                         predecessor: after,
+                        guard,
                         expires: plain.sections.expires(),
                         policy,
                     }),
@@ -150,8 +156,9 @@ impl ShardWriter {
         };
         let made = Some(Made {
             plain,
-            clean,
-            warnings,
+            clean: change.clean,
+            warnings: change.warnings,
+            kept: sites.kept,
         });
         if let Some(pipelined) = next.filter(|_| chunks.is_empty()) {
             let outcome = self.propose_and_release(job, command, write_lock, pipelined);
@@ -167,16 +174,27 @@ impl ShardWriter {
         self.finish_write(job, outcome, made).await
     }
 
-    /// The index tokens of a session with this summary, in this shard.
+    /// Computes the index tokens of the write's tenant in this shard.
+    pub(super) fn tokenizer(&self, job: &WriteJob<'_>) -> Result<IndexTokenizer, TryError> {
+        let tokenizer =
+            IndexTokenizer::load(&View::of(job.group)?, &self.node.keys, job.request.tenant)?;
+        Ok(tokenizer.ok_or(ContentError::Missing("the key of a tenant's index"))?)
+    }
+
+    /// The index tokens after a write. Most writes change none.
     fn index_tokens(
         &self,
-        group: &Arc<dyn ShardGroup>,
-        tenant: TenantId,
-        summary: &Summary,
+        job: &WriteJob<'_>,
+        plain: &DecryptedDocument,
+        sites: &mut SiteWrite,
     ) -> Result<Vec<IndexToken>, TryError> {
-        let tokenizer = IndexTokenizer::load(&View::of(group)?, &self.node.keys, tenant)?;
-        let tokenizer = tokenizer.ok_or(ContentError::Missing("the key of a tenant's index"))?;
-        Ok(tokenizer.of(summary))
+        let (tokens, table) = (&mut sites.base.index_tokens, sites.table.take());
+        if tokens.is_empty() {
+            *tokens = self
+                .tokenizer(job)?
+                .of(plain.sections.summary(), table.as_ref());
+        }
+        Ok(tokens.clone())
     }
 
     /// Proposes a change, and releases the write lock at once, so that the next change can build on this one.
@@ -219,6 +237,7 @@ impl ShardWriter {
             request: job.tag(),
             idempotency: job.request.idempotency,
             expected: (job.request.if_match.is_some() || job.name.is_some()).then_some(current),
+            guard: Added(guard(0, job.request.options.lock, None)),
         };
         let outcome = job.group.propose(command, job.deadline).await?;
         self.finish_write(job, outcome, None).await
@@ -267,7 +286,14 @@ impl ShardWriter {
                     }
                     None => None,
                 };
-                let report = report(job, session, made);
+                let mut report = report(job, session, made);
+                if replayed
+                    && job.request.options.wants_report
+                    && let Ok(report) = &mut report
+                {
+                    let kept = self.kept_report(job, SessionKey { tenant, session }, version);
+                    report.kept = Box::pin(kept).await.or(Err(TryError::Unknown))?;
+                }
                 Ok(RoundResult::Done(Box::new(WriteReply {
                     session,
                     version,
@@ -335,18 +361,22 @@ fn report(
     let retention = job.request.policy.retention;
     let has_expiry = |made: &Made| made.plain.sections.expires().is_some();
     let may_be_expired = retention.days.is_some() || made.as_ref().is_none_or(has_expiry);
-    let mut warnings = made.map(|made| made.warnings).unwrap_or_default();
+    let (mut warnings, kept) = made
+        .map(|made| (made.warnings, made.kept))
+        .unwrap_or_default();
     if may_be_expired
         && let Some(Record::Live(live)) =
             Record::load(&View::of(job.group)?, job.request.tenant, session)?
     {
         let now = job.group.log_time();
-        let kept = retention.end(live.created, now);
-        warnings.extend(expiry_warning(live.expires, kept, now));
+        let kept_until = retention.end(live.created, now);
+        warnings.extend(expiry_warning(live.expires, kept_until, now));
     }
     Ok(WriteReport {
         warnings,
         is_skipped: false,
+        kept,
+        sharing: None,
     })
 }
 
@@ -363,6 +393,7 @@ pub(crate) fn stored_session(
         updated: live.updated,
         expires: live.expires,
         sections: plain.sections.clone(),
+        lacks_answer: live.sharing().lacks_answer,
     }
 }
 
@@ -380,9 +411,14 @@ fn deleted_version(job: &WriteJob<'_>, session: SessionId) -> Result<Version, Tr
 }
 
 /// What follows from a rejected command: another round, a refusal, or another error.
-fn rejected(rejection: &Rejection) -> Result<RoundResult, TryError> {
+pub(super) fn rejected(rejection: &Rejection) -> Result<RoundResult, TryError> {
     match rejection {
-        Rejection::VersionMismatch { .. } | Rejection::NoActivationRight => Ok(RoundResult::Again),
+        Rejection::VersionMismatch { .. }
+        | Rejection::NoActivationRight
+        | Rejection::SharingChanged => Ok(RoundResult::Again),
+        Rejection::TooManyPlaceholders => {
+            Err(Refused::Sharing(SharingRefusal::TooManyPlaceholders).into())
+        }
         Rejection::NotFound => Err(Refused::NotFound.into()),
         Rejection::KeyReused => Err(Refused::KeyReused.into()),
         Rejection::TooManyRequests

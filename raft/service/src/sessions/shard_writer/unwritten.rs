@@ -65,7 +65,7 @@ impl ShardWriter {
         // A deposed leader, and a new one, may have compared an outdated version.
         let session = job.request.session;
         let record = Record::load(&View::of(job.group)?, job.request.tenant, session)?;
-        if !matches!(record, Some(Record::Live(now)) if now.version == live.version && now.moving == live.moving)
+        if !matches!(record, Some(Record::Live(now)) if now.stamp() == live.stamp() && now.moving == live.moving)
         {
             return Ok(RoundResult::Again);
         }
@@ -79,6 +79,8 @@ impl ShardWriter {
             report: WriteReport {
                 warnings: change.warnings,
                 is_skipped: change.is_skipped,
+                kept: change.sites.kept,
+                sharing: None,
             },
         })))
     }

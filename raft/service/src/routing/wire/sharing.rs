@@ -1,0 +1,49 @@
+//! What the node of a client and the leader both know of a request for a lock: its ticket, and what it waits for.
+
+use bincode::{Decode, Encode};
+use document::sharing::Health;
+use interface::{ShareOp, WriteOp, WriteRequest};
+use model::codec;
+use model::sharing::Ticket;
+
+/// What a request waits for on its session's leader. The wait changes nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub(crate) enum Awaited {
+    /// The lock is free, and this ticket is the first in the queue.
+    Turn(Ticket),
+    /// The health of the sites differs from this.
+    OtherHealth(Vec<(String, Health)>),
+}
+
+/// The request for the lock or the sites, if the write is one.
+pub(crate) fn share_op(request: &WriteRequest) -> Option<&ShareOp> {
+    match &request.op {
+        WriteOp::Share(op) => Some(op),
+        _ => None,
+    }
+}
+
+/// Whether a write needs format 15.
+pub(crate) fn uses_sharing(request: &WriteRequest) -> bool {
+    share_op(request).is_some()
+        || request.options.lock.is_some()
+        || request.options.by_site.is_some()
+}
+
+/// What a request has in common with its repetitions. An idempotency key counts only together with the operation.
+pub(crate) fn ticket_of(request: &WriteRequest, op: &ShareOp) -> Ticket {
+    let Some(idempotency) = &request.idempotency else {
+        return Ticket(request.request.0);
+    };
+    let asked = match op {
+        // A client that asks again has less time left to wait.
+        ShareOp::Acquire { holder, .. } => codec::encode(&(true, holder)),
+        op => codec::encode(&(false, op, request.options.lock)),
+    };
+    let mut ticket = [0; 16];
+    blake3::Hasher::new_keyed(&idempotency.key)
+        .update(&asked)
+        .finalize_xof()
+        .fill(&mut ticket);
+    Ticket(ticket)
+}

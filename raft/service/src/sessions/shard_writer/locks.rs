@@ -1,0 +1,243 @@
+//! On a session's leader: checks the token of a write, and takes, renews and ends locks.
+//!
+//! `apply` checks all of this again. The leader does it first to name the holder in a refusal, and to keep the order of
+//! the waiters. Guarantee: once the leader has refused a token as ended, no write with it is applied, also not one that was
+//! proposed earlier.
+
+use std::time::Duration;
+
+use interface::{LockStatus, Refused, ShareOp, SharingReport};
+use model::id::{SessionKey, Version};
+use model::shard::{Live, Lock, LockUpdate, ShardHead, Share, SharingState};
+use model::sharing::{LockToken, MAX_HOLDER_BYTES, MAX_LOCK_TTL, SharingRefusal};
+use model::time::UnixMillis;
+
+use super::share::{ShareRound, refuse};
+use super::{RoundResult, ShardWriter, WriteJob};
+use crate::encryption::content::{self, ContentError};
+use crate::encryption::index_tokens::IndexTokenizer;
+use crate::encryption::secret::random;
+use crate::encryption::sharing::{open_holder, seal_holder};
+use crate::encryption::tenant_keys::tenant_keys;
+use crate::error::{NotReadyReason, TryError, from_tick_error};
+use crate::node::view::View;
+use crate::routing::wire::name_check::NameCheck;
+use crate::sessions::waiters::{PLACE_TTL, QueueFull};
+
+/// Commits the end of a lock that is over at `now`, unless the log has it. Returns whether it did: `view` is then outdated.
+/// Until then, a renewal may be in the log, and the next leader may have an earlier time.
+pub(super) async fn commit_lock_end(
+    job: &WriteJob<'_>,
+    view: &View,
+    state: &SharingState,
+    now: UnixMillis,
+) -> Result<bool, TryError> {
+    if state.live_lock(now).is_some() || state.live_lock(ShardHead::load(view)?.log_time).is_none()
+    {
+        return Ok(false);
+    }
+    job.group
+        .advance(now, job.deadline)
+        .await
+        .map_err(from_tick_error)?;
+    Ok(true)
+}
+
+/// Fails while a session moves. Its next home then decides on its lock, by another log time.
+pub(super) const fn check_not_moving(live: &Live) -> Result<(), TryError> {
+    if live.moving.is_some() {
+        return Err(TryError::NotReady(NotReadyReason::Moving));
+    }
+    Ok(())
+}
+
+impl WriteJob<'_> {
+    /// Whether the write has the token of the live lock, or has none while no lock lives.
+    pub(super) fn fits_lock(&self, state: &SharingState, now: UnixMillis) -> bool {
+        state.live_lock(now).map(|lock| lock.token) == self.request.options.lock
+            || self.name.is_some_and(NameCheck::is_by_system)
+    }
+}
+
+impl ShardWriter {
+    /// Ends the round of a request that lacks the token of the live lock.
+    pub(super) async fn refuse_for_lock(
+        &self,
+        job: &WriteJob<'_>,
+        view: &View,
+        state: &SharingState,
+        now: UnixMillis,
+    ) -> Result<RoundResult, TryError> {
+        if let (Some(lock), None) = (state.live_lock(now), job.request.options.lock) {
+            let holder = self.holder_of(view, job.session_key(), lock)?;
+            return Ok(refuse(SharingRefusal::Locked {
+                holder,
+                until: lock.until,
+            }));
+        }
+        if commit_lock_end(job, view, state, now).await? {
+            return Ok(RoundResult::Again);
+        }
+        Ok(refuse(SharingRefusal::LockLost))
+    }
+
+    /// The name of a lock's holder. A placeholder has no key of its own, so a key of its shard seals the name until the lock
+    /// is renewed on the session. The name is empty if the session has moved before that.
+    pub(super) fn holder_of(
+        &self,
+        view: &View,
+        key: SessionKey,
+        lock: &Lock,
+    ) -> Result<String, TryError> {
+        let holder = match content::load_key(view, &self.node.keys, key) {
+            Ok(own) => open_holder(&own, key, &lock.holder),
+            Err(ContentError::Missing(_)) => None,
+            Err(error) => return Err(error.into()),
+        };
+        if let Some(holder) = holder {
+            return Ok(holder);
+        }
+        let index = IndexTokenizer::load(view, &self.node.keys, key.tenant)?;
+        let holder =
+            index.and_then(|index| open_holder(&index.placeholder_key(), key, &lock.holder));
+        Ok(holder.unwrap_or_default())
+    }
+
+    /// Takes the lock, or gives a request that waits its place in the queue.
+    pub(super) async fn acquire(
+        &self,
+        round: &ShareRound<'_>,
+        ttl: Duration,
+        holder: &str,
+    ) -> Result<RoundResult, TryError> {
+        let (key, options) = (round.job.session_key(), &round.job.request.options);
+        if holder.len() > MAX_HOLDER_BYTES {
+            let why = format!(
+                "`holder` has {} bytes: use at most {MAX_HOLDER_BYTES}",
+                holder.len()
+            );
+            return Ok(refuse(SharingRefusal::Invalid(why)));
+        }
+        // The lock of an expired session passes to the placeholder of its successor (`names/expired.rs`).
+        let inherited = options.lock.filter(|_| options.predecessor.is_some());
+        let refusal = match round.state.live_lock(round.now) {
+            // Renewed, because the caller counts the lock's time from this request on.
+            Some(lock) if lock.ticket == round.ticket => {
+                return self.set_lock(round, lock.token, ttl, holder).await;
+            }
+            _ if inherited.is_some()
+                && (round.version != Version::ZERO || round.state.sequence > 0) =>
+            {
+                return Ok(refuse(SharingRefusal::LockLost));
+            }
+            Some(lock) => SharingRefusal::Locked {
+                holder: self.holder_of(round.view, key, lock)?,
+                until: lock.until,
+            },
+            None => {
+                let Some(next) = self.waiters.other_first(key, round.ticket) else {
+                    let token = inherited.unwrap_or_else(|| LockToken(random()));
+                    return self.set_lock(round, token, ttl, holder).await;
+                };
+                SharingRefusal::Locked {
+                    holder: next,
+                    until: round.now.plus(PLACE_TTL),
+                }
+            }
+        };
+        if round.op.wait().is_zero() {
+            return Ok(refuse(refusal));
+        }
+        match self.waiters.join(key, round.ticket, holder) {
+            Ok(()) => Ok(refuse(refusal)),
+            Err(QueueFull::Session) => Ok(refuse(SharingRefusal::TooManyWaiters)),
+            Err(QueueFull::Node) => Err(TryError::Busy),
+        }
+    }
+
+    /// Gives the caller's lock another end.
+    pub(super) async fn renew(
+        &self,
+        round: &ShareRound<'_>,
+        ttl: Duration,
+    ) -> Result<RoundResult, TryError> {
+        let Some(lock) = round.own_lock() else {
+            return self
+                .refuse_for_lock(round.job, round.view, round.state, round.now)
+                .await;
+        };
+        let holder = self.holder_of(round.view, round.job.session_key(), lock)?;
+        self.set_lock(round, lock.token, ttl, &holder).await
+    }
+
+    /// Releases the caller's lock, or breaks any.
+    pub(super) async fn end_lock(&self, round: &ShareRound<'_>) -> Result<RoundResult, TryError> {
+        if round.is_repeat() {
+            return Ok(round.reply(SharingReport::default()));
+        }
+        let held = round.own_lock().map(|lock| lock.token);
+        if *round.op == ShareOp::Release && held.is_none() {
+            return self
+                .refuse_for_lock(round.job, round.view, round.state, round.now)
+                .await;
+        }
+        if round.version == Version::ZERO && round.state.live_lock(round.now).is_none() {
+            return Ok(RoundResult::Refuse(Refused::NotFound));
+        }
+        // A break is proposed also without a lock: its ticket keeps a repetition from ending the next one.
+        let share = Share {
+            held,
+            lock: LockUpdate::End,
+            ..round.command()
+        };
+        self.propose_share(round, share, SharingReport::default())
+            .await
+    }
+
+    /// Proposes a new lock, or another end for the live one.
+    async fn set_lock(
+        &self,
+        round: &ShareRound<'_>,
+        token: LockToken,
+        ttl: Duration,
+        holder: &str,
+    ) -> Result<RoundResult, TryError> {
+        let (job, key) = (round.job, round.job.session_key());
+        let sealing_key = if round.version == Version::ZERO {
+            self.check_may_create(job)?;
+            tenant_keys(&self.node.keys, job.group, key.tenant, job.deadline).await?;
+            self.tokenizer(job)?.placeholder_key()
+        } else {
+            content::load_key(round.view, &self.node.keys, key)?
+        };
+        let (renewed, until) = (
+            round.state.live_lock(round.now),
+            round.now.plus(ttl.min(MAX_LOCK_TTL)),
+        );
+        // A late repetition of the request for the lock must not undo a renewal.
+        let until = match (renewed, round.op) {
+            (Some(lock), ShareOp::Acquire { .. }) => until.max(lock.until),
+            _ => until,
+        };
+        let share = Share {
+            ticket: None,
+            held: renewed.map(|lock| lock.token),
+            lock: LockUpdate::Set(Lock {
+                token,
+                ticket: renewed.map_or(round.ticket, |lock| lock.ticket),
+                until,
+                holder: seal_holder(&sealing_key, key, holder),
+            }),
+            ..round.command()
+        };
+        let report = SharingReport {
+            lock: Some(LockStatus {
+                token: Some(token),
+                holder: holder.to_owned(),
+                until,
+            }),
+            ..SharingReport::default()
+        };
+        self.propose_share(round, share, report).await
+    }
+}

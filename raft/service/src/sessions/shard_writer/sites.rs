@@ -1,0 +1,240 @@
+//! Passes each written document through its session's site table, which decides which sites are taken. Nothing here waits,
+//! so it can run on a worker thread.
+//!
+//! A document without sites gets no table, and neither does any document before format 15.
+
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use document::Sections;
+use document::sharing::{Circumstances, SaveBySite, SaveError, SiteTable};
+use interface::{Refused, WriteOp};
+use model::format::Format;
+use model::id::{SessionKey, Version};
+use model::shard::{SITES_INDEXED, SitesUpdate, WriteGuard};
+use model::sharing::{LockToken, SharingRefusal};
+use model::time::UnixMillis;
+
+use super::WriteJob;
+use super::change::from_document_error;
+use super::merge::Merged;
+use crate::encryption::keys::SealingKey;
+use crate::encryption::sharing::{open_answers, open_sites, seal_sites};
+use crate::error::TryError;
+use crate::node::local_node::LocalNode;
+use crate::routing::wire::name_check::NameCheck;
+use crate::sessions::queue::SharingBase;
+
+/// What a session has before its creation.
+pub(super) static NO_DOCUMENT: LazyLock<Sections> = LazyLock::new(|| {
+    let empty = document::create(&Bytes::from_static(b"{}"));
+    empty.expect("an empty object is a document").sections
+});
+
+/// What one write does with a session's sites.
+pub(crate) struct SiteWrite {
+    session: SessionKey,
+    at: Circumstances,
+    by_site: Option<Box<SaveBySite>>,
+    kind: WriteKind,
+    /// The state before [`SiteWrite::save`], and then the state after the write. Its index tokens are removed if they
+    /// change.
+    pub(super) base: SharingBase,
+    /// The table after the write, if the session has one.
+    pub(super) table: Option<SiteTable>,
+    update: Option<SitesUpdate>,
+    pub(super) kept: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WriteKind {
+    Save,
+    /// A save under the name of an expired session. None of the stored sites comes back, unless the save has a base.
+    Renewal,
+    Clean,
+    /// The system changes the session's name, by a command that leaves the table as it is.
+    Rename,
+}
+
+impl From<SaveError> for TryError {
+    fn from(error: SaveError) -> Self {
+        match error {
+            SaveError::Document(error) => from_document_error(&error),
+            SaveError::Refused(refusal) => Refused::Sharing(refusal).into(),
+        }
+    }
+}
+
+/// What the index has of a table, in a form that is quick to compare.
+fn indexed(table: &SiteTable) -> Vec<u8> {
+    let mut text = Vec::with_capacity(256);
+    for site in table.sites() {
+        text.extend_from_slice(site.as_bytes());
+        text.push(b' ');
+    }
+    text.extend(table.possible_health().map(|health| health as u8));
+    text
+}
+
+/// The guard of a write. `None` if the command means the same without one, as it does in all formats before 15.
+pub(super) fn guard(
+    sequence: u64,
+    lock: Option<LockToken>,
+    update: Option<SitesUpdate>,
+) -> Option<Box<WriteGuard>> {
+    let is_needed = sequence > 0 || lock.is_some() || update.is_some();
+    is_needed.then(|| {
+        Box::new(WriteGuard {
+            sequence,
+            lock,
+            update,
+        })
+    })
+}
+
+impl SiteWrite {
+    /// For a write that fits the lock, and builds on `version`: [`Version::ZERO`] for a creation.
+    pub(super) fn new(
+        job: &WriteJob<'_>,
+        base: SharingBase,
+        version: Version,
+        is_expired: bool,
+        now: UnixMillis,
+    ) -> Box<Self> {
+        let kind = match job.name {
+            Some(name) if name.is_by_system() => WriteKind::Rename,
+            _ if matches!(job.request.op, WriteOp::Clean) => WriteKind::Clean,
+            name if is_expired && name.is_some_and(NameCheck::is_by_name) => WriteKind::Renewal,
+            _ => WriteKind::Save,
+        };
+        Box::new(Self {
+            session: job.session_key(),
+            at: Circumstances {
+                now,
+                version,
+                lock: job.request.options.lock,
+                has_answers: base.state.answers.is_some(),
+            },
+            by_site: job.request.options.by_site.clone(),
+            kind,
+            base,
+            table: None,
+            update: None,
+            kept: Vec::new(),
+        })
+    }
+
+    pub(super) const fn changes_table(&self) -> bool {
+        self.update.is_some()
+    }
+
+    /// The guard of the write's command. It takes the sealed table.
+    pub(super) fn take_guard(&mut self) -> Option<Box<WriteGuard>> {
+        guard(self.base.state.sequence, self.at.lock, self.update.take())
+    }
+
+    /// Returns the document with the sites that are taken, and those of `stored` that stay.
+    pub(super) fn save(
+        &mut self,
+        node: &LocalNode,
+        key: &SealingKey,
+        stored: &Sections,
+        mut merged: Merged,
+    ) -> Result<Merged, TryError> {
+        let base = self.by_site.as_ref().and_then(|by_site| by_site.base);
+        if base.is_some_and(|base| self.base.state.is_before_choice(base)) {
+            return Err(Refused::Sharing(SharingRefusal::BaseTooOld).into());
+        }
+        let (old, new) = (stored.summary(), &merged.document.summary);
+        if old.name != new.name || old.tags != new.tags {
+            self.base.index_tokens.clear();
+        }
+        let table = open_sites(key, self.session, &self.base.state)?;
+        if self.kind == WriteKind::Rename {
+            self.table = table;
+            return Ok(merged);
+        }
+        let was_indexed = table.as_ref().map(indexed);
+        let mut table = match table {
+            Some(table) => table,
+            None => SiteTable::of(stored, self.at.version).map_err(SaveError::Document)?,
+        };
+        if merged.lacks_login {
+            // The document has the stored login, which is not of the generations that the client names.
+            if let Some(by_site) = &mut self.by_site {
+                by_site.generations.clear();
+            }
+        } else if self.kind == WriteKind::Renewal {
+            merged = self.save_as_first(merged)?;
+        }
+        let is_clean = self.kind == WriteKind::Clean;
+        let saved = table.save(
+            stored,
+            merged.document,
+            self.by_site.as_deref(),
+            is_clean,
+            self.at,
+        )?;
+        merged.document = saved.document;
+        merged.warnings.extend(saved.warnings);
+        self.kept = saved.kept;
+        // A shard that has a sharing state or indexed sites writes format 15, whatever this node has heard.
+        if was_indexed.is_none()
+            && (table.is_empty()
+                || self.base.state.sequence == 0
+                    && !self.base.index_tokens.contains(&SITES_INDEXED)
+                    && !node.writes_format(Format::SHARING)?)
+        {
+            // New tokens tell lists that the session has no sites.
+            if self.base.index_tokens.is_empty()
+                && table.is_empty()
+                && node.writes_format(Format::SHARING)?
+            {
+                self.table = Some(table);
+            }
+            return Ok(merged);
+        }
+        if saved.changes_table || saved.drops_answers || was_indexed.is_none() {
+            if was_indexed != Some(indexed(&table)) {
+                self.base.index_tokens.clear();
+            }
+            self.seal(key, &table, saved.drops_answers)?;
+        }
+        self.table = Some(table);
+        Ok(merged)
+    }
+
+    /// Selects the sites as for a free name. The result then replaces the whole login.
+    fn save_as_first(&mut self, mut merged: Merged) -> Result<Merged, SaveError> {
+        if let Some(by_site) = &mut self.by_site
+            && by_site.base.is_none_or(|base| base == Version::ZERO)
+        {
+            by_site.base = None;
+            by_site.generations.clear();
+            if let Some(sites) = by_site.sites.take() {
+                let takes = |site: &str| sites.iter().any(|named| named == site);
+                merged.document = document::site::splice(&NO_DOCUMENT, merged.document, &takes)
+                    .map_err(SaveError::Document)?;
+            }
+        }
+        Ok(merged)
+    }
+
+    fn seal(
+        &mut self,
+        key: &SealingKey,
+        table: &SiteTable,
+        drops_answers: bool,
+    ) -> Result<(), TryError> {
+        let (state, mut answers) = (&mut self.base.state, None);
+        if drops_answers && state.answers.is_some() {
+            answers
+                .insert(open_answers(key, self.session, state)?)
+                .retain_current(table);
+        }
+        let update = seal_sites(key, self.session, table, answers.as_ref());
+        update.apply_to(state);
+        self.update = Some(update);
+        Ok(())
+    }
+}
