@@ -11,10 +11,12 @@
 //! | `object`, `members` | the members of an object: of any size, and of one that is converted |
 //! | `change`, `merge` | `POST`, `PUT` and `PATCH`; merging objects |
 //! | `save`, `sites` | a write that replaces, renews or mixes a login, and the sites that it loses |
+//! | [`site`] | the site of each entry, the digests of sites, and their exchange between documents |
 //! | `clean`, `stats`, `summary`, `summary_codec` | removal of expired cookies, statistics, entries of lists |
 //! | `serve`, `v1` | the document in an answer; API version 1 |
 //! | [`forms`] | detection and conversion of the forms in which tools keep a login |
 //! | [`playwright`] | conversion from and to Playwright's storage state |
+//! | [`sharing`] | generations, merges by site, refreshes and health |
 //! | `size_limit` | the limits of what a conversion writes |
 //! | `error`, `body_errors`, `path` | errors, which name the place and never show a value |
 //!
@@ -49,6 +51,8 @@ mod save;
 mod scan;
 mod sections;
 mod serve;
+pub mod sharing;
+pub mod site;
 mod sites;
 mod size_limit;
 mod stats;

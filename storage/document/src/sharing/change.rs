@@ -1,0 +1,182 @@
+//! The changes that make no version: reports, settings, and the steps of a refresh. The token of a generation is
+//! granted once, unless its holder says that it was not spent.
+
+use primitives::id::Version;
+use primitives::sharing::{MAX_ANSWER_BYTES, SharingRefusal};
+
+use super::answers::Answers;
+use super::entry::Report;
+use super::table::SiteTable;
+use super::types::{Answer, Circumstances, SiteChange, StoredAnswer};
+
+impl SiteTable {
+    /// Changes a site, which need not be stored. Returns `false` for a report of an outdated version, which is ignored.
+    ///
+    /// For the steps of a refresh, the caller has checked that the client holds `at.lock`, and passes the session's
+    /// `answers`. Only [`SiteChange::StoreAnswer`] changes them.
+    ///
+    /// # Errors
+    /// A refusal changes nothing.
+    pub fn change(
+        &mut self,
+        site: &str,
+        change: &SiteChange,
+        answers: &mut Answers,
+        at: Circumstances,
+    ) -> Result<bool, SharingRefusal> {
+        let is_allowed = if self.is_encrypted() {
+            matches!(change, SiteChange::Report { .. })
+        } else {
+            self.get(site).is_some()
+        };
+        if !is_allowed {
+            self.coverage.require_all()?;
+        }
+        let (mut table, mut new_answers) = (self.clone(), None);
+        table.is_shared = true;
+        table.note_lost_answers(&at);
+        match change {
+            SiteChange::Configure { refresh, group } => {
+                table.configure(site, refresh.as_deref(), group.as_deref())?;
+            }
+            SiteChange::Report { is_ok, version } => {
+                if self.is_outdated(site, version.unwrap_or(at.version), &at)? {
+                    return Ok(false);
+                }
+                let entry = table.entry(site);
+                let has_ended = entry.login.ends.is_some_and(|ends| ends <= at.now);
+                let details = entry.details_mut();
+                details.renews |= *is_ok && has_ended;
+                details.report = Some(Report {
+                    is_ok: *is_ok,
+                    time: at.now,
+                });
+            }
+            SiteChange::BeginRefresh { generation } => {
+                table.begin_refresh(site, *generation, &at)?;
+                // Once the token is spent, it is too late to find that the answer has no room.
+                answers.check_room(&table, site, MAX_ANSWER_BYTES)?;
+            }
+            SiteChange::StoreAnswer(answer) => {
+                table.store_answer(site, answer, new_answers.insert(answers.clone()), &at)?;
+            }
+            SiteChange::CancelRefresh => {
+                table.remove_note(site, &at)?;
+            }
+        }
+        table.check_settings(self)?;
+        table.trim();
+        *self = table;
+        if let Some(new_answers) = new_answers {
+            *answers = new_answers;
+        }
+        Ok(true)
+    }
+
+    /// Whether the site's credentials have changed after this version.
+    fn is_outdated(
+        &self,
+        site: &str,
+        version: Version,
+        at: &Circumstances,
+    ) -> Result<bool, SharingRefusal> {
+        if version > at.version {
+            return Err(SharingRefusal::Invalid(format!(
+                "the session has version {}, and never had {version}: report the version that was loaded",
+                at.version
+            )));
+        }
+        if self.is_encrypted() {
+            return Ok(version < self.horizon);
+        }
+        Ok(self
+            .get(site)
+            .is_some_and(|entry| version < entry.credentials_since))
+    }
+
+    fn begin_refresh(
+        &mut self,
+        site: &str,
+        generation: u64,
+        at: &Circumstances,
+    ) -> Result<(), SharingRefusal> {
+        let lock = at.lock.ok_or(SharingRefusal::LockLost)?;
+        let is_interrupted = self
+            .get(site)
+            .is_some_and(|entry| self.any_in_group(entry, |entry| entry.is_interrupted(at)));
+        let entry = self.entry(site);
+        // Without the answers, a client that has the document's generation cannot catch up.
+        let is_stranded = entry.has_lost_answers(at) && generation >= entry.saved_generation;
+        if generation != entry.generation && !is_stranded {
+            return Err(SharingRefusal::OutdatedGeneration {
+                current: entry.generation,
+            });
+        }
+        if is_interrupted {
+            return Err(SharingRefusal::RefreshInterrupted);
+        }
+        match entry.details_mut().note.replace(lock) {
+            Some(_) => Err(SharingRefusal::RefreshInProgress),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether the site had a note. Only the holder that made it knows what became of the token.
+    fn remove_note(&mut self, site: &str, at: &Circumstances) -> Result<bool, SharingRefusal> {
+        let lock = at.lock.ok_or(SharingRefusal::LockLost)?;
+        match self.entry(site).details_mut().note.take() {
+            Some(note) if note != lock => Err(SharingRefusal::RefreshInterrupted),
+            note => Ok(note.is_some()),
+        }
+    }
+
+    fn store_answer(
+        &mut self,
+        site: &str,
+        answer: &Answer,
+        answers: &mut Answers,
+        at: &Circumstances,
+    ) -> Result<(), SharingRefusal> {
+        check_answer(answer)?;
+        answers.retain_current(self);
+        if !self.remove_note(site, at)? {
+            if answers
+                .of(site)
+                .last()
+                .is_some_and(|last| last.answer == *answer)
+            {
+                return Ok(());
+            }
+            return Err(SharingRefusal::Invalid(format!(
+                "no refresh of `{site}` has begun: send `POST /refresh` before the request to the site"
+            )));
+        }
+        answers.check_room(self, site, answer.size())?;
+        let entry = self.entry(site);
+        entry.generation = entry.generation.saturating_add(1);
+        entry.details_mut().renews = true;
+        let stored = StoredAnswer {
+            generation: entry.generation,
+            answer: answer.clone(),
+        };
+        answers.push(self, site, stored);
+        Ok(())
+    }
+}
+
+fn check_answer(answer: &Answer) -> Result<(), SharingRefusal> {
+    let (status, size) = (answer.status, answer.size());
+    if !(200..300).contains(&status) {
+        return Err(SharingRefusal::Invalid(format!(
+            "the answer has status {status}, and only 2xx is stored: log in again, or cancel the refresh if the token \
+             was not spent"
+        )));
+    }
+    if size > MAX_ANSWER_BYTES {
+        return Err(SharingRefusal::Invalid(format!(
+            "the answer has {size} bytes, and {MAX_ANSWER_BYTES} are allowed: save the new state with this lock and \
+             without `base`, or the site needs a new login"
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! What the table knows of one site. No type here has `Debug`, because the hashes come from secrets.
+
+use std::time::Duration;
+
+use bincode::{Decode, Encode};
+use primitives::id::Version;
+use primitives::sharing::LockToken;
+use primitives::tagged_fields;
+use primitives::time::UnixMillis;
+
+use super::history::{History, State};
+use super::types::Circumstances;
+use crate::site::SiteDigest;
+
+/// An end within this time is soon.
+pub(super) const SOON: Duration = Duration::from_hours(24);
+
+/// What a document has of a site. The default is an absent site.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Login {
+    pub(super) content: Option<u64>,
+    pub(super) credentials: Option<u64>,
+    pub(super) ends: Option<UnixMillis>,
+}
+
+impl Login {
+    pub(super) const fn of(digest: &SiteDigest) -> Self {
+        Self {
+            content: Some(digest.content),
+            credentials: digest.credentials,
+            ends: digest.ends,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Report {
+    pub(super) is_ok: bool,
+    pub(super) time: UnixMillis,
+}
+
+/// What agents have told about a site. Most sites have none of it.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Details {
+    pub(super) patterns: Vec<String>,
+    /// The sites of a group have the same number.
+    pub(super) group: Option<u32>,
+    pub(super) report: Option<Report>,
+    /// The lock whose holder has noted "refreshing".
+    pub(super) note: Option<LockToken>,
+    /// How many of the last generations have a stored answer.
+    pub(super) answered: u64,
+    /// Hashes of the logins that refreshes have spent, oldest first. Each covers the whole group.
+    pub(super) spent: Vec<u64>,
+    /// Whether an answer or a report has shown that the site renews its tokens.
+    pub(super) renews: bool,
+}
+
+tagged_fields!(Details {} optional {
+    1: patterns, 2: group, 3: report, 4: note, 5: answered, 6: spent, 7: renews
+});
+
+static NO_DETAILS: Details = Details {
+    patterns: Vec::new(),
+    group: None,
+    report: None,
+    note: None,
+    answered: 0,
+    spent: Vec::new(),
+    renews: false,
+};
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) site: String,
+    pub(super) login: Login,
+    /// Whether the end was already soon when it was saved, like that of an access token.
+    pub(super) is_short_lived: bool,
+    pub(super) generation: u64,
+    pub(super) saved_generation: u64,
+    /// The first version that is known to have this content and saved generation.
+    pub(super) since: Version,
+    /// A report for an earlier version is about other credentials.
+    pub(super) credentials_since: Version,
+    pub(super) history: History,
+    pub(super) details: Option<Box<Details>>,
+}
+
+impl Entry {
+    pub(super) fn absent(site: String, since: Version) -> Self {
+        Self {
+            site,
+            login: Login::default(),
+            is_short_lived: false,
+            generation: 0,
+            saved_generation: 0,
+            since,
+            credentials_since: Version::ZERO,
+            history: History::default(),
+            details: None,
+        }
+    }
+
+    pub(super) fn details(&self) -> &Details {
+        self.details.as_deref().unwrap_or(&NO_DETAILS)
+    }
+
+    pub(super) fn details_mut(&mut self) -> &mut Details {
+        self.details.get_or_insert_default()
+    }
+
+    pub(super) const fn is_stored(&self) -> bool {
+        self.login.content.is_some()
+    }
+
+    /// Whether the entry says no more than a missing one.
+    pub(super) const fn is_blank(&self) -> bool {
+        !self.is_stored()
+            && self.generation == 0
+            && self.history.count() == 0
+            && self.details.is_none()
+    }
+
+    /// How many answers the document lacks.
+    pub(super) const fn unsaved(&self) -> u64 {
+        self.generation.saturating_sub(self.saved_generation)
+    }
+
+    /// Whether a refresh has begun whose result the document lacks.
+    pub(super) fn is_rotating(&self) -> bool {
+        self.unsaved() > 0 || self.details().note.is_some()
+    }
+
+    pub(super) fn has_lost_answers(&self, at: &Circumstances) -> bool {
+        self.unsaved()
+            > if at.has_answers {
+                self.details().answered
+            } else {
+                0
+            }
+    }
+
+    pub(super) fn is_interrupted(&self, at: &Circumstances) -> bool {
+        let note = self.details().note;
+        (note.is_some() && note != at.lock) || self.has_lost_answers(at)
+    }
+
+    pub(super) const fn state(&self) -> State {
+        State {
+            since: self.since,
+            content: self.login.content,
+            saved_generation: self.saved_generation,
+        }
+    }
+
+    /// The state in a version of the session, unless it is forgotten.
+    pub(super) fn state_at(&self, version: Version) -> Option<State> {
+        if version == Version::ZERO {
+            Some(State {
+                since: version,
+                content: None,
+                saved_generation: 0,
+            })
+        } else if version >= self.since {
+            Some(self.state())
+        } else {
+            self.history.at(version)
+        }
+    }
+}

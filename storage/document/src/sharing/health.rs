@@ -1,0 +1,146 @@
+//! The status and health of each site. Both follow from the table, the lock and the time; neither is stored.
+
+use primitives::id::Version;
+use primitives::sharing::{MAX_SITE_ANSWERS, SharingRefusal};
+use primitives::time::UnixMillis;
+
+use super::entry::{Entry, SOON};
+use super::table::SiteTable;
+use super::types::{Circumstances, Health, HealthReason, RefreshState, SiteStatus};
+
+impl SiteTable {
+    /// All sites of the table and the site `also`, sorted. Removed sites are among them, because a client needs their
+    /// generation. `as_of` chooses the version whose saved generations are shown.
+    ///
+    /// # Errors
+    /// [`SharingRefusal::BaseTooOld`] if `as_of` is forgotten or above the current version.
+    pub fn statuses(
+        &self,
+        at: Circumstances,
+        as_of: Option<Version>,
+        also: Option<&str>,
+    ) -> Result<Vec<SiteStatus>, SharingRefusal> {
+        if as_of.is_some_and(|version| version > at.version) {
+            return Err(SharingRefusal::BaseTooOld);
+        }
+        let unknown = also.filter(|site| self.get(site).is_none());
+        let unknown = unknown.map(|site| Entry::absent(site.to_owned(), self.horizon));
+        let mut statuses = Vec::new();
+        for entry in self.entries.iter().chain(&unknown) {
+            let state = match as_of {
+                Some(version) if entry.saved_generation > 0 => {
+                    entry.state_at(version).ok_or(SharingRefusal::BaseTooOld)?
+                }
+                _ => entry.state(),
+            };
+            let (health, reason) = self.health_of(entry, &at);
+            statuses.push(SiteStatus {
+                site: entry.site.clone(),
+                is_stored: entry.is_stored(),
+                generation: entry.generation,
+                saved_generation: state.saved_generation,
+                refresh_state: self.refresh_state(entry, &at),
+                health,
+                reason,
+                ends: self.end_of(entry),
+                reported: entry.details().report.map(|report| report.time),
+                refresh: entry.details().patterns.clone(),
+                group: self
+                    .group_of(entry)
+                    .map(|other| other.site.clone())
+                    .collect(),
+            });
+        }
+        statuses.sort_by(|left, right| left.site.cmp(&right.site));
+        Ok(statuses)
+    }
+
+    /// The health of each of [`Self::sites`].
+    #[must_use]
+    pub fn health(&self, at: Circumstances) -> Vec<(String, Health)> {
+        self.listed()
+            .map(|entry| (entry.site.clone(), self.health_of(entry, &at).0))
+            .collect()
+    }
+
+    /// The sites that lists show, sorted: those that are stored or reported, or refresh outside a group.
+    pub fn sites(&self) -> impl Iterator<Item = &str> {
+        self.listed().map(|entry| entry.site.as_str())
+    }
+
+    /// Each health that some site can have before the table changes, once.
+    pub fn possible_health(&self) -> impl Iterator<Item = Health> {
+        let bit = |health: Health| 1_u8 << health as u8;
+        let mut possible = 0;
+        for entry in self.listed() {
+            possible |= match (entry.details().report, self.end_of(entry)) {
+                (Some(report), _) if !report.is_ok => bit(Health::NeedsLogin),
+                (_, Some(_)) => bit(Health::Ok) | bit(Health::EndsSoon) | bit(Health::NeedsLogin),
+                (Some(_), None) => bit(Health::Ok),
+                (None, None) => bit(Health::Unknown),
+            };
+        }
+        if self.entries.iter().any(Entry::is_rotating) {
+            possible |= bit(Health::NeedsLogin);
+        }
+        Health::ALL
+            .into_iter()
+            .filter(move |health| possible & bit(*health) != 0)
+    }
+
+    /// When the time alone may next change a site's health. The end of a lock can change it, too.
+    #[must_use]
+    pub fn next_health_change(&self, now: UnixMillis) -> Option<UnixMillis> {
+        let ends = self.listed().filter_map(|entry| self.end_of(entry));
+        ends.flat_map(|end| [end.minus(SOON), end])
+            .filter(|time| *time > now)
+            .min()
+    }
+
+    fn listed(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(|entry| {
+            entry.is_stored()
+                || entry.details().report.is_some()
+                || (entry.is_rotating() && entry.details().group.is_none())
+        })
+    }
+
+    fn refresh_state(&self, entry: &Entry, at: &Circumstances) -> RefreshState {
+        // A site without room for an answer cannot refresh either. Agents that fail to save must know to log in.
+        let is_full = entry.unsaved() >= MAX_SITE_ANSWERS as u64;
+        if is_full || self.any_in_group(entry, |entry| entry.is_interrupted(at)) {
+            RefreshState::Interrupted
+        } else if entry.details().note.is_some() {
+            RefreshState::Refreshing
+        } else {
+            RefreshState::Idle
+        }
+    }
+
+    /// The end of the credentials, unless the login is known to outlive them.
+    fn end_of(&self, entry: &Entry) -> Option<UnixMillis> {
+        let end = entry.login.ends?;
+        let Some(details) = &entry.details else {
+            return Some(end);
+        };
+        let renews = |entry: &Entry| entry.details().renews || !entry.details().patterns.is_empty();
+        let is_outlived = details
+            .report
+            .is_some_and(|report| report.is_ok && report.time >= end)
+            || (entry.is_short_lived && self.any_in_group(entry, renews));
+        (!is_outlived).then_some(end)
+    }
+
+    fn health_of(&self, entry: &Entry, at: &Circumstances) -> (Health, HealthReason) {
+        let is_interrupted = self.refresh_state(entry, at) == RefreshState::Interrupted;
+        match (entry.details().report, self.end_of(entry)) {
+            (Some(report), _) if !report.is_ok => (Health::NeedsLogin, HealthReason::Reported),
+            _ if is_interrupted => (Health::NeedsLogin, HealthReason::Interrupted),
+            (_, Some(end)) if end <= at.now => (Health::NeedsLogin, HealthReason::End),
+            (_, Some(end)) if end <= at.now.plus(SOON) => (Health::EndsSoon, HealthReason::End),
+            (Some(_), _) => (Health::Ok, HealthReason::Reported),
+            (None, Some(_)) => (Health::Ok, HealthReason::End),
+            (None, None) => (Health::Unknown, HealthReason::None),
+        }
+    }
+}

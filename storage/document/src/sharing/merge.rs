@@ -1,0 +1,375 @@
+//! Decides whether a save changes one site, or one group as a whole, and notes the result in the entries. It sees only
+//! hashes and generations.
+
+use primitives::id::Version;
+use primitives::sharing::SharingRefusal;
+
+use super::entry::{Details, Entry, Login, SOON};
+use super::types::{Circumstances, SaveBySite};
+
+/// Most spent logins that a site remembers.
+const MAX_SPENT: usize = 16;
+
+/// A site, and what the save has of it.
+pub(super) struct Member<'a> {
+    pub(super) entry: &'a mut Entry,
+    pub(super) offered: Login,
+}
+
+/// The hashes of all members on one side of a save.
+#[derive(Clone, Copy, Default)]
+struct Side {
+    content: Option<u64>,
+    credentials: Option<u64>,
+}
+
+impl Side {
+    fn add(&mut self, login: &Login) {
+        // The rotation keeps apart two members that exchange their values.
+        let combine = |sum: Option<u64>, hash: Option<u64>| match (sum, hash) {
+            (Some(sum), Some(hash)) => Some(sum.rotate_left(7).wrapping_add(hash)),
+            _ => sum.or(hash),
+        };
+        self.content = combine(self.content, login.content);
+        self.credentials = combine(self.credentials, login.credentials);
+    }
+
+    /// Identifies the login: by its credentials, or by all content if it has none.
+    fn identity(self) -> Option<u64> {
+        self.credentials.or(self.content)
+    }
+}
+
+/// How a save differs from the stored members.
+#[derive(Default)]
+struct Difference {
+    stored: Side,
+    offered: Side,
+    changes_content: bool,
+    /// Whether a member, or its credentials, would be removed.
+    removes: bool,
+}
+
+impl Difference {
+    fn of(members: &[Member<'_>]) -> Self {
+        let mut difference = Self::default();
+        for Member { entry, offered } in members {
+            difference.stored.add(&entry.login);
+            difference.offered.add(offered);
+            difference.changes_content |= entry.login.content != offered.content;
+            difference.removes |= (entry.is_stored() && offered.content.is_none())
+                || (entry.login.credentials.is_some() && offered.credentials.is_none());
+        }
+        difference
+    }
+
+    fn changes_login(&self) -> bool {
+        self.stored.identity() != self.offered.identity()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    /// The stored members stay.
+    Stay,
+    /// They stay, because the save has spent credentials.
+    Spent,
+    /// The save continues the stored login.
+    Continue,
+    /// The save replaces the login.
+    Replace,
+}
+
+/// What the decisions of one save add up to.
+#[derive(Default)]
+pub(super) struct Outcome {
+    /// The sites that stay as they are stored.
+    pub(super) stay: Vec<String>,
+    /// Those of them that the save has changed.
+    pub(super) kept: Vec<String>,
+    /// Those of them whose credentials in the save are spent.
+    pub(super) spent: Vec<String>,
+    pub(super) drops_answers: bool,
+    pub(super) changes_table: bool,
+}
+
+/// One save.
+pub(super) struct Merge<'a> {
+    pub(super) by_site: Option<&'a SaveBySite>,
+    pub(super) is_clean: bool,
+    pub(super) at: Circumstances,
+    /// The version that the save makes.
+    pub(super) version: Version,
+    pub(super) forgotten_generation: u64,
+    pub(super) outcome: Outcome,
+}
+
+impl Merge<'_> {
+    /// Decides for a site or a whole group, and changes the entries.
+    pub(super) fn settle(&mut self, members: &mut [Member<'_>]) -> Result<(), SharingRefusal> {
+        let difference = Difference::of(members);
+        let verdict = self.decide(members, &difference)?;
+        for member in members {
+            if matches!(verdict, Verdict::Stay | Verdict::Spent) {
+                self.leave(member, verdict);
+            } else {
+                self.take(member, &difference, verdict);
+            }
+        }
+        Ok(())
+    }
+
+    fn base(&self) -> Option<Version> {
+        self.by_site?.base
+    }
+
+    fn keeps_on_conflict(&self) -> bool {
+        self.by_site.is_some_and(|save| save.keeps_on_conflict)
+    }
+
+    /// The save's generation of a site: the one that it names, or that of its base.
+    fn generation(&self, entry: &Entry) -> Option<u64> {
+        let named = self.by_site?.generation_of(&entry.site);
+        named.or_else(|| Some(entry.state_at(self.base()?)?.saved_generation))
+    }
+
+    fn any_generation(&self, members: &[Member<'_>], test: fn(u64, &Entry) -> bool) -> bool {
+        self.by_site.is_some()
+            && members.iter().any(|Member { entry, .. }| {
+                self.generation(entry)
+                    .is_some_and(|generation| test(generation, entry))
+            })
+    }
+
+    fn is_interrupted(&self, members: &[Member<'_>]) -> bool {
+        members
+            .iter()
+            .any(|member| member.entry.is_interrupted(&self.at))
+    }
+
+    /// Whether the base is known to have had this content.
+    fn base_has(&self, entry: &Entry, content: Option<u64>) -> bool {
+        let Some(base) = self.base() else {
+            return false;
+        };
+        match entry.state_at(base) {
+            Some(state) => state.content == content,
+            // A client that names generation 0 has not loaded the site.
+            None => content.is_none() && self.generation(entry) == Some(0),
+        }
+    }
+
+    fn decide(
+        &self,
+        members: &[Member<'_>],
+        difference: &Difference,
+    ) -> Result<Verdict, SharingRefusal> {
+        if self.is_clean {
+            return Ok(Verdict::Continue);
+        }
+        if self.any_generation(members, |generation, entry| {
+            generation < entry.saved_generation || generation > entry.generation
+        }) {
+            return Ok(Verdict::Stay);
+        }
+        let verdict = match self.base() {
+            Some(base) => self.decide_with_base(members, difference, base)?,
+            None => self.decide_without_base(members, difference),
+        };
+        if verdict != Verdict::Stay && self.is_spent(members, difference) {
+            return Ok(Verdict::Spent);
+        }
+        // A replacement would drop answers that the client has not seen, and with them the only valid token.
+        let is_outdated = verdict == Verdict::Replace
+            && self.any_generation(members, |generation, entry| generation < entry.generation)
+            && !self.is_interrupted(members);
+        Ok(if is_outdated { Verdict::Stay } else { verdict })
+    }
+
+    fn decide_without_base(&self, members: &[Member<'_>], difference: &Difference) -> Verdict {
+        // A site that stores nothing cannot show its new login by a change.
+        let is_stuck = || difference.stored.content.is_none() && self.is_interrupted(members);
+        if difference.changes_login()
+            || (self.at.lock.is_some() && (difference.changes_content || is_stuck()))
+        {
+            Verdict::Replace
+        } else {
+            Verdict::Continue
+        }
+    }
+
+    fn decide_with_base(
+        &self,
+        members: &[Member<'_>],
+        difference: &Difference,
+        base: Version,
+    ) -> Result<Verdict, SharingRefusal> {
+        let is_ahead = self.any_generation(members, |generation, entry| {
+            generation > entry.saved_generation
+        });
+        if !is_ahead && !self.wins(members, difference, base)? {
+            return Ok(Verdict::Stay);
+        }
+        let adds = members
+            .iter()
+            .any(|member| !member.entry.is_stored() && member.offered.content.is_some());
+        // A save that is ahead has its credentials from an answer. An interrupted refresh may have spent just those.
+        // A save that yields in a conflict is the end of ordinary work, and no new login either.
+        let is_new = !is_ahead
+            && if self.is_interrupted(members) {
+                !self.keeps_on_conflict()
+            } else {
+                adds
+            };
+        Ok(
+            if difference.changes_login() && (difference.removes || is_new) {
+                Verdict::Replace
+            } else {
+                Verdict::Continue
+            },
+        )
+    }
+
+    /// The three-way comparison, for a save of the document's own generation.
+    fn wins(
+        &self,
+        members: &[Member<'_>],
+        difference: &Difference,
+        base: Version,
+    ) -> Result<bool, SharingRefusal> {
+        if !difference.changes_content {
+            // Hashes leave out expiry times. An idle client must not undo another one's extension.
+            let shortens = |member: &Member<'_>| member.offered.ends < member.entry.login.ends;
+            return Ok(base == self.at.version || !members.iter().any(shortens));
+        }
+        let is_named = |member: &Member<'_>| {
+            self.by_site
+                .is_some_and(|save| save.generation_of(&member.entry.site).is_some())
+        };
+        let is_forgotten = |member: &Member<'_>| member.entry.state_at(base).is_none();
+        if members.iter().any(is_forgotten) && !members.iter().any(is_named) {
+            return Err(SharingRefusal::BaseTooOld);
+        }
+        if members
+            .iter()
+            .all(|Member { entry, .. }| self.base_has(entry, entry.login.content))
+        {
+            return Ok(true);
+        }
+        if members
+            .iter()
+            .all(|member| self.base_has(member.entry, member.offered.content))
+        {
+            return Ok(false);
+        }
+        Ok(self.at.lock.is_some() && !self.keeps_on_conflict())
+    }
+
+    fn is_spent(&self, members: &[Member<'_>], difference: &Difference) -> bool {
+        let Some(identity) = difference.offered.identity() else {
+            return false;
+        };
+        // Mere content may return to an earlier value, and a base has already shown that the client is up to date.
+        members
+            .iter()
+            .any(|member| member.entry.details().spent.contains(&identity))
+            && difference.changes_login()
+            && (difference.offered.credentials.is_some() || self.base().is_none())
+    }
+
+    fn leave(&mut self, Member { entry, offered }: &Member<'_>, verdict: Verdict) {
+        self.outcome.stay.push(entry.site.clone());
+        if offered.content == entry.login.content {
+            return;
+        }
+        if verdict == Verdict::Spent {
+            self.outcome.spent.push(entry.site.clone());
+        }
+        if verdict == Verdict::Spent || !self.base_has(entry, offered.content) {
+            self.outcome.kept.push(entry.site.clone());
+        }
+    }
+
+    fn take(&mut self, member: &mut Member<'_>, difference: &Difference, verdict: Verdict) {
+        let (entry, mut login) = (&mut *member.entry, member.offered);
+        let before = entry.state();
+        if self.is_clean {
+            // The removal of expired credentials must not end the alarm.
+            if login.content.is_some() && login.credentials.is_none() {
+                login.ends = entry.login.ends;
+            }
+        } else if verdict == Verdict::Replace || difference.changes_login() {
+            let lacks_answer = entry.unsaved() > 0;
+            if let Some(details) = &mut entry.details {
+                note_spent(details, difference, lacks_answer);
+                self.end_login(details, difference, verdict);
+            }
+            entry.credentials_since = self.version;
+            self.outcome.changes_table = true;
+        }
+        if verdict == Verdict::Replace {
+            if entry.generation == 0 {
+                entry.generation = self.forgotten_generation;
+            }
+            entry.generation = entry.generation.saturating_add(1);
+            entry.saved_generation = entry.generation;
+        } else if let Some(generation) = self.generation(entry) {
+            entry.saved_generation = generation;
+        }
+        if login.content != before.content || entry.saved_generation != before.saved_generation {
+            // The first version has no earlier state but that of a free name.
+            if self.at.version != Version::ZERO {
+                entry.history.push(before);
+            }
+            entry.since = self.version;
+            self.outcome.changes_table = true;
+        }
+        if login.ends != entry.login.ends {
+            entry.is_short_lived = login
+                .ends
+                .is_some_and(|ends| ends <= self.at.now.plus(SOON));
+        }
+        self.outcome.changes_table |= entry.login != login;
+        entry.login = login;
+    }
+
+    /// Drops the details that were about the credentials before the save.
+    fn end_login(&mut self, details: &mut Details, difference: &Difference, verdict: Verdict) {
+        let Difference {
+            stored, offered, ..
+        } = difference;
+        let is_logged_out = stored.credentials.is_some()
+            && offered.credentials.is_none()
+            && offered.content.is_some();
+        let replaces = verdict == Verdict::Replace;
+        details.report.take_if(|report| {
+            if report.is_ok {
+                replaces
+            } else {
+                !is_logged_out
+            }
+        });
+        if replaces {
+            self.outcome.drops_answers |= details.answered > 0;
+            details.answered = 0;
+            details.note = None;
+        }
+    }
+}
+
+/// Remembers the stored login as spent if a refresh has led to other credentials. The removal of the site forgets all
+/// spent logins, so a user can always store one again.
+fn note_spent(details: &mut Details, difference: &Difference, lacks_answer: bool) {
+    let stored = difference.stored;
+    if difference.offered.content.is_none() {
+        details.spent.clear();
+    } else if let Some(identity) = stored.identity()
+        && difference.changes_login()
+        && (lacks_answer || (details.note.is_some() && stored.credentials.is_some()))
+    {
+        if details.spent.len() >= MAX_SPENT {
+            details.spent.remove(0);
+        }
+        details.spent.push(identity);
+    }
+}

@@ -1,0 +1,83 @@
+//! Reports, ends, and sessions that their client encrypts.
+
+use super::*;
+
+#[test]
+fn health_follows_the_end_of_the_credentials_and_cleaning_keeps_the_alarm() {
+    let mut session = Session::with("a=1@100000 a~dark b=1");
+    session.add_patterns(A, &["**/refresh"]).unwrap();
+    assert_eq!(
+        [A, B].map(|site| session.status(site).health),
+        [Health::Ok, Health::Unknown]
+    );
+    for (elapsed, health) in [(13_600, Health::EndsSoon), (100_000, Health::NeedsLogin)] {
+        let next = session.table.next_health_change(session.at().now);
+        session.elapsed = elapsed;
+        assert_eq!(next, Some(session.at().now));
+        assert_eq!(session.status(A).health, health);
+    }
+    let (mut table, at) = (session.table.clone(), session.at());
+    assert_eq!(table.next_health_change(at.now), None);
+    let (cleaned, _) = crate::clean::clean(&session.document, at.now).unwrap();
+    let saved = table
+        .save(&session.document, cleaned, None, true, at)
+        .unwrap();
+    session.store(&table, &saved);
+    assert_eq!(session.status(A).health, Health::NeedsLogin);
+    assert_eq!(session.generations(A), (1, 1));
+}
+
+#[test]
+fn a_short_token_raises_no_alarm_with_a_pattern_or_after_a_later_ok() {
+    let mut session = Session::with("a=1@60 b=1@60");
+    session.add_patterns(A, &["**/refresh"]).unwrap();
+    session.report(B, true, 1).unwrap();
+    session.elapsed = 61;
+    assert_eq!(
+        [A, B].map(|site| session.status(site).health),
+        [Health::Unknown, Health::NeedsLogin]
+    );
+    session.report(B, true, 1).unwrap();
+    session.save("a=1@60 b=2@120", &base(1));
+    assert_eq!(session.status(B).health, Health::Ok);
+}
+
+#[test]
+fn new_credentials_end_needs_login_and_outdate_earlier_reports() {
+    let mut session = Session::with("a=1");
+    session.report(A, false, 1).unwrap();
+    for no_login in ["a=1 a~dark", "a~dark"] {
+        session.put(no_login);
+        assert_eq!(session.status(A).health, Health::NeedsLogin);
+    }
+    session.put("a=2");
+    session.put("a=2 a~dark");
+    assert_eq!(session.report(A, false, 3), Ok(false));
+    assert_eq!(session.status(A).health, Health::Unknown);
+    assert_invalid(session.report(A, false, 6), "never had 1.6");
+    assert_eq!(session.report(A, false, 4), Ok(true));
+    session.report(A, true, 4).unwrap();
+    assert_eq!(session.status(A).health, Health::Ok);
+    session.put("");
+    assert_eq!(session.table.sites().count(), 0);
+}
+
+#[test]
+fn an_encrypted_session_has_reports_only() {
+    let encrypted = |text: &str| {
+        format!(r#"{{"encryption":{{"encryptedFields":["cookies"]}},"cookies":"{text}"}}"#)
+    };
+    let mut session = Session::locked("");
+    assert_invalid(session.write(encrypted("x"), Some(&base(1))), "encrypts");
+    session.write(encrypted("x"), None).unwrap();
+    assert_invalid(session.begin(A, 0), "encrypts");
+    session.report(A, false, 2).unwrap();
+    session.write(encrypted("x"), None).unwrap();
+    assert_eq!(
+        session.table.health(session.at()),
+        [(A.to_owned(), Health::NeedsLogin)]
+    );
+    session.write(encrypted("y"), None).unwrap();
+    assert_eq!(session.report(A, false, 3), Ok(false));
+    assert_eq!(session.status(A).health, Health::Unknown);
+}
