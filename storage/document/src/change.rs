@@ -256,10 +256,11 @@ impl Change {
             Field::Description => summary.set_description(text.and_then(string).as_deref()),
             Field::Tags => summary.set_tags(text.into_iter().flat_map(strings)),
             Field::Cookies => {
+                let none = Cookies::default();
                 let cookies = if text.is_some() {
-                    parsed.cookies.clone()
+                    &parsed.cookies
                 } else {
-                    Cookies::default()
+                    &none
                 };
                 summary.cookie_count = cookies.count;
                 summary.login_expires = cookies.login_expires;
@@ -284,7 +285,9 @@ impl Change {
             | Field::Encryption
             | Field::Playwright => {}
         }
+        let tallies = parsed.tallies.get(field).filter(|_| part.is_some());
         self.sections.set(field, part);
+        self.sections.tallies.set(field, tallies.cloned());
     }
 
     fn set_times(&mut self, times: Times) {

@@ -121,13 +121,15 @@ pub(crate) const COOKIE: &[(&str, ValueType)] = &[
     ("partitionKey", ValueType::TextOrObject),
 ];
 
-const ORIGIN: &[(&str, ValueType)] = &[
+/// An origin's fields.
+pub(crate) const ORIGIN: &[(&str, ValueType)] = &[
     ("origin", ValueType::Text),
     ("localStorage", ValueType::Storage),
     ("sessionStorage", ValueType::Storage),
 ];
 
-const STORAGE_ENTRY: &[(&str, ValueType)] = &[
+/// The fields of an entry of localStorage or sessionStorage.
+pub(crate) const STORAGE_ENTRY: &[(&str, ValueType)] = &[
     ("key", ValueType::Text),
     ("name", ValueType::Text),
     ("value", ValueType::Text),

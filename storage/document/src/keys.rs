@@ -21,6 +21,7 @@ pub(crate) struct KeyPosition {
 const FEW_KEYS: usize = 16;
 
 impl KeyPosition {
+    #[inline]
     pub(crate) fn new(start: usize, key: Text<'_>) -> Self {
         Self {
             start: u32::try_from(start).unwrap_or(u32::MAX),
@@ -59,6 +60,13 @@ pub(crate) fn has_duplicate(input: &[u8], marks: &mut [KeyPosition]) -> bool {
         one.fingerprint == other.fingerprint && one.compare(input, *other, input).is_eq()
     };
     if marks.len() <= FEW_KEYS {
+        // Most objects have a bit of their own for each key, and then no pair is compared.
+        let bits = marks.iter().fold(0_u128, |bits, mark| {
+            bits | 1_u128.rotate_left(mark.fingerprint)
+        });
+        if bits.count_ones() as usize == marks.len() {
+            return false;
+        }
         let mut rest = &*marks;
         while let [first, others @ ..] = rest {
             if others.iter().any(|other| same(first, other)) {
@@ -73,15 +81,16 @@ pub(crate) fn has_duplicate(input: &[u8], marks: &mut [KeyPosition]) -> bool {
 }
 
 /// The array index that JavaScript sees in a key, if any.
+#[inline]
 pub(crate) fn array_index(key: Text<'_>) -> Option<u32> {
     // Only a digit, or an escape that may be one, can begin an index.
-    if !key
-        .raw()
-        .first()
-        .is_some_and(|first| first.is_ascii_digit() || *first == b'\\')
-    {
-        return None;
+    match key.raw() {
+        [b'0'..=b'9' | b'\\', ..] => parse_index(key),
+        _ => None,
     }
+}
+
+fn parse_index(key: Text<'_>) -> Option<u32> {
     let content = key.content();
     let canonical = match &*content {
         [b'0'] => true,
@@ -114,16 +123,15 @@ fn string_at(input: &[u8], start: usize) -> Text<'_> {
 }
 
 /// A hash of a key's length and of its first and last eight bytes.
+#[inline]
 fn fingerprint(raw: &[u8]) -> u32 {
-    let first = raw.first_chunk::<8>();
-    let last = raw.last_chunk::<8>();
-    let word = match (first, last) {
-        (Some(first), Some(last)) => {
-            u64::from_le_bytes(*first) ^ u64::from_le_bytes(*last).rotate_left(29)
-        }
-        _ => raw
-            .iter()
-            .fold(0, |word, byte| (word << 8) | u64::from(*byte)),
+    let word = if let (Some(first), Some(last)) = (raw.first_chunk(), raw.last_chunk()) {
+        u64::from_le_bytes(*first) ^ u64::from_le_bytes(*last).rotate_left(29)
+    } else if let (Some(first), Some(last)) = (raw.first_chunk(), raw.last_chunk()) {
+        u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last))
+    } else {
+        raw.iter()
+            .fold(0, |word, byte| (word << 8) | u64::from(*byte))
     };
     let mixed = (word ^ (raw.len() as u64)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     u32::try_from(mixed >> 32).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Parses a body in one pass: checks it, cuts it into fields, and counts what lists show.
+//! Parses a body in one pass: checks it, cuts it into fields, counts what lists show, and hashes the sites.
 //!
 //! As in JavaScript, the last value of a duplicate key counts, and only it is checked. A field that the client has
 //! encrypted can have any type.
@@ -10,12 +10,13 @@ use primitives::date::parse_date;
 use primitives::time::UnixMillis;
 
 use super::body_errors;
-use super::clean::{EXPIRY_FIELDS, Expiry, parse_expiry};
+use super::clean::{Expiry, parse_expiry};
 use super::compact::{part, push_raw};
 use super::error::DocumentError;
-use super::field::{COOKIE, Field, ValueType, check_field};
+use super::field::Field;
 use super::members::{begin_member, end_object, push_key};
 use super::sections::Part;
+use super::site::{CookieFields, CookieTallies, Tallies, TallyCache, read_origins};
 use super::token::{Kind, Raw, ReaderPosition};
 use super::tokenizer::Reader;
 
@@ -49,6 +50,7 @@ pub(crate) struct Parsed {
     pub(crate) rest: Vec<u8>,
     pub(crate) cookies: Cookies,
     pub(crate) origin_count: u64,
+    pub(crate) tallies: TallyCache,
     /// Errors of fields with a wrong type. They only count if the field is not encrypted.
     pub(crate) type_errors: Vec<(Field, DocumentError)>,
 }
@@ -152,6 +154,7 @@ impl Parsed {
 
     /// Sets the value of a field.
     pub(crate) fn give(&mut self, field: Field, part: Part) {
+        self.tallies.set(field, None);
         if let Some(slot) = self.fields.get_mut(field as usize) {
             *slot = FieldValue::Value(part);
         }
@@ -177,6 +180,7 @@ impl Parsed {
         field: Field,
     ) -> Result<(), DocumentError> {
         self.type_errors.retain(|(refused, _)| *refused != field);
+        self.tallies.set(field, None);
         let null = reader.kind()? == Kind::Null;
         let place = reader.position();
         let read = if null {
@@ -210,11 +214,13 @@ impl Parsed {
     ) -> Result<Raw<'a>, DocumentError> {
         let shape = field.value_type();
         if field == Field::Cookies {
-            let (raw, cookies) = reader.capture_with(read_cookies)?;
+            let (raw, (cookies, tallies)) = reader.capture_with(read_cookies)?;
             self.cookies = cookies;
+            self.tallies.set(field, tallies.into_cached());
             Ok(raw)
-        } else if let (Field::Origins, ValueType::List(origin)) = (field, shape) {
-            let (raw, count) = reader.capture_with(|reader| read_list(reader, origin))?;
+        } else if field == Field::Origins {
+            let (raw, (count, tallies)) = reader.capture_with(read_origins)?;
+            self.tallies.set(field, tallies.into_cached());
             self.origin_count = count;
             Ok(raw)
         } else {
@@ -322,43 +328,30 @@ const SERVED_BY_V1: [&str; 5] = [
     "updatedAt",
 ];
 
-fn read_cookies(reader: &mut Reader<'_>) -> Result<Cookies, DocumentError> {
+fn read_cookies(reader: &mut Reader<'_>) -> Result<(Cookies, Tallies), DocumentError> {
+    let mut tallies = CookieTallies::default();
     let mut count = 0_u64;
     let mut domains: Vec<Cow<'_, str>> = Vec::new();
     let mut login_ends: Option<UnixMillis> = None;
     reader.enter_array()?;
     while reader.next_item()? {
         count = count.saturating_add(1);
-        let (mut domain, mut hidden, mut ends) = (None, false, [None; EXPIRY_FIELDS.len()]);
-        reader.enter_object()?;
-        while let Some(key) = reader.next_key()? {
-            let end = EXPIRY_FIELDS.iter().position(|name| key.is(name));
-            if end.is_some() || key.is("httpOnly") {
-                let read = |reader: &mut Reader<'_>| check_field(reader, COOKIE, key);
-                let (raw, ()) = reader.capture_with(read)?;
-                match end.and_then(|place| ends.get_mut(place)) {
-                    Some(end) => *end = Some(raw.text).filter(|text| *text != b"null"),
-                    None => hidden = raw.text == b"true",
-                }
-            } else if !key.is("domain") {
-                check_field(reader, COOKIE, key)?;
-            } else if reader.kind()? == Kind::Null {
-                reader.skip()?;
-                domain = None;
-            } else {
-                domain = Some(reader.text()?.lossy());
-            }
+        let cookie = CookieFields::read(reader)?;
+        tallies.add(&cookie);
+        if let Some(end) = cookie.expires
+            && cookie.is_http_only
+        {
+            login_ends = Some(login_ends.map_or(end, |first| first.min(end)));
         }
-        domains.extend(domain);
-        if hidden {
-            let end = ends.into_iter().flatten().next().and_then(moment);
-            login_ends = login_ends.into_iter().chain(end).min();
+        if let Some(domain) = cookie.domain {
+            domains.push(domain);
         }
     }
-    Ok(Cookies {
+    let cookies = Cookies {
         login_expires: login_ends,
         ..Cookies::count(count, &domains)
-    })
+    };
+    Ok((cookies, tallies.finish()))
 }
 
 /// The expiry of a cookie without its fraction; `None` for one that is valid until the browser closes.
@@ -367,7 +360,7 @@ fn read_cookies(reader: &mut Reader<'_>) -> Result<Cookies, DocumentError> {
     clippy::cast_sign_loss,
     reason = "an expiry is positive and before the year 10000"
 )]
-fn moment(end: &[u8]) -> Option<UnixMillis> {
+pub(crate) fn moment(end: &[u8]) -> Option<UnixMillis> {
     Some(UnixMillis(match parse_expiry(end)? {
         Expiry::Seconds(seconds) => (seconds as u64).saturating_mul(1000),
         Expiry::Millis(millis) => millis as u64,
@@ -389,27 +382,21 @@ impl Cookies {
                 first.push(domain);
             }
         }
+        let domain_count = if first.len() < DOMAINS {
+            first.len()
+        } else {
+            bare.sort_unstable();
+            bare.dedup();
+            bare.len()
+        };
         let domains = first.into_iter().map(str::to_owned).collect();
-        bare.sort_unstable();
-        bare.dedup();
         Self {
             count,
             domains,
-            domain_count: bare.len() as u64,
+            domain_count: domain_count as u64,
             login_expires: None,
         }
     }
-}
-
-/// Checks a list and counts its elements.
-fn read_list(reader: &mut Reader<'_>, element: &ValueType) -> Result<u64, DocumentError> {
-    let mut count = 0_u64;
-    reader.enter_array()?;
-    while reader.next_item()? {
-        count = count.saturating_add(1);
-        element.check(reader)?;
-    }
-    Ok(count)
 }
 
 /// Reads a value again without checking its type.

@@ -18,7 +18,7 @@ use super::sections::Sections;
 use super::text::push_json;
 
 /// The fields of a login.
-const LOGIN: [Field; 4] = [
+pub(crate) const LOGIN: [Field; 4] = [
     Field::Cookies,
     Field::Origins,
     Field::IndexedDb,
@@ -41,7 +41,7 @@ const NOTED_STORAGE: [&str; 3] = [
     r#""sessionStorage":[{"#,
 ];
 /// Unknown fields in which earlier releases stored the storage of a context of Steel, each as an object.
-const STEEL_STORAGE: [&str; 5] = [
+pub(crate) const STEEL_STORAGE: [&str; 5] = [
     "localStorage",
     "sessionStorage",
     "local_storage",

@@ -15,9 +15,9 @@ pub(crate) fn plain_prefix(input: &[u8]) -> usize {
     for word in words {
         let special = special_bytes(u64::from_le_bytes(*word));
         if special != 0 {
-            return done.saturating_add((special.trailing_zeros() / 8) as usize);
+            return done.wrapping_add((special.trailing_zeros() / 8) as usize);
         }
-        done = done.saturating_add(8);
+        done = done.wrapping_add(8);
     }
     let plain = tail
         .iter()

@@ -18,6 +18,7 @@ use super::body_errors;
 use super::checksum::{self, Checksum};
 use super::error::DocumentError;
 use super::field::Field;
+use super::site::TallyCache;
 use super::summary::Summary;
 
 const FORMAT: u8 = 2;
@@ -48,6 +49,7 @@ pub struct Sections {
     pub(crate) expires: Option<UnixMillis>,
     pub(crate) checksum: Checksum,
     pub(crate) summary: Summary,
+    pub(crate) tallies: TallyCache,
 }
 
 /// The value of a field.
@@ -69,6 +71,7 @@ impl Default for Sections {
             expires: None,
             checksum: checksum::EMPTY,
             summary: Summary::default(),
+            tallies: TallyCache::default(),
         }
     }
 }
@@ -216,6 +219,7 @@ impl Sections {
     }
 
     pub(crate) fn set(&mut self, field: Field, mut part: Option<Part>) {
+        self.tallies.set(field, None);
         // The flag is only needed, and only stored, for the fields of the checksum.
         if let Some(part) = &mut part {
             part.is_non_canonical &= ODD_FLAGS.iter().any(|(hashed, _)| *hashed == field);

@@ -48,10 +48,16 @@ impl<'a> Text<'a> {
     }
 
     /// The content in WTF-8.
+    #[inline]
     pub(crate) fn content(self) -> Cow<'a, [u8]> {
-        if !self.escaped {
-            return Cow::Borrowed(self.raw);
+        if self.escaped {
+            Cow::Owned(self.unescaped())
+        } else {
+            Cow::Borrowed(self.raw)
         }
+    }
+
+    fn unescaped(self) -> Vec<u8> {
         let mut content = Vec::with_capacity(self.raw.len());
         for part in self.parts() {
             match part {
@@ -60,13 +66,15 @@ impl<'a> Text<'a> {
                 Part::Surrogate(unit) => push_surrogate(&mut content, unit),
             }
         }
-        Cow::Owned(content)
+        content
     }
 
     /// The content. Lone surrogates are replaced by U+FFFD.
     pub(crate) fn lossy(self) -> Cow<'a, str> {
         if !self.escaped {
-            return String::from_utf8_lossy(self.raw);
+            // The strict check is the faster one.
+            return std::str::from_utf8(self.raw)
+                .map_or_else(|_| String::from_utf8_lossy(self.raw), Cow::Borrowed);
         }
         let mut text = String::with_capacity(self.raw.len());
         for part in self.parts() {

@@ -144,7 +144,9 @@ impl<'a> Reader<'a> {
 
     /// The next value, which must be a string.
     pub(crate) fn text(&mut self) -> Result<Text<'a>, DocumentError> {
-        self.expect_kind(Kind::Text, "a string")?;
+        if self.next_byte() != Some(b'"') {
+            self.expect_kind(Kind::Text, "a string")?;
+        }
         self.scan_string()
     }
 
@@ -174,6 +176,19 @@ impl<'a> Reader<'a> {
     pub(crate) fn boolean(&mut self) -> Result<bool, DocumentError> {
         self.expect_kind(Kind::Boolean, "a boolean")?;
         Ok(self.word()? == b"true")
+    }
+
+    /// Runs `read` on the next value, unless it is `null`.
+    #[inline]
+    pub(crate) fn nullable<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, DocumentError>,
+    ) -> Result<Option<T>, DocumentError> {
+        if self.next_byte() == Some(b'n') {
+            self.word().map(|_null| None)
+        } else {
+            read(self).map(Some)
+        }
     }
 
     /// Skips the next value of any type.
@@ -328,6 +343,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips the comma before the next member, or the `end` of the container.
+    #[inline]
     fn next_member(&mut self, end: u8, expected: &'static str) -> Result<bool, DocumentError> {
         let first = self.frames.last().is_some_and(|frame| frame.count == 0);
         match self.next_byte() {
@@ -376,9 +392,21 @@ impl<'a> Reader<'a> {
         self.keys.truncate(frame.keys_before);
     }
 
+    #[inline]
     fn scan_string(&mut self) -> Result<Text<'a>, DocumentError> {
-        let start = self.at.saturating_add(1);
         self.advance(1);
+        let (start, rest) = (self.at, self.rest());
+        let length = plain_prefix(rest);
+        self.advance(length);
+        if let Some((plain, [b'"', ..])) = rest.split_at_checked(length) {
+            self.advance(1);
+            return Ok(Text::new(plain, false));
+        }
+        self.scan_escapes(start)
+    }
+
+    /// Reads the rest of the string whose content begins at `start`.
+    fn scan_escapes(&mut self, start: usize) -> Result<Text<'a>, DocumentError> {
         let mut escaped = false;
         loop {
             let rest = self.rest();
@@ -416,11 +444,18 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips whitespace and returns the byte after it.
+    #[inline]
     fn next_byte(&mut self) -> Option<u8> {
-        let next = self.input.get(self.at).copied()?;
-        if !is_space(next) {
-            return Some(next);
+        let next = *self.input.get(self.at)?;
+        if is_space(next) {
+            self.skip_space()
+        } else {
+            Some(next)
         }
+    }
+
+    #[cold]
+    fn skip_space(&mut self) -> Option<u8> {
         self.marks.has_whitespace = true;
         self.advance(space_prefix(self.rest()));
         self.input.get(self.at).copied()
@@ -431,9 +466,11 @@ impl<'a> Reader<'a> {
     }
 
     const fn advance(&mut self, bytes: usize) {
-        self.at = self.at.saturating_add(bytes);
+        // An offset in a slice never wraps.
+        self.at = self.at.wrapping_add(bytes);
     }
 
+    #[cold]
     fn malformed(&self, what: &'static str) -> DocumentError {
         if self.stored {
             return DocumentError::Stored { what };

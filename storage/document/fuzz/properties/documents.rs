@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use document::playwright::{create_playwright, put_playwright, to_playwright};
+use document::site::{digests, is_encrypted, splice};
 use document::{
     PreparedDocument, Sections, Served, clean, create as create_document, create_v1, patch, put,
     serve, serve_v1, stats,
@@ -46,6 +47,7 @@ pub(super) fn change(data: &[u8]) {
     };
     if let Ok(input) = put(&current.sections, &change) {
         check(&input);
+        check_splice(&current.sections, &input);
         let twice = put(&input.sections, &change).expect("the same change fits again");
         assert_eq!(twice.sections.checksum(), input.sections.checksum());
     }
@@ -97,6 +99,7 @@ pub(super) fn stored(data: &[u8]) {
     let _results = (
         stats(&served, UnixMillis(0)).is_ok(),
         to_playwright(&sections).is_ok(),
+        digests(&sections).is_ok(),
         clean(&sections, UnixMillis(0)).is_ok(),
         patch(
             &sections,
@@ -117,11 +120,30 @@ fn check(input: &PreparedDocument) {
     let sections =
         Sections::decode(&input.sections.encode().into()).expect("what is encoded is decoded");
     assert_eq!(sections, input.sections);
+    let sites = digests(&sections).expect("a document has digests");
+    assert_eq!(digests(&input.sections), Ok(sites));
     let stats = stats(&served(&sections), UnixMillis(0)).expect("a document has statistics");
     let stats = String::from_utf8(stats).expect("statistics are text");
     assert!(stats.contains("\"checksumValid\":true"));
     let served = serve_v1(&served(&sections)).expect("a document has a form in version 1");
     create_document(&served.into()).expect("a version 1 answer is a body");
+}
+
+/// Each site of a splice is that of the chosen side.
+fn check_splice(stored: &Sections, saved: &PreparedDocument) {
+    if is_encrypted(stored) || is_encrypted(&saved.sections) {
+        return;
+    }
+    let takes = |site: &str| site.len().is_multiple_of(2);
+    let spliced = splice(stored, saved.clone(), &takes).expect("two logins can be spliced");
+    for (side, is_taken) in [(stored, false), (&saved.sections, true)] {
+        let chosen = |sections| {
+            let mut sites = digests(sections).expect("a document has digests");
+            sites.retain(|digest| takes(&digest.site) == is_taken);
+            sites
+        };
+        assert_eq!(chosen(&spliced.sections), chosen(side));
+    }
 }
 
 fn export(sections: &Sections) -> Bytes {

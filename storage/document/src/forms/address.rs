@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use url::{Host, Url};
 
 /// Most bytes of a host name (RFC 1035).
-pub(super) const MAX_HOST: usize = 255;
+pub(crate) const MAX_HOST: usize = 255;
 /// Most bytes of a URL before its query. The parser can need many times as much memory.
 const MAX_URL: usize = 32 * 1024;
 
@@ -72,7 +72,7 @@ fn parse_url(url: &str) -> Option<Url> {
 
 /// A host as a browser spells it: in lower case, with `xn--` labels, and an IP address in its usual form. `None` if a
 /// browser refuses it, such as `999.1.1.1`.
-pub(super) fn canonical_host(host: &str) -> Option<String> {
+pub(crate) fn canonical_host(host: &str) -> Option<String> {
     if host.len() > MAX_URL {
         return None;
     }
@@ -86,7 +86,7 @@ pub(super) fn canonical_host(host: &str) -> Option<String> {
 
 /// The path of a cookie as a browser spells it: with percent escapes, and `.` and `..` resolved. It must begin with a
 /// slash. One that is too long for a URL stays as it is.
-pub(super) fn canonical_path(path: &str) -> Cow<'_, str> {
+pub(crate) fn canonical_path(path: &str) -> Cow<'_, str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'/' | b'-' | b'_');
     if path.len() > MAX_URL || path.bytes().all(is_plain) {
         return Cow::Borrowed(path);

@@ -18,19 +18,19 @@ pub(super) const FLAG: &str = "true or false";
 
 /// The meaning of a cookie.
 #[derive(Clone, Default)]
-pub(super) struct Cookie<'a> {
+pub(crate) struct Cookie<'a> {
     pub(super) name: Option<Content<'a>>,
     pub(super) value: Option<Content<'a>>,
     /// With a leading dot if the cookie is also for subdomains. Empty if it has none.
-    pub(super) domain: String,
-    pub(super) path: String,
+    pub(crate) domain: String,
+    pub(crate) path: String,
     /// A JSON number: seconds, or [`NO_END`].
-    pub(super) expires: String,
-    pub(super) http_only: bool,
+    pub(crate) expires: String,
+    pub(crate) http_only: bool,
     pub(super) secure: bool,
     /// `None` for a word that no tool uses.
     pub(super) same_site: Option<&'static str>,
-    pub(super) partition: Option<Partition>,
+    pub(crate) partition: Option<Partition>,
     /// The other members, as sent.
     pub(super) rest: Vec<(Text<'a>, &'a [u8])>,
 }
@@ -44,14 +44,14 @@ pub(super) struct Content<'a> {
 
 /// The partition of a cookie (CHIPS).
 #[derive(Clone)]
-pub(super) struct Partition {
+pub(crate) struct Partition {
     /// The site of the top-level page, as in `https://example.com`.
-    pub(super) site: String,
+    pub(crate) site: String,
     pub(super) has_cross_site_ancestor: bool,
 }
 
 /// A field whose value cannot be understood.
-pub(super) struct BadField {
+pub(crate) struct BadField {
     field: &'static str,
     expected: &'static str,
 }
@@ -174,7 +174,7 @@ impl<'a> Sent<'a> {
 
 impl<'a> Cookie<'a> {
     /// Reads the members of a cookie in a tool's form or in a document.
-    pub(super) fn read(members: &[(Text<'a>, &'a [u8])]) -> Result<Self, BadField> {
+    pub(crate) fn read(members: &[(Text<'a>, &'a [u8])]) -> Result<Self, BadField> {
         let mut sent = Sent(Vec::new());
         let mut rest: Vec<(Text<'a>, &'a [u8])> = Vec::new();
         for (key, value) in members.iter().filter(|(_, value)| *value != b"null") {
@@ -248,11 +248,11 @@ impl<'a> Cookie<'a> {
         self.domain.strip_prefix('.').unwrap_or(&self.domain)
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.name.as_ref().map_or("", |name| &name.text)
     }
 
-    pub(super) fn value(&self) -> &str {
+    pub(crate) fn value(&self) -> &str {
         self.value.as_ref().map_or("", |value| &value.text)
     }
 

@@ -41,6 +41,8 @@ mod unicode;
 mod warnings;
 
 pub use address::Address;
+pub(crate) use address::{MAX_HOST, canonical_host, canonical_path};
+pub(crate) use cookie::Cookie;
 pub use export::{
     Exported, Output, cookie_header, export, has_doubtful_cookies, selenium_cookies,
     stored_cookie_warnings,

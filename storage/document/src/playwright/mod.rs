@@ -52,6 +52,7 @@ pub(super) use import::is_of_state;
 use import::{EmptyField, converted};
 pub(super) use notes::{Members, field};
 pub use recode::Encoding;
+pub(super) use recode::comparable;
 pub(super) use storage::push_members;
 
 /// Creates a document from a storage state.

@@ -14,6 +14,7 @@ use super::super::size_limit::check_export_size;
 use super::super::text::Text;
 use super::super::token::Kind;
 use super::super::tokenizer::Reader;
+use super::encoded::decode;
 
 /// A generation of Playwright's encoding of values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -98,6 +99,14 @@ fn copy(
         }
     }
     Ok(())
+}
+
+/// A form of an encoded value that is the same for both encodings: the plain one, or else [`Encoding::Arrays`]. `None` if
+/// that is the value itself, or the value cannot be converted.
+pub(crate) fn comparable(value: &[u8]) -> Option<Vec<u8>> {
+    let recoded = |encoding| recode(value, encoding).ok().flatten();
+    decode(recoded(Encoding::Objects).as_deref().unwrap_or(value))
+        .or_else(|| recoded(Encoding::Arrays))
 }
 
 /// The value in `encoding`; `None` if it is not in the other one.
