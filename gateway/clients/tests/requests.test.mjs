@@ -48,7 +48,7 @@ const failure = (promise) => promise.then(() => assert.fail('it succeeded'), (er
 test('a save names its format and sends no idempotency key', async (t) => {
   const only = await node(t, CREATED);
   const saved = await client([only]).save('Shop', STATE);
-  assert.deepEqual(saved, { id: 'id', created: true, etag: ETAG.ETag, warnings: [] });
+  assert.deepEqual(saved, { id: 'id', created: true, etag: ETAG.ETag, kept: [], warnings: [] });
   const [{ method, url, headers, body }] = only.requests;
   assert.deepEqual([method, url, JSON.parse(body)], ['PUT', '/api/v2/sessions/@Shop?format=playwright', STATE]);
   assert.equal(headers.authorization, `Bearer ${KEY}`);

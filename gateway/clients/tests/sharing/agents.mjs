@@ -43,4 +43,5 @@ async function runPlain(agent, orders) {
   }
 }
 
-await Promise.all(agents.map((agent) => (agent.startsWith('browser') ? runBrowser : runPlain)(agent, on(inbox, agent))));
+const run = (agent) => (agent.startsWith('browser') ? runBrowser : runPlain)(agent, on(inbox, agent));
+await Promise.all(agents.map(run));

@@ -110,6 +110,7 @@ export class Agent implements Interceptor {
       api.warn('No login is stored, so the work begins logged out. Pass `login` or `check` to prevent that.');
     } else if (reason !== undefined) return { snapshot, reason };
     api.id = snapshot.sites.body.id;
+    for (const warning of snapshot.warnings) api.warn(warning);
     await this.#queue.run(async () => {
       if (this.#isOpen) return driver.restore(snapshot.state, () => true, () => copy.restored(snapshot));
       copy.restored(snapshot);

@@ -3,6 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, SessionNotFoundError, hasCode, invalid, members, unexpected } from '../errors.js';
+import { lostOnRestore } from '../losses.js';
 import type { Answer, Request, Transport } from '../transport.js';
 import type { StorageState } from '../types.js';
 import type { SiteAnswer, StoredAnswer } from './answers.js';
@@ -73,6 +74,8 @@ export interface Snapshot {
   state: StorageState;
   version: string;
   sites: Sites;
+  /** What a browser will not get of it. */
+  warnings: string[];
 }
 
 /** The parameters of a save by site. */
@@ -120,7 +123,7 @@ export class SessionApi {
   async load(): Promise<Snapshot> {
     for (let attempt = 1; ; attempt++) {
       let sites = await this.inspect();
-      if (!sites.body.id) return { state: EMPTY_STATE, version: NO_VERSION, sites };
+      if (!sites.body.id) return { state: EMPTY_STATE, version: NO_VERSION, sites, warnings: [] };
       if (sites.body.encrypted) {
         throw invalid(`Session "${this.name}" is encrypted by its client, so its sites are hidden: use \`lock\`.`);
       }
@@ -131,7 +134,10 @@ export class SessionApi {
         if (attempt < MAX_LOADS) continue;
         sites = await this.inspect(version);
       }
-      return { state: { ...EMPTY_STATE, ...members(answer.text) }, version, sites };
+      // A missing answer is no loss here: the page gets it with its next refresh.
+      const told = [answer.headers.get('psp-warning') ?? ''].filter((text) => text && !text.includes('newest answer'));
+      const warnings = [...told, ...lostOnRestore(answer.text, query.version)];
+      return { state: { ...EMPTY_STATE, ...members(answer.text) }, version, sites, warnings };
     }
   }
 

@@ -20,6 +20,8 @@ const MAX_POLL_MS = 250;
 const MAX_ROUNDS = 5;
 /** Logins, or restores of one version, with no good refresh between them. More would repeat without end. */
 const MAX_REPAIRS = 3;
+/** A repair that has lasted so long no longer counts. */
+const REPAIR_WINDOW_MS = 600_000;
 const OVERTAKEN = ['lock_lost', 'outdated_generation', 'refresh_interrupted', 'refresh_in_progress'];
 
 /** A request on its way through the protocol. */
@@ -44,7 +46,8 @@ export class Rotations {
   readonly unshown = new Map<string, { step: Step; to: number }>();
   readonly #parts: Parts;
   readonly #logins: Logins;
-  #repairs = 0;
+  /** The times of the last repairs. */
+  #repairs: number[] = [];
 
   constructor(parts: Parts, logins: Logins) {
     this.#parts = parts;
@@ -119,7 +122,7 @@ export class Rotations {
     let plan = await this.#plan(refresh);
     if (plan.kind === 'send') plan = await this.#send(refresh, token);
     if (plan.kind !== 'login' || this.isEnding || !this.#logins.canLogIn(refresh.site)) return plan;
-    this.#countRepair(refresh.site, plan.reason);
+    if (refresh.isSent) this.#countRepair(refresh.site, plan.reason);
     await this.#logins.logIn(token, await this.#logins.load(), refresh.site);
     await this.#parts.copy.inspect();
     return { kind: 'restore' };
@@ -209,7 +212,7 @@ export class Rotations {
     const [step, history] = [new Step(request, answer, before), copy.history(site)];
     history.record(step, { from, to });
     if (copy.generation(site) < to) this.unshown.set(site, { step, to });
-    this.#repairs = 0;
+    this.#repairs = [];
     await request.answer(answer, refresh.isOwnSite);
     const start = performance.now();
     for (let pause = 10; ; pause = Math.min(2 * pause, MAX_POLL_MS)) {
@@ -217,6 +220,7 @@ export class Rotations {
       const [elapsed, wasAlive] = [performance.now() - start, request.isAlive()];
       const state = await this.#read(site);
       if (step.isShownBy(state, elapsed, request.isAlive()) && !history.hasSpent(state)) {
+        history.spendDropped(before, state, from);
         history.spend(step.droppedBy(state), from);
         request.advance(site, to);
         copy.generations.set(site, to);
@@ -279,7 +283,9 @@ export class Rotations {
   }
 
   #countRepair(site: string, reason: string): void {
-    if (++this.#repairs <= MAX_REPAIRS) return;
+    const now = performance.now();
+    this.#repairs = [...this.#repairs.filter((time) => now - time < REPAIR_WINDOW_MS), now];
+    if (this.#repairs.length <= MAX_REPAIRS) return;
     const advice = `Check that \`refresh\` matches only the refresh request. ${ADVICE.mendSites}`;
     throw notLoggedIn(this.#parts.api.name, site, `${reason}, also after ${MAX_REPAIRS} attempts`, advice);
   }

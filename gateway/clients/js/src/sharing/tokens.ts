@@ -196,9 +196,16 @@ export class TokenHistory {
     remember(this.#spent, values, generation);
   }
 
+  /** Notes the tokens that have left the storage. Another tab may still have one in its memory. */
+  spendDropped(earlier: StorageState, state: StorageState, generation: number): void {
+    const stored = storedValues(state);
+    const tokens = stateFields(earlier).filter((field) => isRefreshToken(field) || this.#issued.has(field.value));
+    this.spend(valuesOf(tokens).filter((value) => !stored.has(value)), generation);
+  }
+
   /** A tab can keep a token over a restore, in sessionStorage. */
   restore(earlier: StorageState, state: StorageState): void {
-    this.spend(valuesOf(stateFields(earlier).filter(isRefreshToken)), NO_GENERATION);
+    this.spendDropped(earlier, state, NO_GENERATION);
     this.#issued.clear();
     for (const value of storedValues(state)) this.#spent.delete(value);
   }
