@@ -48,10 +48,12 @@ pub(crate) fn write_reply(
     outcome: Outcome,
     document: Option<Bytes>,
     warnings: Vec<String>,
+    kept: Option<Vec<String>>,
 ) -> Vec<Bytes> {
     let written = Written {
         outcome,
         warnings,
+        kept,
         session: None,
     };
     let mut head = serde_json::to_string(&written).expect("it has only strings");
@@ -104,5 +106,6 @@ const fn line(listed: &ListedSession) -> ListEntry<'_> {
         expired: listed.expired,
         size: listed.bytes,
         summary: &listed.summary,
+        health: listed.health.as_slice(),
     }
 }

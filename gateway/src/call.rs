@@ -358,7 +358,7 @@ impl Call {
 
 /// The longest time for a request. It is shorter than the model's limit for `not_after`, because the clocks of nodes
 /// differ.
-const MAX_REQUEST_TIME: Duration = Duration::from_mins(1);
+pub(crate) const MAX_REQUEST_TIME: Duration = Duration::from_mins(1);
 const _: () = assert!(MAX_REQUEST_TIME.as_secs() < model::limits::MAX_NOT_AFTER.as_secs());
 
 /// The deadline of a request.

@@ -165,7 +165,7 @@ pub fn parse(value: &str) -> Result<Condition, BadCondition> {
 }
 
 /// Parses the text of a tag. `None` if no gateway issues such tags.
-fn ours(opaque: &str, weak: bool) -> Option<Tag> {
+pub(crate) fn ours(opaque: &str, weak: bool) -> Option<Tag> {
     let (opaque, session) = match opaque.split_once('@') {
         Some((opaque, id)) => (opaque, Some(id.parse().ok()?)),
         None => (opaque, None),

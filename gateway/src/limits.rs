@@ -103,6 +103,8 @@ pub struct Admission {
     /// Memory for bodies, in units of [`PIECE`].
     pieces: Arc<Pool>,
     watches: Arc<Pool>,
+    /// Requests that wait for a lock: a quarter of all requests. That is half of what one tenant may have waiting.
+    lock_waits: Arc<Pool>,
 }
 
 /// The turn of a large conversion. Dropping it starts the next one.
@@ -135,6 +137,7 @@ impl Admission {
             conversion_places: Mutex::default(),
             pieces: Pool::new(limits.body_bytes / PIECE),
             watches: Pool::new(limits.watches),
+            lock_waits: Pool::new(requests / 4),
         }
     }
 
@@ -187,6 +190,11 @@ impl Admission {
     /// [`Code::Overloaded`].
     pub(crate) fn acquire_watch(&self, tenant: TenantId) -> Result<PoolPermit, ApiError> {
         self.watches.take(tenant, 1)
+    }
+
+    /// Reserves a place for a request that waits for a lock, if there is one.
+    pub(crate) fn acquire_lock_wait(&self, tenant: TenantId) -> Option<PoolPermit> {
+        self.lock_waits.take(tenant, 1).ok()
     }
 
     /// The admission of one tenant.

@@ -57,6 +57,12 @@ impl<'a> Query<'a> {
         pair.map(|(_, value)| value.as_ref())
     }
 
+    /// Whether a name has different values.
+    pub(crate) fn is_repeated(&self, name: &str) -> bool {
+        let (first, mut pairs) = (self.get(name), self.0.iter());
+        pairs.any(|(other, value)| other == name && first != Some(value.as_ref()))
+    }
+
     /// The warnings for what a route with the parameters `known` ignores. They are printable ASCII, and show no value.
     #[must_use]
     pub fn ignored(&self, known: &[&str]) -> Vec<String> {

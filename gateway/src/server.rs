@@ -154,6 +154,9 @@ impl Server {
             route.needs.check(&caller)?;
             let handler = handler?;
             route.operation.check_format(&*self.app.tenancy)?;
+            if !method.is_safe() {
+                routes::check_honored(&route.operation, &parts)?;
+            }
             let call = Call::new(&self.app, caller, parts, body, matched.parameters, permit);
             if !route.waits {
                 // Pinned for the same reason as in `answer`: awaiting it by value would copy it.

@@ -99,6 +99,16 @@ codes! {
     NameTaken 409 "name_taken" "Another session has this name: delete that one first, or choose another name"
     /// The session has another name. Save it under the new name.
     AlreadyNamed 409 "already_named" "The session has another name, and a name cannot be changed: save the session under the new name"
+    /// The token in `PSP-Lock` is not that of the live lock. Take a new lock, and load the session again.
+    LockLost 409 "lock_lost" "The lock has ended: take a new lock, and load the session again"
+    /// The base version is forgotten, or is not one of this session. Load the session again.
+    BaseTooOld 409 "base_too_old" "The base version is too old, or is not one of this session: load the session again"
+    /// The site has another `generation`. Do not send the token: use the stored answers, or load again.
+    OutdatedGeneration 409 "outdated_generation" "The site has another generation, so do not send the refresh token: use the stored answers, or load the session again"
+    /// An earlier refresh may have spent the token. Log in again, and save.
+    RefreshInterrupted 409 "refresh_interrupted" "An interrupted refresh may have spent the token: log in again, and save the session"
+    /// A refresh of the site has begun under this lock. Store its answer, or cancel it.
+    RefreshInProgress 409 "refresh_in_progress" "A refresh of the site is in progress: store its answer, or cancel it"
     /// The session has expired (`expired`). Renew it, or log in again.
     SessionExpired 410 "session_expired" "Session has expired"
     /// The session has another version (`version`) than `If-Match` names. Read, merge, and write again.
@@ -115,10 +125,12 @@ codes! {
     ChecksumMismatch 422 "checksum_mismatch" "Session checksum validation failed"
     /// The `Idempotency-Key` was used for another request. Use a new one.
     KeyReused 422 "idempotency_key_reused" "The idempotency key was used for another request"
+    /// The session is locked (`holder`, `expires`). Wait for the lock, or send its token in `PSP-Lock`.
+    Locked 423 "locked" "The session is locked: wait for the lock with `waitSeconds` in POST /api/v2/sessions/{id}/lock, or send its token in PSP-Lock"
     /// The route speaks WebSocket. Open a WebSocket.
     UpgradeRequired 426 "upgrade_required" "This route speaks WebSocket"
     /// A session gets over 1,024 changes in 10 s or has 512 queued, or a limit on idempotency keys, API keys,
-    /// large uploads or subscriptions is reached. Wait for `Retry-After`, and write less often.
+    /// large uploads, locks or subscriptions is reached. Wait for `Retry-After`, and write less often.
     TooManyRequests 429 "too_many_requests" "Too many requests"
     /// This address sends too many requests (`limit`). Wait for `Retry-After`.
     AddressLimit 429 "address_limit" "Too many requests come from this address"
@@ -202,6 +214,13 @@ optional_members! {
         expired: String,
         /// With `version_mismatch`: the session's version. With `branch_lost`: the lost version.
         version: String,
+        /// With `locked`: the name that the lock's holder gave.
+        holder: String,
+        /// With `locked`: when the lock ends unless it is renewed.
+        #[schema(format = DateTime)]
+        expires: String,
+        /// With `outdated_generation`: the site's generation.
+        generation: u64,
         /// The limit that was reached: `liveSessions`, `storedBytes`, `callsPerDay`, `burst`, `callsPerSecond`,
         /// `spendingCapMicroDollars`, `auditedChanges` or `requestsPerAddress`.
         limit_name: String,

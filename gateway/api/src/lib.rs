@@ -16,6 +16,7 @@ pub mod records;
 pub mod scale;
 pub mod server;
 pub mod sessions;
+pub mod sharing;
 pub mod tenants;
 pub mod usage;
 pub mod watch;

@@ -1,5 +1,7 @@
 //! The requests and answers of the routes for sessions, their older versions and their conflicts.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -44,6 +46,10 @@ pub struct Written {
     /// What the server removed, changed or cannot use, and unknown members. A warning never contains a value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The sites whose change was not taken: the stored login stays. A save by site always has this member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub kept: Option<Vec<String>>,
     /// The stored session. It is missing with `Prefer: return=minimal`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -159,6 +165,9 @@ pub struct Summary {
     pub description: Option<String>,
     /// Its first 64 tags of at most 256 bytes.
     pub tags: Vec<String>,
+    /// For at most 64 sites: `ok`, `ends_soon`, `needs_login` or `unknown`. It is missing if no site is known.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub health: BTreeMap<String, String>,
     /// Its counts and sizes.
     #[serde(flatten)]
     pub facts: Facts,

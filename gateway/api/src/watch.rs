@@ -1,5 +1,7 @@
 //! The messages of watches, over a WebSocket or as server-sent events.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -74,6 +76,15 @@ pub enum WatchMessage {
     Error(Box<Refusal>),
     /// A stream of server-sent events ends with this error.
     Ended(Box<Refusal>),
+    /// Only with `health=true`: the health of the session's sites, at the start and after each change.
+    #[serde(rename_all = "camelCase")]
+    Health {
+        /// The session's id.
+        #[schema(format = "uuid")]
+        session_id: String,
+        /// For each site: `ok`, `ends_soon`, `needs_login` or `unknown`.
+        health: BTreeMap<String, String>,
+    },
 }
 
 /// A change of a watched session.

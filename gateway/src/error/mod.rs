@@ -10,6 +10,7 @@
 //! or a region.
 
 mod refusals;
+mod sharing;
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -169,6 +170,7 @@ impl From<Refused> for ApiError {
             Refused::Residency => Code::Residency.into(),
             Refused::Erased => Code::TenantNotFound.into(),
             Refused::Invalid(why) => Self::new(Code::InvalidRequest, why),
+            Refused::Sharing(refusal) => refusal.into(),
         }
     }
 }

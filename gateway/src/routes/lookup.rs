@@ -244,7 +244,9 @@ mod tests {
     fn a_name_is_resolved_first_unless_the_store_takes_it() {
         for row in ROUTES {
             let posts = ["/clean", "/erase", "/undelete"];
+            let sharing = ["/lock", "/sites", "/health", "/refresh"];
             let takes_name = row.path == "/api/v2/sessions/{id}"
+                || sharing.iter().any(|end| row.path.ends_with(end))
                 || row.method == Method::POST && posts.iter().any(|end| row.path.ends_with(end));
             let needs_id = row.path.contains("/sessions/{id}") && !takes_name;
             assert_eq!(matches!(row.handler, Handler::ById(_)), needs_id, "{row:?}");

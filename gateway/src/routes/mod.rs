@@ -5,6 +5,8 @@
 //! | `sessions` | version 2: create, change, delete, clean |
 //! | `reads`, `lists` | version 2: read, stats; list |
 //! | `forms` | for these routes: the forms of tools |
+//! | `named_writes` | for these routes: writes by name |
+//! | `sharing` | locks, sites, refreshes and reports of health |
 //! | `names` | gives a session a name |
 //! | `expiry` | warns that a restored or named session is expired |
 //! | `revisions` | older versions of a session |
@@ -40,6 +42,7 @@ mod health;
 mod home;
 mod lists;
 mod lookup;
+mod named_writes;
 mod names;
 pub mod openapi;
 mod operation;
@@ -47,6 +50,7 @@ mod reads;
 mod revisions;
 mod route;
 mod sessions;
+mod sharing;
 mod table;
 mod tenants;
 mod v1;
@@ -63,6 +67,7 @@ pub use admin::{ADMIN_ROUTES, AdminHandler, AdminRoute};
 pub(crate) use lookup::{Action, Matched, find, labels};
 pub use operation::Operation;
 pub use route::{RequiredPermissions, Route, Scope};
+pub(crate) use sharing::saves::check_honored;
 pub use table::ROUTES;
 
 /// Checks that the session exists and that the caller may see it. For streams, and for routes that have released

@@ -112,6 +112,11 @@ impl Operation {
         }
     }
 
+    /// Whether the route has this parameter.
+    pub(super) fn takes(&self, parameter: &Parameter) -> bool {
+        self.parameters.iter().any(|own| own.name == parameter.name)
+    }
+
     /// The warnings for the parts of a query that the route ignores. Both listeners add them to a success.
     pub(crate) fn query_warnings(&self, query: Option<&str>) -> Vec<String> {
         match query.map(Query::parse) {

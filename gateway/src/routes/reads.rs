@@ -21,10 +21,10 @@ const LACKS_ANSWER: &str = "the saved state lacks the newest answer to a refresh
 
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     let view = View::of(&call)?;
-    read_as(call, view).await
+    read_as(&call, view).await
 }
 
-pub(super) async fn read_as(call: Call, view: View) -> Result<Response, ApiError> {
+pub(super) async fn read_as(call: &Call, view: View) -> Result<Response, ApiError> {
     let address = call.address()?;
     let format = view.format();
     let none_match = call.if_none_match()?.filter(|_| format.is_some());
@@ -36,7 +36,7 @@ pub(super) async fn read_as(call: Call, view: View) -> Result<Response, ApiError
             .collect(),
         Some(Condition::Any) | None => Vec::new(),
     };
-    let mut found = fetch(&call, address, &known).await?;
+    let mut found = fetch(call, address, &known).await?;
     let version = found.version();
     if let Some(wanted) = call.if_match()?
         && !wanted.contains(&version)
@@ -67,8 +67,8 @@ pub(super) async fn read_as(call: Call, view: View) -> Result<Response, ApiError
     if stored.lacks_answer {
         append_warning(&mut found.headers, LACKS_ANSWER);
     }
-    let answer = view.answer(&call, *stored, found.headers).await?;
-    answer.send(&call).await
+    let answer = view.answer(call, *stored, found.headers).await?;
+    answer.send(call).await
 }
 
 pub(super) async fn stats(call: Call) -> Result<Response, ApiError> {

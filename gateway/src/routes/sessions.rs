@@ -8,25 +8,27 @@ use std::pin::pin;
 use api::sessions::{Cleaned, Status};
 use axum::response::Response;
 use document::forms::{Form, Imported};
+use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use http::{Method, StatusCode};
-use interface::{Failure, NamedWrite, Refused, WriteOp, WriteOptions, WriteReply, WriteRequest};
+use interface::{WriteOp, WriteOptions, WriteReply, WriteRequest};
 use model::codec::Blob;
 use model::format::Format as DataFormat;
 use model::id::Version;
-use model::name::SessionName;
 use model::tagged::Added;
 use tokio::time::timeout_at;
 
 use super::birth;
 use super::forms::{self, render};
+use super::named_writes::{only_creates, write_named};
 use super::reads::fetch;
-use crate::address::{Address, by_name};
+use super::sharing::input::lock_token;
+use super::sharing::saves::{self, SiteOptions};
+use crate::address::Address;
 use crate::answers::{self, outcome};
 use crate::body::ReceivedBody;
 use crate::call::{CONSISTENCY, Call, PREFER, new_request_id};
 use crate::error::{ApiError, Code};
-use crate::etag::{self, Condition, Format};
+use crate::etag::Format;
 use crate::media::{self, Accepts};
 use crate::respond::{Answer, empty, insert_name};
 
@@ -37,7 +39,7 @@ pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-rep
 const SKIP_UNCHANGED: &str = "skip-unchanged";
 
 /// How long the store may still report the result after a write's deadline. Then the answer is 504.
-const RESULT_GRACE: std::time::Duration = std::time::Duration::from_millis(500);
+pub(super) const RESULT_GRACE: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// The API version of a creation's body.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,21 +50,21 @@ pub(super) enum Creation {
     V2,
 }
 
-pub(super) async fn create(call: Call) -> Result<Response, ApiError> {
-    create_as(call, Creation::V2).await
+pub(super) async fn create(mut call: Call) -> Result<Response, ApiError> {
+    create_as(&mut call, Creation::V2).await
 }
 
-pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Response, ApiError> {
-    check_spending(&call).await?;
+pub(super) async fn create_as(call: &mut Call, creation: Creation) -> Result<Response, ApiError> {
+    check_spending(call).await?;
     if creation == Creation::V1 {
         media::check(&call.parts, Accepts::JsonOrText)?;
     }
-    let named = forms::named_form(&call)?;
+    let named = forms::named_form(call)?;
     let body = call.body().await?;
     let (op, warnings) = match creation {
         Creation::V1 => (WriteOp::CreateV1(Blob(body.bytes.clone())), Vec::new()),
         Creation::V2 => {
-            let mut imported = forms::import(&call, &body.bytes, named).await?;
+            let mut imported = forms::import(call, &body.bytes, named).await?;
             if imported.is_empty {
                 imported
                     .warnings
@@ -76,18 +78,18 @@ pub(super) async fn create_as(mut call: Call, creation: Creation) -> Result<Resp
     } else {
         Format::Psp
     };
-    let done = write(&call, Write::new(None, op, body)).await?;
-    AppliedWrite { warnings, ..done }.created(&call, form).await
+    let done = write(call, Write::new(None, op, body)).await?;
+    AppliedWrite { warnings, ..done }.created(call, form).await
 }
 
 /// The tenant's spending cap, while the gateway must check it. From format 13 on, the store does.
-fn cap_to_check(call: &Call) -> Option<i64> {
+pub(super) fn cap_to_check(call: &Call) -> Option<i64> {
     let cap = call.caller.access.spending_cap;
     cap.filter(|_| call.app.tenancy.format() < DataFormat::PLAN_PERIODS)
 }
 
 /// Fails if the gateway finds that the tenant's spending cap permits no new session.
-async fn check_spending(call: &Call) -> Result<(), ApiError> {
+pub(super) async fn check_spending(call: &Call) -> Result<(), ApiError> {
     let Some(cap) = cap_to_check(call) else {
         return Ok(());
     };
@@ -99,6 +101,7 @@ async fn check_spending(call: &Call) -> Result<(), ApiError> {
 pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
     let address = call.address()?;
     let asks_to_replace = asks_to_replace(&call)?;
+    let sites = saves::options(&call)?;
     let named = forms::named_form(&call)?;
     let body = call.body().await?;
     let Imported {
@@ -113,14 +116,15 @@ pub(super) async fn put(mut call: Call) -> Result<Response, ApiError> {
     let (session, op) = (Some(address), WriteOp::Put(Blob(document)));
     let change = Write {
         replaces_login: storage.is_some() || asks_to_replace,
+        sites,
         ..Write::new(session, op, body)
     };
-    let done = write(&call, change).await?;
+    let mut done = write(&call, change).await?;
     let has_created = done.reply.version == Version::FIRST && !done.reply.report.is_skipped;
     if is_empty {
         warnings.push(Imported::empty_warning(has_created).to_owned());
     }
-    let done = AppliedWrite { warnings, ..done };
+    done.warnings = warnings;
     if has_created {
         return done.created(&call, Format::Psp).await;
     }
@@ -208,6 +212,7 @@ struct Write {
     body: ReceivedBody,
     /// See [`WriteOptions::replaces_login`].
     replaces_login: bool,
+    sites: Option<Box<SiteOptions>>,
 }
 
 impl Write {
@@ -217,6 +222,7 @@ impl Write {
             op,
             body,
             replaces_login: false,
+            sites: None,
         }
     }
 }
@@ -227,6 +233,7 @@ pub(super) struct AppliedWrite {
     headers: HeaderMap,
     /// Whether the client wants no document back.
     minimal: bool,
+    is_by_site: bool,
     /// What the conversion of the body has removed or changed.
     warnings: Vec<String>,
 }
@@ -266,7 +273,8 @@ impl AppliedWrite {
             }
             None => (None, version),
         };
-        let parts = answers::write_reply(outcome(session, word), document, warnings);
+        let kept = Some(report.kept).filter(|kept| self.is_by_site || !kept.is_empty());
+        let parts = answers::write_reply(outcome(session, word), document, warnings, kept);
         let answer = Answer {
             headers: self.headers,
             ..Answer::json(status, parts)
@@ -285,7 +293,7 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
     let minimal = call.prefers_minimal()?;
     let seen = call.seen_versions()?;
     let idempotency = call.idempotency(&write.body).await?;
-    let creates = write.session.is_none();
+    let (creates, is_by_site) = (write.session.is_none(), write.sites.is_some());
     let session = match &write.session {
         Some(Address::Id(session)) => *session,
         // The name finds the first attempt of a repeated request, so the session is born near the client.
@@ -320,6 +328,8 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
             replaces_login: write.replaces_login,
             predecessor: None,
             skip_unchanged: has_body && prefers_skip(call)?,
+            lock: lock_token(call)?,
+            by_site: write.sites.as_ref().map(|sites| sites.by_site.clone()),
         }),
         tag: call.caller.access.tag.clone(),
     };
@@ -331,7 +341,8 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
     let applied = async {
         match write.session {
             Some(Address::Name(name)) => {
-                Box::pin(write_named(call, name, request, only_creates)).await
+                let base = write.sites.and_then(|sites| sites.base_session);
+                Box::pin(write_named(call, name, request, only_creates, base)).await
             }
             Some(Address::Id(_)) | None => {
                 Ok(call.app.sessions.write(request, call.permit()).await?)
@@ -356,13 +367,8 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
         CONSISTENCY,
         call.consistency_token(&seen, reply.session, reply.version),
     );
-    let preferences = [
-        (minimal, "return=minimal"),
-        (reply.report.is_skipped, SKIP_UNCHANGED),
-    ];
-    for (_, name) in preferences.iter().filter(|(is_applied, _)| *is_applied) {
-        headers.append(PREFERENCE_APPLIED, HeaderValue::from_static(name));
-    }
+    append_preferences(&mut headers, &reply, minimal);
+    saves::insert_kept(&mut headers, &reply.report.kept);
     if idempotency.is_some() && reply.replayed {
         headers.insert(REPLAYED, HeaderValue::from_static("true"));
     }
@@ -370,8 +376,19 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
         reply,
         headers,
         minimal,
+        is_by_site,
         warnings: Vec::new(),
     })
+}
+
+fn append_preferences(headers: &mut HeaderMap, reply: &WriteReply, minimal: bool) {
+    let preferences = [
+        (minimal, "return=minimal"),
+        (reply.report.is_skipped, SKIP_UNCHANGED),
+    ];
+    for (_, name) in preferences.iter().filter(|(is_applied, _)| *is_applied) {
+        headers.append(PREFERENCE_APPLIED, HeaderValue::from_static(name));
+    }
 }
 
 /// Whether `Prefer` has [`SKIP_UNCHANGED`].
@@ -382,7 +399,7 @@ fn prefers_skip(call: &Call) -> Result<bool, ApiError> {
 }
 
 /// The headers with the written session's name and leader.
-fn session_headers(call: &Call, reply: &WriteReply) -> HeaderMap {
+pub(super) fn session_headers(call: &Call, reply: &WriteReply) -> HeaderMap {
     let mut headers = HeaderMap::new();
     let stored = reply.stored.as_ref();
     let own_name = stored.and_then(|stored| stored.sections.summary().unique_name.as_ref());
@@ -394,74 +411,4 @@ fn session_headers(call: &Call, reply: &WriteReply) -> HeaderMap {
         headers.insert(LEADER, leader);
     }
     headers
-}
-
-/// Whether the request is a `PUT` by name with `If-None-Match: *`. The header has no meaning for other changes.
-fn only_creates(call: &Call) -> Result<bool, ApiError> {
-    if call.parts.method == Method::POST {
-        return Ok(false);
-    }
-    match call.if_none_match()? {
-        None => Ok(false),
-        Some(Condition::Any) if call.parts.method == Method::PUT && call.name().is_some() => {
-            Ok(true)
-        }
-        Some(_) => Err(ApiError::new(
-            Code::InvalidHeader,
-            "If-None-Match has no meaning for a change; use If-Match, or `If-None-Match: *` in a PUT by name",
-        )),
-    }
-}
-
-/// Carries out a write by name. A `PUT` without `If-Match` creates the session if no session has the name.
-async fn write_named(
-    call: &Call,
-    name: SessionName,
-    request: WriteRequest,
-    only_creates: bool,
-) -> Result<WriteReply, ApiError> {
-    let is_put = call.parts.method == Method::PUT;
-    let condition = call.condition(&header::IF_MATCH)?;
-    let may_create = is_put && condition.is_none();
-    let has_cap = cap_to_check(call).is_some();
-    let write = NamedWrite {
-        name,
-        request,
-        may_create: may_create && !has_cap,
-        if_match: match &condition {
-            Some(Condition::Tags(tags)) if !only_creates => etag::versions_by_session(tags),
-            Some(_) | None => Vec::new(),
-        },
-        only: call.caller.access.session,
-    };
-    let store = by_name(&*call.app.sessions)?;
-    let creation = (may_create && has_cap).then(|| write.clone());
-    let mut written = store.write_named(write, call.permit()).await;
-    // The spending cap is only for new sessions, and its check may wait for other regions.
-    if let (Some(mut creation), Err(Failure::Refused(Refused::NotFound))) = (creation, &written) {
-        check_spending(call).await?;
-        creation.may_create = true;
-        written = store.write_named(creation, call.permit()).await;
-    }
-    match written {
-        Ok(reply) => {
-            call.set_resolved(reply.session);
-            Ok(reply)
-        }
-        Err(Failure::Refused(Refused::NotFound)) if is_put && !may_create => Err(ApiError::new(
-            Code::VersionMismatch,
-            "No session has this name: leave out If-Match to create it",
-        )),
-        Err(Failure::Refused(Refused::VersionMismatch { .. })) if only_creates => {
-            Err(ApiError::new(
-                Code::VersionMismatch,
-                "A session has this name already: leave out If-None-Match to replace it",
-            ))
-        }
-        // The error has no `ETag`: one without the session's id could match a later session of this name.
-        Err(Failure::Refused(Refused::VersionMismatch { current })) => {
-            Err(ApiError::from(Code::VersionMismatch).with_version(current))
-        }
-        Err(failure) => Err(failure.into()),
-    }
 }

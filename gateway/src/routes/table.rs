@@ -10,16 +10,22 @@ use api::sessions::{
     Cleaned, ConflictInput, ConflictingSessions, Conflicts, List, MoveInput, Moved, NameInput,
     Named, Outcome, Revisions, SessionReceipt, Stats, Status, Written, WrittenV1,
 };
+use api::sharing::{
+    AnswerInput, HeldLock, LockInput, RefreshInput, RenewalInput, ReportInput, SiteInput, Sites,
+};
 use api::tenants::{MemberInput, Tenant, TenantInput};
 use api::usage::{Analytics, Usage};
 use http::Method;
+use model::format::Format;
 
 use super::handler::Handler;
 use super::openapi::parts::{
-    AFTER_RECORD, CONSISTENCY, CURSOR, ETAG, EXPORT_FORMAT, FIRST_DAY, FROM_VERSION, IDEMPOTENCY,
-    IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER,
-    LIMIT, LOCATION, MEMBER, NAME, OF_MONTH, OFFSET, ONLY_CREATE, OUTPUT_FORMAT, PLAYWRIGHT,
-    PREFER, REPLACE, SEEN, STALENESS, TAG, TOKEN, URL, WARNING,
+    AFTER_GENERATION, AFTER_RECORD, AS_OF, BASE, BREAK_LOCK, CONFLICT, CONSISTENCY, CURSOR, ETAG,
+    EXPORT_FORMAT, FIRST_DAY, FROM_VERSION, GENERATIONS, HEALTH_FILTER, IDEMPOTENCY, IF_MATCH,
+    IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, KEPT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER, LIMIT,
+    LOCATION, LOCK, MEMBER, NAME, OF_MONTH, OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT,
+    PLAYWRIGHT, PREFER, REFRESH, REPLACE, SEEN, SHARING, SITE_FILTER, SITE_GROUP, SITES, STALENESS,
+    TAG, TICKET, TOKEN, URL, WARNING, WITH_HEALTH,
 };
 use super::openapi::schemas::{
     events, input_forms, json, json_lines, ledger, merge_patch, messages, nothing, object,
@@ -27,6 +33,7 @@ use super::openapi::schemas::{
 };
 use super::operation::{MESSAGES, Operation};
 use super::route::{RequiredPermissions, Route, Scope};
+use super::sharing::{self, locks, sites};
 use super::{
     browsers, conflicts, edges, erase, health, home, lists, names, reads, revisions, sessions,
     tenants, v1, watch,
@@ -59,6 +66,13 @@ macro_rules! plain {
 macro_rules! by_id {
     ($handler:path) => {
         Handler::ById(|call| Box::pin($handler(call)))
+    };
+}
+
+/// A handler of [`mod@sharing`]. It gets the path as it is.
+macro_rules! sharing {
+    ($handler:path) => {
+        Handler::Plain(|call| Box::pin(sharing::with_headers($handler(call))))
     };
 }
 
@@ -107,7 +121,8 @@ pub const ROUTES: &[Route] = rows! {
 
     GET "/api/v2/sessions" READ_SESSIONS Direct plain!(lists::list),
         listSessions "Lists sessions, without the values of cookies and storage."
-        .parameters(&[TAG, LABEL, LIMIT, OFFSET, CURSOR]).answer(200, json::<List>, &[WARNING]);
+        .parameters(&[TAG, LABEL, SITE_FILTER, HEALTH_FILTER, LIMIT, OFFSET, CURSOR])
+        .answer(200, json::<List>, &[WARNING]);
     POST "/api/v2/sessions" WRITE_SESSIONS Direct Handler::Create,
         createSession "Creates a session."
         .parameters(&[INPUT_FORMAT, INPUT_URL, IDEMPOTENCY, PREFER, SEEN]).optional_body(input_forms)
@@ -119,15 +134,16 @@ pub const ROUTES: &[Route] = rows! {
         .answer(304, nothing, &[ETAG, TOKEN, STALENESS]);
     PUT "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Put,
         updateSession "Replaces the fields that the body has, except null ones. With `@NAME`, it creates a missing session."
-        .parameters(&[INPUT_FORMAT, INPUT_URL, REPLACE, IF_MATCH, ONLY_CREATE, IDEMPOTENCY, PREFER, SEEN]).body(input_forms)
-        .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER])
-        .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, NAME, LEADER]).errors(&[451]);
+        .parameters(&[INPUT_FORMAT, INPUT_URL, REPLACE, IF_MATCH, ONLY_CREATE, IDEMPOTENCY, PREFER, SEEN,
+            LOCK, SITES, BASE, GENERATIONS, CONFLICT, REFRESH, SITE_GROUP]).body(input_forms)
+        .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER, KEPT])
+        .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, NAME, LEADER]).errors(&[423, 451]);
     PATCH "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Patch,
         patchSession "Applies a JSON merge patch (RFC 7396). Null removes a field."
-        .parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN]).body(merge_patch)
+        .parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK]).body(merge_patch).errors(&[423])
         .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER]);
     DELETE "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Delete,
-        deleteSession "Deletes a session.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN])
+        deleteSession "Deletes a session.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK]).errors(&[423])
         .answer(200, outcome!(Outcome, Deleted), &[TOKEN, LEADER]).answer(204, nothing, &[]);
     GET "/api/v2/sessions/{id}/stats" READ_SESSION Direct by_id!(reads::stats),
         sessionStats "Counts a session's cookies, storage entries and domains."
@@ -150,7 +166,7 @@ pub const ROUTES: &[Route] = rows! {
         .body(json::<MoveInput>).answer(200, outcome!(Moved, Moved), &[ETAG]).errors(&[451]);
     POST "/api/v2/sessions/{id}/erase" WRITE_SESSION Control plain!(erase::erase),
         eraseSession "Destroys a live or deleted session and its encryption key. This cannot be undone."
-        .parameters(&[IF_MATCH, IDEMPOTENCY]).ok(json::<SessionReceipt>);
+        .parameters(&[IF_MATCH, IDEMPOTENCY]).ok(json::<SessionReceipt>).errors(&[423]);
     GET "/api/v2/sessions/{id}/erase" READ_SESSION Control by_id!(erase::show),
         showErasure "Returns the receipt of a session's erasure.".ok(json::<SessionReceipt>);
     POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting plain!(erase::undelete),
@@ -158,11 +174,42 @@ pub const ROUTES: &[Route] = rows! {
         .answer(200, outcome!(Outcome, Undeleted), &[ETAG, WARNING]).errors(&[412]);
     // The name is not resolved first: a repeated request must find the session of its first try.
     POST "/api/v2/sessions/{id}/clean" WRITE_SESSION Direct plain!(sessions::clean),
-        cleanSession "Removes the cookies that have expired.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN])
-        .answer(200, outcome!(Cleaned, Cleaned), &[ETAG, TOKEN, LEADER]);
+        cleanSession "Removes the cookies that have expired.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK])
+        .answer(200, outcome!(Cleaned, Cleaned), &[ETAG, TOKEN, LEADER]).errors(&[423]);
     GET "/api/v2/sessions/{id}/events" READ_SESSION Waiting by_id!(watch::events),
         sessionEvents "Streams a session's changes as server-sent events. An event's id is the version, by name `VERSION@ID`."
-        .parameters(&[LAST_EVENT_ID, FROM_VERSION]).ok(events);
+        .parameters(&[LAST_EVENT_ID, FROM_VERSION, WITH_HEALTH]).ok(events);
+    POST "/api/v2/sessions/{id}/lock" WRITE_SESSION Direct sharing!(locks::acquire),
+        lockSession "Takes the lock of a session or of a free name, or waits for it.".since(Format::SHARING)
+        .parameters(&[TICKET]).optional_body(json::<LockInput>)
+        .answer(200, json::<HeldLock>, &[SHARING, NAME, LEADER]).errors(&[423, 451]);
+    PUT "/api/v2/sessions/{id}/lock" WRITE_SESSION Direct sharing!(locks::renew),
+        renewLock "Renews a lock.".since(Format::SHARING).parameters(&[LOCK, TICKET])
+        .optional_body(json::<RenewalInput>).answer(200, json::<HeldLock>, &[SHARING, NAME, LEADER]);
+    DELETE "/api/v2/sessions/{id}/lock" WRITE_SESSION Direct sharing!(locks::release),
+        releaseLock "Releases a lock. An owner can break it.".since(Format::SHARING)
+        .parameters(&[LOCK, BREAK_LOCK, TICKET]).answer(204, nothing, &[SHARING, NAME, LEADER]);
+    GET "/api/v2/sessions/{id}/sites" READ_SESSION Direct sharing!(sites::show),
+        listSites "Returns a session's lock, and the generation and health of each site.".since(Format::SHARING)
+        .parameters(&[AS_OF]).answer(200, json::<Sites>, &[SHARING, NAME]);
+    PATCH "/api/v2/sessions/{id}/sites" WRITE_SESSION Direct sharing!(sites::configure),
+        configureSite "Changes a site's refresh patterns and group.".since(Format::SHARING)
+        .parameters(&[LOCK, TICKET]).body(json::<SiteInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
+    POST "/api/v2/sessions/{id}/health" WRITE_SESSION Direct sharing!(sites::report),
+        reportHealth "Reports whether a site's login worked.".since(Format::SHARING)
+        .parameters(&[LOCK, TICKET]).body(json::<ReportInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
+    GET "/api/v2/sessions/{id}/refresh" READ_SESSION Direct sharing!(sites::answers),
+        listAnswers "Returns a site's stored answers to refresh requests.".since(Format::SHARING)
+        .parameters(&[OF_SITE, AFTER_GENERATION]).answer(200, json::<Sites>, &[SHARING, NAME]);
+    POST "/api/v2/sessions/{id}/refresh" WRITE_SESSION Direct sharing!(sites::begin_refresh),
+        beginRefresh "Notes that the lock's holder will send a site's refresh token.".since(Format::SHARING)
+        .parameters(&[LOCK, TICKET]).body(json::<RefreshInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
+    PUT "/api/v2/sessions/{id}/refresh" WRITE_SESSION Direct sharing!(sites::store_answer),
+        storeAnswer "Stores the site's answer to a refresh request.".since(Format::SHARING)
+        .parameters(&[LOCK, TICKET]).body(json::<AnswerInput>).answer(200, json::<Sites>, &[SHARING, NAME]);
+    DELETE "/api/v2/sessions/{id}/refresh" WRITE_SESSION Direct sharing!(sites::cancel_refresh),
+        cancelRefresh "Cancels a refresh that has not spent the token.".since(Format::SHARING)
+        .parameters(&[LOCK, OF_SITE, TICKET]).answer(200, json::<Sites>, &[SHARING, NAME]);
     POST "/api/v2/sessions/{id}/connect" WRITE_SESSION Direct by_id!(browsers::connect),
         connectSession "Answers 501: this server has no browser pool.".errors(&[501]);
     GET "/api/v2/browsers" READ_SESSION Direct plain!(browsers::list),
@@ -174,7 +221,7 @@ pub const ROUTES: &[Route] = rows! {
     GET "/api/v2/edges" READ_SESSION Direct plain!(edges::list),
         listEdges "Lists the gateways of all regions, the nearest first.".ok(json::<Edges>);
     GET "/api/v2/ws" READ_SESSION Direct Handler::WebSocket,
-        watch "Opens a WebSocket that delivers the changes of many sessions."
+        watch "Opens a WebSocket that delivers the changes of many sessions.".parameters(&[WITH_HEALTH])
         .answer(101, nothing, &[]).answer(MESSAGES, messages, &[]).errors(&[426]);
 
     POST "/api/v1/sessions" WRITE_SESSIONS Direct plain!(v1::create),

@@ -9,10 +9,10 @@ use crate::routes::forms::View;
 use crate::routes::reads;
 use crate::routes::sessions::{self, Creation};
 
-pub(super) async fn create(call: Call) -> Result<Response, ApiError> {
-    sessions::create_as(call, Creation::V1).await
+pub(super) async fn create(mut call: Call) -> Result<Response, ApiError> {
+    sessions::create_as(&mut call, Creation::V1).await
 }
 
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
-    reads::read_as(call, View::Tagged(Format::V1)).await
+    reads::read_as(&call, View::Tagged(Format::V1)).await
 }

@@ -116,6 +116,7 @@ impl MemoryStore {
             updated: self.clock.now(),
             expires: input.expires,
             sections: input.sections,
+            lacks_answer: false,
         }
     }
 }
@@ -245,6 +246,11 @@ impl Sessions for MemoryStore {
         _permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
         self.begin_call().await?;
+        if let WriteOp::Share(op) = &request.op {
+            self.state.lock().writes.push(request.clone());
+            let stored = self.state.lock().get(request.tenant, request.session)?;
+            return crate::fake_sharing::answer(op, stored).await;
+        }
         let mut state = self.state.lock();
         state.writes.push(request.clone());
         if let Some(replayed) = state.replay(&request)? {
@@ -263,6 +269,7 @@ impl Sessions for MemoryStore {
                 self.fresh(&request, document::create_v1(&body.0).map_err(|e| bad(&e))?),
                 None,
             ),
+            WriteOp::Share(_) => panic!("it was answered above"),
             WriteOp::Put(_) | WriteOp::Patch(_) | WriteOp::Clean | WriteOp::Delete => {
                 self.change(&state, &request, &mut report.warnings)?
             }
@@ -382,6 +389,7 @@ impl Sessions for MemoryStore {
             expired: stored.expires.is_some_and(|at| at <= self.clock.now()),
             bytes: stored.sections.len() as u64,
             summary: stored.sections.summary().clone(),
+            health: Vec::new(),
         });
         Ok(ListReply {
             sessions: sessions.collect(),

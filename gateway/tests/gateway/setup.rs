@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use gateway::{Gateway, GatewayConfig, LimitsConfig, Secrets, TlsConfig};
+use model::format::Format;
 use model::testing::MemoryTenancy;
 use model::time::{Clock, UnixMillis};
 use secrecy::SecretBox;
@@ -39,6 +40,14 @@ impl Setup {
     }
 
     pub(crate) async fn with(limits: LimitsConfig, tls: Option<TlsConfig>) -> Self {
+        Self::start(limits, tls, Format::NEWEST).await
+    }
+
+    pub(crate) async fn with_format(format: Format) -> Self {
+        Self::start(LimitsConfig::default(), None, format).await
+    }
+
+    async fn start(limits: LimitsConfig, tls: Option<TlsConfig>, format: Format) -> Self {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let config = GatewayConfig {
             http: any,
@@ -56,8 +65,9 @@ impl Setup {
         let fake = Arc::new(MemoryStore::new(Arc::clone(&wall)));
         let hooks = Arc::new(Hooks::default());
         let (sessions, clock, admin) = (Arc::clone(&fake), Arc::clone(&wall), Arc::clone(&hooks));
-        let tenancy = Arc::new(MemoryTenancy::new(
-            Arc::<ManualClock>::clone(&wall) as Arc<dyn Clock>
+        let tenancy = Arc::new(MemoryTenancy::with_format(
+            Arc::<ManualClock>::clone(&wall) as Arc<dyn Clock>,
+            format,
         ));
         let stores = (sessions as _, Arc::clone(&tenancy) as _);
         let gateway = Gateway::start(config, secrets, stores.0, stores.1, clock, admin).await;

@@ -31,7 +31,11 @@ impl Socket {
     }
 
     pub(crate) async fn open_with(setup: &Setup, key: &str) -> Self {
-        let mut ask = format!("ws://{}/api/v2/ws", setup.http())
+        Self::open_with_query(setup, key, "").await
+    }
+
+    pub(crate) async fn open_with_query(setup: &Setup, key: &str, query: &str) -> Self {
+        let mut ask = format!("ws://{}/api/v2/ws{query}", setup.http())
             .into_client_request()
             .expect("well formed");
         ask.headers_mut()

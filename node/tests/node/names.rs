@@ -80,6 +80,8 @@ async fn a_name_stands_wherever_an_id_may(cluster: &Cluster) {
         "GET /@GitHub/revisions",
         "GET /@GitHub/revisions/1.2",
         "GET /@GitHub/conflicts",
+        "GET /@GitHub/sites",
+        "GET /@GitHub/refresh?site=github.com",
         "POST /@GitHub/clean",
         "DELETE /@GitHub",
         "POST /@GitHub/undelete",

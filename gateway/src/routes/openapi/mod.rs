@@ -238,7 +238,7 @@ const fn meaning(status: u16) -> &'static str {
         101 => "The connection is a WebSocket now.",
         201 => "It was created, and is on the disks of a quorum.",
         202 => "The work has begun.",
-        204 => "The request succeeded, and the client asked for no body.",
+        204 => "The request succeeded, and the answer has no body.",
         304 => "The client already has this version.",
         503 => "The check failed. The body has the reasons.",
         _ => "The request succeeded.",

@@ -8,7 +8,7 @@ pub(crate) struct Parameter {
     pub(super) component: Option<&'static str>,
     /// `path`, `query` or `header`.
     pub(super) location: &'static str,
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// Its JSON schema.
     pub(super) schema: &'static str,
     pub(super) description: &'static str,
@@ -100,6 +100,33 @@ parameters! {
     SEEN: header "PSP-Consistency" as Token, TEXT;
     /// The version after which the stream continues.
     LAST_EVENT_ID: header "Last-Event-ID" as LastEventId, TEXT;
+    /// The token of the session's lock. Renewals, releases and refreshes need it, and so do writes while a lock lives.
+    LOCK: header "PSP-Lock" as LockToken, TEXT;
+    /// A repetition with this key is not carried out twice. A request for a lock keeps its place, or gets its lock again.
+    TICKET: header "Idempotency-Key" as Ticket, r#"{"type": "string", "minLength": 1, "maxLength": 255}"#;
+
+    /// Saves only these sites, as in `a.example,b.example`. The other sites stay.
+    SITES: query "sites", TEXT;
+    /// The version or ETag that the client loaded, or `0.0` for a free name. The save is merged site by site.
+    BASE: query "base", TEXT;
+    /// The generations of the saved sites, as in `a.example:5,b.example:2`.
+    GENERATIONS: query "generations", TEXT;
+    /// With `base`: a site that both sides have changed stays, also if the save has the lock.
+    CONFLICT: query "conflict", r#"{"type": "string", "enum": ["keep"]}"#;
+    /// Adds this URL pattern of refresh requests to the saved sites.
+    REFRESH: query "refresh", TEXT;
+    /// Joins these sites, and their groups, into one group, as in `a.example,b.example`.
+    SITE_GROUP: query "group", TEXT;
+    /// Ends the lock without its token. This needs an owner's key, and is audited.
+    BREAK_LOCK: query "force", r#"{"type": "boolean", "default": false}"#;
+    /// Shows `savedGeneration` as of this version or ETag.
+    AS_OF: query "version", TEXT;
+    /// The site, or any of its hosts or URLs. It must be given.
+    OF_SITE: query "site", TEXT;
+    /// Returns only the answers after this generation.
+    AFTER_GENERATION: query "after", COUNT_FROM_ZERO;
+    /// Also delivers `health` messages: the present health of the sites, then each change.
+    WITH_HEALTH: query "health", r#"{"type": "boolean", "default": false}"#;
 
     /// The version after which the stream continues. `Last-Event-ID` takes precedence.
     FROM_VERSION: query "from" as From, TEXT;
@@ -125,6 +152,10 @@ parameters! {
     TAG: query "tag", TEXT;
     /// Lists only sessions whose `name` is exactly this.
     LABEL: query "name", TEXT;
+    /// Lists only sessions with this site, given as any of its hosts or URLs.
+    SITE_FILTER: query "site", TEXT;
+    /// Lists only sessions in which a site has this health; with `site`, that site.
+    HEALTH_FILTER: query "health", r#"{"type": "string", "enum": ["ok", "ends_soon", "needs_login", "unknown"]}"#;
     /// The largest number of sessions in the page.
     LIMIT: query "limit", r#"{"type": "integer", "minimum": 1, "maximum": 1000, "default": 1000}"#;
     /// The number of sessions to skip.
@@ -171,6 +202,10 @@ headers! {
     /// The URL of the node that leads the session's shard, if that is another node in this region. Writes
     /// there save a hop.
     LEADER: "PSP-Leader" as Leader, TEXT;
+    /// The sites of `kept` with commas between them, if there are any. It is `*` if they do not fit in 1,024 bytes.
+    KEPT: "PSP-Kept" as Kept, TEXT;
+    /// Always `1`, also with 404: the server has locks, and saves by site.
+    SHARING: "PSP-Sharing" as Sharing, TEXT;
     /// The seconds to wait before a retry.
     RETRY_AFTER: "Retry-After" as RetryAfter, COUNT;
     /// The methods that the path has.
@@ -192,7 +227,7 @@ pub(super) const fn of_errors(status: u16) -> &'static [Header] {
         405 => &[ALLOW],
         412 => &[ETAG],
         429 => &[RETRY_AFTER, RATE_LIMIT, RATE_REMAINING, RATE_RESET],
-        503 | 507 => &[RETRY_AFTER],
+        423 | 503 | 507 => &[RETRY_AFTER],
         _ => &[],
     }
 }

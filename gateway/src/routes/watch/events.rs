@@ -13,6 +13,7 @@ use interface::{NoPermit, ReadReply, ReadRequest, WatchEvent, WatchStream};
 use model::id::{SessionId, Version};
 use tokio::time::Interval;
 
+use super::health::{self, HealthStream};
 use super::{WatchPermit, change_message, changes, heartbeat};
 use crate::app::App;
 use crate::auth::Identity;
@@ -28,6 +29,7 @@ const HEARTBEAT: &[u8] = b": still here\n\n";
 /// `GET /api/v2/sessions/{id}/events`.
 pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
+    let wants_health = health::is_wanted(&call)?;
     let from = last_version(&call, session).await?;
     let place = WatchPermit::take(&call.app, &call.caller)?;
     let watch = changes(&call.app, &call.caller, session, from).await?;
@@ -36,6 +38,11 @@ pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> 
         heartbeat: heartbeat(&call.app),
         app: Arc::clone(&call.app),
         is_by_name: call.name().is_some(),
+        health: if wants_health {
+            health::follow(&call.app, &call.caller, session)
+        } else {
+            stream::pending().boxed()
+        },
         caller: call.caller,
         session,
         changes: Some(watch.changes),
@@ -102,6 +109,7 @@ struct Feed {
     is_by_name: bool,
     /// `None` after the last event.
     changes: Option<WatchStream>,
+    health: HealthStream,
     heartbeat: Interval,
     _place: WatchPermit,
     /// The memory of the last event. When the next one is requested, the last one has been sent.
@@ -122,6 +130,11 @@ impl Feed {
             code = self.key_end.wait() => {
                 let why = self.caller.stream_error(&*self.app.tenancy, code);
                 return Some(self.final_event(why));
+            }
+            // The event has no id, so the client keeps that of the last version.
+            Some(message) = self.health.next() => {
+                let event = format!("event: health\ndata: {message}\n\n");
+                return Some((Ok(event.into()), self));
             }
             change = changes.next() => change?,
             _ = self.heartbeat.tick() => return Some((Ok(Bytes::from_static(HEARTBEAT)), self)),

@@ -10,6 +10,7 @@
 //! - Each session that is delivered counts, and is billed, as a read.
 
 mod events;
+mod health;
 mod socket;
 
 pub(super) use events::events;

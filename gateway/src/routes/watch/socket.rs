@@ -17,6 +17,7 @@ use model::name::SessionName;
 use tokio::time::{Instant, Interval, timeout};
 use tokio_stream::StreamMap;
 
+use super::health::{self, HealthStream};
 use super::{WatchPermit, change_message, changes, heartbeat};
 use crate::address::Address;
 use crate::app::App;
@@ -35,6 +36,7 @@ const MISSED_HEARTBEATS: u32 = 3;
 
 /// `WS /api/v2/ws`.
 pub(in crate::routes) async fn socket(mut call: Call) -> Result<Response, ApiError> {
+    let wants_health = health::is_wanted(&call)?;
     let upgrade = WebSocketUpgrade::from_request_parts(&mut call.parts, &()).await;
     let Call { app, caller, .. } = call;
     let upgrade = upgrade.map_err(|_not_a_websocket| {
@@ -58,6 +60,8 @@ pub(in crate::routes) async fn socket(mut call: Call) -> Result<Response, ApiErr
             subscriptions: StreamMap::new(),
             sessions: HashSet::new(),
             names: HashMap::new(),
+            wants_health,
+            health: StreamMap::new(),
             last_received: Instant::now(),
         };
         tokio::select! {
@@ -79,6 +83,9 @@ struct Watcher {
     sessions: HashSet<SessionId>,
     /// The names by which sessions were subscribed.
     names: HashMap<SessionId, SessionName>,
+    wants_health: bool,
+    /// The health of the subscribed sessions, if the client wants it.
+    health: StreamMap<SessionId, HealthStream>,
     heartbeat: Interval,
     last_received: Instant,
 }
@@ -90,6 +97,7 @@ struct Closed(Option<(u16, &'static str)>);
 enum Event {
     Received(Option<Result<Message, axum::Error>>),
     Change(SessionId, Option<WatchEvent>),
+    Health(String),
     Heartbeat,
     Draining,
 }
@@ -134,6 +142,7 @@ impl Watcher {
             () = self.app.draining.cancelled() => Event::Draining,
             message = self.socket.recv() => Event::Received(message),
             Some((session, change)) = self.subscriptions.next() => Event::Change(session, change),
+            Some((_, message)) = self.health.next() => Event::Health(message),
             _ = self.heartbeat.tick() => Event::Heartbeat,
         }
     }
@@ -150,6 +159,7 @@ impl Watcher {
                 self.send(Message::Ping(Bytes::new())).await
             }
             Event::Change(session, change) => self.deliver(session, change).await,
+            Event::Health(message) => self.send(Message::text(message)).await,
             Event::Received(None | Some(Err(_))) => Err(Closed(None)),
             Event::Received(Some(Ok(message))) => {
                 self.last_received = Instant::now();
@@ -208,6 +218,7 @@ impl Watcher {
         self.subscriptions.remove(&session);
         self.sessions.remove(&session);
         self.names.remove(&session);
+        self.health.remove(&session);
     }
 
     async fn handle_message(&mut self, text: &str) -> Result<(), Closed> {
@@ -267,6 +278,10 @@ impl Watcher {
                     .boxed();
                 self.subscriptions.insert(session, changes);
                 self.sessions.insert(session);
+                if self.wants_health {
+                    let health = health::follow(&self.app, &self.caller, session);
+                    self.health.insert(session, health);
+                }
                 let mut begun = subscription(session);
                 begun.version = Some(watch.after.to_string());
                 if let Address::Name(name) = address {

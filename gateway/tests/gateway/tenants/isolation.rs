@@ -44,6 +44,7 @@ async fn one_tenant_never_sees_anything_of_another_on_any_route() {
         json!({}),
         json!({"name": "x"}),
         json!({"name": "x", "role": "reader"}),
+        json!({"site": "shop.example"}),
     ];
     let queries = [
         "",
@@ -51,6 +52,7 @@ async fn one_tenant_never_sees_anything_of_another_on_any_route() {
         "?name=hush-name",
         "?name=hush-member",
         "?format=csv",
+        "?site=shop.example&force=true",
     ];
     for route in gateway::routes::ROUTES
         .iter()

@@ -31,6 +31,16 @@ GET /api/v2/sessions/{id}/erase read session
 POST /api/v2/sessions/{id}/undelete write session
 POST /api/v2/sessions/{id}/clean write session
 GET /api/v2/sessions/{id}/events read session
+POST /api/v2/sessions/{id}/lock write session
+PUT /api/v2/sessions/{id}/lock write session
+DELETE /api/v2/sessions/{id}/lock write session
+GET /api/v2/sessions/{id}/sites read session
+PATCH /api/v2/sessions/{id}/sites write session
+POST /api/v2/sessions/{id}/health write session
+GET /api/v2/sessions/{id}/refresh read session
+POST /api/v2/sessions/{id}/refresh write session
+PUT /api/v2/sessions/{id}/refresh write session
+DELETE /api/v2/sessions/{id}/refresh write session
 POST /api/v2/sessions/{id}/connect write session
 GET /api/v2/browsers read session
 DELETE /api/v2/browsers/{id} write session

@@ -15,6 +15,7 @@ mod player;
 mod regions;
 mod saves;
 mod served;
+mod sharing;
 
 use std::ops::Range;
 

@@ -60,6 +60,7 @@ pub(super) async fn store(
         outcome,
         warnings,
         session,
+        ..
     } = typed(&json_of(&stored.body)?)?;
     for warning in &warnings {
         console::note(&format!("warning: {}", printable(warning)));

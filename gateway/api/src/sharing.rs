@@ -1,0 +1,197 @@
+//! The requests and answers of the routes by which several agents share one login: locks, sites, refreshes and health.
+//!
+//! Types that hold a lock's token or a site's answer have no `Debug`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A request for a session's lock.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct LockInput {
+    /// How long the lock lasts unless it is renewed: 1 to 600. The default is 60.
+    pub ttl_seconds: Option<f64>,
+    /// How long to wait for the end of another lock: 0 to 55. The default is 0.
+    pub wait_seconds: Option<f64>,
+    /// A name of at most 128 bytes, which other clients see.
+    pub holder: Option<String>,
+}
+
+/// The renewal of a lock.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct RenewalInput {
+    /// How long the lock lasts from now on: 1 to 600. The default is 60.
+    pub ttl_seconds: Option<f64>,
+}
+
+/// A live lock.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Lock {
+    /// The name that its holder gave. It may be empty.
+    pub holder: String,
+    /// When it ends unless it is renewed.
+    #[schema(format = DateTime)]
+    pub expires: String,
+}
+
+/// The lock that the client holds.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct HeldLock {
+    /// The value for `PSP-Lock`.
+    pub token: String,
+    /// Its holder and its end.
+    #[serde(flatten)]
+    pub lock: Lock,
+}
+
+/// The sites of a session, and its lock.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct Sites {
+    /// The session's id.
+    #[schema(format = "uuid")]
+    pub id: String,
+    /// Its version, as in `1.7`.
+    pub version: String,
+    /// The site that the request named, as `sites` spells it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub site: Option<String>,
+    /// Whether the client has encrypted the session. It then has only locks and reports.
+    pub encrypted: bool,
+    /// The live lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub lock: Option<Lock>,
+    /// The sites, by their registrable domains.
+    pub sites: BTreeMap<String, Site>,
+    /// After a report: whether it was ignored, because the site's credentials have changed since its version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignored: bool,
+    /// Only from `GET /refresh`: the site's stored answers, the oldest first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub answers: Option<Vec<StoredAnswer>>,
+}
+
+/// The state of one site's login.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Site {
+    /// Whether the document has cookies or storage of the site.
+    pub stored: bool,
+    /// The number of steps of the login: stored answers, and saves that replaced it.
+    pub generation: u64,
+    /// The step that the document has. The stored answers lead from it to `generation`.
+    pub saved_generation: u64,
+    /// `idle`, `refreshing` or `interrupted`.
+    pub refresh_state: String,
+    /// `ok`, `ends_soon`, `needs_login` or `unknown`.
+    pub health: String,
+    /// What decides the health: `reported`, `interrupted`, `end` or `none`.
+    pub reason: String,
+    /// The latest end of the site's credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, format = DateTime)]
+    pub ends: Option<String>,
+    /// The time of the last report.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, format = DateTime)]
+    pub reported: Option<String>,
+    /// The URL patterns of its refresh requests.
+    pub refresh: Vec<String>,
+    /// All sites of its group. It is empty without a group.
+    pub group: Vec<String>,
+}
+
+/// The settings of a site. Each list adds to the stored one, and an empty list clears it.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SiteInput {
+    /// The site, or any of its hosts or URLs.
+    pub site: String,
+    /// The URL patterns of its refresh requests.
+    pub refresh: Option<Vec<String>>,
+    /// The sites that share one login with it.
+    pub group: Option<Vec<String>>,
+}
+
+/// What an agent has seen at a site.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReportInput {
+    /// The site, or any of its hosts or URLs.
+    pub site: String,
+    /// Whether the login worked.
+    pub status: ReportedStatus,
+    /// The version or ETag of the session that the agent used.
+    pub version: Option<String>,
+}
+
+/// Whether a login worked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReportedStatus {
+    /// The agent was logged in.
+    Ok,
+    /// The agent was logged out.
+    NeedsLogin,
+}
+
+/// The note that the lock's holder is about to send a site's refresh token.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RefreshInput {
+    /// The site, or any of its hosts or URLs.
+    pub site: String,
+    /// The generation of the state from which the token comes.
+    pub generation: u64,
+}
+
+/// The end of a refresh.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AnswerInput {
+    /// The site, or any of its hosts or URLs.
+    pub site: String,
+    /// What the site answered.
+    pub answer: RefreshAnswer,
+}
+
+/// A site's answer to a refresh request. It has at most 64 KiB.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RefreshAnswer {
+    /// The URL of the request.
+    pub url: String,
+    /// The status: 200 to 299.
+    pub status: u16,
+    /// The headers, in order.
+    #[serde(default)]
+    pub headers: Vec<AnswerHeader>,
+    /// The body, in Base64.
+    #[serde(default)]
+    pub body: String,
+}
+
+/// A header of a site's answer.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AnswerHeader {
+    /// Its name.
+    pub name: String,
+    /// Its value.
+    pub value: String,
+}
+
+/// A stored answer to a refresh request.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct StoredAnswer {
+    /// The generation to which it leads.
+    pub generation: u64,
+    /// What the site answered.
+    #[serde(flatten)]
+    pub answer: RefreshAnswer,
+}

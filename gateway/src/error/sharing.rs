@@ -1,0 +1,33 @@
+//! The errors of locks, refreshes and saves by site.
+
+use std::time::Duration;
+
+use model::date::format_date;
+use model::sharing::SharingRefusal;
+
+use super::{ApiError, Code};
+
+/// Most locks are released long before their end, so `Retry-After` does not name that.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+impl From<SharingRefusal> for ApiError {
+    fn from(refusal: SharingRefusal) -> Self {
+        match refusal {
+            SharingRefusal::Locked { holder, until } => Self::retry(Code::Locked, RETRY_AFTER)
+                .with(|details| {
+                    details.holder = Some(holder);
+                    details.expires = Some(format_date(until));
+                }),
+            SharingRefusal::LockLost => Code::LockLost.into(),
+            SharingRefusal::BaseTooOld => Code::BaseTooOld.into(),
+            SharingRefusal::OutdatedGeneration { current } => Self::from(Code::OutdatedGeneration)
+                .with(|details| details.generation = Some(current)),
+            SharingRefusal::RefreshInterrupted => Code::RefreshInterrupted.into(),
+            SharingRefusal::RefreshInProgress => Code::RefreshInProgress.into(),
+            SharingRefusal::TooManyWaiters | SharingRefusal::TooManyPlaceholders => {
+                Self::new(Code::TooManyRequests, refusal.to_string()).retry_after(RETRY_AFTER)
+            }
+            SharingRefusal::Invalid(why) => Self::new(Code::InvalidRequest, why),
+        }
+    }
+}

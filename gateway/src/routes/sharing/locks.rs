@@ -1,0 +1,156 @@
+//! Takes, renews, releases and breaks the lock of a session or of a free name.
+//!
+//! A request that waits for a lock holds no run permit. Such requests get only a part of the node's request places, so
+//! that they cannot keep out the release for which they wait.
+
+use std::future::ready;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use api::sharing::{HeldLock, Lock, LockInput, RenewalInput};
+use axum::response::Response;
+use http::StatusCode;
+use interface::{LOCAL_WORK_TIME, LockStatus, ShareOp, WriteReply, release_after};
+use model::date::format_date;
+use model::sharing::{DEFAULT_LOCK_TTL, MAX_HOLDER_BYTES, MAX_LOCK_TTL, MAX_LOCK_WAIT};
+use tokio::time::sleep;
+
+use super::{ask_store, carry_out, input, report_of};
+use crate::auth::Permission;
+use crate::call::Call;
+use crate::error::{ApiError, Code};
+use crate::respond::{Answer, empty};
+use crate::routes::sessions::session_headers;
+
+const TTL_RANGE: RangeInclusive<Duration> = Duration::from_secs(1)..=MAX_LOCK_TTL;
+const WAIT_RANGE: RangeInclusive<Duration> = Duration::ZERO..=MAX_LOCK_WAIT;
+
+pub(in crate::routes) async fn acquire(mut call: Call) -> Result<Response, ApiError> {
+    let body: LockInput = input::body(&mut call).await?;
+    let ttl = ttl(body.ttl_seconds)?;
+    let wait = duration(body.wait_seconds.unwrap_or(0.0), "waitSeconds", &WAIT_RANGE)?;
+    let holder = body.holder.unwrap_or_default();
+    if holder.len() > MAX_HOLDER_BYTES {
+        let text = format!(
+            "`holder` has {} bytes: use at most {MAX_HOLDER_BYTES}",
+            holder.len()
+        );
+        return Err(ApiError::new(Code::InvalidRequest, text));
+    }
+    let app = &call.app;
+    let place = if wait.is_zero() {
+        None
+    } else {
+        app.admission.acquire_lock_wait(call.caller.tenant)
+    };
+    let reply = if place.is_some() {
+        // The answer must come before the connection counts as idle.
+        let wait = wait.min(app.limits.idle_timeout / 3 * 2);
+        wait_for_lock(&call, ShareOp::Acquire { ttl, wait, holder }).await?
+    } else {
+        let wait = Duration::ZERO;
+        carry_out(&call, ShareOp::Acquire { ttl, wait, holder }).await?
+    };
+    drop(place);
+    held(&call, reply).await
+}
+
+/// Carries out a request that may wait, until the node drains.
+async fn wait_for_lock(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
+    let (draining, retry_after) = (&call.app.draining, Duration::from_secs(1));
+    if draining.is_cancelled() {
+        return Err(ApiError::retry(Code::Draining, retry_after));
+    }
+    let acquired = Box::pin(carry_out(call, op));
+    let waited = release_after(sleep(LOCAL_WORK_TIME), call.permit(), acquired);
+    draining.run_until_cancelled(waited).await.unwrap_or_else(|| {
+        // The leader may still grant the lock, and `draining` would promise that nothing was changed.
+        let text = "The gateway is shutting down, and the lock may have been granted: repeat the request at another \
+                    node, with the same Idempotency-Key";
+        Err(ApiError::new(Code::OutcomeUnknown, text).retry_after(retry_after))
+    })
+}
+
+pub(in crate::routes) async fn renew(mut call: Call) -> Result<Response, ApiError> {
+    input::require_token(&call)?;
+    let body: RenewalInput = input::body(&mut call).await?;
+    let ttl = ttl(body.ttl_seconds)?;
+    let reply = carry_out(&call, ShareOp::Renew { ttl }).await?;
+    held(&call, reply).await
+}
+
+pub(in crate::routes) async fn release(call: Call) -> Result<Response, ApiError> {
+    if input::flag(&call, "force")? {
+        // In a task of its own, the change is audited even if the client disconnects.
+        let tasks = call.app.tasks.clone();
+        let task = tasks.spawn(break_lock(call));
+        return task.await.map_err(|_panic| Code::Internal)?;
+    }
+    input::require_token(&call)?;
+    let reply = carry_out(&call, ShareOp::Release).await?;
+    Ok(released(&call, &reply))
+}
+
+async fn break_lock(call: Call) -> Result<Response, ApiError> {
+    call.caller.permits(Permission::Manage)?;
+    if input::lock_token(&call)?.is_some() {
+        let text = "`force=true` ends the lock of any holder: send either it or PSP-Lock";
+        return Err(ApiError::new(Code::InvalidHeader, text));
+    }
+    let admin = call.audited_admin()?;
+    let result = ask_store(&call, ShareOp::Break).await?;
+    // A name must not reach the audit log, which outlives an erasure.
+    let session = result.as_ref().map(|reply| reply.session);
+    let session = session.or_else(|_failure| call.session());
+    let target = session.map_or_else(|_name| "a named session".to_owned(), |id| id.to_string());
+    let recorded = admin.revoke(call.caller.tenant, "lock.break", &target, ready(result));
+    let reply = call.wait_for_regions(Box::pin(recorded)).await?;
+    Ok(released(&call, &reply))
+}
+
+fn ttl(seconds: Option<f64>) -> Result<Duration, ApiError> {
+    seconds.map_or(Ok(DEFAULT_LOCK_TTL), |seconds| {
+        duration(seconds, "ttlSeconds", &TTL_RANGE)
+    })
+}
+
+fn duration(
+    seconds: f64,
+    name: &str,
+    range: &RangeInclusive<Duration>,
+) -> Result<Duration, ApiError> {
+    let time = Duration::try_from_secs_f64(seconds).ok();
+    time.filter(|time| range.contains(time)).ok_or_else(|| {
+        let (least, most) = (range.start().as_secs(), range.end().as_secs());
+        let text = format!("`{name}` is {seconds}: use {least} to {most}");
+        ApiError::new(Code::InvalidRequest, text)
+    })
+}
+
+/// A lock as every reader of the session may see it.
+pub(super) fn shown(lock: LockStatus) -> Lock {
+    Lock {
+        holder: lock.holder,
+        expires: format_date(lock.until),
+    }
+}
+
+async fn held(call: &Call, reply: WriteReply) -> Result<Response, ApiError> {
+    let headers = session_headers(call, &reply);
+    let lock = report_of(reply)?.lock.ok_or(Code::Internal)?;
+    let body = HeldLock {
+        token: lock.token.ok_or(Code::Internal)?.to_string(),
+        lock: shown(lock),
+    };
+    let answer = Answer {
+        headers,
+        ..Answer::ok(&body)
+    };
+    answer.send(call).await
+}
+
+fn released(call: &Call, reply: &WriteReply) -> Response {
+    let mut response = empty(StatusCode::NO_CONTENT);
+    *response.headers_mut() = session_headers(call, reply);
+    response
+}

@@ -1,0 +1,130 @@
+//! The routes by which several agents share one login. `docs/sharing-api.md` describes them.
+//!
+//! | file | what |
+//! |---|---|
+//! | `locks` | takes, renews, releases and breaks a lock |
+//! | `sites` | sites, reports and refreshes |
+//! | `saves` | the parameters of a save by site |
+//! | `input` | tokens, sites, versions and bodies in requests |
+//!
+//! The session's leader decides each request, so the reads also travel as writes. A name is passed on to the store,
+//! because a free name can be locked.
+
+pub(super) mod input;
+pub(super) mod locks;
+pub(super) mod saves;
+pub(super) mod sites;
+
+use std::time::Duration;
+
+use axum::response::Response;
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use interface::{
+    Failure, NamedWrite, ShareOp, SharingReport, WriteOp, WriteOptions, WriteReply, WriteRequest,
+};
+use model::format::Format;
+use model::id::{SessionId, SessionKey};
+use model::tagged::Added;
+use tokio::time::timeout;
+
+use super::birth;
+use super::sessions::RESULT_GRACE;
+use crate::address::{Address, by_name};
+use crate::app::App;
+use crate::auth::Identity;
+use crate::body::ReceivedBody;
+use crate::call::{Call, MAX_REQUEST_TIME, new_request_id};
+use crate::error::{ApiError, Code};
+
+const SHARING: HeaderName = HeaderName::from_static("psp-sharing");
+
+/// Adds `PSP-Sharing` to a handler's answer or error, and keeps it out of caches.
+pub(super) async fn with_headers(
+    handled: impl Future<Output = Result<Response, ApiError>>,
+) -> Result<Response, ApiError> {
+    let add = |headers: &mut HeaderMap| {
+        headers.insert(SHARING, HeaderValue::from_static("1"));
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    };
+    let mut response = handled.await.map_err(|error| error.with_headers(add))?;
+    add(response.headers_mut());
+    Ok(response)
+}
+
+/// Fails while the cluster may have a leader that would ignore a token or a parameter of sharing.
+pub(super) fn check_format(app: &App) -> Result<(), ApiError> {
+    if app.tenancy.format() < Format::SHARING {
+        return Err(Failure::Upgrading.into());
+    }
+    Ok(())
+}
+
+/// The request for an operation, and how long to wait for the store's result.
+pub(super) fn request(
+    app: &App,
+    caller: &Identity,
+    session: SessionId,
+    op: ShareOp,
+) -> (WriteRequest, Duration) {
+    let time = app.limits.request_timeout.saturating_add(op.wait());
+    let time = time.min(MAX_REQUEST_TIME);
+    let key = SessionKey::new(caller.tenant, session);
+    let (not_after, op) = (app.clock.now().plus(time), WriteOp::Share(Box::new(op)));
+    let request = WriteRequest {
+        policy: caller.access.policy(),
+        tag: caller.access.tag.clone(),
+        options: Added(WriteOptions {
+            wants_report: true,
+            ..WriteOptions::default()
+        }),
+        ..WriteRequest::new(key, new_request_id(), not_after, op)
+    };
+    (request, time + RESULT_GRACE)
+}
+
+/// Carries out an operation on the session in the path.
+async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
+    match ask_store(call, op).await? {
+        Err(Failure::Unknown) if call.parts.method.is_safe() => {
+            Err(ApiError::retry(Code::Unavailable, Duration::from_secs(1)))
+        }
+        result => Ok(result?),
+    }
+}
+
+/// Returns the store's result. Fails without asking the store if the path or a header is not valid.
+async fn ask_store(call: &Call, op: ShareOp) -> Result<Result<WriteReply, Failure>, ApiError> {
+    let address = call.address()?;
+    let session = match address {
+        Address::Id(session) => session,
+        Address::Name(_) => birth::new_session_id(call, None),
+    };
+    let may_create = matches!(op, ShareOp::Acquire { .. });
+    let (mut request, time) = request(&call.app, &call.caller, session, op);
+    if !call.parts.method.is_safe() {
+        request.options.0.lock = input::lock_token(call)?;
+        // The key only gives the ticket. A waiter asks again with the same key and a shorter wait in its body.
+        request.idempotency = call.idempotency(&ReceivedBody::default()).await?;
+    }
+    let sessions = &*call.app.sessions;
+    let written = match address {
+        Address::Id(_) => sessions.write(request, call.permit()),
+        Address::Name(name) => {
+            let write = NamedWrite {
+                name,
+                request,
+                may_create,
+                if_match: Vec::new(),
+                only: call.caller.access.session,
+            };
+            by_name(sessions)?.write_named(write, call.permit())
+        }
+    };
+    let result = timeout(time, written).await;
+    Ok(result.unwrap_or(Err(Failure::Unknown)))
+}
+
+/// The leader's report in the reply to an operation.
+fn report_of(reply: WriteReply) -> Result<SharingReport, ApiError> {
+    Ok(*reply.report.sharing.ok_or(Code::Internal)?)
+}
