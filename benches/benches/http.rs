@@ -106,6 +106,7 @@ impl InstantStore {
             updated: NOW,
             expires: None,
             sections: self.sections.clone(),
+            lacks_answer: false,
         }
     }
 }

@@ -100,6 +100,8 @@ pub struct StoredSession {
     pub expires: Option<UnixMillis>,
     /// The document in sections.
     pub sections: Sections,
+    /// Whether a stored answer to a refresh request is newer than the document.
+    pub lacks_answer: bool,
 }
 
 /// The result of a write.

@@ -22,6 +22,7 @@ use super::Proposer;
 use crate::encryption::content::{self, ContentError};
 use crate::encryption::index_tokens::IndexTokenizer;
 use crate::encryption::seal::SealError;
+use crate::encryption::sharing::open_sites;
 use crate::encryption::tenant_keys::tenant_keys;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::view::View;
@@ -117,7 +118,8 @@ impl Proposer {
             .open_session_key(&context.keys, session_key, &key.0);
         let opened = opened.map_err(open_error)?;
         let summary = content::open_summary(&opened, session_key, &live.summary)?;
-        live.index_tokens = context.tokenizer.of(&summary);
+        let table = open_sites(&opened, session_key, live.sharing())?;
+        live.index_tokens = context.tokenizer.of(&summary, table.as_ref());
         Ok(())
     }
 
