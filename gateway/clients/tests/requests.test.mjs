@@ -45,14 +45,14 @@ const client = (nodes, options) =>
   new PSP({ endpoint: nodes.map(({ url }) => url).join(' , '), apiKey: KEY, ...options });
 const failure = (promise) => promise.then(() => assert.fail('it succeeded'), (error) => error);
 
-test('a save names its format and sends no idempotency key', async (t) => {
+test('a save names its format and sends an idempotency key', async (t) => {
   const only = await node(t, CREATED);
   const saved = await client([only]).save('Shop', STATE);
   assert.deepEqual(saved, { id: 'id', created: true, etag: ETAG.ETag, warnings: [] });
   const [{ method, url, headers, body }] = only.requests;
   assert.deepEqual([method, url, JSON.parse(body)], ['PUT', '/api/v2/sessions/@Shop?format=playwright', STATE]);
   assert.equal(headers.authorization, `Bearer ${KEY}`);
-  assert.equal(headers['idempotency-key'], undefined);
+  assert.ok(headers['idempotency-key']);
   assert.equal(headers.prefer, 'return=minimal, skip-unchanged');
 });
 
@@ -160,13 +160,36 @@ test('text goes in and comes out as it is', async (t) => {
   assert.equal(new URL(only.requests[1].url, only.url).searchParams.get('url'), 'https://a.example/?b&c');
 });
 
+test('a save keeps its key after an unknown outcome, and says that it is a repetition', async (t) => {
+  const only = await node(t, refused(504, 'outcome_unknown'), refused(429, 'too_many_requests'), CREATED);
+  await client([only]).save('shop', STATE);
+  const sent = only.requests.map(({ headers }) => headers);
+  assert.deepEqual(sent.map(({ prefer }) => prefer.endsWith('unchanged, handling=strict')), [false, true, true]);
+  assert.equal(new Set([...sent.map((headers) => headers['idempotency-key']), undefined]).size, 2);
+});
+
+test('at the limit of keys a write goes without one, and is not repeated after an unknown outcome', async (t) => {
+  const full = refused(429, 'too_many_requests');
+  const only = await node(t, full, CREATED, full, 'reset');
+  await client([only], { attempts: 1 }).save('shop', STATE);
+  await assert.rejects(client([only]).delete('shop'), { code: 'unreachable', outcomeUnknown: true });
+  assert.deepEqual(only.requests.map(({ headers }) => 'idempotency-key' in headers), [true, false, true, false]);
+});
+
+test('at the limit of keys a broken node fails only one save', async (t) => {
+  const full = refused(429, 'too_many_requests');
+  const psp = client([await node(t, 'reset'), await node(t, full, full, CREATED)], { attempts: 2 });
+  await assert.rejects(psp.save('shop', STATE), { outcomeUnknown: true });
+  await psp.save('shop', STATE);
+});
+
 test('a conditional save is repeated with the same key, and the next one has another', async (t) => {
   const only = await node(t, refused(504, 'outcome_unknown'), CREATED);
   await client([only]).save('shop', STATE, { ifMatch: ETAG.ETag });
   await client([only]).save('shop', STATE, { createOnly: true });
   const [first, second, third] = only.requests.map(({ headers }) => headers);
   assert.deepEqual([second['if-match'], third['if-none-match']], [ETAG.ETag, '*']);
-  assert.deepEqual([second.prefer, third.prefer], ['return=minimal', 'return=minimal']);
+  assert.deepEqual([second.prefer, third.prefer], ['return=minimal, handling=strict', 'return=minimal']);
   assert.equal(first['idempotency-key'], second['idempotency-key']);
   assert.equal(new Set([second['idempotency-key'], third['idempotency-key'], undefined]).size, 3);
 });

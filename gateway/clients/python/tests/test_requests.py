@@ -30,12 +30,12 @@ def failure(call: Callable[..., object], *args: object, **options: object) -> PS
     return raised.value
 
 
-def test_a_save_names_its_format_and_sends_no_idempotency_key(client: MakeClient, node: MakeNode) -> None:
+def test_a_save_names_its_format_and_sends_an_idempotency_key(client: MakeClient, node: MakeNode) -> None:
     only = node(CREATED)
     assert client(only).save("Shop", STATE) == Saved("id", True, ETAG, [])
     [seen] = only.requests
     assert (seen.target, json.loads(seen.body)) == ("PUT /api/v2/sessions/@Shop?format=playwright", STATE)
-    assert (seen.headers["authorization"], seen.headers["idempotency-key"]) == (f"Bearer {KEY}", None)
+    assert (seen.headers["authorization"], "idempotency-key" in seen.headers) == (f"Bearer {KEY}", True)
     assert seen.headers["prefer"] == "return=minimal, skip-unchanged"
 
 
@@ -146,13 +146,37 @@ def test_text_goes_in_and_comes_out_as_it_is(client: MakeClient, node: MakeNode)
     assert only.requests[1].target.endswith("%3Fb%26c")
 
 
+def test_a_save_keeps_its_key_after_an_unknown_outcome(client: MakeClient, node: MakeNode) -> None:
+    only = node(refused(504, "outcome_unknown"), refused(429, "too_many_requests"), CREATED)
+    client(only).save("shop", STATE)
+    sent = [seen.headers for seen in only.requests]
+    assert [headers["prefer"].endswith("unchanged, handling=strict") for headers in sent] == [False, True, True]
+    assert len({None, *(headers["idempotency-key"] for headers in sent)}) == 2
+
+
+def test_at_the_limit_of_keys_a_write_goes_once_without_one(client: MakeClient, node: MakeNode) -> None:
+    full = refused(429, "too_many_requests")
+    only = node(full, CREATED, full, "reset")
+    client(only, attempts=1).save("shop", STATE)
+    error = failure(client(only).delete, "shop")
+    assert (error.code, error.outcome_unknown) == ("unreachable", True)
+    assert ["idempotency-key" in seen.headers for seen in only.requests] == [True, False, True, False]
+
+
+def test_at_the_limit_of_keys_a_broken_node_fails_only_one_save(client: MakeClient, node: MakeNode) -> None:
+    full = refused(429, "too_many_requests")
+    psp = client(node("reset"), node(full, full, CREATED), attempts=2)
+    assert failure(psp.save, "shop", STATE).outcome_unknown
+    psp.save("shop", STATE)
+
+
 def test_a_conditional_save_is_repeated_with_the_same_key(client: MakeClient, node: MakeNode) -> None:
     only = node(refused(504, "outcome_unknown"), CREATED)
     client(only).save("shop", STATE, if_match=ETAG)
     client(only).save("shop", STATE, create_only=True)
     first, second, third = (seen.headers for seen in only.requests)
     assert (second["if-match"], third["if-none-match"]) == (ETAG, "*")
-    assert second["prefer"] == third["prefer"] == "return=minimal"
+    assert (second["prefer"], third["prefer"]) == ("return=minimal, handling=strict", "return=minimal")
     assert first["idempotency-key"] == second["idempotency-key"]
     assert len({second["idempotency-key"], third["idempotency-key"], None}) == 3
 

@@ -1,6 +1,6 @@
 //! Servers that stay silent or hang up: exit codes, `--timeout`, and the progress line.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 
 use super::user::User;
@@ -32,8 +32,7 @@ fn a_broken_connection_ends_a_read_with_4_and_a_write_with_5() {
         ("session get @shop", 1, false, 4),
         // Repeating this one could create a second session.
         ("session put state.json", 1, false, 5),
-        // Without a condition, a repetition stores the same login.
-        ("session save shop state.json", 2, false, 5),
+        ("session save shop state.json", 2, true, 5),
         ("session save shop state.json --if-absent", 2, true, 5),
         ("session save shop state.json --if-match 1.1", 2, true, 5),
         // And this one could erase a later session of the name.
@@ -41,14 +40,43 @@ fn a_broken_connection_ends_a_read_with_4_and_a_write_with_5() {
     ] {
         std::thread::scope(|scope| {
             scope.spawn(|| user.ends(line, code));
-            for _ in 0..requests {
+            for attempt in 0..requests {
                 let mut head = [0; 4096];
                 let length = listener.accept().unwrap().0.read(&mut head).unwrap();
                 let head = String::from_utf8_lossy(&head[..length]);
                 assert_eq!(head.contains("idempotency-key"), has_key, "{line}");
+                assert_eq!(head.contains("handling=strict"), attempt > 0, "{line}");
             }
         });
     }
+}
+
+#[test]
+fn a_save_at_the_limit_of_keys_is_sent_once_without_a_key() {
+    let (listener, user) = silent_server();
+    let receive = || {
+        let (mut stream, mut request) = (listener.accept().unwrap().0, Vec::new());
+        while !request.ends_with(b"{}") {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).unwrap();
+            request.extend(byte);
+        }
+        (
+            stream,
+            String::from_utf8_lossy(&request).contains("idempotency-key"),
+        )
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| user.ends("session save shop state.json --timeout 20", 5));
+        let (mut stream, has_key) = receive();
+        assert!(has_key);
+        let refusal = b"HTTP/1.0 429 Too Many Requests\r\n\r\n{\"code\":\"too_many_requests\"}";
+        stream.write_all(refusal).unwrap();
+        drop(stream);
+        assert!(!receive().1);
+    });
+    listener.set_nonblocking(true).unwrap();
+    listener.accept().unwrap_err();
 }
 
 #[test]

@@ -285,7 +285,14 @@ async fn an_unchanged_save_writes_nothing_if_the_client_prefers_that() {
     let refused = tenant.send(&tenant.owner, line, &outdated, &state).await;
     assert_eq!(refused.status, 412);
     let key = [("idempotency-key", "once".to_owned())];
-    assert_eq!(tenant.save_if_changed("b", &key).await, written("1.3"));
+    assert_eq!(tenant.save_if_changed("b", &key).await, skipped("1.2"));
+    // The first try of a repetition may still arrive, so the repetition stores its key.
+    let repeat = [
+        ("prefer", "skip-unchanged, handling=strict"),
+        ("idempotency-key", "once"),
+    ];
+    tenant.send(&tenant.owner, line, &repeat, &state).await;
+    assert_eq!(tenant.save_if_changed("b", &[]).await, skipped("1.3"));
 
     // A session that is being saved does not expire, and follows its tenant's retention.
     tenant.served.pass(2 * HOUR);
@@ -461,5 +468,20 @@ async fn a_save_names_the_expired_session_that_it_has_deleted() {
     tenant.served.pass(25 * HOUR);
     let saved = tenant.save(&login("b")).await;
     assert!(warns(&saved, old["id"].as_str().unwrap()), "{saved:?}");
+    tenant.served.end().await;
+}
+
+#[tokio::test]
+async fn a_skipped_save_leaves_its_key_unused_and_an_applied_one_is_not_done_again() {
+    let tenant = Tenant::with_retention(json!({"days": 1})).await;
+    let key = [("idempotency-key", "once".to_owned())];
+    tenant.save(&login("a")).await;
+    assert!(tenant.save_if_changed("a", &key).await.1);
+    let first = tenant.save_if_changed("b", &key).await;
+    for newer in ["b", "c"] {
+        tenant.save(&login(newer)).await;
+        assert_eq!(tenant.save_if_changed("b", &key).await, first);
+        assert_eq!(tenant.cookie("/@shop").await, newer);
+    }
     tenant.served.end().await;
 }
