@@ -35,6 +35,8 @@ const LEADER: HeaderName = HeaderName::from_static("psp-leader");
 pub(super) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 /// The preference for writing nothing if the session has the content already.
 const SKIP_UNCHANGED: &str = "skip-unchanged";
+/// The preference that marks a repetition. Its first try may still arrive, so it must store its key and is never skipped.
+const STRICT: &str = "handling=strict";
 
 /// How long the store may still report the result after a write's deadline. Then the answer is 504.
 const RESULT_GRACE: std::time::Duration = std::time::Duration::from_millis(500);
@@ -319,7 +321,7 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
             wants_report: has_body,
             replaces_login: write.replaces_login,
             predecessor: None,
-            skip_unchanged: has_body && prefers_skip(call)?,
+            skip_unchanged: has_body && prefers(call, SKIP_UNCHANGED)? && !prefers(call, STRICT)?,
         }),
         tag: call.caller.access.tag.clone(),
     };
@@ -374,11 +376,11 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
     })
 }
 
-/// Whether `Prefer` has [`SKIP_UNCHANGED`].
-fn prefers_skip(call: &Call) -> Result<bool, ApiError> {
+/// Whether `Prefer` has this preference.
+fn prefers(call: &Call, preference: &str) -> Result<bool, ApiError> {
     let value = call.header(&PREFER)?.unwrap_or_default();
     let mut parts = value.split([',', ';']);
-    Ok(parts.any(|part| part.trim().eq_ignore_ascii_case(SKIP_UNCHANGED)))
+    Ok(parts.any(|part| part.trim().eq_ignore_ascii_case(preference)))
 }
 
 /// The headers with the written session's name and leader.

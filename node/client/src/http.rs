@@ -27,6 +27,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_mins(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// Longest time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The error code of a write for whose idempotency key the shard has no room. Other limits have it, too.
+const TOO_MANY_REQUESTS: &str = "too_many_requests";
 
 /// A client of one cluster.
 #[derive(Clone, Debug)]
@@ -139,31 +141,63 @@ impl Http {
 
     /// The same, with the `ETag` of the answer.
     pub async fn exchange(&self, call: &Call<'_>) -> Result<Answer, Problem> {
-        self.exchange_from(0, call).await
+        self.exchange_from(0, call, None).await
     }
 
     /// The same for a write that may be repeated. If the outcome is unknown, it is sent once more, first to another
     /// server.
     pub async fn exchange_twice(&self, call: &Call<'_>) -> Result<Answer, Problem> {
-        let unknown = match self.exchange(call).await {
-            Err(problem) if problem.exit() == Exit::Unknown => problem,
-            ended => return ended,
-        };
-        match self.exchange_from(1, call).await {
+        match self.exchange(call).await {
+            Err(problem) if problem.exit() == Exit::Unknown => {
+                self.repeat(call.clone(), problem).await
+            }
+            ended => ended,
+        }
+    }
+
+    /// The same with a new idempotency key. At the tenant's limit of keys, the write goes without one and is not repeated.
+    pub async fn exchange_with_key(&self, call: Call<'_>, key: String) -> Result<Answer, Problem> {
+        let mut call = call.header("idempotency-key", key);
+        let first = self.exchange_from(0, &call, Some(TOO_MANY_REQUESTS)).await;
+        match first {
+            Err(problem) if problem.exit() == Exit::Unknown => self.repeat(call, problem).await,
+            Err(problem) if problem.has_code(TOO_MANY_REQUESTS) => {
+                call.headers.retain(|(name, _)| *name != "idempotency-key");
+                self.exchange(&call).await
+            }
+            ended => ended,
+        }
+    }
+
+    /// Sends a write again after an unknown outcome, marked as a repetition.
+    async fn repeat(&self, mut call: Call<'_>, unknown: Problem) -> Result<Answer, Problem> {
+        match call.headers.iter_mut().find(|(name, _)| *name == "prefer") {
+            Some((_, value)) => value.push_str(", handling=strict"),
+            None => call.headers.push(("prefer", "handling=strict".to_owned())),
+        }
+        match self.exchange_from(1, &call, None).await {
             // The first attempt may still have been applied.
             Err(problem) if problem.exit() == Exit::Unavailable => Err(unknown),
             ended => ended,
         }
     }
 
-    /// Tries each server once, beginning with the one at `first`.
-    async fn exchange_from(&self, first: usize, call: &Call<'_>) -> Result<Answer, Problem> {
+    /// Tries each server once, beginning with the one at `first`. An error with `final_code` ends the tries.
+    async fn exchange_from(
+        &self,
+        first: usize,
+        call: &Call<'_>,
+        final_code: Option<&str>,
+    ) -> Result<Answer, Problem> {
         let mut last = Problem::new(Exit::Unavailable, "no server was named");
         let mut is_answer = false;
         let servers = self.servers.iter().cycle().skip(first);
         for server in servers.take(self.servers.len()) {
             let (outcome, answered) = self.attempt(server, call).await;
             match outcome {
+                Err(problem) if final_code.is_some_and(|code| problem.has_code(code)) => {
+                    return Err(problem);
+                }
                 // An error from a server is more useful than the silence of another one.
                 Err(problem) if problem.exit() == Exit::Unavailable => {
                     if answered || !is_answer {
@@ -350,6 +384,7 @@ fn refusal(exit: Exit, status: StatusCode, body: &[u8]) -> Problem {
         }
     }
     let problem = Problem::new(exit, format!("{}: {text}", status.as_u16()));
+    let problem = problem.with_code(body["code"].as_str());
     let Some(request) = member("requestId") else {
         return problem;
     };

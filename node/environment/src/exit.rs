@@ -43,6 +43,7 @@ pub struct Problem {
     exit: Exit,
     text: String,
     hint: Option<String>,
+    code: Option<Box<str>>,
     source: Option<Box<dyn Error + Send + Sync>>,
 }
 
@@ -53,6 +54,7 @@ impl Problem {
             exit,
             text: text.into(),
             hint: None,
+            code: None,
             source: None,
         }
     }
@@ -69,6 +71,19 @@ impl Problem {
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
+    }
+
+    /// Adds the `code` of the server's error.
+    #[must_use]
+    pub fn with_code(mut self, code: Option<&str>) -> Self {
+        self.code = code.map(Box::from);
+        self
+    }
+
+    /// Whether the server's error had this `code`.
+    #[must_use]
+    pub fn has_code(&self, code: &str) -> bool {
+        self.code.as_deref() == Some(code)
     }
 
     /// The same problem with another exit code.

@@ -1,6 +1,5 @@
 // The client: saves, loads, restores and deletes logins by name.
 
-import { randomUUID } from 'node:crypto';
 import { withTarget } from './attach.js';
 import { apply, capture, leftovers, originOf } from './browser.js';
 import { invalid, members, unexpected } from './errors.js';
@@ -27,12 +26,10 @@ function checkName(name: unknown): void {
 
 function conditionOf({ ifMatch, createOnly }: SaveOptions): Record<string, string> {
   if (ifMatch === undefined && !createOnly) return {};
-  // Without a key, a repeated save would fail on the condition that its first attempt has changed.
-  const key = { 'Idempotency-Key': randomUUID() };
-  if (ifMatch === undefined) return { ...key, 'If-None-Match': '*' };
+  if (ifMatch === undefined) return { 'If-None-Match': '*' };
   if (createOnly) throw invalid('ifMatch and createOnly exclude each other: pass one of them.');
   if (!/^[ -~]+$/.test(ifMatch)) throw invalid('ifMatch must be the etag that get, restore or save returned.');
-  return { ...key, 'If-Match': ifMatch };
+  return { 'If-Match': ifMatch };
 }
 
 /** A storage state with both of its lists. A server may leave out one that the session lacks. */
@@ -155,7 +152,7 @@ export class PSP {
   /** Deletes a login. Throws `SessionNotFoundError` if there is none. */
   async delete(name: string): Promise<void> {
     checkName(name);
-    const answer = await this.#transport.send({ method: 'DELETE', name, headers: { 'Idempotency-Key': randomUUID() } });
+    const answer = await this.#transport.send({ method: 'DELETE', name });
     if (members(answer.text).status !== 'deleted') throw unexpected(answer.node, answer.status);
   }
 

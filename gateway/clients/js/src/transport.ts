@@ -1,7 +1,8 @@
 // Sends a request to the nodes in turn until one gives a final answer. Attempts, waits and answers are bounded.
 //
-// Each request that comes here must be safe to repeat. Redirects are not followed: the key goes to named nodes only.
+// An idempotency key makes each write safe to repeat. Redirects are not followed: the API key goes to named nodes only.
 
+import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, invalid, refusal, unexpected } from './errors.js';
 import { Leaders } from './leaders.js';
@@ -85,6 +86,14 @@ function isRetried({ code, status = 0, retryAfter = 0 }: PSPError): boolean {
   return code === 'unreachable' || code === 'body_incomplete' || RETRIED.has(status);
 }
 
+/** A write with its idempotency key. `isRepeat`: an earlier attempt may have been applied, or may still arrive. */
+function withKey(request: Request, key: string | undefined, isRepeat: boolean): Request {
+  if (key === undefined) return request;
+  const headers: Record<string, string> = { ...request.headers, 'Idempotency-Key': key };
+  if (isRepeat) headers.Prefer = [headers.Prefer, 'handling=strict'].filter(Boolean).join(', ');
+  return { ...request, headers };
+}
+
 /** The nodes of a cluster, and the key for them. */
 export class Transport {
   readonly timeoutMs: number;
@@ -119,13 +128,24 @@ export class Transport {
     const usual = this.#nodes.map((_, place) => (this.#preferred + place) % count);
     const order = leader === undefined ? usual : [leader, ...usual.filter((index) => index !== leader)];
     const canHurry = count > 1 && this.#attempts > 1 && (request.body?.length ?? 0) <= SMALL_BODY;
+    const isWrite = request.method !== 'GET';
+    let key = isWrite ? randomUUID() : undefined;
     let maybeApplied = false;
     let lastAnswered: PSPError | undefined;
     for (let attempt = 1; ; attempt++) {
       const index = order[(attempt - 1) % count] as number;
       const isFollowing = attempt === 1 && index === leader;
       const timeoutMs = canHurry && attempt === 1 ? Math.min(FIRST_TIMEOUT_MS, this.timeoutMs) : this.timeoutMs;
-      const result = await this.#attempt(this.#nodes[index] as string, request, timeoutMs);
+      const node = this.#nodes[index] as string;
+      let result = await this.#attempt(node, withKey(request, key, maybeApplied), timeoutMs);
+      if (key && result instanceof PSPError && result.code === 'too_many_requests') {
+        // The tenant may be at its limit of keys. A write can then go without one, unless it is a repetition.
+        if (!isFollowing) this.#preferred = index;
+        if (!maybeApplied) {
+          key = undefined;
+          result = await this.#attempt(node, request, timeoutMs);
+        }
+      }
       if (!(result instanceof PSPError)) {
         if (!isFollowing) this.#preferred = index;
         if (request.method === 'PUT') {
@@ -139,10 +159,10 @@ export class Transport {
       if (result.status !== undefined) lastAnswered = result;
       const isFinal = !isRetried(result) && !(isFollowing && isStranger);
       if (isFinal && !isStranger && !isFollowing) this.#preferred = index;
-      if (isFinal || attempt === this.#attempts) {
+      if (isFinal || attempt === this.#attempts || (isWrite && maybeApplied && !key)) {
         // What a node said tells more than the silence of another one.
         const error = lastAnswered ?? result;
-        error.outcomeUnknown = maybeApplied && request.method !== 'GET';
+        error.outcomeUnknown = maybeApplied && isWrite;
         if (attempt > 1) error.message += ` Tried ${attempt} times on ${Math.min(attempt, count)} of ${count} nodes.`;
         if (error.outcomeUnknown) error.message += ' The write may have been applied: read the session to find out.';
         error.stack = error.stack?.replace(/^.*/, () => `${error.name}: ${error.message}`);

@@ -5,7 +5,6 @@ import os
 import re
 import sys
 import threading
-import uuid
 import warnings
 from collections.abc import Callable, Sequence
 
@@ -34,15 +33,13 @@ def condition_of(if_match: str | None, create_only: bool) -> dict[str, str]:
     """The headers of a conditional save."""
     if if_match is None and not create_only:
         return {}
-    # Without a key, a repeated save would fail on the condition that its first attempt has changed.
-    key = {"Idempotency-Key": str(uuid.uuid4())}
     if if_match is None:
-        return {**key, "If-None-Match": "*"}
+        return {"If-None-Match": "*"}
     if create_only:
         raise PSPError("if_match and create_only exclude each other: pass one of them.")
     if not re.fullmatch(r"[!-~]([ -~]*[!-~])?", if_match):
         raise PSPError("if_match must be the etag that get, restore or save returned.")
-    return {**key, "If-Match": if_match}
+    return {"If-Match": if_match}
 
 
 def format_of(source: object) -> SaveFormat | None:
@@ -116,9 +113,9 @@ def load_request(name: str, *, format: Format, url: str | None, version: str | N
 
 
 def delete_request(name: str) -> Request:
-    """The request that deletes a login. With its key, a repetition does not find the session missing."""
+    """The request that deletes a login."""
     check_name(name)
-    return Request("DELETE", name, headers={"Idempotency-Key": str(uuid.uuid4())})
+    return Request("DELETE", name)
 
 
 def check_deleted(answer: Answer) -> None:

@@ -3,6 +3,7 @@
 import os
 import random
 import re
+import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -26,7 +27,7 @@ _MAYBE_APPLIED = {500, 502, 504}
 
 @dataclass(frozen=True)
 class Request:
-    """A request for the session with a name. It must be safe to repeat."""
+    """A request for the session with a name."""
 
     method: str
     name: str
@@ -96,6 +97,8 @@ class Attempts:
         self._order.sort(key=lambda index: index != leader)
         self._index = self._order[0]
         self._number = 1
+        self._is_write = request.method != "GET"
+        self._key = str(uuid.uuid4()) if self._is_write else None
         self._maybe_applied = False
         self._last_answered: PSPError | None = None
 
@@ -109,6 +112,16 @@ class Attempts:
     def url(self) -> str:
         """Where this attempt goes."""
         return f"{self._cluster.nodes[self._index]}/api/v2/sessions/@{self._request.name}"
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers of this attempt. An idempotency key makes a write safe to repeat."""
+        headers = dict(self._request.headers)
+        if self._key:
+            headers["Idempotency-Key"] = self._key
+            if self._maybe_applied:
+                headers["Prefer"] = ", ".join(filter(None, [headers.get("Prefer"), "handling=strict"]))
+        return headers
 
     @property
     def timeout(self) -> float:
@@ -126,6 +139,13 @@ class Attempts:
                 self._cluster.leaders.learn(self._request.name, self._index, result.headers.get("psp-leader"))
             return result
         error = result.refusal(self._request.method, self._request.name) if isinstance(result, Answer) else result
+        if self._key and error.code == "too_many_requests":
+            # The tenant may be at its limit of keys. A write can then go without one, unless it is a repetition.
+            if not self._is_following:
+                self._cluster.preferred = self._index
+            if not self._maybe_applied:
+                self._key = None
+                return 0.0
         self._maybe_applied |= error.outcome_unknown or error.status in _MAYBE_APPLIED
         if error.status is not None:
             self._last_answered = error
@@ -135,7 +155,8 @@ class Attempts:
             self._cluster.leaders.avoid(self._index)
         elif not self._is_following:
             self._cluster.preferred = self._index
-        if is_final or self._number >= self._cluster.attempts:
+        could_apply_twice = self._is_write and self._maybe_applied and not self._key
+        if is_final or could_apply_twice or self._number >= self._cluster.attempts:
             # What a node said tells more than the silence of another one.
             raise self._summed_up(self._last_answered or error)
         count = len(self._cluster.nodes)
@@ -150,7 +171,7 @@ class Attempts:
 
     def _summed_up(self, error: PSPError) -> PSPError:
         message, count = str(error), len(self._cluster.nodes)
-        error.outcome_unknown = self._maybe_applied and self._request.method != "GET"
+        error.outcome_unknown = self._maybe_applied and self._is_write
         if self._number > 1:
             message += f" Tried {self._number} times on {min(self._number, count)} of {count} nodes."
         if error.outcome_unknown:

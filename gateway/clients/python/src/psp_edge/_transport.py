@@ -39,7 +39,7 @@ class _Exchange:
             "method": request.method,
             "url": attempts.url,
             "params": request.query,
-            "headers": {**request.headers, "Authorization": f"Bearer {cluster.key}"},
+            "headers": {**attempts.headers, "Authorization": f"Bearer {cluster.key}"},
             "content": request.body,
             "timeout": httpx.Timeout(self.timeout, connect=min(_CONNECT_TIMEOUT, self.timeout)),
         }

@@ -1,8 +1,8 @@
 //! `pspd session save` and `put`: sends a file as it is, but for labels that would undo `--name` and `--tag`. The
 //! server detects its encoding and its form.
 //!
-//! A write is repeated once if its outcome is unknown, with an `Idempotency-Key`. A save without a condition needs no
-//! key, and asks the server to write nothing if nothing has changed. A new session without a name has no key unless the
+//! A write is repeated once if its outcome is unknown, with an `Idempotency-Key`. A save without a condition asks
+//! the server to write nothing if nothing has changed. A new session without a name has no key unless the
 //! user gives one, because that key would choose its region.
 
 use std::collections::BTreeMap;
@@ -136,9 +136,9 @@ async fn set_labels(
         }
         let call = Call::new(Method::PATCH, &path)
             .json(&labels)
-            .header("idempotency-key", new_key())
             .header("prefer", "return=minimal");
-        let refusal = match cluster.exchange_twice(&if_at(call, etag.as_deref())).await {
+        let call = if_at(call, etag.as_deref());
+        let refusal = match cluster.exchange_with_key(call, new_key()).await {
             Err(problem) if problem.exit() == Exit::Refused => problem,
             ended => return ended.map(|answer| answer.etag),
         };
@@ -181,14 +181,15 @@ async fn send(
     if to.if_absent {
         call = call.header("if-none-match", "*");
     } else if to.is_save && options.if_match.is_none() {
-        let call = call.header("prefer", "skip-unchanged");
-        return cluster.exchange_twice(&call).await;
+        call = call.header("prefer", "skip-unchanged");
     }
-    let key = to.idempotency_key.clone();
-    if let Some(key) = key.or_else(|| to.session.is_some().then(new_key)) {
+    if let Some(key) = to.idempotency_key.as_deref() {
         return cluster
             .exchange_twice(&call.header("idempotency-key", key))
             .await;
+    }
+    if to.session.is_some() {
+        return cluster.exchange_with_key(call, new_key()).await;
     }
     cluster.exchange(&call).await.map_err(|problem| match problem.exit() {
         Exit::Unknown => problem.hint(

@@ -91,9 +91,9 @@ impl WriteJob<'_> {
         merges && self.request.if_match.is_none() && self.request.tag.is_none()
     }
 
-    /// Whether the client prefers that equal content is not written. An idempotency key must be stored in any case.
+    /// Whether the client prefers that equal content is not written. A skipped write leaves its idempotency key unused.
     fn wants_to_skip(&self) -> bool {
-        self.request.options.skip_unchanged && self.request.idempotency.is_none()
+        self.request.options.skip_unchanged
     }
 
     /// Whether this is a save by name that no version permits (`If-None-Match: *`). An expired session gives way to it.
