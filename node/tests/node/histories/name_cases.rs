@@ -281,3 +281,42 @@ async fn a_refused_erasure_by_name_does_not_use_up_its_key() {
     assert_eq!(regions.expect(EU, &erase("\"1.1\""), 200).await, new);
     assert_eq!(regions.ok(EU, "GET /@shop").await, next);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_save_is_refused_and_a_new_one_warned_while_a_former_region_is_down() {
+    for is_declared_lost in [false, true] {
+        let regions = Regions::start().await;
+        if is_declared_lost {
+            let copies =
+                json!({"mode": "geo-sync", "whenSilent": "degrade", "failover": "automatic"});
+            regions.set(json!({"copies": copies})).await;
+        }
+        regions.create(AP, "old").await;
+        regions.ok(AP, "DELETE /@shop").await;
+        regions.create(EU, "new").await;
+        if is_declared_lost {
+            regions.lose(AP).await;
+        } else {
+            regions.cluster.kill(AP);
+        }
+        let save = |prefer: &str| {
+            Request::save("shop", "next")
+                .key("once")
+                .header("prefer", prefer)
+        };
+        let refused = regions.send(EU, &save("handling=strict")).await;
+        assert_eq!(refused.status, 503, "{refused:?}");
+        assert!(
+            refused.json()["details"]
+                .to_string()
+                .contains("Idempotency-Key")
+        );
+        let saved = regions.send(EU, &save("skip-unchanged")).await;
+        assert_eq!(saved.status, 200, "{saved:?}");
+        assert!(
+            saved.json()["warnings"]
+                .to_string()
+                .contains("Idempotency-Key")
+        );
+    }
+}

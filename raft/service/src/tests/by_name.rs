@@ -9,7 +9,8 @@ use model::id::{NodeId, SessionKey};
 use model::limits::{NAME_CLAIM_TTL, TOMBSTONE_TTL};
 use model::name::SessionName;
 use model::placement;
-use model::shard::{Command, IdempotencyTag, NameToken, name_bindings};
+use model::shard::{Command, FormerSession, IdempotencyTag, NameToken, name_bindings};
+use model::state::{Key, StateWrite};
 
 use super::*;
 use crate::routing::wire::name_check::{NameAction, NameCheck};
@@ -201,6 +202,41 @@ async fn a_repeated_deletion_spares_the_next_session_of_the_name() {
     let again = delete_with_key(&region).await;
     assert_eq!((again.session, again.replayed), (old, true));
     assert_eq!(load(&region, 1).await.unwrap(), "new");
+}
+
+#[tokio::test]
+async fn a_repeated_deletion_is_known_after_100_sessions_in_a_day_and_300_in_an_hour() {
+    for (sessions, pause) in [(100, 800), (300, 10)] {
+        let region = region(1, 1);
+        let first = save(&region, 1, "first").await;
+        delete_with_key(&region).await;
+        for _ in 0..sessions {
+            save(&region, 1, "next").await;
+            send(&region, 1, WriteOp::Delete).await.unwrap();
+            region.clock.advance(Duration::from_secs(pause));
+        }
+        save(&region, 1, "last").await;
+        assert_eq!(delete_with_key(&region).await.session, first);
+    }
+}
+
+#[tokio::test]
+async fn a_name_that_has_lost_4096_sessions_in_an_hour_waits_for_its_next_one() {
+    let region = region(1, 1);
+    save(&region, 1, "first").await;
+    let bindings = placement::name_group(TENANT, &github(), region.region(), 3);
+    region.group_by_id(bindings).damage(NodeId(1), |state| {
+        let (_, token, binding) = name_bindings(&*state, TENANT, [0; 16], 1).unwrap()[0];
+        let list = vec![FormerSession::of(&binding, region.clock.now()); 4096];
+        let key = Key::FormerSessions(TENANT, [token[0], token[1]]);
+        StateWrite::put(state, key, model::codec::encode(&list));
+    });
+    send(&region, 1, WriteOp::Delete).await.unwrap();
+    let end = send(&region, 1, titled("next")).await;
+    let is_limited = matches!(end, Err(Failure::Refused(Refused::TooManyRequests { .. })));
+    assert!(is_limited, "{end:?}");
+    region.clock.advance(Duration::from_mins(61));
+    save(&region, 1, "next").await;
 }
 
 #[tokio::test]
