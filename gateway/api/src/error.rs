@@ -118,7 +118,7 @@ codes! {
     /// The route speaks WebSocket. Open a WebSocket.
     UpgradeRequired 426 "upgrade_required" "This route speaks WebSocket"
     /// A session gets over 1,024 changes in 10 s or has 512 queued, or a limit on idempotency keys, API keys,
-    /// large uploads or subscriptions is reached. Wait for `Retry-After`, and write less often.
+    /// a name's new sessions, large uploads or subscriptions is reached. Wait for `Retry-After`, and write less often.
     TooManyRequests 429 "too_many_requests" "Too many requests"
     /// This address sends too many requests (`limit`). Wait for `Retry-After`.
     AddressLimit 429 "address_limit" "Too many requests come from this address"

@@ -430,6 +430,7 @@ async fn write_named(
         name,
         request,
         may_create: may_create && !has_cap,
+        is_repeat: prefers(call, STRICT)?,
         if_match: match &condition {
             Some(Condition::Tags(tags)) if !only_creates => etag::versions_by_session(tags),
             Some(_) | None => Vec::new(),

@@ -21,6 +21,8 @@ pub struct NamedWrite {
     pub request: WriteRequest,
     /// Whether a `Put` creates the session if no session has the name. `if_match` does not prevent that.
     pub may_create: bool,
+    /// Whether the client has sent this write before, with an unknown outcome (`Prefer: handling=strict`).
+    pub is_repeat: bool,
     /// More versions for `request.if_match`. Each counts only if the name belongs to its session.
     pub if_match: Vec<(SessionId, Version)>,
     /// If set, the caller can only see this session.

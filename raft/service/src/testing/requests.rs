@@ -34,6 +34,7 @@ pub(crate) fn named_write(name: &str, request: WriteRequest) -> NamedWrite {
         name: name.parse().unwrap(),
         request,
         may_create: true,
+        is_repeat: false,
         if_match: Vec::new(),
         only: None,
     }

@@ -5,6 +5,8 @@
 //! The list outlives the erasure of a binding. So it is stored under only two bytes of the name's token, which many
 //! names share. A session of another name in the list costs a question, and does no harm.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use crate::codec;
@@ -16,8 +18,12 @@ use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
 use crate::tagged_fields;
 use crate::time::UnixMillis;
 
-/// Most sessions in one list. The newest stay.
-const MAX_FORMER_SESSIONS: usize = 32;
+/// So many of a list's newest sessions stay for the whole day.
+const KEPT_FOR_A_DAY: usize = 256;
+/// Every session stays this long. By default, the client packages give up on a request after about ten minutes.
+const MIN_KEPT: Duration = Duration::from_hours(1);
+/// A name that has lost so many sessions within [`MIN_KEPT`] gets no new one. This bounds the list.
+const MAX_RECENT_SESSIONS: usize = 4_096;
 
 /// A deleted or erased session that a name was bound to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +47,14 @@ impl FormerSession {
             epoch: binding.epoch,
             until: now.plus(IDEMPOTENCY_TTL),
         }
+    }
+
+    /// How long a name with this list must wait for a new session. `None` if the list has room.
+    #[must_use]
+    pub fn wait_for_room(list: &[Self], now: UnixMillis) -> Option<Duration> {
+        let oldest = list.get(MAX_RECENT_SESSIONS.saturating_sub(1))?;
+        let free = oldest.until.minus(IDEMPOTENCY_TTL).plus(MIN_KEPT);
+        (free > now).then_some(free.since(now))
     }
 }
 
@@ -75,7 +89,8 @@ pub(super) fn add(
     let mut list = former_sessions(state, tenant, token)?;
     list.retain(|other| other.session != former.session);
     list.insert(0, former);
-    list.truncate(MAX_FORMER_SESSIONS);
+    let recent = list.partition_point(|other| former.until.since(other.until) < MIN_KEPT);
+    list.truncate(recent.max(KEPT_FOR_A_DAY));
     let prefix = prefix_of(token);
     state.put(Key::FormerSessions(tenant, prefix), codec::encode(&list));
     let due = Due::FormerSession(tenant, prefix);

@@ -9,7 +9,7 @@ use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId, TenantId};
 use model::name::SessionName;
 use model::placement;
-use model::shard::{self, Command, NameBinding, NameStep, Outcome};
+use model::shard::{self, Command, FormerSession, NameBinding, NameStep, Outcome};
 use tokio::time::Instant;
 
 use super::Names;
@@ -138,6 +138,15 @@ impl Names {
         let Some(swap) = request.swap.filter(|swap| swap.expected == current.binding) else {
             return Ok(current);
         };
+        let now = group.log_time();
+        // A save or a naming. A session that comes back has a closed binding, and is not refused.
+        let is_claim = swap.new.open_until > now
+            && swap
+                .expected
+                .is_none_or(|old| old.session != swap.new.session);
+        if is_claim && let Some(retry_after) = FormerSession::wait_for_room(&current.former, now) {
+            return Err(Refused::TooManyRequests { retry_after }.into());
+        }
         let step = NameStep::Swap {
             token,
             expected: swap.expected,

@@ -1,7 +1,7 @@
 //! Finds the first try of a repeated write by name, after the name has left the session of that try.
 //!
-//! Guarantee: a write with an idempotency key reaches no session before the name's former sessions have said that they do
-//! not know the key. Only a deletion waits for a lost region, or for one that is not a former session's birth region.
+//! Guarantee: a deletion with an idempotency key, and a write that is marked as a repetition, reach no session before the
+//! name's former sessions have said that they do not know the key. Another write that lacks an answer has a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,9 @@ use crate::routing::wire::name_check::{NameAction, NameCheck};
 /// The epoch of a former session of which only the id is stored.
 const UNKNOWN_EPOCH: u32 = u32::MAX;
 
+/// The start of the error and of the warning for a missing answer.
+const UNANSWERED: &str = "the region of an earlier session of this name does not answer, so it is unknown whether this Idempotency-Key was used there";
+
 /// A write by name with an idempotency key, which may be a repetition.
 pub(super) struct Repeat<'a> {
     names: &'a Names,
@@ -37,7 +40,16 @@ pub(super) struct Repeat<'a> {
     deadline: Instant,
     permit: &'a dyn RunPermit,
     /// The former sessions that do not know the key.
-    asked: Vec<SessionId>,
+    asked: BTreeSet<SessionId>,
+    /// Whether the write goes on without the answer of a former session.
+    lacks_answer: bool,
+}
+
+/// What the shards of former sessions have said of a key.
+struct Search {
+    outcome: Option<Outcome>,
+    /// Whether a shard that may know the key has not answered.
+    lacks_answer: bool,
 }
 
 /// What one group is asked.
@@ -62,8 +74,15 @@ impl<'a> Repeat<'a> {
             tag: write.request.idempotency?,
             deadline,
             permit,
-            asked: Vec::new(),
+            asked: BTreeSet::new(),
+            lacks_answer: false,
         })
+    }
+
+    /// The warning for a write that was carried out although it may be a repetition.
+    pub(super) fn warning(&self) -> Option<String> {
+        self.lacks_answer
+            .then(|| format!("{UNANSWERED}; the write was taken for a new one"))
     }
 
     /// The answer that a former session gave to the first try. `found`: the end of a step of the write's lookup.
@@ -75,7 +94,7 @@ impl<'a> Repeat<'a> {
         match found {
             Ok(binding) => {
                 let former = self.unasked(former, Some(binding));
-                self.reply_of(&former).await
+                self.reply_of(&former).await.map_err(explain)
             }
             // Nothing can be done twice, so "not found" is right if no answer comes soon.
             Err(Failure::Refused(Refused::NotFound)) => {
@@ -106,20 +125,19 @@ impl<'a> Repeat<'a> {
             if now <= former.until
                 && binding.is_none_or(|binding| binding.session != session)
                 && self.write.only.is_none_or(|only| only == session)
-                && !self.asked.contains(&session)
+                && self.asked.insert(session)
             {
-                self.asked.push(session);
                 unasked.push(former);
             }
         }
         unasked
     }
 
-    fn is_deletion(&self) -> bool {
-        self.write.request.op == WriteOp::Delete
+    fn needs_all_answers(&self) -> bool {
+        self.write.is_repeat || self.write.request.op == WriteOp::Delete
     }
 
-    async fn reply_of(&self, former: &[FormerSession]) -> Result<Option<WriteReply>, Failure> {
+    async fn reply_of(&mut self, former: &[FormerSession]) -> Result<Option<WriteReply>, Failure> {
         let Some(first) = former.first() else {
             return Ok(None);
         };
@@ -128,12 +146,15 @@ impl<'a> Repeat<'a> {
             .writes_format(Format::NAME_HISTORY)
             .map_err(unchanged)?
         {
-            if !self.is_deletion() && homes.is_home_lost(first.session) {
+            if !self.needs_all_answers() && homes.is_home_lost(first.session) {
+                self.lacks_answer = true;
                 return Ok(None);
             }
             return self.reply_of_leader(first.session).await;
         }
-        let (session, version) = match self.outcome_of(former).await.map_err(unchanged)? {
+        let search = self.search(former).await.map_err(unchanged)?;
+        self.lacks_answer |= search.lacks_answer;
+        let (session, version) = match search.outcome {
             Some(Outcome::Written {
                 session, version, ..
             }) => (session, version),
@@ -163,7 +184,7 @@ impl<'a> Repeat<'a> {
 
     /// Asks the shards in which these sessions may have been written by the name, all at once. Keys move with their
     /// session, so the answer of its last home makes the others needless.
-    async fn outcome_of(&self, former: &[FormerSession]) -> Result<Option<Outcome>, TryError> {
+    async fn search(&self, former: &[FormerSession]) -> Result<Search, TryError> {
         let (regions, links) = (&self.names.regions, self.names.node.links()?);
         let mut questions: BTreeMap<GroupId, Question> = BTreeMap::new();
         let mut awaited: Vec<(GroupId, FormerSession)> = Vec::new();
@@ -185,28 +206,41 @@ impl<'a> Repeat<'a> {
         for (group, question) in questions {
             answers.push(self.ask(group, question).map(move |answer| (group, answer)));
         }
-        let mut end = Ok(None);
+        let (mut end, mut outcome, mut silent) = (Ok(()), None, BTreeSet::new());
         while let Some((group, answer)) = answers.next().await {
             match answer {
-                Ok(answer) => {
+                Ok(Some(answer)) => {
                     awaited.retain(|(asked, former)| *asked != group && !answer.is_home_of(former));
-                    if answer.outcome.is_some() || awaited.is_empty() {
-                        return Ok(answer.outcome);
-                    }
+                    outcome = answer.outcome;
+                }
+                Ok(None) => {
+                    silent.insert(group);
                 }
                 Err(error) => end = Err(error),
             }
+            if outcome.is_some() || awaited.iter().all(|(asked, _)| silent.contains(asked)) {
+                end = Ok(());
+                break;
+            }
         }
-        end
+        end.map(|()| Search {
+            outcome,
+            lacks_answer: !awaited.is_empty(),
+        })
     }
 
-    async fn ask(&self, group: GroupId, question: Question) -> Result<IdempotencyAnswer, TryError> {
+    /// `None` if the group does not answer, and the write may go on without that.
+    async fn ask(
+        &self,
+        group: GroupId,
+        question: Question,
+    ) -> Result<Option<IdempotencyAnswer>, TryError> {
         let regions = &self.names.regions;
         if group.region().is_some_and(|region| regions.is_lost(region)) {
-            if self.is_deletion() {
+            if self.needs_all_answers() {
                 return Err(TryError::NotReady(NotReadyReason::Unreachable));
             }
-            return Ok(IdempotencyAnswer::default());
+            return Ok(None);
         }
         let query = IdempotencyQuery {
             tenant: self.write.request.tenant,
@@ -218,16 +252,14 @@ impl<'a> Repeat<'a> {
             sessions: question.sessions,
             tag: self.tag,
         };
-        if self.is_deletion() || question.has_birth {
-            return self.names.router.query(group, query, self.deadline).await;
+        // A client that permits skipping marks its repetitions, so this is a first try.
+        let is_first = self.write.request.options.skip_unchanged;
+        if self.needs_all_answers() || (question.has_birth && !is_first) {
+            let answer = self.names.router.query(group, query, self.deadline).await;
+            return answer.map(Some);
         }
         let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
-        Ok(self
-            .names
-            .router
-            .query(group, query, until)
-            .await
-            .unwrap_or_default())
+        Ok(self.names.router.query(group, query, until).await.ok())
     }
 
     /// The answer that a session's leader remembers for the key. Nothing is written.
@@ -249,6 +281,15 @@ impl<'a> Repeat<'a> {
             end => end.map(Some),
         }
     }
+}
+
+/// Says why a write depends on a session that no longer has the name.
+fn explain(mut failure: Failure) -> Failure {
+    if let Failure::Unavailable { reason, .. } = &mut failure {
+        *reason =
+            format!("{UNANSWERED} ({reason}); try later, or read the session and write by its id");
+    }
+    failure
 }
 
 /// The outcome of the request that has used an idempotency key in one of these slots. Since format 15.

@@ -79,9 +79,13 @@ impl Names {
                     continue;
                 }
                 Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
-                end => {
-                    if end.as_ref().is_ok_and(|reply| !reply.replayed) {
+                mut end => {
+                    if let Ok(reply) = &mut end
+                        && !reply.replayed
+                    {
                         lookup.succeeded(binding);
+                        let warning = repeat.as_ref().and_then(Repeat::warning);
+                        reply.report.warnings.extend(warning);
                     }
                     return end;
                 }
