@@ -18,7 +18,7 @@ use super::Names;
 use super::assign::unchanged;
 use super::repeats::IdempotencyQuery;
 use super::requests::confirms;
-use crate::error::{RETRY_AFTER, TryError};
+use crate::error::{NotReadyReason, RETRY_AFTER, TryError};
 
 impl Names {
     /// See [`interface::NamedSessions::resolve_last`].
@@ -45,6 +45,19 @@ impl Names {
             session: first.or(session).ok_or(Refused::NotFound)?,
             replayed: first.is_some(),
         })
+    }
+
+    /// Adds the cause and the way out to a failure to find a name's last session.
+    pub(super) fn advise_id(&self, tenant: TenantId, mut failure: Failure) -> Failure {
+        if let Failure::Unavailable { reason, .. } = &mut failure {
+            let cause = if self.are_bindings_lost(tenant) {
+                NotReadyReason::NamesLost.to_string()
+            } else {
+                format!("the name cannot be looked up ({reason})")
+            };
+            *reason = format!("{cause}; use the session's id instead of its name");
+        }
+        failure
     }
 
     /// The session of the erasure with this key. If the key is new, `session` is stored for it. `None` before format 15.
@@ -96,7 +109,7 @@ impl Names {
                         return Ok(binding.session);
                     }
                     return Err(Failure::Unavailable {
-                        reason: "the session of this name does not answer; use its id".to_owned(),
+                        reason: "the session of this name does not answer".to_owned(),
                         retry_after: RETRY_AFTER,
                     });
                 }

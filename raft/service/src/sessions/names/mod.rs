@@ -123,6 +123,7 @@ impl NamedSessions for Service {
         names
             .resolve_last(tenant, name, idempotency, deadline)
             .await
+            .map_err(|failure| names.advise_id(tenant, failure))
     }
 
     async fn remember_erasure(
@@ -135,7 +136,10 @@ impl NamedSessions for Service {
         let (names, deadline) = (&self.parts.names, deadline_in(timeout));
         let first =
             names.session_of_key(key.tenant, name, idempotency, Some(key.session), deadline);
-        Ok(first.await?.unwrap_or(key.session))
+        let first = first
+            .await
+            .map_err(|failure| names.advise_id(key.tenant, failure))?;
+        Ok(first.unwrap_or(key.session))
     }
 
     async fn give_name(
