@@ -93,9 +93,76 @@ async fn after_a_restore_the_cluster_that_writes_first_has_the_place() {
     owner.back_up(&place).await;
     assert_eq!(forget(&other, &place, ForeignPlace::Refuse).await, None);
     other.restore(&place, &set).await;
-    erase_tenant(&other);
-    assert_eq!(forget(&other, &place, ForeignPlace::Refuse).await, Some(2));
+    other.back_up(&place).await;
     assert_eq!(forget(&owner, &place, ForeignPlace::Refuse).await, None);
+}
+
+/// Production with two sessions, and a cluster into which its backup is restored.
+async fn production_and_heir(place: &BackupStore) -> (Server, Server) {
+    let production = cluster("production", 1, &[1, 2]).await;
+    let heir = cluster("heir", 1, &[1, 2]).await;
+    let set = production.back_up(place).await;
+    heir.restore(place, &set).await;
+    (production, heir)
+}
+
+#[tokio::test]
+async fn a_restored_cluster_destroys_no_keys_until_it_adopts_the_place() {
+    for (is_whole_tenant, destroyed) in [(false, 1), (true, 2)] {
+        let (_folder, place) = folder();
+        let (_production, heir) = production_and_heir(&place).await;
+        if is_whole_tenant {
+            erase_tenant(&heir);
+        } else {
+            heir.world.lock().sessions.insert(session(1), State::Erased);
+        }
+        let wanted = CreateOptions {
+            full: false,
+            partial: false,
+            foreign: ForeignPlace::Refuse,
+        };
+        let created = create(&heir.http, &place, wanted).await;
+        let problem = created.map(drop).expect_err("the erasure is not done");
+        assert_eq!(problem.exit(), Exit::Refused);
+        assert!(problem.advice().expect("a hint").contains("--adopt"));
+        let sets = crate::set::list(&place).await.expect("listed");
+        assert_eq!(sets.len(), 2, "the backup is stored");
+        assert_eq!(forget(&heir, &place, ForeignPlace::Refuse).await, None);
+        let adopted = forget(&heir, &place, ForeignPlace::Adopt).await;
+        assert_eq!(adopted, Some(destroyed));
+        erase_tenant(&heir);
+        let later = forget(&heir, &place, ForeignPlace::Refuse).await;
+        assert_eq!(later, Some(2 - destroyed));
+    }
+}
+
+#[tokio::test]
+async fn a_restored_cluster_keeps_the_name_key_of_a_tenant_that_it_erased() {
+    let (_folder, place) = folder();
+    let (_production, heir) = production_and_heir(&place).await;
+    let row = crate::lists::name_key_row(TENANT, tenant().made_by);
+    let mut change = KeyChanges::default();
+    change.keys.push(row, &[1; 72]);
+    let file = KeyFile::read(&place, keys::NAME_KEYS).await.expect("read");
+    file.replace(&change).await.expect("stored").expect("first");
+    erase_tenant(&heir);
+    forget(&heir, &place, ForeignPlace::Refuse).await;
+    let file = KeyFile::read(&place, keys::NAME_KEYS).await.expect("read");
+    assert!(file.find(row).is_some());
+}
+
+#[tokio::test]
+async fn production_is_told_how_to_take_its_place_back_from_a_drill() {
+    let (_folder, place) = folder();
+    let (production, drill) = production_and_heir(&place).await;
+    drill.back_up(&place).await;
+    let refused = purge_erased(&production.http, &place, ForeignPlace::Refuse).await;
+    let problem = refused.expect_err("the drill has the place");
+    let hint = problem.advice().expect("a hint");
+    assert!(hint.contains("drill") && hint.contains("--adopt"), "{hint}");
+    forget(&production, &place, ForeignPlace::Adopt).await;
+    production.back_up(&place).await;
+    assert_eq!(forget(&drill, &place, ForeignPlace::Refuse).await, None);
 }
 
 #[tokio::test]
