@@ -57,7 +57,7 @@ pub async fn create(
     place: &BackupStore,
     wanted: CreateOptions,
 ) -> Result<BackupSet, Problem> {
-    let source = SourceCluster::open(servers).await?;
+    let mut source = SourceCluster::open(servers).await?;
     match source.missing() {
         Some(text) if wanted.partial => {
             console::note(&format!(
@@ -71,22 +71,27 @@ pub async fn create(
         None => {}
     }
     let owner = owner::claim(&source, place, wanted.foreign == ForeignPlace::Adopt).await?;
+    source.keeps_keys = owner.keeps_keys();
     let base = if wanted.full {
         None
     } else {
         base_of(servers, place, &source).await?
     };
     let name = new_name(place).await?;
-    let (mut groups, missing) = read_shards(&source, place, &name, base.as_ref()).await?;
+    let mut erased = KeyChanges::of(&source);
+    let (mut groups, missing) =
+        read_shards(&source, place, &name, base.as_ref(), &mut erased).await?;
+    let mut erased_keys = keys::purge(place, &erased).await?;
     // Ledgers are read after the shards, so that they have all use of the sessions in the backup.
     let format = set::format_for(Format(source.cluster.format));
     if format >= FORMAT_WITH_LEDGERS {
         ledgers::back_up(&source, place, &name, base.as_ref(), &mut groups).await?;
     }
     // Tenants are read after the shards, so that every session's tenant is in the backup.
-    let (found, _) = update_name_keys(&source, place, Some(name.clone())).await?;
+    let (found, name_keys) = update_name_keys(&source, place, Some(name.clone())).await?;
+    erased_keys += name_keys;
     let tenants = Bytes::from(found.frames);
-    erased_tenants::purge(place, &owner, Tenants::read(tenants.clone())?).await?;
+    erased_keys += erased_tenants::purge(place, &owner, Tenants::read(tenants.clone())?).await?;
     let object = format!("tenants/{name}");
     let mut set = BackupSet {
         format,
@@ -106,6 +111,14 @@ pub async fn create(
     place.flush().await?;
     set.store(place).await?;
     place.flush().await?;
+    if let Err(problem) = owner.check_destroyed(erased_keys) {
+        console::note(&format!(
+            "backup {} is stored: {} sessions, {missing} missing",
+            set.name,
+            set.sessions()
+        ));
+        return Err(problem);
+    }
     Ok(set)
 }
 
@@ -185,15 +198,15 @@ async fn is_authentic(servers: &Http, last: &BackupSet) -> Result<bool, Problem>
 }
 
 /// Stores what has changed in each shard since the last backup, then looks for sessions that moved meanwhile. Also
-/// returns how many of these were not found.
+/// returns how many of these were not found. Adds the erased sessions to `erased`.
 async fn read_shards(
     source: &SourceCluster<'_>,
     place: &BackupStore,
     set: &str,
     base: Option<&BackupSet>,
+    erased: &mut KeyChanges,
 ) -> Result<(Vec<Group>, u64), Problem> {
     let erased_tenants = read_tenants(source).await?.erased;
-    let mut erased = KeyChanges::default();
     let mut began = began(source);
     let (mut groups, mut moved) = (Vec::new(), MovedSessions::default());
     for status in source.shards() {
@@ -225,7 +238,6 @@ async fn read_shards(
     }
     let missing = moved.find(source, place, set, &mut groups).await?;
     drop_older(place, set, &mut groups).await?;
-    keys::purge(place, &erased).await?;
     Ok((groups, missing))
 }
 
@@ -285,8 +297,9 @@ pub(crate) async fn store_keys(
     source: &SourceCluster<'_>,
     status: &GroupStatus,
     file: KeyFile<'_>,
-    change: KeyChanges,
+    mut change: KeyChanges,
 ) -> Result<(), Problem> {
+    change.keeps_keys = source.keeps_keys;
     if file.replace(&change).await?.is_none() {
         let ask = async || {
             let now = current_keys(source, status).await?;
@@ -308,10 +321,11 @@ pub async fn purge_erased(
     if set::list(place).await?.is_empty() && keys::shards(place).await?.is_empty() {
         return Err(set::no_backup());
     }
-    let source = SourceCluster::open(servers).await?;
+    let mut source = SourceCluster::open(servers).await?;
     let owner = owner::claim(&source, place, foreign == ForeignPlace::Adopt).await?;
+    source.keeps_keys = owner.keeps_keys();
     let (found, mut gone) = update_name_keys(&source, place, None).await?;
-    let mut erased = KeyChanges::default();
+    let mut erased = KeyChanges::of(&source);
     for status in source.shards() {
         let ask = async || {
             let now = current_keys(&source, status).await?;
@@ -319,11 +333,12 @@ pub async fn purge_erased(
             let tenants = found.erased.clone();
             Ok(KeyChanges { tenants, ..now })
         };
-        gone += keys::update(place, &status.group, KeyChanges::default(), ask).await?;
+        gone += keys::update(place, &status.group, KeyChanges::of(&source), ask).await?;
     }
     gone += keys::purge(place, &erased).await?;
     gone += erased_tenants::purge(place, &owner, Tenants::read(found.frames.into())?).await?;
     place.flush().await?;
+    owner.check_destroyed(gone)?;
     match source.missing() {
         None => Ok(gone),
         Some(text) => {
@@ -365,7 +380,7 @@ async fn update_name_keys(
     };
     let change = KeyChanges {
         set,
-        ..KeyChanges::default()
+        ..KeyChanges::of(source)
     };
     let gone = keys::update(place, NAME_KEYS, change, ask).await?;
     Ok((found, gone))

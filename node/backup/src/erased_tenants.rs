@@ -31,7 +31,10 @@ pub(crate) async fn purge(
     if erased.is_empty() {
         return Ok(0);
     }
-    let mut change = KeyChanges::default();
+    let mut change = KeyChanges {
+        keeps_keys: owner.keeps_keys(),
+        ..KeyChanges::default()
+    };
     for group in keys::shards(place).await? {
         let file = KeyFile::read(place, &group).await?;
         let has_number = |key: &SessionKey| erased.contains_key(&key.tenant);

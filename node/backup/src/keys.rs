@@ -118,9 +118,19 @@ pub(crate) struct KeyChanges {
     pub(crate) tenants: BTreeSet<TenantId>,
     /// The name of the backup that begins to use these keys, if any.
     pub(crate) set: Option<String>,
+    /// Whether the keys of `erased` that a file has are only counted, and stay there.
+    pub(crate) keeps_keys: bool,
 }
 
 impl KeyChanges {
+    /// No changes yet, of this cluster.
+    pub(crate) fn of(source: &SourceCluster<'_>) -> Self {
+        Self {
+            keeps_keys: source.keeps_keys,
+            ..Self::default()
+        }
+    }
+
     /// Adds later changes.
     fn add(&mut self, later: Self) {
         self.keys = self.keys.merge(&later.keys);
@@ -253,7 +263,11 @@ impl<'a> KeyFile<'a> {
         let is_gone = |key: SessionKey| change.erased.contains(&key);
         let gone = self.sessions().filter(|key| is_gone(*key)).count();
         let new = (change.keys).without(|key| change.tenants.contains(&key.tenant));
-        let keys = self.keys.merge(&new).without(is_gone);
+        let stays = |key: SessionKey| change.keeps_keys && self.find(key).is_some();
+        let keys = self
+            .keys
+            .merge(&new)
+            .without(|key| is_gone(key) && !stays(key));
         let bytes = with_header(&keys, self.next_coverage(change).await?);
         let has_lost_keys = self.has_lost_keys().await?;
         let is_replaced = self.place.replace(&self.name, bytes, &self.seen).await?;

@@ -22,7 +22,8 @@
 //! - No session in it can be decrypted without the cluster's master key. That key also authenticates the set
 //!   (`proof.rs`).
 //! - The next backup, or `pspd backup forget`, removes the keys of erased sessions from `keys`. Then no older set can
-//!   decrypt them. So the store must not keep old versions of the objects in `keys`.
+//!   decrypt them. So the store must not keep old versions of the objects in `keys`. A cluster that got the place by a
+//!   restore keeps these keys and fails, until it adopts the place (`owner.rs`).
 //!
 //! Audit logs are not part of a backup: they have their own exports.
 

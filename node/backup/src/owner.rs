@@ -1,8 +1,8 @@
 //! The cluster that a place belongs to. No other cluster stores backups there or removes keys, unless it is told to
 //! adopt the place.
 //!
-//! A whole restore lets the restored cluster succeed the owner. Whichever of the two writes next has the place. So a
-//! restore that was only a drill does not stop the owner's backups.
+//! A whole restore lets the restored cluster succeed the owner. Whichever of the two writes next has the place. The
+//! restore may have been a drill, so the successor destroys no keys until it is told to adopt the place.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +34,8 @@ pub(crate) struct Owner {
     handed_over: BTreeSet<String>,
     /// The clusters into which a backup of the owner was restored since it last wrote here.
     successors: Vec<String>,
+    /// The cluster from which a restore has passed the place to this one, until `--adopt` confirms that.
+    inherited_from: Option<String>,
 }
 
 impl Owner {
@@ -47,6 +49,38 @@ impl Owner {
     /// Whether a tenant of that cluster is the owner's if it has the same number and name.
     pub(crate) fn matches_names_of(&self, cluster: &str) -> bool {
         self.predecessors.contains(cluster) && !self.handed_over.contains(cluster)
+    }
+
+    /// Whether the keys of what this cluster has erased stay in the place, because its predecessor may need them.
+    pub(crate) const fn keeps_keys(&self) -> bool {
+        self.inherited_from.is_some()
+    }
+
+    /// Fails if a command has found keys of erased sessions or tenants, and had to keep them.
+    pub(crate) fn check_destroyed(&self, found: u64) -> Result<(), Problem> {
+        let Some(former) = self.inherited_from.as_ref().filter(|_| found > 0) else {
+            return Ok(());
+        };
+        let text = format!(
+            "what this cluster has erased is NOT erased from the backups: it got this place by a restore, and cluster {former} may still need the keys"
+        );
+        let hint = "if this cluster replaces that one for good, run the command once with --adopt, which destroys these keys in the backups of both; if this is a drill, give it a place of its own";
+        Err(Problem::new(Exit::Refused, text).hint(hint))
+    }
+
+    /// Why another cluster may not write here.
+    fn refusal(&self, other: &str) -> Problem {
+        let cluster = &self.cluster;
+        if self.handed_over.contains(other) {
+            let text =
+                format!("this place has passed from this cluster, {other}, to cluster {cluster}");
+            let hint = "if that one is a drill, take the place back with `pspd backup create --adopt`; otherwise give this cluster a place of its own";
+            return Problem::new(Exit::Refused, text).hint(hint);
+        }
+        let text =
+            format!("this place has the backups of cluster {cluster}, and this is cluster {other}");
+        let hint = "give each cluster a place of its own; if this cluster replaces the other one, use --adopt once";
+        Problem::new(Exit::Refused, text).hint(hint)
     }
 
     /// `None` if the place names no owner, as those of 0.9.0 and before.
@@ -138,26 +172,24 @@ pub(crate) async fn claim(
             Some(before) if before.cluster == *own => {
                 next.predecessors = before.predecessors;
                 next.handed_over = before.handed_over;
+                next.inherited_from = before.inherited_from.filter(|_| !adopt);
             }
             Some(before) => {
                 let is_successor = before.successors.contains(own)
                     || adopt && before.was_restored_into(source, place).await?;
-                let former = before.cluster;
                 if !is_successor && !adopt {
-                    let text = format!(
-                        "this place has the backups of cluster {former}, and this is cluster {own}"
-                    );
-                    let hint = "give each cluster a place of its own; if this cluster replaces the other one, use --adopt once";
-                    return Err(Problem::new(Exit::Refused, text).hint(hint));
+                    return Err(before.refusal(own));
                 }
+                let former = before.cluster;
                 console::note(&format!(
-                    "the place passes from cluster {former} to this one, {own}"
+                    "the place passes from cluster {former} to this one, {own}: backups of {former} are refused here until it uses --adopt"
                 ));
                 if is_successor {
                     next.predecessors = before.predecessors;
                     if !adopt {
                         next.handed_over = before.handed_over;
                         next.handed_over.insert(former.clone());
+                        next.inherited_from = Some(former.clone());
                     }
                     next.predecessors.insert(former);
                 }
@@ -193,13 +225,26 @@ pub(crate) async fn add_successor(
         owner.successors.truncate(MAX_SUCCESSORS);
         if owner.store(place, &seen).await? {
             console::note(&format!(
-                "the place passes to this cluster if it writes there before cluster {} does again: after a drill, give it a place of its own",
+                "the place passes to this cluster if it writes there before cluster {} does again: if it replaces that one, back up once with --adopt; after a drill, give it a place of its own",
                 owner.cluster
             ));
             return Ok(true);
         }
     }
     Err(contended())
+}
+
+/// Warns if a backup may be that of a drill. A restore does not depend on [`OBJECT`].
+pub(crate) async fn warn_of_drill(place: &BackupStore, set: &BackupSet) {
+    if let Ok((Some(owner), _)) = Owner::read(place).await
+        && owner.cluster == set.cluster
+        && let Some(former) = &owner.inherited_from
+    {
+        console::note(&format!(
+            "this backup is of cluster {}, which was restored from cluster {former}: if that was a drill, restore an earlier backup with --set into a new cluster",
+            set.cluster
+        ));
+    }
 }
 
 /// Whether any session of a backup lives in a cluster.

@@ -162,6 +162,7 @@ pub async fn restore(
     wanted: RestoreOptions,
 ) -> Result<Restored, Problem> {
     check_proof(servers, place, set).await?;
+    owner::warn_of_drill(place, set).await;
     let source = SourceCluster::open(servers).await?;
     let kept = Tenants::read(place.get(&set.tenants).await?)?;
     let there = Tenants::read(read_tenants(&source).await?.frames.into())?;

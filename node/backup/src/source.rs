@@ -20,12 +20,18 @@ const BROKE_OFF: &str = "a node's answer broke off";
 pub(crate) struct SourceCluster<'a> {
     pub(crate) servers: &'a Http,
     pub(crate) cluster: ClusterStatus,
+    /// Whether the keys of what it has erased stay in the place. `owner.rs` decides that.
+    pub(crate) keeps_keys: bool,
 }
 
 impl<'a> SourceCluster<'a> {
     pub(crate) async fn open(servers: &'a Http) -> Result<Self, Problem> {
         let cluster = cluster_status(servers).await?;
-        Ok(Self { servers, cluster })
+        Ok(Self {
+            servers,
+            cluster,
+            keeps_keys: false,
+        })
     }
 
     /// The shards that answer.

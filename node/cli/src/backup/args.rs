@@ -28,7 +28,8 @@ pub(crate) enum BackupCommand {
         /// them over.
         #[arg(long)]
         partial: bool,
-        /// Take a place that belongs to another cluster. That one can then no longer write there.
+        /// Take a place that belongs to another cluster. That one can then no longer write there. A restored cluster
+        /// needs this once before it destroys keys there.
         #[arg(long)]
         adopt: bool,
         /// The output format.
@@ -41,7 +42,8 @@ pub(crate) enum BackupCommand {
         /// Folder or bucket of the backups.
         #[arg(long, value_name = "FOLDER|URL")]
         to: String,
-        /// Take a place that belongs to another cluster. That one can then no longer write there.
+        /// Take a place that belongs to another cluster. That one can then no longer write there. A restored cluster
+        /// needs this once before it destroys keys there.
         #[arg(long)]
         adopt: bool,
     },
