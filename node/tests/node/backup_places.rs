@@ -208,3 +208,22 @@ async fn sessions_from_a_changed_list_or_pack_are_named() {
     }
     are_named(&first, &ids);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_names_the_sessions_that_stay_deleted() {
+    let cluster = dev().with_nodes(1).start().await;
+    let (key, ids) = fill(&cluster, 3).await;
+    let folder = tempfile::tempdir().expect("a folder");
+    back_up(&cluster, folder.path());
+    delete(&cluster, &key, &ids[0]).await;
+    let (clients, erase) = (Clients::of(&cluster), format!("sessions/{}/erase", ids[1]));
+    let (status, _) = clients.post(0, &key, &erase, Value::Null).await;
+    assert_eq!(status, StatusCode::OK);
+    let restore = format!("backup restore --from {}", folder.path().display());
+    let (code, restored, said) = outcome(&cluster, &restore);
+    assert_eq!(code, Some(0), "{said}");
+    assert_members(&restored, &json!({"restored": 0, "deleted": 1}));
+    let named = json!({"tenant": "acme", "id": ids[0]});
+    assert_members(&restored["deletedSessions"][0], &named);
+    assert_contains(&said, &[ids[0].as_str(), "pspd session undelete"]);
+}
