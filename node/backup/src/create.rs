@@ -286,7 +286,7 @@ async fn drop_older(place: &BackupStore, set: &str, groups: &mut [Group]) -> Res
 }
 
 /// The region of a shard, from its name.
-fn region_of(group: &str) -> Option<RegionId> {
+pub(crate) fn region_of(group: &str) -> Option<RegionId> {
     let region = group.strip_prefix('r')?.split('-').next()?;
     RegionId::new(region.parse().ok()?)
 }

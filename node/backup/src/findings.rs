@@ -62,6 +62,10 @@ pub struct Findings {
     pub damaged: u64,
     /// The first 10,000 of them.
     pub sessions: Vec<DamagedSession>,
+    /// The number of sessions that a restore has skipped because they are deleted in the cluster.
+    pub deleted: usize,
+    /// The first 10,000 of them.
+    pub deleted_sessions: Vec<DamagedSession>,
     /// The names of the objects that are damaged or missing.
     pub objects: BTreeSet<String>,
     /// The sessions that are taken from a damaged list or pack, each with what may be wrong.
@@ -125,6 +129,26 @@ impl Findings {
         if self.sessions.len() < MAX_NAMED {
             let reason = why.to_string();
             self.sessions.push(DamagedSession { tenant, id, reason });
+        }
+    }
+
+    /// Counts and names the sessions that stay deleted. They are no damage.
+    pub(crate) fn set_deleted(&mut self, deleted: &BTreeSet<SessionKey>) {
+        self.deleted = deleted.len();
+        for key in deleted.iter().take(MAX_NAMED) {
+            let (tenant, id) = (self.name_of(key.tenant), key.session.to_string());
+            let reason = "it is deleted in this cluster".to_owned();
+            if self.deleted_sessions.len() < MAX_PRINTED {
+                console::note(&format!("session {id} of {tenant}: {reason}"));
+            }
+            self.deleted_sessions
+                .push(DamagedSession { tenant, id, reason });
+        }
+        if self.deleted > 0 {
+            console::note(&format!(
+                "{} sessions are NOT restored because they are deleted in this cluster (`deletedSessions` in the JSON output): `pspd session undelete ID` with a key of its tenant brings one back within 7 days of its deletion; after that, a restore does",
+                self.deleted
+            ));
         }
     }
 

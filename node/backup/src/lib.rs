@@ -30,6 +30,7 @@
 mod check;
 mod cluster_tenants;
 pub mod create;
+mod deleted;
 mod erased_tenants;
 pub mod findings;
 mod keys;

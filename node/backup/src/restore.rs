@@ -21,7 +21,7 @@ use super::set::{BackupSet, Group};
 use super::source::SourceCluster;
 use super::store::BackupStore;
 use super::tenants::Tenants;
-use super::{check, ledgers, owner};
+use super::{check, deleted, ledgers, owner};
 use client::Http;
 use environment::console;
 use environment::exit::{Exit, Problem, chain};
@@ -53,6 +53,8 @@ pub struct Restored {
     left_out: BTreeMap<TenantId, SkippedTenant>,
     /// The tenants in the backup.
     known: BTreeSet<TenantId>,
+    /// The sessions of batches that were not taken whole. A node does not say which ones it has skipped.
+    maybe_skipped: Vec<SessionKey>,
 }
 
 /// A tenant that was left out.
@@ -212,6 +214,9 @@ pub async fn restore(
     restored.missing = set.missing;
     restore_groups(servers, place, set, &mut restored).await?;
     hand_over(&source, place, set, &restored, there.has_namesake_of(&kept)).await;
+    let skipped = std::mem::take(&mut restored.maybe_skipped);
+    let deleted = check::or_unchecked(deleted::among(&source, skipped).await)?;
+    restored.findings.set_deleted(&deleted);
     Ok(restored)
 }
 
@@ -415,13 +420,17 @@ async fn restore_group(
             && let Some(batch) = reader.next_batch(&mut restored.findings).await?
         {
             batches += 1;
-            sent.push(restore_batch(servers, batches, batch));
+            let keys: Vec<SessionKey> = batch.iter().map(|session| session.key).collect();
+            sent.push(async move { (keys, restore_batch(servers, batches, batch).await) });
         }
-        let Some(answer) = sent.next().await else {
+        let Some((keys, answer)) = sent.next().await else {
             return Ok(());
         };
         let (count, unusable) = answer?;
         restored.sessions += count;
+        if count < keys.len() as u64 {
+            restored.maybe_skipped.extend(keys);
+        }
         for (key, why) in unusable {
             restored.findings.add_session(key, why);
         }

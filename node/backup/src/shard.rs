@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use api::admin::{BackupInput, BackupSession};
 use http::Method;
 use model::backup::{Frame, MAX_SELECTED_SESSIONS, content_hash};
 use model::codec::Blob;
@@ -126,18 +125,8 @@ impl<'a> ShardReader<'a> {
         group: &GroupStatus,
         sessions: &[SessionKey],
     ) -> Result<(), Problem> {
-        let path = format!("/admin/v1/backup/{}", group.group);
         for some in sessions.chunks(MAX_SELECTED_SESSIONS) {
-            let name = |key: &SessionKey| BackupSession {
-                tenant: key.tenant.0,
-                session: key.session.to_string(),
-            };
-            let wanted = BackupInput {
-                sessions: Some(some.iter().map(name).collect()),
-                ledgers: None,
-            };
-            let call = Call::new(Method::POST, &path).json(&wanted);
-            let frames = source.export(group, &call).await?;
+            let frames = source.export_only(group, some).await?;
             self.take(frames, &group.group).await?;
         }
         Ok(())

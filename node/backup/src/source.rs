@@ -1,12 +1,13 @@
 //! The cluster that is backed up. Reads the exports of its shards.
 
+use api::admin::{BackupInput, BackupSession};
 use bytes::Bytes;
 use client::{Call, Http, cluster_status};
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
 use http::Method;
 use model::backup::Frame;
-use model::id::{RegionId, SessionId};
+use model::id::{RegionId, SessionId, SessionKey};
 use model::placement;
 use model::status::{ClusterStatus, GroupStatus, RegionStatus};
 use reqwest::Response;
@@ -81,6 +82,25 @@ impl<'a> SourceCluster<'a> {
             Some(moved) => self.export_from(&now, moved, call).await,
             None => Err(failed),
         }
+    }
+
+    /// Requests an export of these sessions alone.
+    pub(crate) async fn export_only(
+        &self,
+        group: &GroupStatus,
+        sessions: &[SessionKey],
+    ) -> Result<Frames, Problem> {
+        let path = format!("/admin/v1/backup/{}", group.group);
+        let name = |key: &SessionKey| BackupSession {
+            tenant: key.tenant.0,
+            session: key.session.to_string(),
+        };
+        let wanted = BackupInput {
+            sessions: Some(sessions.iter().map(name).collect()),
+            ledgers: None,
+        };
+        let call = Call::new(Method::POST, &path).json(&wanted);
+        self.export(group, &call).await
     }
 
     /// Asks the voters first, because a learner may still be copying, and the leader last among them, because it has

@@ -100,6 +100,8 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
                 "leftOut": restored.left_out(),
                 "ledgersLeftOut": restored.ledgers_left_out,
                 "missing": restored.missing,
+                "deleted": restored.findings.deleted,
+                "deletedSessions": restored.findings.deleted_sessions,
             });
             add_findings(&mut shape, &restored.findings);
             output::compact(&shape, output)?;
