@@ -204,3 +204,19 @@ async fn a_successor_destroys_no_keys_of_a_namesake_that_its_backup_lacked() {
         Some(0)
     );
 }
+
+#[tokio::test]
+async fn a_restored_cluster_wraps_no_key_by_another_master_key_until_it_adopts_the_place() {
+    let (_folder, place) = folder();
+    let (_production, heir) = production_and_heir(&place).await;
+    let shards = keys::shards(&place).await.expect("listed");
+    let shard = shards.into_iter().min().expect("a shard");
+    let read = async || KeyFile::read(&place, &shard).await.expect("read");
+    let mut change = KeyChanges::default();
+    change.keys.push(session(1), &[2; 72]);
+    read().await.replace(&change).await.expect("stored");
+    assert_eq!(forget(&heir, &place, ForeignPlace::Refuse).await, None);
+    assert_eq!(read().await.find(session(1)), Some(&[2; 72]));
+    assert_eq!(forget(&heir, &place, ForeignPlace::Adopt).await, Some(0));
+    assert_eq!(read().await.find(session(1)), Some(&[1; 72]));
+}
