@@ -16,6 +16,7 @@ use http::Method;
 use model::backup::Frame;
 use model::codec::Blob;
 use model::id::{SessionId, SessionKey, TenantId};
+use model::shard::wrapping_key;
 use model::status::GroupStatus;
 
 use super::lists::KeyList;
@@ -257,12 +258,29 @@ impl<'a> KeyFile<'a> {
         self.keys.find(key)
     }
 
+    /// Fails if a new row would replace one that another master key wraps.
+    fn check_same_master_key(&self, new: &KeyList) -> Result<(), Problem> {
+        let is_same = new.iter().all(|(key, form)| {
+            self.find(key)
+                .is_none_or(|old| wrapping_key(old) == wrapping_key(form))
+        });
+        if is_same || !self.condition.is_intact() {
+            return Ok(());
+        }
+        let text = "this cluster got this place by a restore and has a newer master key, which all earlier backups would then need";
+        let hint = "if this cluster replaces the other one for good, run the command once with --adopt; if this is a drill, give it a place of its own";
+        Err(Problem::new(Exit::Refused, text).hint(hint))
+    }
+
     /// Adds the new keys to the file and removes destroyed ones. Returns how many of these it had, or `None` if another
     /// backup has replaced the file since it was read.
     pub(crate) async fn replace(&self, change: &KeyChanges) -> Result<Option<u64>, Problem> {
         let is_gone = |key: SessionKey| change.erased.contains(&key);
         let gone = self.sessions().filter(|key| is_gone(*key)).count();
         let new = (change.keys).without(|key| change.tenants.contains(&key.tenant));
+        if change.keeps_keys {
+            self.check_same_master_key(&new)?;
+        }
         let stays = |key: SessionKey| change.keeps_keys && self.find(key).is_some();
         let keys = self
             .keys
