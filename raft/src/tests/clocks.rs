@@ -54,3 +54,18 @@ async fn a_leader_follows_a_majority_of_clocks_that_stays_ahead_and_not_a_brief_
     assert_near(time, cluster.clock(NodeId(1)).now());
     cluster.stop_all().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_running_single_node_does_not_follow_a_jump_of_its_clock() {
+    let mut cluster = Cluster::started(5, 1, 1).await;
+    cluster.write(shard(0), 1, b"before").await;
+    cluster.clock(NodeId(1)).set_ahead(THREE_DAYS);
+    for _ in 0..5 {
+        cluster.until_passed(Duration::from_secs(6)).await;
+    }
+    cluster.clock(NodeId(1)).set_ahead(0);
+    cluster.until_passed(Duration::from_secs(1)).await;
+    let time = time_of_a_write(&cluster).await;
+    assert_near(time, cluster.clock(NodeId(1)).now());
+    cluster.stop_all().await;
+}
