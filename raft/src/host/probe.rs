@@ -203,10 +203,13 @@ fn steer(inner: &Inner) {
         if !replica.role().is_ready_leader {
             continue;
         }
-        if let Some(median) = inner.clocks.trusted_median(&replica.voters()) {
+        let voters = replica.voters();
+        if let Some(median) = inner.clocks.trusted_median(&voters) {
             replica.time.slew_towards(median);
         }
-        replica.time.keep_up_with(replica.earliest_time());
+        replica
+            .time
+            .keep_up_with(replica.earliest_time(), voters.len());
     }
 }
 

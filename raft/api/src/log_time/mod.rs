@@ -3,7 +3,7 @@
 //! A leader starts from the last log time or the median of the voters' wall clocks, whichever is later. Then log time
 //! runs on the leader's monotonic clock, and is slewed towards the median by at most 0.1 % of the time that has passed.
 //! It never goes back, whatever any wall clock does. It steps forward to the first trusted median after the leader
-//! began or its machine slept, and to a majority of clocks that stays ahead for [`STEP_AFTER`].
+//! began or its machine slept, and to a majority of several clocks that stays ahead for [`STEP_AFTER`].
 //!
 //! Probes tell a node the wall clocks of the others, to within their round trip ([`Sample`]). Of an even number of
 //! clocks, the earlier of the two in the middle counts, so that one wrong clock of two does not hurry log time.
@@ -345,7 +345,9 @@ impl LogTime {
     /// Steps forward to `earliest`, which is [`NodeClocks::earliest`]: at once while no median was trusted, and
     /// otherwise when it has been ahead for [`STEP_AFTER`]. Sessions that are dated in the past would expire at the
     /// next step.
-    pub fn keep_up_with(&self, earliest: Option<UnixMillis>) {
+    ///
+    /// The only voter of a group takes no step of the second kind, because no other clock confirms its own.
+    pub fn keep_up_with(&self, earliest: Option<UnixMillis>, voter_count: usize) {
         let mut running = self.0.lock();
         let Some(running) = running.as_mut() else {
             return;
@@ -356,7 +358,7 @@ impl LogTime {
         };
         let (now, instant) = (running.now(), Instant::now());
         running.compared.get_or_insert(instant);
-        let is_behind = now.plus(MAX_SPREAD) < earliest;
+        let is_behind = voter_count > 1 && now.plus(MAX_SPREAD) < earliest;
         running.behind_since = is_behind.then(|| running.behind_since.unwrap_or(instant));
         let stays_behind = running
             .behind_since

@@ -222,9 +222,9 @@ async fn after_a_sleep_log_time_is_in_doubt_until_a_majority_of_clocks_is_known(
     time.start(UnixMillis(0), Some(UnixMillis(0)));
     assert!(time.compared_at().is_some());
     time.woke();
-    time.keep_up_with(None);
+    time.keep_up_with(None, 3);
     assert_eq!(time.compared_at(), None);
-    time.keep_up_with(Some(UnixMillis(28_800_000)));
+    time.keep_up_with(Some(UnixMillis(28_800_000)), 3);
     assert_eq!(time.compared_at(), Some(Instant::now()));
     assert_eq!(time.next(), Some(UnixMillis(28_800_000)));
 }
