@@ -2,7 +2,8 @@
 
 use document::create;
 use document::forms::{
-    Address, Form, Output, Storage, cookie_header, import, is_plain_psp, stored_cookie_warnings,
+    Address, Form, Output, Storage, cookie_header, import, import_for, is_plain_psp,
+    stored_cookie_warnings,
 };
 use document::playwright::Encoding;
 use primitives::time::UnixMillis;
@@ -245,4 +246,49 @@ fn values_before_their_keys_are_converted_at_every_depth() {
     }
     let output = Output::Playwright(Some(Encoding::Arrays));
     assert_eq!(given(&stored(state(&old), None).0, output), state(&new));
+}
+
+#[test]
+fn a_cookie_header_in_an_assignment_is_refused_with_the_cause() {
+    let url = Address::parse("https://shop.test/").unwrap();
+    for body in [
+        r#"COOKIE="sid=s3cret; b=2""#,
+        r#"COOKIE="sid=s3cret""#,
+        "COOKIE=sid=s3cret; b=2\n",
+        "export COOKIE='sid=s3cret; b=2'\n",
+        "export C='sid=s3cret'",
+        "C=$'sid=s3cret; b=2' # mine",
+        "C='empty=; sid=s3cret'",
+        r#"C="sid=\"s3cret\"; b=2""#,
+        r#"H="Cookie: sid=s3cret; b=2""#,
+        r#"$env:COOKIE = "sid=s3cret""#,
+        r#"set "COOKIE=sid=s3cret; b=2""#,
+        "const jar = `sid=s3cret; b=2`;",
+        "document.cookie = 'sid=s3cret'",
+        "--cookie=sid=s3cret",
+    ] {
+        for form in [None, Some(Form::CookieHeader)] {
+            let imported = import_for(&body.into(), form, Some(&url));
+            let text = imported.err().expect(body).to_string();
+            let is_named = text.contains("assignment");
+            assert!(is_named && !text.contains("s3cret"), "{body}: {text}");
+        }
+    }
+}
+
+#[test]
+fn a_cookie_that_may_be_an_assignment_is_kept_with_a_warning() {
+    let url = Address::parse("https://shop.test/").unwrap();
+    for (body, warns) in [
+        (r#"C="sid=a""#, true),
+        ("SHOP_COOKIE=sid=a; b=2", true),
+        (r#"sid="YQ=="; b="2""#, false),
+        ("PREF=tz=UTC&f=1; b=2", false),
+        ("cookie=YQ==; b=2", false),
+        ("Cookie: cookie=a=1; b=2", false),
+    ] {
+        let imported = import_for(&body.into(), None, Some(&url)).unwrap();
+        let warnings = imported.warnings.join("\n");
+        assert_eq!(warnings.contains("assignment"), warns, "{body}");
+    }
 }
