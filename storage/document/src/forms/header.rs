@@ -29,6 +29,47 @@ pub(super) fn is_cookie_header(text: &str) -> bool {
     is_name && !is_url && !value.contains(['\r', '\n'])
 }
 
+/// How sure it is that a text gives a header to a variable or an option, as in `COOKIE="a=1; b=2"`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Assignment {
+    Clear,
+    /// The value of a cookie can have quotes and `=`, too.
+    Possible,
+}
+
+/// Whether a text is clearly an [`Assignment`], which [`read`] refuses with that cause.
+pub(super) fn is_assignment(text: &str) -> bool {
+    assignment(text) == Some(Assignment::Clear)
+}
+
+fn assignment(text: &str) -> Option<Assignment> {
+    let (name, value) = pair(without_quotes(text).split([';', '\n']).next()?);
+    let name = name.to_ascii_lowercase();
+    if name.starts_with("cookie:") || name.contains(['<', '{']) {
+        return None;
+    }
+    let (_, inner_value) = value.split_once('=')?;
+    let first = value.trim_start_matches('$').chars().next();
+    let quote = first.filter(|first| QUOTES.contains(first));
+    // A cookie's own quotes close before the semicolon.
+    if quote.is_some_and(|quote| !value.matches(quote).count().is_multiple_of(2)) {
+        return Some(Assignment::Clear);
+    }
+    let is_base64_padding = |char: char| char == '=' || Some(char) == quote;
+    if inner_value.chars().all(is_base64_padding) {
+        return None;
+    }
+    let variable = name
+        .rsplit([' ', '"', '$', ':'])
+        .next()?
+        .trim_start_matches('-');
+    let has_keyword = quote.is_some() && name.contains(' ');
+    if has_keyword || matches!(variable, "cookie" | "cookies" | "document.cookie") {
+        return Some(Assignment::Clear);
+    }
+    (quote.is_some() || name.contains("cookie")).then_some(Assignment::Possible)
+}
+
 fn header_value(text: &str) -> &str {
     let text = without_quotes(text);
     match text.split_once(':') {
@@ -86,6 +127,19 @@ pub(super) fn read(
     list: &mut CookieList<'_>,
     warnings: &mut Warnings,
 ) -> Result<(), DocumentError> {
+    match assignment(text) {
+        Some(Assignment::Clear) => {
+            return Err(refused(
+                "the body seems to be an assignment, as in `COOKIE='a=1; b=2'`: send only `a=1; b=2`. If its first name \
+                 is that of a cookie, put `Cookie: ` before it",
+            ));
+        }
+        Some(Assignment::Possible) => warnings.add(
+            "kept as a cookie, but it looks like the variable of an assignment",
+            pair(header_value(text)).0,
+        ),
+        None => {}
+    }
     if !is_cookie_header(text) {
         return Err(refused(
             "the body is no `Cookie` header: that is one line, as in `a=1; b=2`",

@@ -198,7 +198,7 @@ fn from_text(
         header::read_lwp(utf8(body)?, list, warnings)?;
     } else if netscape::is_cookie_file(&text) {
         from_netscape(utf8(body)?, list, warnings)?;
-    } else if header::is_cookie_header(&text) {
+    } else if header::is_cookie_header(&text) || header::is_assignment(&text) {
         header::read(utf8(body)?, list, warnings)?;
     } else {
         return Err(unknown_form(body, None));
