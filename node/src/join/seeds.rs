@@ -131,6 +131,7 @@ mod tests {
     /// Has no leader for the first 20 seconds.
     const STARTS: u16 = 5;
     const KEEPS_OLD_NODE: u16 = 6;
+    const SAYS_REPLACE: u16 = 7;
 
     /// Joins through these seeds. Returns the outcome and the seconds that it took.
     async fn join(ports: &[u16]) -> (Result<u16, Exit>, u64) {
@@ -142,6 +143,7 @@ mod tests {
                 LACKS_KEY => refused(ClusterChangeError::NoAuthority.to_string()),
                 REFUSES => refused("the join token has expired".to_owned()),
                 KEEPS_OLD_NODE => refused("node 3 still answers, so it is not replaced".to_owned()),
+                SAYS_REPLACE => refused("the token is unknown: replace it".to_owned()),
                 STARTS if began.elapsed().as_secs() < 20 => {
                     refused(ClusterChangeError::NoAnswer.to_string())
                 }
@@ -165,6 +167,11 @@ mod tests {
     async fn a_refused_replacement_is_not_tried_at_the_next_seed() {
         assert_eq!(join(&[REFUSES, ADMITS]).await.0, Ok(ADMITS));
         assert_eq!(join(&[KEEPS_OLD_NODE, ADMITS]).await.0, Err(Exit::Config));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wording_of_another_refusal_does_not_end_the_round() {
+        assert_eq!(join(&[SAYS_REPLACE, ADMITS]).await.0, Ok(ADMITS));
     }
 
     #[tokio::test(start_paused = true)]
