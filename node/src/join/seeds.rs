@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use environment::exit::{Exit, Problem, chain};
-use raft::host::ClusterChangeError;
+use raft::host::{ClusterChangeError, REPLACEMENT_REFUSED};
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -76,7 +76,9 @@ where
                 match timeout(limit, ask(address)).await {
                     Ok(Ok(admitted)) => return Ok(admitted),
                     // A seed of 0.9.0 or before would remove the old node without these checks.
-                    Ok(Err(ClusterChangeError::Refused(reason))) if reason.contains("replace") => {
+                    Ok(Err(ClusterChangeError::Refused(reason)))
+                        if reason.starts_with(REPLACEMENT_REFUSED) =>
+                    {
                         return Err(refused(ClusterChangeError::Refused(reason)));
                     }
                     Ok(Err(error)) => failures.note(seed, error),
@@ -142,7 +144,7 @@ mod tests {
                 HANGS => std::future::pending().await,
                 LACKS_KEY => refused(ClusterChangeError::NoAuthority.to_string()),
                 REFUSES => refused("the join token has expired".to_owned()),
-                KEEPS_OLD_NODE => refused("node 3 still answers, so it is not replaced".to_owned()),
+                KEEPS_OLD_NODE => refused(format!("{REPLACEMENT_REFUSED}node 3 still answers")),
                 SAYS_REPLACE => refused("the token is unknown: replace it".to_owned()),
                 STARTS if began.elapsed().as_secs() < 20 => {
                     refused(ClusterChangeError::NoAnswer.to_string())

@@ -98,6 +98,7 @@ pub use config::{AttachedService, Engines, FirstNodes, HostConfig, HostHandle, L
 pub use inspect::{InspectedReplica, ReplicaFacts, StateHash, save_joined_map};
 pub use join_attempt::JoinAttempt;
 pub use permission::known_role;
+pub use replacement::REPLACEMENT_REFUSED;
 pub use scrub::{ScrubPace, ScrubReport};
 pub use start::{Attach, Connect};
 pub use token::{BadToken, JoinToken, TokenScope};

@@ -13,6 +13,10 @@ use tokio::time::Instant;
 use super::inner::Inner;
 use super::{permission, probe};
 
+/// Begins the reason of each refused replacement, after which a joining node asks no other seed. It is part of the
+/// protocol and never changes. It is no error code, because released nodes would not take a new code for a refusal.
+pub const REPLACEMENT_REFUSED: &str = "no node is replaced: ";
+
 /// How long the node has to answer a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long other nodes may still report a node that has just ended: three missed probes, and one more for the report.
@@ -37,7 +41,7 @@ pub(super) async fn node_to_remove(
     }
     if is_alive(inner, old).await {
         return Err(format!(
-            "node {old} still answers, so it is not replaced: stop it first, or correct cluster.join.replaces"
+            "{REPLACEMENT_REFUSED}node {old} still answers; stop it first, or correct cluster.join.replaces"
         ));
     }
     Ok(Some(old))
@@ -53,7 +57,7 @@ pub(super) fn check_kind(
     let map = inner.map();
     let Some(record) = map.nodes.get(&old) else {
         return Err(format!(
-            "there is no node {old} to replace: `pspd cluster status` shows the ids"
+            "{REPLACEMENT_REFUSED}there is no node {old}; `pspd cluster status` shows the ids"
         ));
     };
     if (record.role, record.region) == (role, region) {
@@ -61,7 +65,8 @@ pub(super) fn check_kind(
     }
     let (was, is) = (kind(record.role, record.region), kind(role, region));
     Err(format!(
-        "node {old} is {was}, so {is} cannot replace it: correct cluster.role, cluster.region or cluster.join.replaces"
+        "{REPLACEMENT_REFUSED}node {old} is {was}, so {is} cannot replace it; correct cluster.role, \
+         cluster.region or cluster.join.replaces"
     ))
 }
 

@@ -69,9 +69,9 @@ impl Applicant {
     async fn assert_refused(&self, old: NodeId, expected: &str) {
         let reason = self.replace(old).await.expect_err(expected);
         assert!(reason.contains(expected), "{reason}");
-        // By this word, a joining node knows that it must not ask a seed of an older version.
+        // By these bytes, a joining node knows that it must not ask a seed of an older version.
         assert!(
-            reason.contains("replace") || reason.contains("token"),
+            reason.starts_with("no node is replaced: ") || reason == INVALID_TOKEN,
             "{reason}"
         );
     }
