@@ -287,6 +287,45 @@ fn a_broken_promise_is_credited_when_the_month_closes_and_the_invoice_stays() {
 }
 
 #[test]
+fn an_outage_gets_the_same_credit_in_a_format_that_cannot_store_its_time() {
+    let account = Account::new("payg");
+    let month = Month::of(account.clock.now());
+    let terms = Terms {
+        tenant: account
+            .store
+            .stored_tenant(account.tenant)
+            .unwrap()
+            .unwrap(),
+        plans: account.store.plans().unwrap(),
+        periods_since: Some(month),
+    };
+    for good in [0, 8, 50, 100_000] {
+        let used = MonthUsage {
+            month,
+            closed: true,
+            sessions: 400,
+            calls: Calls { good, total: good },
+            ..MonthUsage::default()
+        };
+        for (minutes, percent) in [(1, 0_u8), (60, 10), (600, 25), (2880, 100)] {
+            let outages = OutageCost {
+                missed_calls: 1,
+                millis: minutes * 60_000,
+            };
+            let keys = KeysByPlan::new();
+            let [old, new] = [Format::LEDGER_EVENTS, Format::OUTAGE_TIME].map(|format| {
+                terms
+                    .invoice_with_outages(&used, &keys, outages, format)
+                    .unwrap()
+            });
+            let total = 4 * DOLLAR * i64::from(100 - percent) / 100;
+            assert_eq!([old.total, new.total], [total; 2], "{used:?}, {outages:?}");
+            assert_eq!(old.outages(), None);
+        }
+    }
+}
+
+#[test]
 fn months_up_to_the_upgrade_are_billed_by_the_terms_at_their_end() {
     let account = Account::with_format("payg", Format::OLDEST);
     account.activate(1000);
