@@ -59,6 +59,8 @@ pub(crate) async fn sla_of(
         outages,
     };
     let kept = availability.evaluate(invoice.promised_ppm);
+    // Before format 15, the stored calls only approximate the outages for which the invoice gives credit.
+    let credit_percent = invoice.credited_percent().unwrap_or(kept.credit_percent);
     // An invoice from before format 15 has missed calls among the failed ones.
     let missed_calls = invoice.outages().map_or_else(
         || missed.total.min(total.saturating_sub(good)),
@@ -104,8 +106,8 @@ pub(crate) async fn sla_of(
         outages: missed.outages.iter().map(outage).collect(),
         regions: effects,
         credit: SlaCredit {
-            percent_of_fee: kept.credit_percent,
-            micro_dollars: invoice.credit(kept.credit_percent),
+            percent_of_fee: credit_percent,
+            micro_dollars: invoice.credit(credit_percent),
         },
     })
 }

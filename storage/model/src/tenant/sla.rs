@@ -49,7 +49,8 @@ pub struct SlaResult {
 
 impl Availability {
     /// The same with the outages as failed calls, for an invoice before format 15, which cannot store their time. Their
-    /// share of the calls is rounded down if the promise was kept, and up if it was broken.
+    /// share of the calls is rounded down if the promise was kept, and up if it was broken. That is too coarse for the
+    /// size of a credit: one call of nine weighs as much as three days.
     #[must_use]
     pub fn by_calls_alone(self, promised_ppm: Option<u32>) -> Self {
         let counted = self.total.saturating_sub(self.outages.missed_calls);

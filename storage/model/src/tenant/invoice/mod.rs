@@ -221,6 +221,17 @@ impl Invoice {
         })
     }
 
+    /// The percentage of its credit for a broken promise, if it has one.
+    #[must_use]
+    pub fn credited_percent(&self) -> Option<u8> {
+        self.lines.iter().find_map(|line| {
+            let Item::SlaCredit { percent } = line.item else {
+                return None;
+            };
+            Some(percent)
+        })
+    }
+
     /// The credit that goes on to the next month; at least 0.
     #[must_use]
     pub fn carried_forward(&self) -> i64 {

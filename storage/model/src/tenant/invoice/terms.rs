@@ -272,6 +272,7 @@ fn add_credits(invoice: &mut Invoice, used: &MonthUsage, outages: OutageCost, fo
         total: used.calls.total.saturating_add(outages.missed_calls),
         outages,
     };
+    let percent = availability.evaluate(invoice.promised_ppm).credit_percent;
     if format < Format::OUTAGE_TIME {
         availability = availability.by_calls_alone(invoice.promised_ppm);
     } else if outages != OutageCost::default() {
@@ -280,7 +281,6 @@ fn add_credits(invoice: &mut Invoice, used: &MonthUsage, outages: OutageCost, fo
     }
     let Availability { good, total, .. } = availability;
     invoice.calls = used.closed.then_some(Calls { good, total });
-    let percent = availability.evaluate(invoice.promised_ppm).credit_percent;
     let credit = invoice.credit(percent);
     if credit > 0 {
         let item = Item::SlaCredit { percent };

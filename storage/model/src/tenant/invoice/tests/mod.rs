@@ -321,6 +321,7 @@ fn an_outage_gets_the_same_credit_in_a_format_that_cannot_store_its_time() {
             let total = 4 * DOLLAR * i64::from(100 - percent) / 100;
             assert_eq!([old.total, new.total], [total; 2], "{used:?}, {outages:?}");
             assert_eq!(old.outages(), None);
+            assert_eq!(old.credited_percent().unwrap_or(0), percent);
         }
     }
 }
