@@ -7,7 +7,7 @@ use model::name::SessionName;
 
 use super::sessions::{cap_to_check, check_spending};
 use crate::address::{by_name, visible};
-use crate::call::Call;
+use crate::call::{Call, PREFER};
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition};
 
@@ -55,6 +55,7 @@ pub(super) async fn write_named(
         name,
         request,
         may_create: may_create && !has_cap,
+        is_repeat: prefers(call, STRICT)?,
         if_match: match &condition {
             Some(Condition::Tags(tags)) if !only_creates => etag::versions_by_session(tags),
             Some(_) | None => Vec::new(),
@@ -95,4 +96,14 @@ pub(super) async fn write_named(
         }
         Err(failure) => Err(failure.into()),
     }
+}
+
+/// The preference that marks a repetition. Its first try may still arrive, so it must store its key and is never skipped.
+pub(super) const STRICT: &str = "handling=strict";
+
+/// Whether `Prefer` has this preference.
+pub(super) fn prefers(call: &Call, preference: &str) -> Result<bool, ApiError> {
+    let value = call.header(&PREFER)?.unwrap_or_default();
+    let mut parts = value.split([',', ';']);
+    Ok(parts.any(|part| part.trim().eq_ignore_ascii_case(preference)))
 }

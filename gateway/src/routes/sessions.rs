@@ -19,14 +19,14 @@ use tokio::time::timeout_at;
 
 use super::birth;
 use super::forms::{self, render};
-use super::named_writes::{only_creates, write_named};
+use super::named_writes::{STRICT, only_creates, prefers, write_named};
 use super::reads::fetch;
 use super::sharing::input::lock_token;
 use super::sharing::saves::{self, SiteOptions};
 use crate::address::Address;
 use crate::answers::{self, outcome};
 use crate::body::ReceivedBody;
-use crate::call::{CONSISTENCY, Call, PREFER, new_request_id};
+use crate::call::{CONSISTENCY, Call, new_request_id};
 use crate::error::{ApiError, Code};
 use crate::etag::Format;
 use crate::media::{self, Accepts};
@@ -327,7 +327,7 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
             wants_report: has_body,
             replaces_login: write.replaces_login,
             predecessor: None,
-            skip_unchanged: has_body && prefers_skip(call)?,
+            skip_unchanged: has_body && prefers(call, SKIP_UNCHANGED)? && !prefers(call, STRICT)?,
             lock: lock_token(call)?,
             by_site: write.sites.as_ref().map(|sites| sites.by_site.clone()),
         }),
@@ -389,13 +389,6 @@ fn append_preferences(headers: &mut HeaderMap, reply: &WriteReply, minimal: bool
     for (_, name) in preferences.iter().filter(|(is_applied, _)| *is_applied) {
         headers.append(PREFERENCE_APPLIED, HeaderValue::from_static(name));
     }
-}
-
-/// Whether `Prefer` has [`SKIP_UNCHANGED`].
-fn prefers_skip(call: &Call) -> Result<bool, ApiError> {
-    let value = call.header(&PREFER)?.unwrap_or_default();
-    let mut parts = value.split([',', ';']);
-    Ok(parts.any(|part| part.trim().eq_ignore_ascii_case(SKIP_UNCHANGED)))
 }
 
 /// The headers with the written session's name and leader.

@@ -16,6 +16,7 @@ use http::Method;
 use model::backup::Frame;
 use model::codec::Blob;
 use model::id::{SessionId, SessionKey, TenantId};
+use model::shard::wrapping_key;
 use model::status::GroupStatus;
 
 use super::lists::KeyList;
@@ -118,9 +119,19 @@ pub(crate) struct KeyChanges {
     pub(crate) tenants: BTreeSet<TenantId>,
     /// The name of the backup that begins to use these keys, if any.
     pub(crate) set: Option<String>,
+    /// Whether the keys of `erased` that a file has are only counted, and stay there.
+    pub(crate) keeps_keys: bool,
 }
 
 impl KeyChanges {
+    /// No changes yet, of this cluster.
+    pub(crate) fn of(source: &SourceCluster<'_>) -> Self {
+        Self {
+            keeps_keys: source.keeps_keys,
+            ..Self::default()
+        }
+    }
+
     /// Adds later changes.
     fn add(&mut self, later: Self) {
         self.keys = self.keys.merge(&later.keys);
@@ -247,13 +258,34 @@ impl<'a> KeyFile<'a> {
         self.keys.find(key)
     }
 
+    /// Fails if a new row would replace one that another master key wraps.
+    fn check_same_master_key(&self, new: &KeyList) -> Result<(), Problem> {
+        let is_same = new.iter().all(|(key, form)| {
+            self.find(key)
+                .is_none_or(|old| wrapping_key(old) == wrapping_key(form))
+        });
+        if is_same || !self.condition.is_intact() {
+            return Ok(());
+        }
+        let text = "this cluster got this place by a restore and has a newer master key, which all earlier backups would then need";
+        let hint = "if this cluster replaces the other one for good, run the command once with --adopt; if this is a drill, give it a place of its own";
+        Err(Problem::new(Exit::Refused, text).hint(hint))
+    }
+
     /// Adds the new keys to the file and removes destroyed ones. Returns how many of these it had, or `None` if another
     /// backup has replaced the file since it was read.
     pub(crate) async fn replace(&self, change: &KeyChanges) -> Result<Option<u64>, Problem> {
         let is_gone = |key: SessionKey| change.erased.contains(&key);
         let gone = self.sessions().filter(|key| is_gone(*key)).count();
         let new = (change.keys).without(|key| change.tenants.contains(&key.tenant));
-        let keys = self.keys.merge(&new).without(is_gone);
+        if change.keeps_keys {
+            self.check_same_master_key(&new)?;
+        }
+        let stays = |key: SessionKey| change.keeps_keys && self.find(key).is_some();
+        let keys = self
+            .keys
+            .merge(&new)
+            .without(|key| is_gone(key) && !stays(key));
         let bytes = with_header(&keys, self.next_coverage(change).await?);
         let has_lost_keys = self.has_lost_keys().await?;
         let is_replaced = self.place.replace(&self.name, bytes, &self.seen).await?;

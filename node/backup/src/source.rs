@@ -1,12 +1,13 @@
 //! The cluster that is backed up. Reads the exports of its shards.
 
+use api::admin::{BackupInput, BackupSession};
 use bytes::Bytes;
 use client::{Call, Http, cluster_status};
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
 use http::Method;
 use model::backup::Frame;
-use model::id::{RegionId, SessionId};
+use model::id::{RegionId, SessionId, SessionKey};
 use model::placement;
 use model::status::{ClusterStatus, GroupStatus, RegionStatus};
 use reqwest::Response;
@@ -20,12 +21,18 @@ const BROKE_OFF: &str = "a node's answer broke off";
 pub(crate) struct SourceCluster<'a> {
     pub(crate) servers: &'a Http,
     pub(crate) cluster: ClusterStatus,
+    /// Whether the keys of what it has erased stay in the place. `owner.rs` decides that.
+    pub(crate) keeps_keys: bool,
 }
 
 impl<'a> SourceCluster<'a> {
     pub(crate) async fn open(servers: &'a Http) -> Result<Self, Problem> {
         let cluster = cluster_status(servers).await?;
-        Ok(Self { servers, cluster })
+        Ok(Self {
+            servers,
+            cluster,
+            keeps_keys: false,
+        })
     }
 
     /// The shards that answer.
@@ -75,6 +82,25 @@ impl<'a> SourceCluster<'a> {
             Some(moved) => self.export_from(&now, moved, call).await,
             None => Err(failed),
         }
+    }
+
+    /// Requests an export of these sessions alone.
+    pub(crate) async fn export_only(
+        &self,
+        group: &GroupStatus,
+        sessions: &[SessionKey],
+    ) -> Result<Frames, Problem> {
+        let path = format!("/admin/v1/backup/{}", group.group);
+        let name = |key: &SessionKey| BackupSession {
+            tenant: key.tenant.0,
+            session: key.session.to_string(),
+        };
+        let wanted = BackupInput {
+            sessions: Some(sessions.iter().map(name).collect()),
+            ledgers: None,
+        };
+        let call = Call::new(Method::POST, &path).json(&wanted);
+        self.export(group, &call).await
     }
 
     /// Asks the voters first, because a learner may still be copying, and the leader last among them, because it has

@@ -114,6 +114,7 @@ async fn ask_store(call: &Call, op: ShareOp) -> Result<Result<WriteReply, Failur
                 name,
                 request,
                 may_create,
+                is_repeat: false,
                 if_match: Vec::new(),
                 only: call.caller.access.session,
             };

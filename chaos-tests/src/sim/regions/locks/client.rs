@@ -208,6 +208,7 @@ impl Client {
                     name: name.clone(),
                     request,
                     may_create: true,
+                    is_repeat: false,
                     if_match: Vec::new(),
                     only: None,
                 };

@@ -100,13 +100,15 @@ impl Names {
                     continue;
                 }
                 Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
-                end => {
+                mut end => {
                     // A placeholder has no version, and does not have the name yet.
-                    if end
-                        .as_ref()
-                        .is_ok_and(|reply| !reply.replayed && reply.version != Version::ZERO)
+                    if let Ok(reply) = &mut end
+                        && !reply.replayed
+                        && reply.version != Version::ZERO
                     {
                         lookup.succeeded(binding);
+                        let warning = repeat.as_ref().and_then(Repeat::warning);
+                        reply.report.warnings.extend(warning);
                     }
                     return end;
                 }
