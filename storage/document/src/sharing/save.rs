@@ -12,10 +12,12 @@ use crate::change::PreparedDocument;
 use crate::field::Field;
 use crate::save::LOGIN;
 use crate::sections::Sections;
-use crate::site::{self, SiteDigest};
+use crate::site::{self, SiteDigest, Siteless};
 
 /// Most sites that one message names.
 const MAX_NAMED_SITES: usize = 5;
+const SITELESS_STAY: &str = "entries without a site, such as the origin `file://`, stay as they are stored: to change \
+                             them, load the session again and save it without `sites`";
 
 impl SiteTable {
     /// Decides what a write stores, and notes it as the version after `at.version`. `by_site` is `None` for a plain
@@ -63,7 +65,8 @@ impl SiteTable {
             self.settle(&digests, &mut merge)?;
             let stay = &merge.outcome.stay;
             if !stay.is_empty() {
-                saved = site::splice(stored, saved, &|site| !has(stay, site))?;
+                let takes = |site: &str| !has(stay, site);
+                saved = site::splice_with(stored, saved, &takes, &mut Siteless::new(true))?;
             }
         }
         let Outcome {
@@ -135,9 +138,16 @@ impl SiteTable {
         self.check_settings(&before)?;
         merge.outcome.changes_table = *self != before;
         let stay = &merge.outcome.stay;
-        Ok(site::splice(stored, saved, &|site| {
-            has_login && by_site.covers(site) && !has(stay, site)
-        })?)
+        let takes = |site: &str| has_login && by_site.covers(site) && !has(stay, site);
+        // Entries without a site have no history, so they are taken only if no merge is needed.
+        let is_whole = has_login && by_site.sites.is_none();
+        let is_current = by_site.base.is_none_or(|base| base == merge.at.version);
+        let mut siteless = Siteless::new(is_whole && is_current);
+        let saved = site::splice_with(stored, saved, &takes, &mut siteless)?;
+        if siteless.ignores_change || (is_whole && siteless.ignores_removal) {
+            warnings.push(SITELESS_STAY.to_owned());
+        }
+        Ok(saved)
     }
 
     /// Adds the group and the pattern that come with a save.

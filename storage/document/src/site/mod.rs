@@ -40,6 +40,7 @@ use crate::tokenizer::Reader;
 pub(crate) use cookies::{CookieFields, CookieTallies};
 pub use host::site_of;
 pub use splice::splice;
+pub(crate) use splice::{Siteless, splice_with};
 pub(crate) use storage::read_origins;
 pub(crate) use tally::{Tallies, TallyCache};
 

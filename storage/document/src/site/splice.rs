@@ -9,7 +9,7 @@ use super::addresses::with_cookie_addresses;
 use super::cookies::site_of_cookie;
 use super::host::site_of;
 use super::is_encrypted;
-use super::json::{for_each_item, reprint, string_member};
+use super::json::{for_each_item, reprint, string_member, value_hash};
 use super::notes::extra;
 use super::tally::chain;
 use crate::change::{PreparedDocument, replace_from};
@@ -31,8 +31,38 @@ use crate::text::Text;
 /// When a login [`is_encrypted`], a stored section is not JSON, or the result is too large.
 pub fn splice(
     stored: &Sections,
+    saved: PreparedDocument,
+    takes: &dyn Fn(&str) -> bool,
+) -> Result<PreparedDocument, DocumentError> {
+    splice_with(stored, saved, takes, &mut Siteless::default())
+}
+
+/// What a splice does with the entries that have no site.
+#[derive(Default)]
+pub(crate) struct Siteless {
+    is_taken: bool,
+    /// Whether the splice has ignored the change of such an entry.
+    pub(crate) ignores_change: bool,
+    /// Whether it has kept one that the save lacks.
+    pub(crate) ignores_removal: bool,
+}
+
+impl Siteless {
+    /// With `is_taken`, the saved entries replace the stored ones.
+    pub(crate) fn new(is_taken: bool) -> Self {
+        Self {
+            is_taken,
+            ..Self::default()
+        }
+    }
+}
+
+/// [`splice`] with a rule for the entries that have no site.
+pub(crate) fn splice_with(
+    stored: &Sections,
     mut saved: PreparedDocument,
     takes: &dyn Fn(&str) -> bool,
+    rule: &mut Siteless,
 ) -> Result<PreparedDocument, DocumentError> {
     if is_encrypted(stored) || is_encrypted(&saved.sections) {
         let what = "a login that its client encrypts cannot be saved by site: save it without `sites` and `base`";
@@ -49,6 +79,7 @@ pub fn splice(
     }
     let mut splicer = Splicer {
         takes,
+        rule,
         siteless: BTreeSet::new(),
     };
     let mut body = Vec::new();
@@ -119,7 +150,8 @@ impl Subject {
 
 struct Splicer<'a> {
     takes: &'a dyn Fn(&str) -> bool,
-    /// The identities of the stored subjects that have no site.
+    rule: &'a mut Siteless,
+    /// The identities of the stored subjects that have no site, and stay.
     siteless: BTreeSet<u64>,
 }
 
@@ -136,9 +168,14 @@ impl Splicer<'_> {
             separate(&mut list);
             list.extend_from_slice(entry);
         };
+        let (mut staying, mut offered) = (BTreeSet::new(), BTreeSet::new());
         for_each_item(stored, |entry| {
             let site = subject.site(entry.text)?;
             if site.is_none() {
+                if self.rule.is_taken {
+                    return Ok(());
+                }
+                staying.insert(value_hash(&reprint(entry.text)?)?);
                 self.siteless.insert(subject.identity(entry.text)?);
             }
             if !site.as_deref().is_some_and(self.takes) {
@@ -152,13 +189,19 @@ impl Splicer<'_> {
         for_each_item(saved, |entry| {
             let is_taken = match subject.site(entry.text)? {
                 Some(site) => (self.takes)(&site),
-                None => !self.siteless.contains(&subject.identity(entry.text)?),
+                None if self.siteless.contains(&subject.identity(entry.text)?) => {
+                    offered.insert(value_hash(&reprint(entry.text)?)?);
+                    false
+                }
+                None => true,
             };
             if is_taken {
                 push(entry.text);
             }
             Ok(())
         })?;
+        self.rule.ignores_change |= !offered.is_subset(&staying);
+        self.rule.ignores_removal |= !staying.is_subset(&offered);
         list.push(b']');
         let saved = saved
             .filter(|saved| saved.starts_with(b"["))
@@ -211,7 +254,10 @@ impl Splicer<'_> {
         {
             let mut kept = Vec::new();
             for (origin, storage) in Object::read(stored.get(name).unwrap_or_default())?.iter() {
-                if !site_of(&origin.lossy()).as_deref().is_some_and(self.takes) {
+                if !site_of(&origin.lossy())
+                    .as_deref()
+                    .map_or(self.rule.is_taken, self.takes)
+                {
                     push_member(&mut kept, origin, storage);
                 }
             }

@@ -136,3 +136,26 @@ fn groups_join_and_an_empty_list_leaves_one() {
     assert!(session.status(A).group.is_empty());
     assert_eq!(session.table.entries.len(), 1);
 }
+
+#[test]
+fn the_change_of_an_entry_without_a_site_is_taken_or_warned_of() {
+    let file = |value: u8| {
+        format!(
+            r#"{{"origins":[{{"origin":"file://","localStorage":[{{"name":"k","value":"{value}"}}]}}]}}"#
+        )
+    };
+    let mut session = Session::with("");
+    session.write(file(1), None).unwrap();
+    for (text, save, warns) in [
+        (file(2), base(2), false),
+        (file(2), base(2), false),
+        (file(3), base(2), true),
+        (file(3), only(&[A]), true),
+        (body(""), base(2), true),
+        (body("a=2"), only(&[B]), false),
+    ] {
+        let saved = session.write(text, Some(&save)).unwrap();
+        assert_eq!(saved.warnings.concat().contains("without a site"), warns);
+        assert_eq!(session.values(), "2");
+    }
+}
