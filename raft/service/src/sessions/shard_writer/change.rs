@@ -84,6 +84,9 @@ impl ShardWriter {
         let merge = Merge::of(job, &self.node, now)?;
         let (node, wants_to_skip) = (Arc::clone(&self.node), job.wants_to_skip());
         let mut sites = SiteWrite::new(job, Arc::unwrap_or_clone(sharing), version, false, now);
+        if let Some(Record::Live(live)) = &record {
+            sites.check_base(live);
+        }
         let work = move || {
             let merged = merge.change(&plain.sections, Expiry::default()).ok()?;
             let merged = sites
@@ -196,6 +199,7 @@ impl ShardWriter {
         let node = Arc::clone(&self.node);
         let sharing = SharingBase::of(live.sharing(), &live.index_tokens);
         let mut sites = SiteWrite::new(job, sharing, version, expiry.is_expired, now);
+        sites.check_base(live);
         let work = move || -> Result<Change, TryError> {
             let merged = merge.change(&plain.sections, expiry);
             let merged = merged.map_err(|error| from_document_error(&error))?;

@@ -16,6 +16,7 @@ use model::time::UnixMillis;
 use super::change::from_document_error;
 use super::locks::check_not_moving;
 use super::propose::rejected;
+use super::sites::is_lost;
 use super::{RoundResult, ShardWriter, WriteJob, lock_error};
 use crate::encryption::content;
 use crate::encryption::keys::SealingKey;
@@ -236,7 +237,7 @@ impl ShardWriter {
             }
             _ => (None, None),
         };
-        if as_of.is_some_and(|version| state.is_before_choice(version)) {
+        if as_of.is_some_and(|version| is_lost(live, version)) {
             return Ok(refuse(SharingRefusal::BaseTooOld));
         }
         report.sites = table.statuses(at, as_of, site).map_err(Refused::Sharing)?;

@@ -11,7 +11,7 @@ use document::sharing::{Circumstances, SaveBySite, SaveError, SiteTable};
 use interface::{Refused, WriteOp};
 use model::format::Format;
 use model::id::{SessionKey, Version};
-use model::shard::{SITES_INDEXED, SitesUpdate, WriteGuard};
+use model::shard::{Live, SITES_INDEXED, SitesUpdate, WriteGuard};
 use model::sharing::{LockToken, SharingRefusal};
 use model::time::UnixMillis;
 
@@ -37,6 +37,7 @@ pub(crate) struct SiteWrite {
     at: Circumstances,
     by_site: Option<Box<SaveBySite>>,
     kind: WriteKind,
+    has_lost_base: bool,
     /// The state before [`SiteWrite::save`], and then the state after the write. Its index tokens are removed if they
     /// change.
     pub(super) base: SharingBase,
@@ -74,6 +75,12 @@ fn indexed(table: &SiteTable) -> Vec<u8> {
     }
     text.extend(table.possible_health().map(|health| health as u8));
     text
+}
+
+/// Whether a takeover, a restore or the choice of a lost version has cut a version off from the table's history.
+pub(super) fn is_lost(live: &Live, version: Version) -> bool {
+    live.sharing().is_before_choice(version)
+        || live.lost_branches.iter().any(|lost| lost.contains(version))
 }
 
 /// The guard of a write. `None` if the command means the same without one, as it does in all formats before 15.
@@ -117,11 +124,18 @@ impl SiteWrite {
             },
             by_site: job.request.options.by_site.clone(),
             kind,
+            has_lost_base: false,
             base,
             table: None,
             update: None,
             kept: Vec::new(),
         })
+    }
+
+    /// Notes whether the save's base is on a branch that the session has lost. [`Self::save`] then refuses.
+    pub(super) fn check_base(&mut self, live: &Live) {
+        let base = self.by_site.as_ref().and_then(|by_site| by_site.base);
+        self.has_lost_base = base.is_some_and(|base| is_lost(live, base));
     }
 
     pub(super) const fn changes_table(&self) -> bool {
@@ -141,8 +155,7 @@ impl SiteWrite {
         stored: &Sections,
         mut merged: Merged,
     ) -> Result<Merged, TryError> {
-        let base = self.by_site.as_ref().and_then(|by_site| by_site.base);
-        if base.is_some_and(|base| self.base.state.is_before_choice(base)) {
+        if self.has_lost_base {
             return Err(Refused::Sharing(SharingRefusal::BaseTooOld).into());
         }
         let (old, new) = (stored.summary(), &merged.document.summary);

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use document::sharing::SaveBySite;
 use interface::{Failure, Refused, ShareOp, WriteOp};
-use model::id::{RegionId, SessionId};
+use model::id::{RegionId, SessionId, Version};
 use model::sharing::{LockToken, MAX_LOCK_TTL, MAX_LOCK_WAIT, SharingRefusal};
 use tokio::time::{Instant, timeout};
 
@@ -88,4 +89,28 @@ async fn the_end_of_a_lock_wakes_the_next_waiter() {
     users.wait_for_lock(EU, sessions[0], ttl).await;
     users.wait_for_lock(EU, sessions[0], ttl).await;
     assert_eq!(begun.elapsed(), ttl);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_version_that_a_takeover_has_lost_is_no_base() {
+    let (users, sessions) = Clients::new(SYNC_AUTOMATIC, &[]).await;
+    let session = sessions[0];
+    users.cut_off(EU);
+    let lock = users.wait_for_lock(AP, session, MAX_LOCK_TTL).await;
+    users.as_holder(session, lock, change()).await.unwrap();
+    let too_old = Failure::from(Refused::Sharing(SharingRefusal::BaseTooOld));
+    for (base, result) in [
+        (Version::new(1, 99), Err(too_old)),
+        (Version::FIRST, Ok(())),
+    ] {
+        let inspect = WriteOp::Share(Box::new(ShareOp::Inspect { as_of: Some(base) }));
+        assert_eq!(users.as_holder(session, lock, inspect).await, result);
+        let mut save = users.request(session, WriteOp::Put(document_named("merged")));
+        save.options.lock = Some(lock);
+        save.options.by_site = Some(Box::new(SaveBySite {
+            base: Some(base),
+            ..SaveBySite::default()
+        }));
+        assert_eq!(users.send(US, save).await.map(drop), result);
+    }
 }
