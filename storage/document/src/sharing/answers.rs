@@ -106,7 +106,11 @@ impl Answers {
         });
         for entry in &mut table.entries {
             if let Some(details) = &mut entry.details {
-                details.answered = self.of(&entry.site).count() as u64;
+                details.answer_sizes = self
+                    .of(&entry.site)
+                    .map(|stored| stored.answer.size())
+                    .collect();
+                details.answered = details.answer_sizes.len() as u64;
             }
         }
     }

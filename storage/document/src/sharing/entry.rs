@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use primitives::id::Version;
-use primitives::sharing::LockToken;
+use primitives::sharing::{LockToken, MAX_SITE_ANSWERS};
 use primitives::tagged_fields;
 use primitives::time::UnixMillis;
 
@@ -54,10 +54,12 @@ pub(super) struct Details {
     pub(super) spent: Vec<u64>,
     /// Whether an answer or a report has shown that the site renews its tokens.
     pub(super) renews: bool,
+    /// The bytes of the last answers, oldest first. Only the last `answered` are still stored.
+    pub(super) answer_sizes: Vec<usize>,
 }
 
 tagged_fields!(Details {} optional {
-    1: patterns, 2: group, 3: report, 4: note, 5: answered, 6: spent, 7: renews
+    1: patterns, 2: group, 3: report, 4: note, 5: answered, 6: spent, 7: renews, 8: answer_sizes
 });
 
 static NO_DETAILS: Details = Details {
@@ -68,6 +70,7 @@ static NO_DETAILS: Details = Details {
     answered: 0,
     spent: Vec::new(),
     renews: false,
+    answer_sizes: Vec::new(),
 };
 
 #[derive(Clone, PartialEq, Eq)]
@@ -124,6 +127,18 @@ impl Entry {
     /// How many answers the document lacks.
     pub(super) const fn unsaved(&self) -> u64 {
         self.generation.saturating_sub(self.saved_generation)
+    }
+
+    /// The bytes of the stored answers that the document lacks.
+    pub(super) fn unsaved_bytes(&self) -> usize {
+        let details = self.details();
+        let count = usize::try_from(self.unsaved().min(details.answered)).unwrap_or(usize::MAX);
+        details.answer_sizes.iter().rev().take(count).sum()
+    }
+
+    /// Whether the site's unsaved answers keep the next refresh from beginning.
+    pub(super) fn is_full(&self, session_is_full: impl FnOnce() -> bool) -> bool {
+        self.unsaved() >= MAX_SITE_ANSWERS as u64 || (self.unsaved() > 0 && session_is_full())
     }
 
     /// Whether a refresh has begun whose result the document lacks.

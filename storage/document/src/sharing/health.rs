@@ -1,7 +1,7 @@
 //! The status and health of each site. Both follow from the table, the lock and the time; neither is stored.
 
 use primitives::id::Version;
-use primitives::sharing::{MAX_SITE_ANSWERS, SharingRefusal};
+use primitives::sharing::SharingRefusal;
 use primitives::time::UnixMillis;
 
 use super::entry::{Entry, SOON};
@@ -107,8 +107,8 @@ impl SiteTable {
 
     fn refresh_state(&self, entry: &Entry, at: &Circumstances) -> RefreshState {
         // A site without room for an answer cannot refresh either. Agents that fail to save must know to log in.
-        let is_full = entry.unsaved() >= MAX_SITE_ANSWERS as u64;
-        if is_full || self.any_in_group(entry, |entry| entry.is_interrupted(at)) {
+        let is_stuck = |entry: &Entry| entry.is_interrupted(at) || entry.is_full(|| self.is_full());
+        if self.any_in_group(entry, is_stuck) {
             RefreshState::Interrupted
         } else if entry.details().note.is_some() {
             RefreshState::Refreshing

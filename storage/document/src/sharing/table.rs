@@ -3,7 +3,7 @@
 use std::fmt;
 
 use primitives::id::Version;
-use primitives::sharing::SharingRefusal;
+use primitives::sharing::{MAX_ANSWER_BYTES, MAX_SESSION_ANSWER_BYTES, SharingRefusal};
 
 use super::entry::{Details, Entry, Login};
 use super::types::Circumstances;
@@ -104,6 +104,12 @@ impl SiteTable {
     #[must_use]
     pub fn lacks_answer(&self) -> bool {
         self.entries.iter().any(|entry| entry.unsaved() > 0)
+    }
+
+    /// Whether the bytes of the unsaved answers leave no room for another one.
+    pub(super) fn is_full(&self) -> bool {
+        let unsaved = self.entries.iter().map(Entry::unsaved_bytes);
+        unsaved.fold(MAX_ANSWER_BYTES, usize::saturating_add) > MAX_SESSION_ANSWER_BYTES
     }
 
     fn position(&self, site: &str) -> Result<usize, usize> {

@@ -152,7 +152,7 @@ fn a_refresh_whose_answer_has_no_room_is_refused_before_the_token_is_spent() {
         }
         let generation = session.status(A).generation;
         assert_invalid(session.begin(A, generation), "first save");
-        assert_eq!(session.status(A).health == Health::NeedsLogin, fitting == 8);
+        assert_eq!(session.status(A).health, Health::NeedsLogin);
         session.save("a=2", &claim(1, generation));
         session.refresh(A, bytes);
         assert_eq!(
@@ -176,4 +176,17 @@ fn the_holder_saves_the_state_instead_of_an_answer_that_is_too_large() {
     session.save("a=2", &only(&[A]));
     session.lock = NEXT_LOCK;
     session.begin(A, 2).unwrap();
+}
+
+#[test]
+fn a_group_needs_a_login_while_the_answers_of_a_member_leave_no_room() {
+    let mut session = Session::locked("b=1");
+    session.group(A, &[B]).unwrap();
+    for _ in 0..4 {
+        session.refresh(A, 60_000);
+    }
+    assert_eq!(session.status(B).health, Health::NeedsLogin);
+    session.save("b=2", &claim(1, 1));
+    assert_eq!(session.status(B).refresh_state, RefreshState::Idle);
+    session.begin(A, 4).unwrap();
 }
