@@ -97,6 +97,8 @@ pub(super) struct Outcome {
 pub(super) struct Merge<'a> {
     pub(super) by_site: Option<&'a SaveBySite>,
     pub(super) is_clean: bool,
+    /// For a save by site: whether the session's unsaved answers leave no room.
+    pub(super) is_full: bool,
     pub(super) at: Circumstances,
     /// The version that the save makes.
     pub(super) version: Version,
@@ -188,7 +190,10 @@ impl Merge<'_> {
 
     fn decide_without_base(&self, members: &[Member<'_>], difference: &Difference) -> Verdict {
         // A site that stores nothing cannot show its new login by a change.
-        let is_stuck = || difference.stored.content.is_none() && self.is_interrupted(members);
+        let is_stuck = || {
+            (difference.stored.content.is_none() && self.is_interrupted(members))
+                || self.repeats_login(members)
+        };
         if difference.changes_login()
             || (self.at.lock.is_some() && (difference.changes_content || is_stuck()))
         {
@@ -196,6 +201,20 @@ impl Merge<'_> {
         } else {
             Verdict::Continue
         }
+    }
+
+    /// Whether the holder's unchanged save is a new login, as with a site that always sets the same cookie. It must name
+    /// the site, and no refresh may have been seen to change the credentials.
+    fn repeats_login(&self, members: &[Member<'_>]) -> bool {
+        let is_stuck = |member: &Member<'_>| {
+            member.entry.is_interrupted(&self.at) || member.entry.is_full(|| self.is_full)
+        };
+        self.by_site.is_some_and(|save| {
+            save.sites.is_some() && save.generations.is_empty() && !save.keeps_on_conflict
+        }) && members.iter().any(is_stuck)
+            && members
+                .iter()
+                .all(|member| member.entry.details().spent.is_empty())
     }
 
     fn decide_with_base(

@@ -36,6 +36,7 @@ impl SiteTable {
         let mut merge = Merge {
             by_site,
             is_clean,
+            is_full: by_site.is_some() && self.is_full(),
             at,
             version: if at.version == Version::ZERO {
                 Version::FIRST

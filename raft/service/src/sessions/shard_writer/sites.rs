@@ -173,9 +173,10 @@ impl SiteWrite {
             None => SiteTable::of(stored, self.at.version).map_err(SaveError::Document)?,
         };
         if merged.lacks_login {
-            // The document has the stored login, which is not of the generations that the client names.
+            // The document has the stored login, which is neither new nor of the generations that the client names.
             if let Some(by_site) = &mut self.by_site {
                 by_site.generations.clear();
+                by_site.keeps_on_conflict = true;
             }
         } else if self.kind == WriteKind::Renewal {
             merged = self.save_as_first(merged)?;
