@@ -51,7 +51,7 @@ impl SiteTable {
         self.is_shared |= at.lock.is_some();
         if let Some(by_site) = by_site {
             saved = self.save_by_site(stored, saved, by_site, &mut merge, &mut warnings)?;
-        } else {
+        } else if !has_same_login(stored, &saved.sections) {
             let mut digests = site::digests(&saved.sections)?;
             let coverage = self.select(&saved.sections, &mut digests);
             if coverage == Coverage::Partial && self.coverage != coverage {
@@ -61,7 +61,7 @@ impl SiteTable {
                 ));
             }
             if coverage != Coverage::All || self.coverage != Coverage::All {
-                self.note_unseen_change(stored, &saved.sections, coverage, &mut merge);
+                self.note_unseen_change(coverage, &mut merge);
             }
             self.settle(&digests, &mut merge)?;
             let stay = &merge.outcome.stay;
@@ -232,18 +232,7 @@ impl SiteTable {
     }
 
     /// Notes a write that may change sites which the table cannot see. Any change of an encrypted login ends the reports.
-    fn note_unseen_change(
-        &mut self,
-        stored: &Sections,
-        saved: &Sections,
-        coverage: Coverage,
-        merge: &mut Merge<'_>,
-    ) {
-        let mut fields = LOGIN.into_iter().chain([Field::Encryption]);
-        if coverage == self.coverage && fields.all(|field| stored.text(field) == saved.text(field))
-        {
-            return;
-        }
+    fn note_unseen_change(&mut self, coverage: Coverage, merge: &mut Merge<'_>) {
         if self.is_encrypted() && !merge.is_clean {
             for details in self
                 .entries
@@ -304,6 +293,12 @@ impl SiteTable {
             )
         })
     }
+}
+
+/// Whether all fields that the sites follow from have the same bytes.
+fn has_same_login(stored: &Sections, saved: &Sections) -> bool {
+    let mut fields = LOGIN.into_iter().chain([Field::Encryption]);
+    fields.all(|field| stored.text(field) == saved.text(field))
 }
 
 fn has(sites: &[String], site: &str) -> bool {

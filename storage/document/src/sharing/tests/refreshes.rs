@@ -139,6 +139,7 @@ fn the_holder_can_end_the_interruption_of_a_lone_site_that_stores_nothing() {
     let mut session = Session::locked("b=1");
     session.begin(A, 0).unwrap();
     session.lock = NEXT_LOCK;
+    assert!(!session.put("b=1").changes_table);
     session.put("b=2");
     session.begin(A, 1).unwrap();
 }
