@@ -312,12 +312,13 @@ impl Merge<'_> {
     fn take(&mut self, member: &mut Member<'_>, difference: &Difference, verdict: Verdict) {
         let (entry, mut login) = (&mut *member.entry, member.offered);
         let before = entry.state();
-        if self.is_clean {
-            // The removal of expired credentials must not end the alarm.
-            if login.content.is_some() && login.credentials.is_none() {
-                login.ends = entry.login.ends;
-            }
-        } else if verdict == Verdict::Replace || difference.changes_login() {
+        // The removal of expired credentials must not end the alarm, and neither must a later save of other sites.
+        let is_unchanged = verdict == Verdict::Continue && !difference.changes_content;
+        if (self.is_clean || is_unchanged) && login.content.is_some() && login.credentials.is_none()
+        {
+            login.ends = entry.login.ends;
+        }
+        if !self.is_clean && (verdict == Verdict::Replace || difference.changes_login()) {
             let lacks_answer = entry.unsaved() > 0;
             if let Some(details) = &mut entry.details {
                 note_spent(details, difference, lacks_answer);

@@ -25,6 +25,8 @@ fn health_follows_the_end_of_the_credentials_and_cleaning_keeps_the_alarm() {
     session.store(&table, &saved);
     assert_eq!(session.status(A).health, Health::NeedsLogin);
     assert_eq!(session.generations(A), (1, 1));
+    session.put("a~dark b=2");
+    assert_eq!(session.status(A).health, Health::NeedsLogin);
 }
 
 #[test]
