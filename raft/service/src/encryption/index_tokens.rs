@@ -23,6 +23,9 @@ const SITE: u8 = 4;
 const HEALTH: u8 = 5;
 const PLACEHOLDER_KEY: u8 = 6;
 
+/// The token of the sessions with more sites than their table has. Each filter by site or health opens their documents.
+pub(crate) const MORE_SITES: IndexToken = *b"\xffmore\xff\xff\xff";
+
 /// Computes a tenant's index tokens in one shard.
 pub(crate) struct IndexTokenizer(Secret);
 
@@ -91,6 +94,7 @@ impl IndexTokenizer {
         let mut index_tokens: Vec<IndexToken> = tags.chain([self.of_name(&summary.name)]).collect();
         if let Some(table) = table {
             index_tokens.push(SITES_INDEXED);
+            index_tokens.extend(table.is_partial().then_some(MORE_SITES));
             index_tokens.extend(table.sites().map(|site| self.of_site(site)));
             index_tokens.extend(table.possible_health().map(|health| self.of_health(health)));
         }

@@ -175,3 +175,17 @@ async fn older_sessions_are_found_at_once_and_indexed_without_a_version_or_a_bil
     assert!(is_indexed(&region));
     assert_finds(&region, request, &[old, deleted]).await;
 }
+
+#[tokio::test]
+async fn filters_find_a_site_that_the_table_has_no_room_for() {
+    let region = region(2, 1);
+    let names: Vec<String> = (0..256).map(|at| format!("s{at}.example")).collect();
+    let mut hosts: Vec<(&str, u64)> = names.iter().map(|name| (name.as_str(), 100)).collect();
+    let large = log_in(&region, &hosts).await;
+    hosts.push(("z.example", 2));
+    put(&region, large, &logins(&region, &hosts)).await.unwrap();
+    let small = log_in(&region, &[("z.example", 100)]).await;
+    assert_finds(&region, filter(Some("z.example"), None), &[large, small]).await;
+    assert_finds(&region, filter(None, Some(Health::EndsSoon)), &[large]).await;
+    assert_finds(&region, filter(Some("y.example"), None), &[]).await;
+}

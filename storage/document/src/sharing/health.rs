@@ -4,9 +4,12 @@ use primitives::id::Version;
 use primitives::sharing::SharingRefusal;
 use primitives::time::UnixMillis;
 
-use super::entry::{Entry, SOON};
+use super::entry::{Entry, Login, SOON};
 use super::table::SiteTable;
 use super::types::{Circumstances, Health, HealthReason, RefreshState, SiteStatus};
+use crate::error::DocumentError;
+use crate::sections::Sections;
+use crate::site::digests;
 
 impl SiteTable {
     /// All sites of the table and the site `also`, sorted. Removed sites are among them, because a client needs their
@@ -61,6 +64,34 @@ impl SiteTable {
         self.listed()
             .map(|entry| (entry.site.clone(), self.health_of(entry, &at).0))
             .collect()
+    }
+
+    /// [`Self::health`] with those sites of the document that a partial table lacks.
+    ///
+    /// # Errors
+    /// When the document cannot be read.
+    pub fn health_of_all(
+        &self,
+        sections: &Sections,
+        at: Circumstances,
+    ) -> Result<Vec<(String, Health)>, DocumentError> {
+        let (mut sites, mut others) = (self.health(at), digests(sections)?);
+        others.retain(|other| {
+            sites
+                .binary_search_by(|(site, _)| site.cmp(&other.site))
+                .is_err()
+        });
+        for digest in others {
+            let login = Login::of(&digest);
+            let entry = Entry {
+                login,
+                ..Entry::absent(digest.site, self.horizon)
+            };
+            let (health, _) = self.health_of(&entry, &at);
+            sites.push((entry.site, health));
+        }
+        sites.sort_unstable();
+        Ok(sites)
     }
 
     /// The sites that lists show, sorted: those that are stored or reported, or refresh outside a group.

@@ -56,8 +56,7 @@ impl SiteTable {
             let coverage = self.select(&saved.sections, &mut digests);
             if coverage == Coverage::Partial && self.coverage != coverage {
                 warnings.push(format!(
-                    "the session has more than {MAX_SITES} sites: it cannot be saved by site, and lists know only \
-                     {MAX_SITES} of them"
+                    "the session has more than {MAX_SITES} sites: it cannot be saved by site"
                 ));
             }
             if coverage != Coverage::All || self.coverage != Coverage::All {

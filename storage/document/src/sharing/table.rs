@@ -100,6 +100,12 @@ impl SiteTable {
         self.coverage == Coverage::Encrypted
     }
 
+    /// Whether the document has more sites than the table.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.coverage == Coverage::Partial
+    }
+
     /// Whether the document lacks the newest answer of some site.
     #[must_use]
     pub fn lacks_answer(&self) -> bool {

@@ -329,6 +329,7 @@ impl Lists {
         let keys = Arc::clone(&self.node.keys);
         let (tenant, deadline) = (request.tenant, deadline_in(request.timeout));
         let notes = self.replication.last_acknowledged(group, tenant)?;
+        let filters_sites = request.sites.is_set();
         let job = move || {
             let reader = scan::Reader {
                 view: &view,
@@ -340,7 +341,7 @@ impl Lists {
             };
             reader.scan(among)
         };
-        let work = if opens_documents {
+        let work = if filters_sites {
             usize::MAX
         } else {
             records.saturating_mul(BYTES_OF_WORK_PER_RECORD)

@@ -1,6 +1,6 @@
 //! Reads a tenant's records in one shard's state, in order of their ids, and opens the summaries that a list shows.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use document::sharing::Health;
 use model::codec;
@@ -11,9 +11,9 @@ use model::state::{Key, StateError, StateRead};
 use model::tagged::Added;
 use model::time::UnixMillis;
 
-use super::sites::{lacks_table, table_of_document};
+use super::sites::{lacks_table, needs_document, table_of_document};
 use crate::encryption::content::{self, ContentError};
-use crate::encryption::index_tokens::IndexTokenizer;
+use crate::encryption::index_tokens::{IndexTokenizer, MORE_SITES};
 use crate::encryption::keys::{KeyRing, SealingKey};
 use crate::encryption::sharing::{circumstances, open_sites};
 use crate::node::view::job_size;
@@ -51,18 +51,23 @@ pub(super) struct Scanned {
     pub(super) changes: Vec<(SessionId, shard::FeedPosition)>,
 }
 
-/// A tenant's next records in order of their ids, at most `limit`. With an index token, only those of sessions that
-/// have it.
+/// A tenant's next records in order of their ids, at most `limit`. With index tokens, only those of sessions that
+/// have one of them.
 fn records(
     view: &impl StateRead,
     from: SessionKey,
-    among: Option<IndexToken>,
+    among: Option<&[IndexToken]>,
     limit: usize,
 ) -> Result<Vec<(SessionId, Record)>, StateError> {
     let (tenant, begin) = (from.tenant, from.session);
-    if let Some(token) = among {
-        let marked = shard::sessions_with_token(view, tenant, token, begin, limit)?;
-        let records = marked.into_iter().map(|session| {
+    if let Some(tokens) = among {
+        let mut marked = BTreeSet::new();
+        for token in tokens {
+            marked.extend(shard::sessions_with_token(
+                view, tenant, *token, begin, limit,
+            )?);
+        }
+        let records = marked.into_iter().take(limit).map(|session| {
             let record = Record::load(view, tenant, session)?;
             let lost = || StateError::Damaged("the index has what is not there".to_owned());
             Ok((session, record.ok_or_else(lost)?))
@@ -149,11 +154,12 @@ impl<V: StateRead> Reader<'_, V> {
         let among = match request.is_filtered() {
             false => None,
             true => match IndexTokenizer::load(self.view, self.keys, tenant)? {
-                Some(tokenizer) => self.index_token(&tokenizer),
+                Some(tokenizer) => self.index_tokens(&tokenizer),
                 // The tenant never had a session here.
                 None => return Ok(scanned),
             },
         };
+        let among = among.as_deref();
         while let Some(begin) = from {
             let part = &scanned.part;
             let wanted = request.limit - part.rows.len();
@@ -179,11 +185,12 @@ impl<V: StateRead> Reader<'_, V> {
         Ok(scanned)
     }
 
-    /// An index token that all requested sessions have.
-    fn index_token(&self, tokenizer: &IndexTokenizer) -> Option<IndexToken> {
+    /// Index tokens of which each requested session has one.
+    fn index_tokens(&self, tokenizer: &IndexTokenizer) -> Option<Vec<IndexToken>> {
         let of_sites = self.request.sites.index_token(tokenizer);
         let of_sites = of_sites.filter(|_| !self.opens_documents);
-        self.request.index_token(tokenizer).or(of_sites)
+        let of_labels = self.request.index_token(tokenizer).map(|token| vec![token]);
+        of_labels.or_else(|| of_sites.map(|token| vec![token, MORE_SITES]))
     }
 
     /// Reads the sessions that have come from other regions lately.
@@ -238,7 +245,7 @@ impl<V: StateRead> Reader<'_, V> {
         let note = note.filter(|note| note.is_same_history(&record));
         // The stored document is not that of the noted version. So the filter waits for the newest version instead.
         let note = note.filter(|note| {
-            !(self.request.sites.is_set() && note.live.as_deref().is_some_and(lacks_table))
+            !(self.request.sites.is_set() && note.live.as_deref().is_some_and(needs_document))
         });
         if note.is_some() {
             scanned.shown_acknowledged.extend(record.feed_position());
@@ -300,7 +307,7 @@ impl<V: StateRead> Reader<'_, V> {
         Ok(bytes)
     }
 
-    /// The health of all sites of a session. Only a filter opens the document of a session that has no table yet.
+    /// The health of all sites of a session. Only a filter opens the document if the table is missing or partial.
     fn health(
         &self,
         key: &SealingKey,
@@ -314,8 +321,19 @@ impl<V: StateRead> Reader<'_, V> {
         } else {
             open_sites(key, session_key, live.sharing())?
         };
-        let health = table.map(|table| table.health(circumstances(live, self.now)));
-        Ok(health.unwrap_or_default())
+        let Some(table) = table else {
+            return Ok(Vec::new());
+        };
+        let at = circumstances(live, self.now);
+        if !table.is_partial() || !self.request.sites.is_set() {
+            return Ok(table.health(at));
+        }
+        part.scanned += job_size(live.plain_bytes) / DOCUMENT_BYTES_PER_RECORD;
+        let body = content::load_body(self.view, session_key)?;
+        let sections = content::open_body(self.view, key, session_key, &body)?;
+        table
+            .health_of_all(&sections, at)
+            .map_err(|_content| ContentError::Unreadable)
     }
 }
 

@@ -6,7 +6,7 @@ use model::shard::{IndexToken, Live};
 use model::state::StateRead;
 
 use crate::encryption::content::{self, ContentError};
-use crate::encryption::index_tokens::IndexTokenizer;
+use crate::encryption::index_tokens::{IndexTokenizer, MORE_SITES};
 use crate::encryption::keys::SealingKey;
 use crate::routing::wire::payloads::SiteFilter;
 
@@ -58,6 +58,11 @@ const fn rank(health: Health) -> u8 {
 /// Whether only the session's document can tell its sites. An indexed session without a table has no sites.
 pub(super) fn lacks_table(live: &Live) -> bool {
     live.sharing().sites.is_none() && !live.has_indexed_sites()
+}
+
+/// Whether a filter may have to open the session's document.
+pub(super) fn needs_document(live: &Live) -> bool {
+    !live.has_indexed_sites() || live.index_tokens.contains(&MORE_SITES)
 }
 
 /// Computes the site table of a session that has none. It bypasses the cache, which is for the sessions in use.

@@ -74,6 +74,7 @@ fn indexed(table: &SiteTable) -> Vec<u8> {
         text.push(b' ');
     }
     text.extend(table.possible_health().map(|health| health as u8));
+    text.push(u8::from(table.is_partial()));
     text
 }
 
