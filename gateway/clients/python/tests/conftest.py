@@ -67,7 +67,7 @@ class Handler(BaseHTTPRequestHandler):
             self.end_headers()
             self.wfile.write((reply.body if isinstance(reply.body, str) else json.dumps(reply.body)).encode())
 
-    do_PUT = do_DELETE = do_GET
+    do_POST = do_PUT = do_DELETE = do_GET
 
     def log_message(self, format: str, *args: Any) -> None:
         pass

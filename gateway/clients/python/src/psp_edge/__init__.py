@@ -2,16 +2,21 @@
 
 from ._async_client import AsyncPSP
 from ._client import PSP
-from ._errors import PSPError, PSPWarning, SessionNotFoundError, VersionMismatchError
-from ._types import Format, Loaded, Saved, SaveFormat
+from ._errors import NotLoggedInError, PSPError, PSPWarning, SessionNotFoundError, VersionMismatchError
+from ._types import Format, Health, HeldLock, Loaded, LockOptions, Reported, Saved, SaveFormat
 
 __all__ = [
     "PSP",
     "AsyncPSP",
     "Format",
+    "Health",
+    "HeldLock",
     "Loaded",
+    "LockOptions",
+    "NotLoggedInError",
     "PSPError",
     "PSPWarning",
+    "Reported",
     "SaveFormat",
     "Saved",
     "SessionNotFoundError",

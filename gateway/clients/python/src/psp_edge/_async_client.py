@@ -1,7 +1,9 @@
 """The client for asyncio. `_client.py` has the same methods."""
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from functools import cached_property
+from typing import Any, Literal
 
 from ._attach import run_async
 from ._base import (
@@ -17,12 +19,16 @@ from ._base import (
     save_request,
 )
 from ._browser import apply_and_check, capture
+from ._sharing.client import Sharing
+from ._sharing.lock import TTL, WAIT
+from ._sharing.options import UseOptions
+from ._sharing.runtime import AsyncRuntime
 from ._transport import send_async
-from ._types import Format, Loaded, Saved, SaveFormat
+from ._types import AsyncBrowser, Context, Format, HeldLock, Loaded, LockOptions, Reported, Saved, SaveFormat, State
 
 
 class AsyncPSP(Base):
-    """Saves, loads, restores and deletes logins by name.
+    """Shares, saves, loads, restores and deletes logins by name.
 
     A browser is a context or page of Playwright's async API, a Playwright browser with one context, a Selenium driver,
     an object with `cdp_url` (browser-use), or a CDP address (`http://...` or `ws://...`).
@@ -38,6 +44,8 @@ class AsyncPSP(Base):
         format: SaveFormat | None = None,
         url: str | None = None,
         origins: Sequence[str] = (),
+        sites: Sequence[str] | None = None,
+        base: str | None = None,
     ) -> Saved:
         """Saves a login under a name, and replaces the one that the name had.
 
@@ -50,6 +58,8 @@ class AsyncPSP(Base):
             url: For a `Cookie` header, and for a list of cookies without domains: the address that they are for.
             origins: More origins whose storage is saved, if the browser is not Playwright's and no tab shows or has
                 shown them.
+            sites: Saves only these sites, at least one. Other sites of the name stay.
+            base: The `etag` that the source was loaded with. The save merges with later ones: see `Saved.kept`.
         """
         check_name(name)
         condition = condition_of(if_match, create_only)
@@ -62,7 +72,7 @@ class AsyncPSP(Base):
             self._remember(name, source)
             format = "playwright"
         request = save_request(name, source, format=format, url=url, condition=condition)
-        return self._saved(request, await send_async(self._cluster, request), is_captured=is_captured)
+        return self._saved(request, await self._sharing.write(request, sites, base), is_captured=is_captured)
 
     async def load(
         self, name: str, *, format: Format = "playwright", url: str | None = None, playwright_version: str | None = None
@@ -97,4 +107,95 @@ class AsyncPSP(Base):
 
     async def delete(self, name: str) -> None:
         """Deletes a login. Raises `SessionNotFoundError` if there is none."""
-        check_deleted(await send_async(self._cluster, delete_request(name)))
+        check_deleted(await self._sharing.write(delete_request(name)))
+
+    def use(
+        self,
+        name: str,
+        browser: AsyncBrowser[Context],
+        *,
+        sites: Sequence[str] | None = None,
+        group: Sequence[str] | None = None,
+        refresh: str | None = None,
+        check: Callable[[Any], bool | Awaitable[bool]] | None = None,
+        login: Callable[[Any], object] | None = None,
+        url: str | None = None,
+        exclusive: bool = False,
+        wait_for_login: float = 0,
+        context: Mapping[str, Any] | None = None,
+        lock: LockOptions | None = None,
+    ) -> AbstractAsyncContextManager[Context]:
+        """Gives a block a new context, with a login that other agents use at the same time.
+
+        After the block, it saves what has changed and closes the context. Raises `NotLoggedInError` without a login.
+
+        Args:
+            name: The name of the login.
+            browser: A Playwright browser.
+            sites: The sites that are saved. Other sites of the name stay. Default: those that the block changes.
+            group: The sites of one single sign-on. They are always saved together.
+            refresh: A glob for the URL of the request that spends the refresh token. It is stored with the site.
+            check: Whether a page is logged in. It runs before the block, and before a changed state is saved.
+            login: Logs in, with a page of a clean context. One agent runs it, and the others wait.
+            url: The page that `check` and `login` get. Default: the front page of the login's site.
+            exclusive: Holds the lock for the whole block, for sites that rotate a cookie on any page.
+            wait_for_login: Without `login`: the seconds to wait for a person or another agent to log in.
+            context: Options for `browser.new_context`, except `storage_state` and `service_workers`.
+            lock: The options of the method `lock`.
+        """
+        options = UseOptions(
+            sites=sites,
+            group=group,
+            refresh=refresh,
+            check=check,
+            login=login,
+            url=url,
+            exclusive=exclusive,
+            wait_for_login=wait_for_login,
+            context=context or {},
+        )
+        return self._sharing.use(name, browser, options, lock)
+
+    def lock(
+        self, name: str, *, ttl_seconds: float = TTL, wait_seconds: float = WAIT, holder: str | None = None
+    ) -> AbstractAsyncContextManager[HeldLock]:
+        """Runs a block while no other client can write the session. This client's writes in it carry the token.
+
+        Args:
+            name: The name of the login. It may be free.
+            ttl_seconds: How long the lock outlives a holder that dies, from 1 to 600. A live holder renews it.
+            wait_seconds: How long to wait for other holders.
+            holder: The name that waiters see. Default: the host's name and the process id.
+        """
+        options = LockOptions(ttl_seconds=ttl_seconds, wait_seconds=wait_seconds, holder=holder)
+        return self._sharing.lock(name, options)
+
+    async def refresh(
+        self,
+        name: str,
+        renew: Callable[[State], State | Awaitable[State]],
+        *,
+        site: str | None = None,
+        login: Callable[[], State | Awaitable[State]] | None = None,
+        lock: LockOptions | None = None,
+    ) -> State:
+        """Refreshes a login without a browser. Of concurrent callers, one runs `renew`, and all get the new state.
+
+        Args:
+            name: The name of the login.
+            renew: Sends the refresh request, and returns the new state. The same state says that no token was spent.
+            site: The site whose token is refreshed. Default: the only one that has a login.
+            login: Returns a new login, if none is stored or its token may be spent.
+            lock: The options of the method `lock`.
+        """
+        return await self._sharing.refresh(name, renew, site, login, lock)
+
+    async def report(
+        self, name: str, *, site: str, status: Literal["ok", "needs_login"], version: str | None = None
+    ) -> Reported:
+        """Tells the server whether a site's login works. `version` is the `etag` of the login that was used."""
+        return await self._sharing.report(name, site, status, version)
+
+    @cached_property
+    def _sharing(self) -> Sharing:
+        return Sharing(self._cluster, AsyncRuntime(), self._warn)

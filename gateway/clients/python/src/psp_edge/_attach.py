@@ -110,6 +110,16 @@ async def _attached(address: str, step: Step[T], timeout: float) -> T:
             await browser.close()
 
 
+def drive(work: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine whose waits all block."""
+    try:
+        work.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise AssertionError("synchronous work does not suspend")
+
+
 def run(browser: object, step: Step[T], timeout: float) -> T:
     """Runs a step on the context of a browser, and detaches again. The browser keeps running."""
     context = _own_context(browser)
@@ -121,15 +131,11 @@ def run(browser: object, step: Step[T], timeout: float) -> T:
     if inspect.iscoroutinefunction(context.storage_state):
         raise PSPError("This context is of Playwright's async API: use AsyncPSP.")
     try:
-        step(Target(context)).send(None)
-    except StopIteration as end:
-        result: T = end.value
-        return result
+        return drive(step(Target(context)))
     except PSPError:
         raise
     except Exception as failure:
         raise _failed(failure) from None
-    raise AssertionError("a step does not suspend on a synchronous context")
 
 
 async def run_async(browser: object, step: Step[T], timeout: float) -> T:

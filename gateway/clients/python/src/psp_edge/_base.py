@@ -77,17 +77,22 @@ def _content_type_of(format: SaveFormat | None) -> str:
     return "text/plain" if format in _TEXT_FORMATS else "application/json"
 
 
-def save_request(
-    name: str, data: object, *, format: SaveFormat | None, url: str | None, condition: dict[str, str]
-) -> Request:
-    """The request that stores data under a name. Without a format, the server detects the form."""
+def encode(data: object) -> bytes:
+    """The body that holds the data."""
     try:
         text = data if isinstance(data, str | bytes) else json.dumps(data, allow_nan=False, separators=(",", ":"))
-        body = text.encode() if isinstance(text, str) else text
+        return text.encode() if isinstance(text, str) else text
     except (TypeError, ValueError):
         raise PSPError(
             "This login cannot be written as JSON: pass text, bytes, or lists and dicts without NaN and Infinity."
         ) from None
+
+
+def save_request(
+    name: str, data: object, *, format: SaveFormat | None, url: str | None, condition: dict[str, str]
+) -> Request:
+    """The request that stores data under a name. Without a format, the server detects the form."""
+    body = encode(data)
     may_be_document = format in (None, "psp")
     # The short answer to a PSP document would lack its warnings.
     preferences = ([] if may_be_document else ["return=minimal"]) + ([] if condition else ["skip-unchanged"])
@@ -124,7 +129,7 @@ def check_deleted(answer: Answer) -> None:
         raise answer.unexpected()
 
 
-def _whole_state(state: object, answer: Answer) -> State:
+def whole_state(state: object, answer: Answer) -> State:
     """A storage state with both of its lists. A server may leave out one that the session lacks."""
     if not isinstance(state, dict):
         raise answer.unexpected()
@@ -134,7 +139,7 @@ def _whole_state(state: object, answer: Answer) -> State:
 def _warn_at_caller(warning: str) -> None:
     """Warns with the line of the user's code, by which Python also decides whether a warning is a repetition."""
     level, frame = 1, sys._getframe()
-    while frame.f_back and frame.f_globals.get("__package__") == __package__:
+    while frame.f_back and frame.f_globals.get("__name__", "").partition(".")[0] in (__package__, "contextlib"):
         level, frame = level + 1, frame.f_back
     warnings.warn(warning, PSPWarning, stacklevel=level)
 
@@ -194,7 +199,8 @@ class Base:
         found = [str(warning) for warning in members.get("warnings") or []]
         if is_captured:
             found += lost_on_capture(request.body or b"", playwright_version())
-        return Saved(members["id"], answer.status == 201, answer.headers["etag"], self._warn(request.name, found))
+        kept = [str(site) for site in members.get("kept") or []]
+        return Saved(members["id"], answer.status == 201, answer.headers["etag"], self._warn(request.name, found), kept)
 
     def _loaded(self, request: Request, answer: Answer) -> Loaded:
         format = request.query["format"]
@@ -207,6 +213,6 @@ class Base:
         except ValueError:
             raise answer.unexpected() from None
         if format == "playwright":
-            state = _whole_state(state, answer)
+            state = whole_state(state, answer)
         found = answer.headers.get_list("psp-warning") + lost_on_restore(answer.body, request.query.get("version"))
         return Loaded(state, answer.headers.get("etag", ""), self._warn(request.name, found))

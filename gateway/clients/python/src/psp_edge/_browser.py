@@ -5,7 +5,7 @@ The functions serve Playwright's synchronous API, too: with it, they never suspe
 
 import inspect
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -24,7 +24,8 @@ class Target:
     """The connection to another tool's browser; None for the user's own Playwright."""
 
 
-async def _done(result: Any) -> Any:
+async def done(result: Any) -> Any:
+    """The result of a call of either API."""
     return await result if inspect.isawaitable(result) else result
 
 
@@ -73,7 +74,7 @@ async def _missed_urls(context: Any, state: State) -> list[str]:
     for page in context.pages:
         # A page that closes, navigates or may not have storage has none to save.
         with suppress(Exception):
-            if set(origins_of([page.url])) - saved and await _done(page.evaluate(_HAS_STORAGE)):
+            if set(origins_of([page.url])) - saved and await done(page.evaluate(_HAS_STORAGE)):
                 missed.append(page.url)
     return missed
 
@@ -82,21 +83,21 @@ async def _announce_origins(context: Any, origins: list[str]) -> None:
     """Playwright saves only origins that it has seen loading. So a tab of ours loads an empty page for each one."""
     if not origins:
         return
-    page = await _done(context.new_page())
+    page = await done(context.new_page())
     try:
         session = None
         # Only Chromium has CDP.
         with suppress(Exception):
-            session = await _done(context.new_cdp_session(page))
+            session = await done(context.new_cdp_session(page))
         if session:
-            await _done(session.send("Network.enable"))
-            await _done(session.send("Network.setBypassServiceWorker", {"bypass": True}))
+            await done(session.send("Network.enable"))
+            await done(session.send("Network.setBypassServiceWorker", {"bypass": True}))
         empty = "<link rel=icon href=data:,>"
-        await _done(page.route("**/*", lambda route: route.fulfill(content_type="text/html", body=empty)))
+        await done(page.route("**/*", lambda route: route.fulfill(content_type="text/html", body=empty)))
         for origin in origins:
-            await _done(page.goto(origin))
+            await done(page.goto(origin))
     finally:
-        await _done(page.close())
+        await done(page.close())
 
 
 async def capture(target: Target, origins: list[str]) -> State:
@@ -107,12 +108,12 @@ async def capture(target: Target, origins: list[str]) -> State:
         urls = origins + await _visited_urls(context)
     else:
         # The user's Playwright may have connected after a tab was opened, or has forgotten it in a restore.
-        state = dict(await _done(context.storage_state(indexed_db=True)))
+        state = dict(await done(context.storage_state(indexed_db=True)))
         urls = await _missed_urls(context, state)
         if not urls:
             return state
     await _announce_origins(context, origins_of(urls))
-    return dict(await _done(context.storage_state(indexed_db=True)))
+    return dict(await done(context.storage_state(indexed_db=True)))
 
 
 def _domain(cookie: dict[str, Any]) -> str:
@@ -134,17 +135,17 @@ async def _release_databases(context: Any, origins: list[str]) -> None:
     """A database cannot be replaced while a page has it open. Chromium can close such connections by force."""
     if not origins:
         return
-    page = await _done(context.new_page())
+    page = await done(context.new_page())
     try:
         try:
-            session = await _done(context.new_cdp_session(page))
+            session = await done(context.new_cdp_session(page))
         except Exception:
             message = f"Close the pages of {', '.join(origins)} first: this browser cannot replace their databases."
             raise PSPError(message) from None
         for origin in origins:
-            await _done(session.send("Storage.clearDataForOrigin", {"origin": origin, "storageTypes": "indexeddb"}))
+            await done(session.send("Storage.clearDataForOrigin", {"origin": origin, "storageTypes": "indexeddb"}))
     finally:
-        await _done(page.close())
+        await done(page.close())
 
 
 def _filled_stores(state: State) -> set[tuple[str, str, str]]:
@@ -162,8 +163,8 @@ async def _set_whole(context: Any, state: State) -> None:
     """Playwright leaves its page before it knows that a database is committed. So the state is read back."""
     wanted = _filled_stores(state)
     for _ in range(3):
-        await _done(context.set_storage_state(state))
-        if not wanted or wanted <= _filled_stores(await _done(context.storage_state(indexed_db=True))):
+        await done(context.set_storage_state(state))
+        if not wanted or wanted <= _filled_stores(await done(context.storage_state(indexed_db=True))):
             return
     raise PSPError("A database lost its records three times: close the site's pages.", code="browser_failed")
 
@@ -176,19 +177,22 @@ async def _apply(target: Target, saved: State) -> None:
     # A login of cookies alone leaves all storage as it is.
     if not saved["origins"] and "credentials" not in saved:
         for domain in set(map(_domain, saved["cookies"])):
-            await _done(context.clear_cookies(domain=domain))
-            await _done(context.clear_cookies(domain=f".{domain}"))
-        await _done(context.add_cookies(saved["cookies"]))
+            await done(context.clear_cookies(domain=domain))
+            await done(context.clear_cookies(domain=f".{domain}"))
+        await done(context.add_cookies(saved["cookies"]))
         return
-    present = await _done(context.storage_state(indexed_db=True))
-    if target.attached:
-        # An attached Playwright knows nothing of what the other tool's pages and workers have stored.
-        busy = saved["origins"]
-    else:
+    # An attached Playwright knows nothing of what the other tool's pages and workers have stored.
+    await rewrite(context, lambda present: _merge(saved, present), saved["origins"] if target.attached else None)
+
+
+async def rewrite(context: Any, change: Callable[[State], State], busy: list[dict[str, Any]] | None = None) -> None:
+    """Replaces the whole state of a context. `busy` origins may have open databases: by default, those of its tabs."""
+    present = await done(context.storage_state(indexed_db=True))
+    if busy is None:
         shown = set(_open_origins(context))
         busy = [it for it in present["origins"] if it.get("indexedDB") and it["origin"] in shown]
     await _release_databases(context, [it["origin"] for it in busy])
-    await _set_whole(context, _merge(saved, present))
+    await _set_whole(context, change(present))
 
 
 _TAB_TIMEOUT_MS = 2_000
@@ -210,7 +214,7 @@ async def _tab_origins_with(context: Any, saved: State, expression: str) -> list
     for page in context.pages:
         if any(_covers(saved, origin) for origin in origins_of([page.url])):
             with suppress(Exception):
-                if await _done(page.locator(":root").evaluate(expression, timeout=_TAB_TIMEOUT_MS)):
+                if await done(page.locator(":root").evaluate(expression, timeout=_TAB_TIMEOUT_MS)):
                     urls.append(page.url)
     return origins_of(urls)
 
@@ -224,7 +228,7 @@ async def _leftovers(target: Target, saved: State, known: list[str]) -> list[str
 
     if target.attached:
         await _announce_origins(context, kept(known + await _visited_urls(context)))
-    stored = [it["origin"] for it in (await _done(context.storage_state(indexed_db=True)))["origins"]]
+    stored = [it["origin"] for it in (await done(context.storage_state(indexed_db=True)))["origins"]]
     stored += await _tab_origins_with(context, saved, _HAS_STORAGE)
     tabs = await _tab_origins_with(context, saved, "sessionStorage.length > 0")
     risk = "which may be another user's. To change users,"

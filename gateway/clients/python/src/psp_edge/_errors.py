@@ -46,11 +46,19 @@ class VersionMismatchError(PSPError):
     """The condition of a save did not hold, so this attempt changed nothing."""
 
 
-_ADVICE = {
+class NotLoggedInError(PSPError):
+    """The agent is not logged in, and cannot log in. The message says why."""
+
+
+ADVICE = {
     "session_not_found": "Log in and save it first. Names are case-sensitive, and a restricted key sees only its "
     "sessions.",
     "session_expired": "Delete it, log in and save it again.",
     "version_mismatch": "Read the session again and save with its etag, or save without a condition.",
+    "locked": "Write inside `lock`, which waits for the holder, or raise its `wait_seconds`.",
+    "lock_lost": "Another agent may have changed the session: begin again. If this process stalls, raise "
+    "`ttl_seconds`.",
+    "base_too_old": "Load the session again, and save with its etag as `base`.",
     "unauthorized": "Set PSP_API_KEY to a valid key of this cluster.",
     "forbidden": "Use a key whose role and scope permit this.",
     "out_of_scope": "Use a key that is not restricted to a tag.",
@@ -95,23 +103,31 @@ class Answer:
         message = f"{self.node} answered with status {self.status}, but not as PSP Edge does. {_NOT_PSP}"
         return PSPError(message, code="unexpected_answer", status=self.status, retry_after=self.retry_after())
 
-    def refusal(self, method: str, name: str) -> PSPError:
+    def refusal(self, name: str, *, is_save_by_name: bool, is_sharing: bool) -> PSPError:
         """The error for an answer that is no success."""
+        if is_sharing and self.status in (404, 405, 501) and "psp-sharing" not in self.headers:
+            return PSPError(
+                f'Session "{name}": this server cannot lock or save by site, so nothing was written. '
+                f"Upgrade the cluster. {ADVICE['route_not_found']}",
+                code="sharing_unsupported",
+                status=self.status,
+            )
         members = self.members()
         code, error = members.get("code"), members.get("error")
         if not isinstance(code, str) or not isinstance(error, str):
             return self.unexpected()
         kind = PSPError
-        advice = _ADVICE.get(
+        advice = ADVICE.get(
             code, "Try again later." if self.status == 429 or self.status >= 500 else "Correct the request."
         )
         if code == "version_mismatch":
             kind = VersionMismatchError
-        elif code == "session_not_found" and method == "PUT":
+        elif code == "session_not_found" and is_save_by_name:
             advice = _NO_NAMES
         elif code in ("session_not_found", "session_expired"):
             kind = SessionNotFoundError
-        known = (f"{self.status} {code}", members.get("path"), members.get("details"))
+        held = "holder" in members and f"held by {json.dumps(members['holder'])} until {members.get('expires')}"
+        known = (f"{self.status} {code}", members.get("path"), members.get("details"), held)
         facts = ", ".join(fact for fact in known if isinstance(fact, str))
         return kind(
             f'Session "{name}": {error.removesuffix(".")} ({facts}). {advice}',

@@ -32,8 +32,14 @@ class Request:
     method: str
     name: str
     query: dict[str, str] = field(default_factory=dict)
-    headers: dict[str, str] = field(default_factory=dict)
+    headers: dict[str, str] = field(default_factory=dict, repr=False)
     body: bytes | None = field(default=None, repr=False)
+    id: str | None = None
+    """Addresses the session in place of its name."""
+    path: str = ""
+    """A route of sharing below the session, such as `/lock`."""
+    idempotency_key: str | None = None
+    """A key that stays the same over several calls of `send`, and is never left out."""
 
 
 def _parse_nodes(endpoint: str | Sequence[str]) -> list[httpx.URL]:
@@ -98,7 +104,7 @@ class Attempts:
         self._index = self._order[0]
         self._number = 1
         self._is_write = request.method != "GET"
-        self._key = str(uuid.uuid4()) if self._is_write else None
+        self._key = (request.idempotency_key or str(uuid.uuid4())) if self._is_write else None
         self._maybe_applied = False
         self._last_answered: PSPError | None = None
 
@@ -111,7 +117,8 @@ class Attempts:
     @property
     def url(self) -> str:
         """Where this attempt goes."""
-        return f"{self._cluster.nodes[self._index]}/api/v2/sessions/@{self._request.name}"
+        session = self._request.id or f"@{self._request.name}"
+        return f"{self._cluster.nodes[self._index]}/api/v2/sessions/{session}{self._request.path}"
 
     @property
     def headers(self) -> dict[str, str]:
@@ -138,8 +145,8 @@ class Attempts:
             if self._request.method == "PUT":
                 self._cluster.leaders.learn(self._request.name, self._index, result.headers.get("psp-leader"))
             return result
-        error = result.refusal(self._request.method, self._request.name) if isinstance(result, Answer) else result
-        if self._key and error.code == "too_many_requests":
+        error = self._refusal(result) if isinstance(result, Answer) else result
+        if self._key and not self._request.idempotency_key and error.code == "too_many_requests":
             # The tenant may be at its limit of keys. A write can then go without one, unless it is a repetition.
             if not self._is_following:
                 self._cluster.preferred = self._index
@@ -168,6 +175,11 @@ class Attempts:
             return float(error.retry_after)
         # A node that has not been asked yet is asked at once.
         return 0.0 if repeats < 0 else _FIRST_BACKOFF * 2.0 ** min(repeats, _MAX_DOUBLINGS) * random.uniform(0.5, 1)
+
+    def _refusal(self, answer: Answer) -> PSPError:
+        request = self._request
+        is_save_by_name = request.method == "PUT" and not request.id and not request.path
+        return answer.refusal(request.name, is_save_by_name=is_save_by_name, is_sharing=bool(request.path))
 
     def _summed_up(self, error: PSPError) -> PSPError:
         message, count = str(error), len(self._cluster.nodes)

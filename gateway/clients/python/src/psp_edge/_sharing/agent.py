@@ -1,0 +1,262 @@
+"""One `use` from its start to its end: it gets a login that works, serves refreshes during the work, and saves."""
+
+import time
+from collections.abc import AsyncIterator, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
+from dataclasses import dataclass
+
+from .._errors import NotLoggedInError
+from .api import Snapshot
+from .driver import Generations, HeldRequest
+from .logins import Logins, Parts
+from .queue import Queue
+from .reasons import Advice, Reason, not_logged_in
+from .rotations import Rotations
+from .saves import changed_sites, save_changes
+from .states import is_same
+
+_UNLOCKED_TRIES = 3
+"""Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change."""
+_MAX_HELD_REQUESTS = 256
+"""Refresh requests of one context that wait. Further ones fail."""
+
+
+@dataclass(frozen=True)
+class _Failed:
+    """A stored login that does not work."""
+
+    snapshot: Snapshot
+    reason: str
+
+
+class Agent:
+    """It is the driver's `Interceptor`."""
+
+    def __init__(self, parts: Parts) -> None:
+        self._parts, self._api, self._lock, self._copy = parts, parts.api, parts.lock, parts.copy
+        self._driver, self._settings = parts.driver, parts.settings
+        self._logins = Logins(parts)
+        self._rotations = Rotations(parts, self._logins)
+        self._queue = Queue(parts.api.runtime)
+        """Refreshes, restores and the last save of a context never overlap."""
+        self._is_open = self._is_working = self._is_sealed = False
+        self._failure: BaseException | None = None
+        """Why a refresh request could not be served. Nothing is saved after that."""
+
+    @asynccontextmanager
+    async def run(self) -> AsyncIterator[None]:
+        """Its block is the work."""
+        end = time.monotonic() + self._settings.wait_for_login
+        try:
+            while True:
+                async with self._locked_if(self._settings.is_exclusive):
+                    failed = await self._open()
+                    if not failed:
+                        async with self._work():
+                            yield
+                        return
+                await self._logins.await_other(failed.snapshot, failed.reason, end)
+        finally:
+            await self._seal()
+
+    def patterns(self) -> list[str]:
+        return self._logins.patterns
+
+    def generations(self) -> Generations:
+        return dict(self._copy.generations)
+
+    def warn(self, warning: str) -> None:
+        self._api.warn(warning)
+
+    async def drain(self) -> None:
+        async with self._queue.turn():
+            pass
+
+    async def handle(self, request: HeldRequest) -> None:
+        if self._queue.length >= _MAX_HELD_REQUESTS:
+            return await request.abort()
+        async with self._queue.turn():
+            # The request stays unanswered: an error could make the page log out, also at the site.
+            if self._is_sealed or self._failure:
+                return
+            try:
+                await self._rotations.handle(request)
+                if self._is_working:
+                    await self._note()
+            except Exception as error:
+                self._failure = error
+                await self._driver.close()
+
+    def _locked_if(self, condition: bool) -> AbstractAsyncContextManager[object]:
+        return self._lock.hold() if condition else nullcontext()
+
+    async def _open(self) -> _Failed | None:
+        """Leaves the context logged in, or returns why an agent without `login` is not."""
+        tries = 0
+        while True:
+            tries += 1
+            is_last = tries > _UNLOCKED_TRIES
+            async with self._locked_if(is_last):
+                failed = await self._try()
+                if not failed:
+                    return None
+                async with self._queue.turn():
+                    if self._settings.has_login:
+                        await self._log_in(failed, is_last)
+                    elif confirmed := await self._confirm(failed, is_last):
+                        await self._logins.report("needs_login", confirmed.snapshot.version)
+                        return confirmed
+
+    async def _try(self) -> _Failed | None:
+        """Puts the stored login into the context, and checks it."""
+        api, copy, driver = self._api, self._copy, self._driver
+        api.id = None
+        snapshot = await self._logins.load()
+        reason = self._logins.problem_of(snapshot)
+        if reason == Reason.MISSING and self._settings.may_start_empty:
+            api.warn("No login is stored, so the work begins logged out. Pass `login` or `check` to prevent that.")
+        elif reason:
+            return _Failed(snapshot, reason)
+        api.id = snapshot.sites.id
+        for warning in snapshot.warnings:
+            api.warn(warning)
+        async with self._queue.turn():
+            if self._is_open:
+                await driver.restore(snapshot.state, lambda _host: True, lambda: copy.restored(snapshot))
+            else:
+                copy.restored(snapshot)
+                await driver.open(snapshot.state, self)
+                self._is_open = True
+        self._rotations.unshown.clear()
+        await self._configure()
+        await self._note()
+        try:
+            is_logged_in = await self._check()
+        except Exception:
+            await self._seal()
+            # A site that is down has rotated nothing.
+            if not self._failure and is_same(await driver.read(), copy.baseline):
+                await self._remove_notes()
+            raise
+        if not is_logged_in:
+            api.id = None
+            return _Failed(snapshot, Reason.CHECK)
+        if self._settings.has_check and self._logins.home:
+            await self._logins.report("ok", copy.base(self._logins.home))
+        return None
+
+    async def _confirm(self, failed: _Failed, is_last: bool) -> _Failed | None:
+        """Returns None if another agent has stored a login meanwhile."""
+        snapshot = await self._logins.load()
+        is_unchanged = failed.reason == Reason.CHECK and not self._copy.is_outdated_by(snapshot, self._logins.home)
+        reason = self._logins.problem_of(snapshot) or (failed.reason if is_unchanged or is_last else None)
+        return _Failed(snapshot, reason) if reason else None
+
+    async def _log_in(self, failed: _Failed, is_last: bool) -> None:
+        async with self._lock.hold() as held:
+            confirmed = await self._confirm(failed, is_last)
+            if not confirmed:
+                return
+            # Another agent's death can interrupt even a new login. Any other failure would only repeat.
+            if self._logins.count >= (_UNLOCKED_TRIES if confirmed.reason == Reason.INTERRUPTED else 1):
+                await self._logins.report("needs_login", confirmed.snapshot.version)
+                reason = f"{Reason.NOT_RESTORED} ({confirmed.reason})"
+                raise not_logged_in(self._api.name, self._logins.home, reason, Advice.MEND_SITES)
+            await self._logins.log_in(held.token, confirmed.snapshot)
+
+    async def _configure(self) -> None:
+        """Stores the given pattern and group, so that they also hold for agents that name none."""
+        copy, home, refresh = self._copy, self._logins.home, self._settings.refresh
+        if not copy.sites.id:
+            return
+        if refresh and home and refresh not in copy.sites.status(home).refresh:
+            copy.sites = await self._api.configure(home, refresh=[refresh])
+        group = list(map(copy.site_of, self._settings.group))
+        if group and not set(group) <= set(copy.group_of(group[0])):
+            copy.sites = await self._api.configure(group[0], group=self._settings.group)
+
+    async def _note(self) -> None:
+        """Any page of an exclusive agent may spend the token. With the note, its death leads to a login."""
+        copy, home, token = self._copy, self._logins.home, self._lock.token
+        if not (self._settings.is_exclusive and self._settings.has_login and home and token):
+            return
+        status = copy.sites.status(home)
+        if status.refresh_state == "idle":
+            copy.sites = await self._api.begin_refresh(token, home, status.generation)
+            copy.noted.add(home)
+
+    async def _remove_notes(self) -> None:
+        if token := self._lock.token:
+            for site in self._copy.noted:
+                if (await self._copy.inspect()).status(site).refresh_state == "refreshing":
+                    await self._api.cancel_refresh(token, site)
+            self._copy.noted.clear()
+
+    async def _check(self) -> bool:
+        with self._unless_failed():
+            return await self._logins.check()
+
+    @contextmanager
+    def _unless_failed(self) -> Iterator[None]:
+        """A failure closes the context. The user needs its cause, and not the errors that follow from it."""
+        try:
+            yield
+        except Exception:
+            if not self._failure:
+                raise
+        if self._failure:
+            raise self._failure
+
+    @asynccontextmanager
+    async def _work(self) -> AsyncIterator[None]:
+        self._is_working = True
+        async with self._queue.turn():
+            await self._note()
+        try:
+            with self._unless_failed():
+                yield
+        except BaseException:
+            if not self._failure:
+                try:
+                    await self._finish(saves_changes=self._settings.is_exclusive)
+                except Exception as failure:
+                    self.warn(f"The login was not saved after the work had failed: {failure}")
+            raise
+        await self._finish(saves_changes=True)
+
+    async def _finish(self, *, saves_changes: bool) -> None:
+        """Lets a running refresh end, and saves. A login that ends after the work does not undo the work."""
+        self._rotations.is_ending = True
+        try:
+            with self._unless_failed():
+                await self._save(saves_changes)
+        except NotLoggedInError as error:
+            self.warn(f"The work is done, but its state was not saved. {error}")
+
+    async def _save(self, saves_changes: bool) -> None:
+        copy, driver, logins = self._copy, self._driver, self._logins
+        await (self.drain() if saves_changes else self._seal())
+        # A page that goes on running could rotate an exclusive agent's cookie after the save.
+        if self._settings.is_exclusive or self._rotations.unshown:
+            await driver.unload()
+        async with self._queue.turn():
+            await self._rotations.save_late()
+            has_changes = saves_changes and bool(changed_sites(copy, logins, await driver.read()))
+        is_logged_in = not has_changes or await self._check()
+        await self._seal()
+        if self._failure:
+            return
+        if not is_logged_in:
+            snapshot = await logins.load()
+            if not copy.is_outdated_by(snapshot, logins.home):
+                await logins.report("needs_login", snapshot.version)
+            raise not_logged_in(self._api.name, logins.home, Reason.CHECK, "The stored login stays as it was.")
+        if has_changes:
+            unsafe = [*self._rotations.unshown, *([] if self._settings.has_check else copy.doubtful)]
+            await save_changes(self._parts, logins, await driver.read(), unsafe)
+        await self._remove_notes()
+
+    async def _seal(self) -> None:
+        """Waits for the refresh that has begun. No other one begins."""
+        self._is_sealed = True
+        await self.drain()

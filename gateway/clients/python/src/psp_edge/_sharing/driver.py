@@ -1,0 +1,105 @@
+"""What the protocol needs of a browser. The package `playwright` beside this file provides it."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Literal, Protocol
+
+from .._types import State
+from .answers import SiteAnswer
+from .states import HostFilter
+from .tokens import SiteRequest
+
+Generations = dict[str, int]
+"""The generation of each site. A site that is missing has 0."""
+Sent = SiteAnswer | Literal["not_sent", "unknown"]
+
+
+class HeldRequest(Protocol):
+    """A request that matches a pattern. It waits in the browser until one of the methods ends it."""
+
+    content: SiteRequest
+    page_host: str
+    """The host of the document that has made the request."""
+    generations: Generations
+    """The document's generations when it made the request."""
+
+    def is_alive(self) -> bool:
+        """Whether that document is still loaded."""
+
+    def advance(self, site: str, generation: int) -> None:
+        """Notes that the document has reached a generation."""
+
+    async def send(self) -> Sent:
+        """Sends it once. The context gets the answer's cookies, and the page nothing."""
+
+    async def answer(self, answer: SiteAnswer, is_own_site: bool) -> None:
+        """Gives the page an answer. `is_own_site`: the page may read it, whatever its CORS headers say."""
+
+    async def pass_on(self) -> None:
+        """Lets the browser send it."""
+
+    async def abort(self) -> None: ...
+
+    async def reload(self) -> None:
+        """Loads its tab again."""
+
+
+class Interceptor(Protocol):
+    """What the browser asks of the protocol."""
+
+    def patterns(self) -> list[str]: ...
+
+    def generations(self) -> Generations:
+        """The generations of a document that is loaded now."""
+
+    async def handle(self, request: HeldRequest) -> None:
+        """It never raises."""
+
+    async def drain(self) -> None:
+        """Waits for the requests that are held now."""
+
+    def warn(self, warning: str) -> None: ...
+
+
+@dataclass(frozen=True, repr=False)
+class NewLogin:
+    """The result of the user's `login`."""
+
+    state: State
+    visited: list[str]
+    """The hosts that its tabs have shown, in order."""
+    refreshed: list[str]
+    """The hosts that got a refresh request."""
+
+
+@dataclass(frozen=True)
+class Checked:
+    """The result of the user's `check`."""
+
+    is_logged_in: bool
+    host: str | None
+    """The first host that its tab was sent to."""
+
+
+class Driver(Protocol):
+    """One context, and the user's callbacks. `guess` is a page for them, if the user has named none."""
+
+    async def open(self, state: State, interceptor: Interceptor) -> None:
+        """Makes the context."""
+
+    async def read(self) -> State: ...
+
+    async def restore(self, state: State, has: HostFilter, restored: Callable[[], None]) -> None:
+        """Unloads the tabs of some hosts, replaces their state, calls `restored`, and loads the tabs again."""
+
+    async def check(self, guess: str | None) -> Checked:
+        """Runs `check` in a new tab."""
+
+    async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | None:
+        """Runs `login` and `check` in a clean context. Returns None if `check` is false."""
+
+    async def unload(self) -> None:
+        """Lets running requests end, and unloads all tabs."""
+
+    async def close(self) -> None:
+        """Closes the context, so that the work fails at its next step."""

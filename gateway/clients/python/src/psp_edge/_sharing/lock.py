@@ -1,0 +1,124 @@
+"""A session's lock: waited for in order, renewed while it is held, and re-entrant.
+
+The server's token is the guarantee. A holder may learn late that its lock has ended, but cannot write after that.
+"""
+
+import os
+import socket
+import threading
+import time
+import uuid
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+
+from .._errors import PSPError, SessionNotFoundError
+from .._types import HeldLock, LockOptions
+from .api import SessionApi
+from .options import check_seconds
+from .queue import Queue
+
+TTL = 30
+WAIT = 600
+_CALL_WAIT = 10
+"""The wait of one call. It is below the time after which the transport takes a node for hanging."""
+_RENEWALS_PER_TTL = 3
+
+
+class Lock:
+    """One agent's lock. Inside the block of an `outer` lock, it borrows that one: the borrowers take turns."""
+
+    def __init__(self, api: SessionApi, options: LockOptions, outer: "Lock | None") -> None:
+        if not isinstance(options, dict) or options.keys() - LockOptions.__optional_keys__:
+            raise PSPError(f"`lock` is {options!r}: pass a dict with ttl_seconds, wait_seconds or holder.")
+        self._ttl = options.get("ttl_seconds", TTL)
+        self._wait = options.get("wait_seconds", WAIT)
+        self._holder = options.get("holder") or f"{socket.gethostname()[:100]}:{os.getpid()}"
+        check_seconds("ttl_seconds", self._ttl, 1, 600)
+        check_seconds("wait_seconds", self._wait)
+        self.has_deleted = False
+        """Whether the holder has deleted the session, and has so ended the lock itself."""
+        self._api = api
+        self._outer = outer
+        self._takers = Queue(api.runtime)
+        self._borrowers = Queue(api.runtime)
+        self._users = 0
+        self._grant = AsyncExitStack()
+        self._held: HeldLock | None = None
+
+    @property
+    def token(self) -> str | None:
+        """The token, while the lock is held."""
+        return self._held.token if self._held else None
+
+    def note_deletion(self) -> None:
+        self.has_deleted = True
+        if self._outer:
+            self._outer.note_deletion()
+
+    @asynccontextmanager
+    async def hold(self) -> AsyncIterator[HeldLock]:
+        """Runs a block under the lock. The last block that ends releases it."""
+        self._users += 1
+        with self._api.runtime.locking():
+            try:
+                async with self._takers.turn():
+                    held = self._held = self._held or await self._grant.enter_async_context(self._take())
+                yield held
+            finally:
+                self._users -= 1
+                if self._users == 0:
+                    self._held = None
+                    await self._grant.pop_all().aclose()
+        # A synchronous route handler may have waited for this lock. This lets it finish.
+        await self._api.runtime.sleep(0)
+
+    @asynccontextmanager
+    async def _take(self) -> AsyncIterator[HeldLock]:
+        if self._outer:
+            async with self._outer._borrowers.turn():
+                if self._outer._held:
+                    yield self._outer._held
+                    return
+        held, released = HeldLock(await self._acquire(), threading.Event()), threading.Event()
+        try:
+            # A thread, because the holder may block its own thread or event loop for longer than the lock lasts.
+            threading.Thread(target=self._renew, args=(held, released), name="psp-lock", daemon=True).start()
+            yield held
+        finally:
+            released.set()
+            await self._release(held)
+
+    async def _acquire(self) -> str:
+        end = time.monotonic() + self._wait
+        ticket = str(uuid.uuid4())
+        while True:
+            start = time.monotonic()
+            wait = min(_CALL_WAIT, self._api.cluster.timeout / 2, max(0, round(end - start, 3)))
+            try:
+                return await self._api.acquire(ticket, ttl=self._ttl, wait=wait, holder=self._holder)
+            except PSPError as error:
+                if error.code not in ("locked", "lock_lost", "too_many_requests") or time.monotonic() >= end:
+                    raise
+                # An attempt whose answer was lost got a lock, and that one has ended.
+                if error.code == "lock_lost":
+                    ticket = str(uuid.uuid4())
+            # A node with too many waiters answers at once.
+            await self._api.runtime.sleep(min(start + 1, end) - time.monotonic())
+
+    def _renew(self, held: HeldLock, released: threading.Event) -> None:
+        while not held.lost.is_set() and not released.wait(self._ttl / _RENEWALS_PER_TTL):
+            try:
+                self._api.renew(held.token, self._ttl)
+            except PSPError as error:
+                # After any other error, the next renewal may still be in time.
+                if error.code == "lock_lost" and not released.is_set():
+                    held.lost.set()
+
+    async def _release(self, held: HeldLock) -> None:
+        try:
+            await self._api.release(held.token)
+        except PSPError as error:
+            if error.code == "lock_lost":
+                held.lost.set()
+            elif not isinstance(error, SessionNotFoundError):
+                self._api.warn(f"The lock could not be released. It ends within {self._ttl} s.")

@@ -1,0 +1,60 @@
+"""Checks arguments before anything is sent. A wrong one could otherwise turn a protection off in silence."""
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from .._browser import origins_of
+from .._errors import PSPError
+from .patterns import compile_glob
+from .states import host_of
+
+
+def check_seconds(name: str, value: object, least: int = 0, most: int = 86_400) -> None:
+    if not (isinstance(value, int | float) and least <= value <= most):
+        raise PSPError(f"{name} is {value!r}: use {least} to {most} seconds.")
+
+
+def check_callbacks(**callbacks: object) -> None:
+    for name, value in callbacks.items():
+        if value is not None and not callable(value):
+            raise PSPError(f"`{name}` is of type {type(value).__name__}: pass a function.")
+
+
+def hosts_in(name: str, sites: object) -> list[str]:
+    """The hosts of a list of sites. An empty list is refused: it could mean all sites or none."""
+    if isinstance(sites, str) or not isinstance(sites, Sequence):
+        raise PSPError(f'`{name}` is of type {type(sites).__name__}: pass a list, such as ["shop.example"].')
+    hosts = [host_of(site) if isinstance(site, str) else "" for site in sites]
+    if not hosts or any(re.search(r"^$|[,*%]", host) for host in hosts):
+        raise PSPError(f"`{name}` is invalid: name each site by a host or URL, such as shop.example, and at least one.")
+    return hosts
+
+
+@dataclass(frozen=True, repr=False, kw_only=True)
+class UseOptions:
+    """The options of `use`, as the user has given them."""
+
+    sites: Sequence[str] | None
+    group: Sequence[str] | None
+    refresh: str | None
+    check: Callable[[Any], object] | None
+    login: Callable[[Any], object] | None
+    url: str | None
+    exclusive: bool
+    wait_for_login: float
+    context: Mapping[str, Any]
+
+    def __post_init__(self) -> None:
+        check_callbacks(check=self.check, login=self.login)
+        check_seconds("wait_for_login", self.wait_for_login)
+        glob, url = self.refresh, self.url
+        if glob is not None and not (isinstance(glob, str) and glob.startswith(("**", "http")) and compile_glob(glob)):
+            raise PSPError(f"`refresh` is {glob!r}: use a glob for the whole URL, such as **/api/refresh.")
+        if url is not None and not (isinstance(url, str) and origins_of([url]) and host_of(url)):
+            raise PSPError("`url` must begin with http:// or https://.")
+        if not isinstance(self.context, Mapping) or "storage_state" in self.context:
+            raise PSPError(
+                "`context` must be a dict of options for new_context, without storage_state: the session is the state."
+            )

@@ -1,0 +1,124 @@
+"""Runs the user's `check` and `login`. A page that is still loading or refreshing is not taken for logged out."""
+
+import re
+import time
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from ..._browser import capture, done, origins_of
+from ..._errors import PSPError
+from ..driver import NewLogin
+from ..options import UseOptions
+from ..patterns import endpoint_of, matches
+from ..runtime import Runtime
+from ..states import host_of, unique
+from .routes import attempt
+from .traffic import Traffic, frame_of
+
+_RECHECK_QUIET = (0.1, 0.3, 0.7)
+"""After each false `check`, the page gets so long without a request, and is asked again."""
+QUIET = 0.15
+"""The time in which a page stores an answer or sends its next request."""
+
+
+def visits_of(source: Any) -> list[str]:
+    """Collects the hosts to which the tabs of a page or context are sent."""
+    hosts: list[str] = []
+
+    def note(request: Any) -> None:
+        frame = frame_of(request)
+        if request.is_navigation_request() and not (frame and frame.parent_frame):
+            hosts.append(host_of(request.url))
+
+    source.on("request", note)
+    return hosts
+
+
+class Callbacks:
+    def __init__(self, runtime: Runtime, options: UseOptions, timeout: float) -> None:
+        self.login_page: str | None = None
+        """The front page of the site at which `login` has ended."""
+        self._runtime, self._options, self._timeout = runtime, options, timeout
+        site_url = options.sites[0] if options.sites and origins_of(options.sites[:1]) else None
+        self._url = options.url or site_url or options.context.get("base_url")
+
+    async def visit(self, page: Any, guess: str | None) -> None:
+        """Opens the page for a callback. If a guessed one fails, the callback may still open its own."""
+        address = self._url or guess
+        if not address:
+            return
+        try:
+            response = await done(page.goto(address))
+        except Exception:
+            if self._url:
+                raise
+            # Chromium's error page would interrupt the callback's own navigation.
+            await attempt(page.wait_for_url, re.compile("^chrome-error:"), timeout=1_000)
+            return
+        if response and (response.status >= 500 or response.status == 429):
+            fact = f"{endpoint_of(address)} answered with status {response.status}"
+            raise PSPError(f"{fact}, so the login is unknown. Try again later.", code="site_failed")
+
+    async def passes(self, page: Any, rest: Callable[[float], Awaitable[None]]) -> bool:
+        """Asks `check` until it is true or the page has come to rest."""
+        check = self._options.check
+        for quiet in (0, *_RECHECK_QUIET):
+            if quiet:
+                await rest(quiet)
+            result = check is None or await self._runtime.call(check, page)
+            if result is None:
+                raise PSPError("`check` returned None: return whether the page is logged in.")
+            if result:
+                return True
+        return False
+
+    async def log_in(self, context: Any, guess: str | None, patterns: list[str]) -> NewLogin | None:
+        """Logs in, in a clean context, and closes it. No other agent has this login yet, so its refreshes go out."""
+        traffic, visited = Traffic(self._runtime, context), visits_of(context)
+        refreshed: list[str] = []
+        blocked: list[Any] = []
+        is_sealed = False
+
+        def is_refresh(url: str) -> bool:
+            return any(matches(pattern, url) for pattern in patterns)
+
+        async def on_route(route: Any, request: Any) -> None:
+            refreshed.append(host_of(request.url))
+            if is_sealed:
+                traffic.forget(request)
+                blocked.append(route)
+            else:
+                await attempt(route.fallback)
+
+        async def rest(quiet: float) -> None:
+            """A navigation or a capture in the middle of a refresh would keep the spent token."""
+            end = time.monotonic() + self._timeout
+            while time.monotonic() < end:
+                await traffic.rest(quiet)
+                if not any(is_refresh(request.url) for request in traffic.running):
+                    return
+            raise PSPError("The site did not answer a refresh during `login`. Try again later.", code="site_failed")
+
+        try:
+            if patterns:
+                await done(context.route(is_refresh, self._runtime.expose(on_route)))
+            page = await done(context.new_page())
+            await self.visit(page, guess)
+            if self._options.login:
+                await self._runtime.call(self._options.login, page)
+            await rest(QUIET)
+            self.login_page = next(iter(origins_of([page.url])), None)
+            if self._options.check:
+                # The same tab, because two tabs could each send the token. `check` may navigate, too.
+                await self.visit(page, guess or self.login_page)
+                await rest(QUIET)
+                if not await self.passes(page, rest):
+                    return None
+            is_sealed = True
+            await rest(QUIET)
+            state = await self._runtime.step(context, lambda target: capture(target, []), self._timeout)
+            return NewLogin(state, visited, unique(refreshed))
+        finally:
+            await attempt(context.close)
+            for route in blocked:
+                await attempt(route.abort)

@@ -1,0 +1,142 @@
+"""The protocol's `Driver` for a Playwright browser: one context for the work, and a clean one for each login."""
+
+import functools
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from ..._attach import playwright_version
+from ..._base import encode
+from ..._browser import capture, done, rewrite
+from ..._errors import PSPError
+from ..._losses import lost_on_capture
+from ..._types import State
+from ..driver import Checked, Interceptor, NewLogin
+from ..options import UseOptions
+from ..runtime import Runtime
+from ..states import HostFilter, host_of, splice
+from .callbacks import QUIET, Callbacks, visits_of
+from .requests import Requests
+from .routes import attempt
+from .traffic import Traffic
+
+_MAX_CHECKS = 10
+"""How often `check` begins again because a restore has replaced its page."""
+_BLOCK_WORKERS = "if (self.ServiceWorkerContainer) ServiceWorkerContainer.prototype.register = async () => {};"
+"""What `service_workers="block"` does, for a context that exists already."""
+_playwright_version = functools.cache(playwright_version)
+
+
+@dataclass(frozen=True)
+class Lent:
+    """A browser whose context for the work is made by a test runner."""
+
+    browser: Any
+    context: Any
+
+    def new_context(self, **options: object) -> Any:
+        return self.browser.new_context(**options)
+
+
+async def _stay_open(**_options: object) -> None:
+    """Work that closes its context would cut off a running refresh, and leave nothing to save."""
+
+
+class PlaywrightDriver:
+    # `open` sets these.
+    context: Any = None
+    _interceptor: Interceptor
+    _requests: Requests
+    _traffic: Traffic
+    _close: Callable[..., object]
+
+    def __init__(self, runtime: Runtime, browser: Any, options: UseOptions, timeout: float) -> None:
+        self._runtime, self._browser, self._options, self._timeout = runtime, browser, options, timeout
+        self._callbacks = Callbacks(runtime, options, timeout)
+
+    async def open(self, state: State, interceptor: Interceptor) -> None:
+        lent = self._browser.context if isinstance(self._browser, Lent) else None
+        # `rewrite` reads databases back, since Playwright can lose their records.
+        is_plain = not lent and not any(it.get("indexedDB") for it in state["origins"])
+        context = lent or await self._new_context(state if is_plain else None)
+        self._requests = Requests(self._runtime, context, interceptor, self._options.context.get("base_url"))
+        self.context, self._interceptor, self._traffic = context, interceptor, Traffic(self._runtime, context)
+        self._close, context.close = context.close, self._runtime.expose(_stay_open)
+        if lent:
+            await done(lent.add_init_script(_BLOCK_WORKERS))
+        if not is_plain:
+            await self._rewrite(lambda _present: state)
+        await self._requests.intercept()
+
+    async def read(self) -> State:
+        state = await self._runtime.step(self.context, lambda target: capture(target, []), self._timeout)
+        for warning in lost_on_capture(encode(state), _playwright_version()):
+            self._interceptor.warn(warning)
+        return state
+
+    async def restore(self, state: State, has: HostFilter, restored: Callable[[], None]) -> None:
+        pages = [page for page in self.context.pages if any(has(host_of(frame.url)) for frame in page.frames)]
+        await self._requests.intercept()
+        async with self._requests.unloaded(pages):
+            await self._rewrite(lambda present: splice(present, state, has))
+            restored()
+
+    async def check(self, guess: str | None) -> Checked:
+        for _ in range(_MAX_CHECKS):
+            reloads = self._requests.reloads
+            page = await done(self.context.new_page())
+            visited = visits_of(page)
+            outcome: bool | Exception
+            try:
+                outcome = await self._check_page(page, guess or self._callbacks.login_page)
+            except Exception as error:
+                outcome = error
+            await self._interceptor.drain()
+            await attempt(page.close)
+            if outcome is True or self._requests.reloads == reloads:
+                break
+        if isinstance(outcome, Exception):
+            raise outcome
+        return Checked(outcome, next(iter(visited), None))
+
+    async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | None:
+        return await self._callbacks.log_in(await self._new_context(None), guess, patterns)
+
+    async def unload(self) -> None:
+        await self._traffic.rest(0)
+        for page in self.context.pages:
+            await attempt(page.goto, "about:blank")
+
+    async def close(self) -> None:
+        await attempt(self._close, reason="The shared login has ended: see the result of psp.use.")
+
+    async def dispose(self) -> None:
+        """Closes the context. pytest-playwright has wrapped the `close` of a lent one, and keeps its artifacts."""
+        if self.context:
+            self.context.close = self._close
+            await self.close()
+            if self._requests.held:
+                await self._requests.held.abort()
+
+    async def _check_page(self, page: Any, guess: str | None) -> bool:
+        traffic = Traffic(self._runtime, page)
+
+        async def rest(quiet: float) -> None:
+            await self._interceptor.drain()
+            await traffic.rest(quiet)
+
+        await self._callbacks.visit(page, guess)
+        is_logged_in = await self._callbacks.passes(page, rest)
+        if not is_logged_in and not page.url.startswith("http"):
+            raise PSPError("`check` returned false without a page of the site: pass `url`, and check that it is up.")
+        # The answer to any request may rotate an exclusive agent's cookie.
+        if self._options.exclusive:
+            await rest(QUIET)
+        return is_logged_in
+
+    async def _rewrite(self, change: Callable[[State], State]) -> None:
+        await self._runtime.step(self.context, lambda target: rewrite(target.context, change), self._timeout)
+
+    async def _new_context(self, state: State | None) -> Any:
+        options = {**self._options.context, "storage_state": state, "service_workers": "block"}
+        return await done(self._browser.new_context(**options))

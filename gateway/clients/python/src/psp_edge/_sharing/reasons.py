@@ -1,0 +1,30 @@
+"""Says why an agent is not logged in, and what the user can do."""
+
+from .._errors import NotLoggedInError
+
+
+class Reason:
+    MISSING = "no login is stored"
+    CHECK = "`check` returned false"
+    REPORTED = "an agent has reported that the login no longer works"
+    END = "its cookies and tokens have expired"
+    INTERRUPTED = "a refresh ended without a stored answer, so its token may be spent"
+    UNSAVED = "the stored login lacks the newest answer to a refresh, so its token is spent"
+    UNANSWERED = "the site did not answer the refresh request, so its token may be spent"
+    REFUSED = "the site answered the refresh request with status {status}"
+    LOGIN_FAILED = "`check` returned false after `login`, so nothing was saved"
+    LOGIN_EMPTY = "`login` left no cookies or storage for these sites, so nothing was saved"
+    LOGIN_SPENT = "the new state has credentials that an earlier refresh has spent, so it was not saved"
+    NOT_RESTORED = "the login does not work after a restore"
+
+
+class Advice:
+    LOG_IN = "Pass `login` for this site, or log in and save the session again."
+    WAIT = f"{LOG_IN} `wait_for_login` waits for that."
+    MEND_LOGIN = "Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`."
+    MEND_SITES = "Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared."
+
+
+def not_logged_in(name: str, site: str | None, reason: str, advice: str) -> NotLoggedInError:
+    where = f" to {site}" if site else ""
+    return NotLoggedInError(f'Session "{name}" is not logged in{where}: {reason}. {advice}', code="needs_login")

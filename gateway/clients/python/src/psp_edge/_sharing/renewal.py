@@ -1,0 +1,80 @@
+"""A refresh without a browser. It stores no answer, so its save replaces the login, and browsers restore that."""
+
+from collections.abc import Callable
+from copy import deepcopy
+
+from .._errors import PSPError
+from .._types import State
+from .api import SessionApi, SiteStatus, Snapshot
+from .copy import only_site
+from .lock import Lock
+from .reasons import Advice, Reason, not_logged_in
+from .states import is_empty, is_same, part_of, sites_in, within
+
+
+def _checked(state: object) -> State:
+    if isinstance(state, dict) and isinstance(state.get("cookies"), list) and isinstance(state.get("origins"), list):
+        return state
+    raise PSPError("The callback must return a storage state, with the lists `cookies` and `origins`.")
+
+
+def _problem_of(group: list[SiteStatus]) -> str | None:
+    """Why the stored token must not be sent. The caller holds the lock, so no other refresh is running."""
+    if not any(it.stored for it in group):
+        return Reason.MISSING
+    if any(it.refresh_state != "idle" for it in group):
+        return Reason.INTERRUPTED
+    return Reason.UNSAVED if any(it.saved_generation < it.generation for it in group) else None
+
+
+async def _choose_site(api: SessionApi, stored: Snapshot, host: str | None) -> str | None:
+    if host is not None:
+        return host if not stored.sites.id or host in stored.sites.names else await api.site_of(host)
+    site = only_site(stored)
+    if site is not None or is_empty(stored.state):
+        return site
+    raise PSPError(f'Session "{api.name}" has several sites: pass one of {", ".join(stored.sites.names)} as `site`.')
+
+
+async def refresh(
+    api: SessionApi, lock: Lock, renew: Callable[[State], object], host: str | None, login: Callable[[], object] | None
+) -> State:
+    """Returns a state that is newer than the one that was stored at the call, unless `renew` changes nothing."""
+    at_call = await api.inspect()
+    async with lock.hold() as held:
+        stored = await api.load()
+        sites = stored.sites
+        api.id = sites.id
+        site = await _choose_site(api, stored, host)
+
+        def part(state: State, of: str) -> State:
+            return part_of(state, within(sites.with_groups([of]), sites.names))
+
+        async def save(state: State) -> None:
+            if is_empty(part(state, site) if site and api.id else state):
+                reason = "the callback returned no login, so nothing was saved"
+                raise not_logged_in(api.name, site, reason, Advice.LOG_IN)
+            found = sites_in(state, sites.names)
+            changed = [it for it in found if not is_same(part(state, it), part(stored.state, it))]
+            if (await api.save(held.token, state, sites.with_groups([site, *changed] if site else changed))).kept:
+                raise not_logged_in(api.name, site, Reason.LOGIN_SPENT, Advice.LOG_IN)
+
+        problem = site and _problem_of(sites.members(site))
+        if site is None or problem:
+            if not login:
+                first = "Open the site with `use`. Or: " if problem == Reason.UNSAVED else ""
+                raise not_logged_in(api.name, site, problem or Reason.MISSING, first + Advice.LOG_IN)
+            await save(_checked(await api.runtime.call(login)))
+            return (await api.load()).state
+        has_risen = any(it.generation != at_call.status(it.site).saved_generation for it in sites.members(site))
+        if has_risen or sites.id != at_call.id:
+            return stored.state
+
+        await api.begin_refresh(held.token, site, sites.status(site).generation)
+        # After an error, the note stays: the site may have spent the token.
+        state = _checked(await api.runtime.call(renew, deepcopy(stored.state)))
+        if not is_same(state, stored.state):
+            await save(state)
+        if is_same(part(state, site), part(stored.state, site)):
+            await api.cancel_refresh(held.token, site)
+        return state

@@ -1,0 +1,315 @@
+"""One refresh for all: decides what becomes of a page's refresh request, as docs/design/sharing.md describes.
+
+A request leaves only under the lock, after its note, and at most once. The caller passes one request at a time.
+"""
+
+import time
+from dataclasses import dataclass
+from typing import Literal
+
+from .._errors import PSPError
+from .._types import State
+from .answers import SiteAnswer, bridge
+from .driver import HeldRequest
+from .logins import Logins, Parts
+from .patterns import matches
+from .reasons import Advice, Reason, not_logged_in
+from .states import host_of
+from .tokens import NO_GENERATION, Step, spends_nothing
+
+_STORE_TIMEOUT = 5.0
+"""How long a page may take to store an answer. After that, other agents go on with the stored answer."""
+_FIRST_POLL = 0.01
+_MAX_POLL = 0.25
+_MAX_ROUNDS = 5
+"""How often a request may lose its lock or find its plan outdated."""
+_MAX_REPAIRS = 3
+"""Logins, or restores of one version, with no good refresh between them. More would repeat without end."""
+_REPAIR_WINDOW = 600.0
+"""A repair that has lasted so long no longer counts."""
+_OVERTAKEN = ("lock_lost", "outdated_generation", "refresh_interrupted", "refresh_in_progress")
+
+
+@dataclass
+class _Refresh:
+    """A request on its way through the protocol."""
+
+    request: HeldRequest
+    site: str
+    generation: int
+    is_own_site: bool
+    """Whether its page belongs to the site."""
+    is_sent: bool = False
+
+
+@dataclass(frozen=True)
+class _Replay:
+    answer: SiteAnswer
+    to: int
+
+
+@dataclass(frozen=True)
+class _Login:
+    reason: str
+
+
+@dataclass(frozen=True)
+class _Unshown:
+    step: Step
+    to: int
+
+
+_Plan = Literal["send", "restore", "done"] | _Replay | _Login
+
+
+class Rotations:
+    def __init__(self, parts: Parts, logins: Logins) -> None:
+        self.is_ending = False
+        """Set when the work is over: a new login would serve no purpose."""
+        self.unshown: dict[str, _Unshown] = {}
+        """The newest answer of each site that a page has got, and that the storage does not show yet."""
+        self._api, self._lock, self._copy = parts.api, parts.lock, parts.copy
+        self._driver, self._settings, self._logins = parts.driver, parts.settings, logins
+        self._repairs: list[float] = []
+        """The times of the last repairs."""
+
+    async def handle(self, request: HeldRequest) -> None:
+        """Ends a request, or replaces its page. Raises if the agent cannot go on."""
+        refresh = await self._identify(request)
+        if not refresh:
+            return await request.pass_on()
+        for number in range(1, _MAX_ROUNDS + 1):
+            try:
+                return await self._decide(refresh)
+            except PSPError as error:
+                if error.code not in _OVERTAKEN or number == _MAX_ROUNDS:
+                    raise
+
+    async def save_late(self) -> None:
+        """Saves the answers that pages have stored late, as some do when they unload."""
+        for site, unshown in list(self.unshown.items()):
+            state = await self._read(site)
+            if unshown.step.is_shown_by(state, 0, is_page_alive=False) and not self._copy.history(site).has_spent(
+                state
+            ):
+                del self.unshown[site]
+                self._copy.generations[site] = unshown.to
+                await self._save_if_missing(site, state)
+
+    async def _identify(self, request: HeldRequest) -> _Refresh | None:
+        """Finds a request's site, and stores pattern and group. Returns None if it spends no token of the session."""
+        copy, content = self._copy, request.content
+        if spends_nothing(content) or not copy.sites.id:
+            return None
+        site = await copy.resolve(host_of(content.url))
+        page_site = await copy.resolve(request.page_host) if request.page_host else site
+        involved = copy.sites.with_groups(filter(copy.has, [site, page_site]))
+        stored = [pattern for it in involved for pattern in copy.sites.status(it).refresh]
+        is_wanted = any(it in involved for it in self._logins.wanted or involved)
+        given = [self._settings.refresh] if self._settings.refresh and is_wanted else []
+        pattern = next((it for it in stored + given if matches(it, content.url)), None)
+        if pattern is None:
+            return None
+        if pattern not in stored:
+            copy.sites = await self._api.configure(site, refresh=[pattern])
+        if page_site not in copy.group_of(site) and copy.has(page_site):
+            copy.sites = await self._api.configure(site, group=[site, page_site])
+        generation = copy.history(site).generation_of(content, request.generations.get(site, 0))
+        return _Refresh(request, site, generation, is_own_site=site == page_site)
+
+    async def _decide(self, refresh: _Refresh) -> None:
+        copy, request, site = self._copy, refresh.request, refresh.site
+        plan = await self._plan(refresh)
+        # Only the lock's holder can tell a running refresh from an interrupted one.
+        if plan == "send" or isinstance(plan, _Login):
+            async with self._lock.hold() as held:
+                plan = await self._decide_locked(refresh, held.token)
+        if isinstance(plan, _Replay):
+            await self._replay(refresh, plan)
+        elif isinstance(plan, _Login):
+            await self._await_login(site, plan.reason)
+        elif plan == "restore":
+            is_tab_behind = any(request.generations.get(it, 0) < copy.generation(it) for it in copy.group_of(site))
+            if is_tab_behind and not copy.is_behind(site) and not refresh.is_sent:
+                await request.reload()
+            else:
+                await self._restore(site)
+
+    async def _decide_locked(self, refresh: _Refresh, token: str) -> _Plan:
+        """Returns what is left to do without the lock."""
+        plan = await self._plan(refresh)
+        if plan == "send":
+            plan = await self._send(refresh, token)
+        if not isinstance(plan, _Login) or self.is_ending or not self._logins.can_log_in(refresh.site):
+            return plan
+        if refresh.is_sent:
+            self._count_repair(refresh.site, plan.reason)
+        await self._logins.log_in(token, await self._logins.load(), refresh.site)
+        await self._copy.inspect()
+        return "restore"
+
+    async def _plan(self, refresh: _Refresh) -> _Plan:
+        request, site, generation = refresh.request, refresh.site, refresh.generation
+        if not request.is_alive() and not refresh.is_sent:
+            await request.abort()
+            return "done"
+        sites = self._copy.sites = await self._api.answers(site, max(generation, 0))
+        status, *others = sites.members(site)
+        if self._copy.is_blocked(site):
+            return _Login(Reason.INTERRUPTED)
+        if not any(it.stored for it in [status, *others]):
+            return _Login(Reason.MISSING)
+        is_group_ahead = any(it.saved_generation > request.generations.get(it.site, 0) for it in others)
+        if is_group_ahead or generation > status.generation or generation == NO_GENERATION:
+            return "restore"
+        if generation == status.generation:
+            return _Login(Reason.INTERRUPTED) if refresh.is_sent else "send"
+        answer = bridge(sites.body.get("answers", []), request.content.url, after=generation, to=status.generation)
+        if answer:
+            return _Replay(answer, status.generation)
+        return "restore" if status.saved_generation > generation else _Login(Reason.UNSAVED)
+
+    async def _send(self, refresh: _Refresh, token: str) -> _Plan:
+        api, copy, request, site = self._api, self._copy, refresh.request, refresh.site
+        before = await self._read(site)
+        if copy.sites.status(site).refresh_state == "idle":
+            await api.begin_refresh(token, site, refresh.generation)
+        # From here on, the note stands for this request, and stays if the request fails.
+        copy.noted.discard(site)
+        refresh.is_sent = True
+        sent = await request.send()
+        if sent == "unknown":
+            return _Login(Reason.UNANSWERED)
+        if isinstance(sent, str) or sent.status == 429:
+            copy.sites = await api.cancel_refresh(token, site)
+            copy.doubtful.add(site)
+            await (request.abort() if isinstance(sent, str) else request.answer(sent, refresh.is_own_site))
+            return "done"
+        if not 200 <= sent.status < 300:
+            return _Login(Reason.REFUSED.format(status=sent.status))
+        is_stored = await self._store(token, site, sent)
+        state = await self._deliver(refresh, sent, refresh.generation + 1, before)
+        if is_stored:
+            if state:
+                await self._save(token, site, state)
+            return "done"
+        if not state:
+            return _Login(Reason.INTERRUPTED)
+        # Without a stored answer, the other agents restore this state as a new login.
+        group = copy.group_of(site)
+        copy.rebase(group, state, (await api.save(token, state, group)).version)
+        for member in (await copy.inspect()).members(site):
+            copy.generations[member.site] = member.saved_generation
+            request.advance(member.site, member.saved_generation)
+        return "done"
+
+    async def _store(self, token: str, site: str, answer: SiteAnswer) -> bool:
+        """Returns false for an answer that is above the server's limits."""
+        try:
+            self._copy.sites = await self._api.store_answer(token, site, answer)
+        except PSPError as error:
+            if error.status in (400, 413):
+                return False
+            raise
+        return True
+
+    async def _replay(self, refresh: _Refresh, replay: _Replay) -> None:
+        copy, site = self._copy, refresh.site
+        before = await self._read(site)
+        state = await self._deliver(refresh, replay.answer, replay.to, before)
+        if not state:
+            return
+        if copy.is_unchanged(before, site):
+            copy.rebase(copy.group_of(site), state)
+        await self._save_if_missing(site, state)
+
+    async def _deliver(self, refresh: _Refresh, answer: SiteAnswer, to: int, before: State) -> State | None:
+        """Gives the page an answer. Returns the state of the site's group once it shows the answer, or else None."""
+        copy, request, site = self._copy, refresh.request, refresh.site
+        step, history = Step(request.content, answer, before), copy.history(site)
+        history.record(step, after=refresh.generation, to=to)
+        if copy.generation(site) < to:
+            self.unshown[site] = _Unshown(step, to)
+        self._repairs.clear()
+        await request.answer(answer, refresh.is_own_site)
+        start, pause = time.monotonic(), _FIRST_POLL
+        while True:
+            await self._api.runtime.sleep(pause)
+            elapsed, was_alive = time.monotonic() - start, request.is_alive()
+            state = await self._read(site)
+            if step.is_shown_by(state, elapsed, is_page_alive=request.is_alive()) and not history.has_spent(state):
+                history.spend_dropped(before, state, refresh.generation)
+                history.spend(step.dropped_by(state), refresh.generation)
+                request.advance(site, to)
+                copy.generations[site] = to
+                copy.doubtful.discard(site)
+                self.unshown.pop(site, None)
+                return state
+            if not was_alive:
+                return None
+            if elapsed > _STORE_TIMEOUT:
+                self._api.warn(
+                    f"A page of {site} has not stored the answer to its refresh. Eight such answers cost a new login."
+                )
+                return None
+            pause = min(2 * pause, _MAX_POLL)
+
+    async def _save_if_missing(self, site: str, state: State) -> None:
+        """The agent that stored an answer may have died before it saved."""
+        copy = self._copy
+
+        def is_missing() -> bool:
+            return copy.sites.status(site).saved_generation < copy.generation(site)
+
+        if is_missing():
+            await copy.inspect()
+        if not is_missing():
+            return
+        async with self._lock.hold() as held:
+            await copy.inspect()
+            if is_missing() and not copy.is_blocked(site):
+                await self._save(held.token, site, state)
+
+    async def _save(self, token: str, site: str, state: State) -> None:
+        copy, sites = self._copy, self._copy.group_of(site)
+        try:
+            # The higher generation wins over any base, and the present version cannot be too old.
+            saved = await self._api.save(token, state, sites, base=copy.sites.version, generations=copy.claims(sites))
+        except PSPError as error:
+            # The page has its answer, so the request must not be decided again. Another agent can save in its place.
+            if error.code == "lock_lost":
+                return
+            raise
+        if not saved.kept:
+            copy.rebase(sites, state, saved.version)
+
+    async def _await_login(self, site: str, reason: str) -> None:
+        generation = self._copy.sites.status(site).generation
+        # No other agent can save a login while an exclusive one has the lock.
+        end = time.monotonic() + (0 if self.is_ending or self._settings.is_exclusive else self._settings.wait_for_login)
+        await self._logins.report("needs_login", self._copy.sites.version, site)
+        while (snapshot := await self._logins.load()).sites.status(site).generation == generation:
+            await self._logins.await_other(snapshot, reason, end, site)
+        await self._restore(site)
+
+    async def _restore(self, site: str) -> None:
+        copy, snapshot = self._copy, await self._logins.load()
+        if snapshot.version == copy.base(site):
+            self._count_repair(site, Reason.NOT_RESTORED)
+        # A new login may have replaced sites that are in no group with this one.
+        candidates = self._logins.wanted or snapshot.sites.names
+        replaced = [it for it in candidates if snapshot.sites.status(it).saved_generation > copy.generation(it)]
+        sites = copy.sites.with_groups([site, *replaced])
+        await self._driver.restore(snapshot.state, copy.within(sites), lambda: copy.restored(snapshot, sites))
+        for member in sites:
+            self.unshown.pop(member, None)
+
+    def _count_repair(self, site: str, reason: str) -> None:
+        now = time.monotonic()
+        self._repairs = [*(it for it in self._repairs if now - it < _REPAIR_WINDOW), now]
+        if len(self._repairs) > _MAX_REPAIRS:
+            advice = f"Check that `refresh` matches only the refresh request. {Advice.MEND_SITES}"
+            raise not_logged_in(self._api.name, site, f"{reason}, also after {_MAX_REPAIRS} attempts", advice)
+
+    async def _read(self, site: str) -> State:
+        return self._copy.part(await self._driver.read(), site)

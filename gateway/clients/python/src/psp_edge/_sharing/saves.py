@@ -1,0 +1,67 @@
+"""The save at the end of an agent's work. It takes only sites that have changed and whose tokens are current."""
+
+from .._types import State
+from .copy import WorkingCopy
+from .logins import Logins, Parts
+from .states import is_prolonged, is_same, sites_in, unique
+
+
+def _differs(state: State, earlier: State) -> bool:
+    return not is_same(state, earlier) or is_prolonged(state, earlier)
+
+
+def changed_sites(copy: WorkingCopy, logins: Logins, state: State) -> list[str]:
+    """The sites that the work has changed and may save, with their groups."""
+    found = unique(sites_in(state, copy.known) + sites_in(copy.baseline, copy.known))
+    sites = logins.wanted or found
+    # For a free name, only the server knows which hosts the wanted sites have.
+    if not copy.sites.id:
+        return sites if found else []
+    return copy.sites.with_groups(it for it in sites if _differs(copy.part(state, it), copy.part(copy.baseline, it)))
+
+
+async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[str]) -> None:
+    """Saves what has changed, except the groups of `unsafe` sites.
+
+    It takes the lock: otherwise a refresh could be interrupted just before the save, and the server would take this
+    state, with its spent token, for a new login.
+    """
+    api, copy, settings = parts.api, parts.copy, parts.settings
+    if not changed_sites(copy, logins, state):
+        return
+    async with parts.lock.hold() as held:
+        stored = await logins.load()
+        is_first = not stored.sites.id
+        by_base: dict[str | None, list[str]] = {}
+        kept: list[str] = []
+        seen: set[str] = set()
+        for site in changed_sites(copy, logins, state):
+            if site in seen:
+                continue
+            group, ours = copy.group_of(site), copy.part(state, site)
+            seen.update(group)
+            if not is_first and not _differs(ours, copy.part(stored.state, site)):
+                continue
+            is_unsafe = any(member in unsafe or copy.history(member).has_spent(ours) for member in group)
+            if is_unsafe or copy.is_behind(site) or copy.is_blocked(site):
+                kept += group
+                continue
+            # After a replay, the baseline is a state that another agent has saved.
+            merged = stored.version if copy.is_unchanged(stored.state, site) else copy.base(site)
+            # Any change by an exclusive agent may be a rotation. A save without a base raises the generation.
+            by_base.setdefault(None if settings.is_exclusive else merged, []).extend(group)
+        new_group = settings.group if is_first and len(settings.group) > 1 else []
+        for base, sites in by_base.items():
+            saved = await api.save(
+                held.token,
+                state,
+                sites + new_group,
+                base=base,
+                generations=copy.claims(sites) if base else None,
+                keeps_on_conflict=base is not None,
+                refresh=settings.refresh if is_first or settings.sites else None,
+                group=new_group,
+            )
+            kept += saved.kept
+    if kept:
+        api.warn(f"The changes to {', '.join(kept)} were not saved: another agent or a refresh has changed the login.")

@@ -1,0 +1,235 @@
+"""Follows the values of a refresh through request, answer and storage. It has no I/O.
+
+The package does not know how a site's script keeps its tokens. So it looks for the values themselves. In doubt, a
+state or request counts as behind: that costs a replay, while the opposite error would spend a token twice.
+"""
+
+import json
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+from .._types import State
+from .answers import SiteAnswer
+from .states import is_empty, is_same
+
+_REFRESH_NAME = re.compile(r"refresh[_.-]?(token)?$|^rt$", re.IGNORECASE)
+_SECRET_NAME = re.compile(r"(token|refresh|access|session|auth|authorization|sid|jwt)$|^[ar]t$", re.IGNORECASE)
+_SECRET_LENGTH = 16
+_MAX_DEPTH = 24
+_MAX_VALUES = 1_024
+"""How many spent and new values of a site are remembered."""
+_SHORT_GRACE = 0.3
+"""The time that a live page gets to store an answer that cannot be found in its storage."""
+_LONG_GRACE = 3.0
+
+NO_GENERATION = -1
+"""The generation of a request that only a restore can help."""
+
+
+@dataclass(repr=False)
+class SiteRequest:
+    """A request of a page. The names of its headers are in lower case, and `cookie` is among them."""
+
+    url: str
+    method: str
+    headers: dict[str, str]
+    body: str
+
+
+class _Field(NamedTuple):
+    name: str
+    value: str
+
+    @property
+    def is_distinct(self) -> bool:
+        """A small number is a flag or a time, whatever its name."""
+        return not re.fullmatch(r"\d{1,7}", self.value)
+
+    @property
+    def is_refresh_token(self) -> bool:
+        return bool(_REFRESH_NAME.search(self.name)) and self.is_distinct
+
+    @property
+    def is_secret(self) -> bool:
+        return len(self.value) >= _SECRET_LENGTH or (bool(_SECRET_NAME.search(self.name)) and self.is_distinct)
+
+
+def _leaves(name: str, value: object, depth: int = 0) -> list[_Field]:
+    """The strings and numbers in a value, also in JSON that a string holds."""
+    if depth > _MAX_DEPTH or value is None or isinstance(value, bool):
+        return []
+    if isinstance(value, dict | list):
+        members = value.items() if isinstance(value, dict) else enumerate(value)
+        return [leaf for key, member in members for leaf in _leaves(str(key), member, depth + 1)]
+    text = str(value)
+    with suppress(ValueError):
+        text = unquote(text, errors="strict")
+    text = re.sub(r"(?i)^Bearer ", "", text.strip())
+    if text.startswith(('"', "[", "{")):
+        with suppress(ValueError, RecursionError):
+            return _leaves(name, json.loads(text), depth + 1)
+    return [] if text in ("", "true", "false", "null", "undefined") else [_Field(name, text)]
+
+
+def _pair_fields(pairs: Iterable[tuple[str, object]]) -> list[_Field]:
+    return [leaf for name, value in pairs for leaf in _leaves(name, value)]
+
+
+def _body_fields(text: str) -> list[_Field]:
+    if re.match(r"[\w.%-]+=[^=]", text):
+        return _pair_fields(parse_qsl(text))
+    return _pair_fields(re.findall(r'form-data; name="([^"]*)"\r\n\r\n(.*)', text) or [("", text)])
+
+
+def _cookie_pair(text: str) -> tuple[str, str]:
+    name, _, value = text.partition(";")[0].partition("=")
+    return name.strip(), value
+
+
+def _sent_cookies(request: SiteRequest) -> list[_Field]:
+    return _pair_fields(map(_cookie_pair, request.headers.get("cookie", "").split(";")))
+
+
+def _script_headers(headers: Iterable[tuple[str, str]]) -> list[_Field]:
+    return _pair_fields((name, value) for name, value in headers if _SECRET_NAME.search(name))
+
+
+def _sent_fields(request: SiteRequest) -> list[_Field]:
+    """What the page's script has put into a request."""
+    query = _pair_fields(parse_qsl(urlsplit(request.url).query))
+    return _body_fields(request.body) + query + _script_headers(request.headers.items())
+
+
+def _state_fields(state: State) -> list[_Field]:
+    entries = state["cookies"] + [entry for it in state["origins"] for entry in it.get("localStorage") or []]
+    databases = [("", it.get("indexedDB")) for it in state["origins"]]
+    return _pair_fields([(it["name"], it["value"]) for it in entries] + databases)
+
+
+def _values(fields: Iterable[_Field]) -> set[str]:
+    return {field.value for field in fields}
+
+
+def _names(fields: Iterable[_Field]) -> set[str]:
+    return {field.name for field in fields}
+
+
+def _stored_values(state: State) -> set[str]:
+    return _values(_state_fields(state))
+
+
+def spends_nothing(request: SiteRequest) -> bool:
+    """Whether a request to a refresh endpoint spends no refresh token: a preflight, or another grant of OAuth."""
+    grants = [it.value for it in _sent_fields(request) if re.fullmatch(r"(?i)grant_?type", it.name)]
+    return request.method == "OPTIONS" or (bool(grants) and "refresh" not in grants[0].lower())
+
+
+class Step:
+    """What one answer changes in a browser."""
+
+    def __init__(self, request: SiteRequest, answer: SiteAnswer, before: State) -> None:
+        """`before` is the state of the site's group before the browser got anything of the answer."""
+        sent, cookies, stored = _sent_fields(request), _sent_cookies(request), _stored_values(before)
+        jar = dict(_cookie_pair(line) for name, line in answer.headers if name == "set-cookie")
+        new_cookies = _pair_fields(jar.items())
+        got = _body_fields(answer.body.decode(errors="replace")) + _script_headers(answer.headers)
+        asked = _values(sent + cookies)
+
+        issued = [it for it in got if it.value not in asked]
+        sent_tokens = [it for it in sent if it.is_refresh_token]
+        new_tokens = [it for it in issued if it.is_refresh_token]
+        secrets = sent_tokens or [it for it in sent if it.is_secret]
+        successors = new_tokens or [it for it in issued if it.is_secret and it.name in _names(secrets)]
+        unseen = [it for it in issued if it.value not in stored]
+        rotated = [it for it in new_cookies if it.is_secret and it.name in _names(cookies) and it.value not in asked]
+        old_cookies = [it for it in cookies if it.name in _names(rotated)]
+
+        self.answered = _values(got + new_cookies)
+        """All values of the answer."""
+        self._before = before
+        self._carried = (_values(secrets) & stored) - self.answered
+        """The request's secrets that came from the storage."""
+        self._rotated_cookies = _names(rotated)
+        self._has_successor = bool(successors)
+        self._is_in_cookies = bool(rotated) and not secrets and not successors
+        self._expected = _values(
+            successors or [it for it in unseen if it.is_secret] or ([] if self._is_in_cookies else unseen)
+        )
+        """The new values that the page should store."""
+        self.replaced = _values((sent_tokens if new_tokens else []) + old_cookies) - self.answered
+        """The values of the request that the answer has replaced for certain."""
+        self.proofs = _values(rotated if self._is_in_cookies else successors)
+        """The values by which a later request shows that its page has the answer."""
+
+    def is_shown_by(self, state: State, elapsed: float, *, is_page_alive: bool) -> bool:
+        """Whether a state has the answer, which the page got `elapsed` ago."""
+        fields = _state_fields(state)
+        stored = _values(fields)
+        if is_empty(state) or self.replaced & stored or self._rotated_cookies - _names(fields):
+            return False
+        if self._expected & stored:
+            return True
+        # The page has dropped its token and has stored no other one: it has logged out.
+        if self._carried - stored - self.replaced:
+            return False
+        if not self._expected:
+            return True
+        # From here on, the page keeps the new values in its memory, or in a form that cannot be read.
+        if self._is_in_cookies:
+            return elapsed >= _SHORT_GRACE or not is_page_alive
+        if self._has_successor and (self._carried or is_same(state, self._before)):
+            return False
+        return is_page_alive and elapsed >= _LONG_GRACE
+
+    def dropped_by(self, state: State) -> set[str]:
+        """The request's secrets that the page has removed from its storage."""
+        return self._carried - _stored_values(state)
+
+
+def _remember(known: dict[str, int], values: set[str], generation: int) -> None:
+    known.update(dict.fromkeys(values, generation))
+    for value in list(known)[:-_MAX_VALUES]:
+        del known[value]
+
+
+class TokenHistory:
+    """The generations of the values that one browser has seen of one site."""
+
+    def __init__(self) -> None:
+        self._spent: dict[str, int] = {}
+        self._issued: dict[str, int] = {}
+
+    def record(self, step: Step, *, after: int, to: int) -> None:
+        """Notes an answer that leads from one generation to another. A cookie can return to an earlier value."""
+        self.spend(step.replaced, after)
+        for value in step.answered:
+            self._spent.pop(value, None)
+        _remember(self._issued, step.proofs, to)
+
+    def spend(self, values: set[str], generation: int) -> None:
+        _remember(self._spent, values, generation)
+
+    def spend_dropped(self, earlier: State, state: State, generation: int) -> None:
+        """Notes the tokens that have left the storage. Another tab may still have one in its memory."""
+        tokens = _values(it for it in _state_fields(earlier) if it.is_refresh_token or it.value in self._issued)
+        self.spend(tokens - _stored_values(state), generation)
+
+    def restore(self, earlier: State, state: State) -> None:
+        """A tab can keep a token over a restore, in sessionStorage."""
+        self.spend_dropped(earlier, state, NO_GENERATION)
+        self._issued.clear()
+        for value in _stored_values(state):
+            self._spent.pop(value, None)
+
+    def has_spent(self, state: State) -> bool:
+        return not _stored_values(state).isdisjoint(self._spent)
+
+    def generation_of(self, request: SiteRequest, of_page: int) -> int:
+        """The page's generation, unless the request's values show another one: tabs share storage, but not memory."""
+        values = _values(_sent_fields(request) + _sent_cookies(request))
+        proven = max([of_page, *(self._issued[it] for it in values if it in self._issued)])
+        return min([proven, *(self._spent[it] for it in values if it in self._spent)])
