@@ -1,15 +1,16 @@
-//! Carries out writes as a shard's leader does, without HTTP, network, log and disk, so that their processor
+//! Carries out writes and reads as a shard's leader does, without HTTP, network, log and disk, so that their processor
 //! instructions can be counted.
 //!
 //! A write reads its body, merges it into the document, compresses and encrypts it, and applies the command to a state
-//! in memory. Each kind of document has a thread of its own, because `tests/chaos/cost` counts by thread. Documents,
-//! times and ids are the same in each run; keys and nonces are not.
+//! in memory. A read is linearizable, and finds its document in the cache. Each kind of request has a thread of its
+//! own, because `tests/chaos/cost` counts by thread. Documents, times and ids are the same in each run; keys and nonces
+//! are not.
 
 use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use interface::{NoPermit, Sessions as _, WriteOp, WriteRequest};
+use interface::{NoPermit, ReadRequest, Sessions as _, WriteOp, WriteRequest};
 use model::codec::Blob;
 use model::id::{RequestId, SessionId, SessionKey, Slot, TenantId};
 use model::time::Clock as _;
@@ -27,6 +28,7 @@ const DOCUMENTS: usize = 16;
 /// Log time between two writes. A session remembers a request for as long as it may be repeated (`REPEATABLE`).
 const PAUSE: Duration = Duration::from_secs(5);
 const REPEATABLE: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn main() {
     let writes = std::env::args().nth(1).and_then(|it| it.parse().ok());
@@ -37,18 +39,24 @@ fn main() {
     // full number of requests yet.
     for session in &mut sessions {
         session.write(DOCUMENTS);
+        session.read(1);
     }
     write_each(&mut sessions, writes);
 }
 
-/// Writes each session on a thread of its own. All threads live until the last one is done, so that no thread id is
-/// used twice.
+/// Writes each session on a thread of its own, and reads the last one as often on another. All threads live until the
+/// last one is done, so that no thread id is used twice.
 fn write_each(sessions: &mut [Session<'_>], writes: usize) {
     if let Some((first, others)) = sessions.split_first_mut() {
         thread::scope(|scope| {
             scope.spawn(|| {
                 first.write(writes);
                 write_each(others, writes);
+                if others.is_empty() {
+                    thread::scope(|scope| {
+                        scope.spawn(|| first.read(writes));
+                    });
+                }
             });
         });
     }
@@ -75,13 +83,19 @@ impl<'a> Session<'a> {
     }
 
     fn write(&mut self, writes: usize) {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .build()
-            .expect("a runtime without I/O can be created");
-        runtime.block_on(async {
+        runtime().block_on(async {
             for _ in 0..writes {
                 self.write_next().await;
+            }
+        });
+    }
+
+    fn read(&self, reads: usize) {
+        runtime().block_on(async {
+            for _ in 0..reads {
+                let request = ReadRequest::new(TenantId::DEFAULT, self.id, READ_TIMEOUT);
+                let reply = self.region.service(1).read(request, &NoPermit).await;
+                reply.expect("a region in memory answers every read");
             }
         });
     }
@@ -100,6 +114,13 @@ impl<'a> Session<'a> {
         self.region.clock.advance(PAUSE);
         self.written += 1;
     }
+}
+
+fn runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .expect("a runtime without I/O can be created")
 }
 
 /// A document with this many cookies and a random name.

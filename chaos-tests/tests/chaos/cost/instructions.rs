@@ -1,5 +1,5 @@
-//! Counts the processor instructions of a write. `write-path` carries out writes in memory, each kind on a thread of
-//! its own, and `valgrind` counts by thread.
+//! Counts the processor instructions of writes and reads. `write-path` carries them out in memory, each kind on a
+//! thread of its own, and `valgrind` counts by thread.
 //!
 //! The counts are those of a development build, so they compare only with each other. Also, SHA-256 has no instructions
 //! of its own under `valgrind`. Two counts of the same program differ by a thousandth, because keys and nonces are
@@ -8,11 +8,15 @@
 use std::collections::BTreeMap;
 use std::process::{Child, Command, Stdio};
 
-/// The program with the writes. See its source.
+/// The program with the requests. See its source.
 const WRITE_PATH: &str = env!("CARGO_BIN_EXE_write-path");
-/// The kinds of its writes, in order.
-const KINDS: [&str; 2] = ["a write of an empty document", "a write of 4 KiB"];
-const WRITES: u32 = 100;
+/// The kinds of its requests, in order.
+const KINDS: [&str; 3] = [
+    "a write of an empty document",
+    "a write of 4 KiB",
+    "a read of 4 KiB",
+];
+const REQUESTS: u32 = 100;
 
 /// A running count.
 pub(super) struct Counting(Child);
@@ -26,7 +30,7 @@ impl Counting {
             .args(["-f", "--seccomp-bpf", "-o", "/dev/null"])
             .args(["-e", "trace=prctl", "-e", "inject=prctl:error=EINVAL"])
             .args(["valgrind", "--tool=exp-bbv", "--instr-count-only=yes"])
-            .args(["--bb-out-file=/dev/null", WRITE_PATH, &WRITES.to_string()])
+            .args(["--bb-out-file=/dev/null", WRITE_PATH, &REQUESTS.to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
@@ -50,7 +54,7 @@ impl Counting {
         );
         // Threads that the service starts come first.
         let ours = &threads[threads.len() - KINDS.len()..];
-        let means = ours.iter().map(|count| count / WRITES);
+        let means = ours.iter().map(|count| count / REQUESTS);
         KINDS.map(str::to_owned).into_iter().zip(means).collect()
     }
 }

@@ -1,5 +1,4 @@
-//! Checks that the cost of a request does not grow: the system calls of a write and of a read, and the instructions of
-//! a write.
+//! Checks that the cost of a request does not grow: the system calls and the instructions of a write and of a read.
 //!
 //! `recorded.json` has the accepted costs. The test fails with more than 10 % more system calls, or with more than 3 %
 //! more instructions. Instructions are counted to the thousandth, and encoding a document once more is 4 % of a small
@@ -9,7 +8,7 @@
 //! | module | what it counts | what it does not count |
 //! |---|---|---|
 //! | [`system_calls`] | calls of a real node, with `strace` | waiting, waking and memory, which depend on other load |
-//! | [`instructions`] | writes in memory, with `valgrind` | HTTP, log, disk, other nodes |
+//! | [`instructions`] | writes and reads in memory, with `valgrind` | HTTP, log, disk, other nodes |
 
 mod instructions;
 mod system_calls;
