@@ -99,19 +99,20 @@ pub(crate) fn seal_document(
     input: PreparedDocument,
 ) -> SealedDocument {
     let owner = Owner::session(tenant, session);
-    let summary = Vec::from(codec::encode(&input.summary));
+    let summary = Vec::from(codec::encode(input.sections.summary()));
     // A short summary hardly gets smaller, and compressing it takes as long as a body of some KiB.
     let summary = if summary.len() < LONG_SUMMARY_BYTES {
         pack::plain(summary)
     } else {
         pack::pack(summary)
     };
-    let summary = seal::seal_packed(&key.0, Kind::Summary, SESSION_KEY_ID, owner, &summary);
     let packed = pack::pack(input.sections.encode());
-    let (body, chunks) = if packed.bytes.len() + OVERHEAD_BYTES <= MAX_INLINE_BYTES {
-        let sealed = seal::seal_packed(&key.0, Kind::Body, SESSION_KEY_ID, owner, &packed);
-        (Body::Inline(Blob(sealed)), Vec::new())
+    let (summary, body, chunks) = if packed.bytes.len() + OVERHEAD_BYTES <= MAX_INLINE_BYTES {
+        let (summary, body) = ((Kind::Summary, &summary), (Kind::Body, &packed));
+        let (summary, body) = seal::seal_pair(&key.0, SESSION_KEY_ID, owner, summary, body);
+        (summary, Body::Inline(Blob(body)), Vec::new())
     } else {
+        let summary = seal::seal_packed(&key.0, Kind::Summary, SESSION_KEY_ID, owner, &summary);
         let (manifest, chunks) = cut_into_chunks(tenant, &packed);
         let manifest = zeroize::Zeroizing::new(Vec::from(codec::encode(&manifest)));
         let manifest = seal::seal(&key.0, Kind::Manifest, SESSION_KEY_ID, owner, &manifest);
@@ -120,7 +121,7 @@ pub(crate) fn seal_document(
             manifest: Blob(manifest),
             chunks: ids,
         };
-        (body, chunks)
+        (summary, body, chunks)
     };
     SealedDocument {
         content: Content {

@@ -14,7 +14,7 @@
 //! The first twelve bytes and the owner (tenant and session, or chunk) are authenticated. So an envelope that was
 //! changed or moved to another place does not open. The length of a document is not hidden.
 
-use aws_lc_rs::aead::{Aad, NONCE_LEN, Nonce};
+use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 use bytes::Bytes;
 use model::id::{ChunkId, SessionId, TenantId};
 
@@ -111,7 +111,7 @@ impl Owner {
 /// Seals content without compressing it. Leaves no other copy of the content in memory.
 pub(crate) fn seal(key: &Secret, kind: Kind, key_id: u32, owner: Owner, plain: &[u8]) -> Bytes {
     let header = header(kind, key_id, Coding::Plain, plain.len());
-    seal_with(key, &header, owner, plain, random())
+    seal_with(&key.cipher(), &header, owner, plain, random())
 }
 
 /// Seals content that [`super::pack::pack`] made.
@@ -123,7 +123,26 @@ pub(crate) fn seal_packed(
     packed: &Packed,
 ) -> Bytes {
     let header = header(kind, key_id, packed.coding, packed.plain_bytes);
-    seal_with(key, &header, owner, &packed.bytes, random())
+    seal_with(&key.cipher(), &header, owner, &packed.bytes, random())
+}
+
+/// Like [`seal_packed`] for two contents. It prepares the cipher and calls the random generator once, which is most of
+/// the work for small contents.
+pub(crate) fn seal_pair(
+    key: &Secret,
+    key_id: u32,
+    owner: Owner,
+    first: (Kind, &Packed),
+    second: (Kind, &Packed),
+) -> (Bytes, Bytes) {
+    let cipher = key.cipher();
+    let bytes: [u8; 2 * NONCE_LEN] = random();
+    let (nonces, _) = bytes.as_chunks::<NONCE_LEN>();
+    let seal = |(kind, packed): (Kind, &Packed), nonce| {
+        let header = header(kind, key_id, packed.coding, packed.plain_bytes);
+        seal_with(&cipher, &header, owner, &packed.bytes, nonce)
+    };
+    (seal(first, nonces[0]), seal(second, nonces[1]))
 }
 
 fn header(kind: Kind, key_id: u32, coding: Coding, plain_bytes: usize) -> [u8; HEADER_BYTES] {
@@ -147,7 +166,7 @@ fn header(kind: Kind, key_id: u32, coding: Coding, plain_bytes: usize) -> [u8; H
 }
 
 fn seal_with(
-    key: &Secret,
+    cipher: &LessSafeKey,
     header: &[u8; HEADER_BYTES],
     owner: Owner,
     content: &[u8],
@@ -157,8 +176,7 @@ fn seal_with(
     out.extend_from_slice(header);
     out.extend_from_slice(&nonce);
     out.extend_from_slice(content);
-    let tag = key
-        .cipher()
+    let tag = cipher
         .seal_in_place_separate_tag(
             Nonce::assume_unique_for_key(nonce),
             associated(header, owner),
@@ -280,7 +298,13 @@ mod tests {
     fn sealed(plain: &[u8]) -> Bytes {
         let packed = pack(plain.to_vec());
         let header = header(KIND, KEY_ID, packed.coding, packed.plain_bytes);
-        seal_with(&key(), &header, owner(), &packed.bytes, [3; NONCE_LEN])
+        seal_with(
+            &key().cipher(),
+            &header,
+            owner(),
+            &packed.bytes,
+            [3; NONCE_LEN],
+        )
     }
 
     #[test]
@@ -290,6 +314,19 @@ mod tests {
             "010101000000000100000006030303030303030303030303\
              4691cc68334db9a4c527a1c17ca51a260be817341a94"
         );
+    }
+
+    #[test]
+    fn each_envelope_of_a_pair_has_its_own_nonce() {
+        let packed = pack(b"cookie".to_vec());
+        let (first, second) = seal_pair(&key(), KEY_ID, owner(), (KIND, &packed), (KIND, &packed));
+        assert_ne!(first, second);
+        for sealed in [first, second] {
+            assert_eq!(
+                open(&key(), KIND, KEY_ID, owner(), &sealed),
+                Ok(b"cookie".to_vec())
+            );
+        }
     }
 
     #[test]
