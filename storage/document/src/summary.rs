@@ -250,8 +250,11 @@ impl Summary {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        bincode::encode_to_vec(self, bincode::config::standard())
-            .expect("a summary holds only texts and numbers, and memory takes them")
+        // `encode_to_vec` would encode twice, first to find the length.
+        let mut out = Vec::with_capacity(256);
+        bincode::encode_into_std_write(self, &mut out, bincode::config::standard())
+            .expect("a summary holds only texts and numbers, and memory takes them");
+        out
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
