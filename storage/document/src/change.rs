@@ -4,6 +4,7 @@
 //! again only if one of its three sections has changed.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use primitives::date::format_date;
@@ -34,16 +35,26 @@ pub struct PreparedDocument {
     /// The document's sections, including the summary.
     pub sections: Sections,
     /// What a list shows of it.
-    pub summary: Summary,
+    pub summary: Arc<Summary>,
     /// The expiry in the document, if any.
     pub expires: Option<UnixMillis>,
+}
+
+impl From<Sections> for PreparedDocument {
+    fn from(sections: Sections) -> Self {
+        Self {
+            summary: Arc::clone(&sections.summary),
+            expires: sections.expires,
+            sections,
+        }
+    }
 }
 
 impl PreparedDocument {
     /// Gives the session the name by which it is addressed, or removes it. Later changes of the document keep it.
     pub fn set_unique_name(&mut self, name: Option<SessionName>) {
-        self.sections.summary.unique_name.clone_from(&name);
-        self.summary.unique_name = name;
+        self.sections.summary_mut().unique_name = name;
+        self.summary = Arc::clone(&self.sections.summary);
     }
 }
 
@@ -248,7 +259,7 @@ impl Change {
     /// Sets or removes a field, and updates the summary.
     fn set(&mut self, field: Field, part: Option<Part>, parsed: &Parsed) {
         let text = part.as_ref().map(|part| &*part.text);
-        let summary = &mut self.sections.summary;
+        let summary = self.sections.summary_mut();
         match field {
             Field::Name => {
                 summary.set_name(text.and_then(string).as_deref().unwrap_or(DEFAULT_NAME));
@@ -292,7 +303,9 @@ impl Change {
 
     fn set_times(&mut self, times: Times) {
         let captured = times.captured.as_deref().and_then(string);
-        self.sections.summary.set_captured(captured.as_deref());
+        self.sections
+            .summary_mut()
+            .set_captured(captured.as_deref());
         self.sections.captured = times.captured;
         self.sections.expires = times.expires;
         self.sections.times = stored_object(times.rest);
@@ -317,14 +330,7 @@ impl Change {
         if self.hashed {
             self.sections.recompute()?;
         }
-        let Sections {
-            summary, expires, ..
-        } = &self.sections;
-        Ok(PreparedDocument {
-            summary: summary.clone(),
-            expires: *expires,
-            sections: self.sections,
-        })
+        Ok(self.sections.into())
     }
 
     /// Adds the missing required members of `source`: its type and how it was captured.
@@ -334,7 +340,7 @@ impl Change {
             .text(Field::Source)
             .filter(|source| source.starts_with(b"{"))
         else {
-            self.sections.summary.set_source(None);
+            self.sections.summary_mut().set_source(None);
             return Ok(());
         };
         let given = Object::read(source)?;
@@ -362,7 +368,7 @@ impl Change {
             fields, summary, ..
         } = &mut self.sections;
         let source = fields.get(Field::Source as usize).and_then(Option::as_ref);
-        summary.set_source(source.map(|part| &*part.text));
+        Arc::make_mut(summary).set_source(source.map(|part| &*part.text));
         Ok(())
     }
 }

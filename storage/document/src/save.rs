@@ -4,6 +4,8 @@
 //! The caller looks at the body before it chooses a [`LoginRule`], so the body is parsed once. Also here: the labels
 //! that a new session gets from its API key, or from the expired session that had its name.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use memchr::memmem;
 use primitives::time::UnixMillis;
@@ -241,8 +243,9 @@ impl PreparedDocument {
 
     /// Sets [`Summary::creator_tag`](super::Summary::creator_tag), unless the session has one.
     pub fn note_creator(&mut self, tag: &str) {
-        for summary in [&mut self.summary, &mut self.sections.summary] {
-            summary.creator_tag.get_or_insert_with(|| tag.to_owned());
+        if self.summary.creator_tag.is_none() {
+            self.sections.summary_mut().creator_tag = Some(tag.to_owned());
+            self.summary = Arc::clone(&self.sections.summary);
         }
     }
 

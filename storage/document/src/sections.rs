@@ -10,6 +10,7 @@
 //! to the layer that stores them.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use primitives::time::UnixMillis;
@@ -33,12 +34,12 @@ const CAPTURED: u8 = 32;
 const TIMES: u8 = 33;
 const REST: u8 = 34;
 
-/// The sections of a document. They are cheap to clone, because clones share their bytes.
+/// The sections of a document. They are cheap to clone, because clones share their fields and summary.
 ///
 /// [`Default`] is the document that an empty body makes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Sections {
-    pub(crate) fields: [Option<Part>; Field::COUNT],
+    pub(crate) fields: Arc<[Option<Part>; Field::COUNT]>,
     /// `timestamps.captured`, a JSON string.
     pub(crate) captured: Option<Bytes>,
     /// An object with the unknown members of `timestamps`; empty if there are none.
@@ -48,7 +49,7 @@ pub struct Sections {
     /// `timestamps.expires`.
     pub(crate) expires: Option<UnixMillis>,
     pub(crate) checksum: Checksum,
-    pub(crate) summary: Summary,
+    pub(crate) summary: Arc<Summary>,
     pub(crate) tallies: TallyCache,
 }
 
@@ -64,13 +65,13 @@ pub(crate) struct Part {
 impl Default for Sections {
     fn default() -> Self {
         Self {
-            fields: [const { None }; Field::COUNT],
+            fields: Arc::new([const { None }; Field::COUNT]),
             captured: None,
             times: Bytes::new(),
             rest: Bytes::new(),
             expires: None,
             checksum: checksum::EMPTY,
-            summary: Summary::default(),
+            summary: Arc::default(),
             tallies: TallyCache::default(),
         }
     }
@@ -88,7 +89,7 @@ impl fmt::Debug for Sections {
 impl Sections {
     /// The part of the document that lists show.
     #[must_use]
-    pub const fn summary(&self) -> &Summary {
+    pub fn summary(&self) -> &Summary {
         &self.summary
     }
 
@@ -187,7 +188,7 @@ impl Sections {
         let summary = bytes.try_get_u32_le().ok()?;
         let parts = bytes.try_get_u8().ok()?;
         let mut heads = take(&mut bytes, usize::from(parts).checked_mul(PART_BYTES)?)?;
-        sections.summary = Summary::decode(&take(&mut bytes, summary as usize)?)?;
+        *sections.summary_mut() = Summary::decode(&take(&mut bytes, summary as usize)?)?;
         while heads.has_remaining() {
             let number = heads.try_get_u8().ok()?;
             let text = take(&mut bytes, heads.try_get_u32_le().ok()? as usize)?;
@@ -199,14 +200,19 @@ impl Sections {
                     let odd = ODD_FLAGS
                         .iter()
                         .any(|(field, flag)| *field as u8 == number && flags & flag != 0);
-                    *sections.fields.get_mut(usize::from(number))? = Some(Part {
-                        text,
-                        is_non_canonical: odd,
-                    });
+                    *Arc::make_mut(&mut sections.fields).get_mut(usize::from(number))? =
+                        Some(Part {
+                            text,
+                            is_non_canonical: odd,
+                        });
                 }
             }
         }
         bytes.is_empty().then_some(sections)
+    }
+
+    pub(crate) fn summary_mut(&mut self) -> &mut Summary {
+        Arc::make_mut(&mut self.summary)
     }
 
     pub(crate) fn field(&self, field: Field) -> Option<&Part> {
@@ -224,7 +230,7 @@ impl Sections {
         if let Some(part) = &mut part {
             part.is_non_canonical &= ODD_FLAGS.iter().any(|(hashed, _)| *hashed == field);
         }
-        if let Some(slot) = self.fields.get_mut(field as usize) {
+        if let Some(slot) = Arc::make_mut(&mut self.fields).get_mut(field as usize) {
             *slot = part;
         }
     }
@@ -246,7 +252,7 @@ impl Sections {
     }
 
     fn parts(&self) -> impl Iterator<Item = (u8, &Bytes, bool)> {
-        let fields = (0_u8..).zip(&self.fields).filter_map(|(number, part)| {
+        let fields = (0_u8..).zip(&*self.fields).filter_map(|(number, part)| {
             part.as_ref()
                 .map(|part| (number, &part.text, part.is_non_canonical))
         });

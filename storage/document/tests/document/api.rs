@@ -22,7 +22,7 @@ pub(crate) fn created(body: &str) -> PreparedDocument {
     assert_eq!(stored, input.sections, "through storage");
     assert_eq!(
         (stored.summary(), stored.expires()),
-        (&input.summary, input.expires)
+        (&*input.summary, input.expires)
     );
     input
 }

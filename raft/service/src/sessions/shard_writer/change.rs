@@ -211,7 +211,7 @@ impl ShardWriter {
                     session: session_key.session,
                     version,
                     labels: Blob(merged.document.labels()),
-                    creator_tag: merged.document.summary.creator_tag,
+                    creator_tag: merged.document.summary.creator_tag.clone(),
                 });
                 return Err(Refused::OutdatedBinding(NameState::Expired(expired)).into());
             }

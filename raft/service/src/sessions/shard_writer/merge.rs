@@ -87,12 +87,7 @@ fn without_tags(prepared: &PreparedDocument) -> Result<PreparedDocument, Documen
 
 /// The [`PreparedDocument::labels`] of a stored document.
 fn labels_of(sections: &Sections) -> Bytes {
-    let stored = PreparedDocument {
-        sections: sections.clone(),
-        summary: sections.summary().clone(),
-        expires: sections.expires(),
-    };
-    stored.labels()
+    PreparedDocument::from(sections.clone()).labels()
 }
 
 /// The document that a write makes.
