@@ -422,5 +422,8 @@ mod tests {
             .collect();
         assert_eq!(watches.len(), 8);
         assert!(admission.acquire_watch(TenantId(2)).is_ok());
+        let waits: Vec<_> = std::iter::from_fn(|| admission.acquire_lock_wait(LOUD)).collect();
+        assert_eq!(waits.len(), limits.requests / 4);
+        assert!(admission.acquire_lock_wait(TenantId(2)).is_some());
     }
 }

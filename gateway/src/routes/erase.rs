@@ -10,7 +10,7 @@ use model::id::{SessionId, SessionKey, Version};
 use model::name::SessionName;
 use model::shard::IdempotencyTag;
 
-use super::{check_exists, sessions};
+use super::{check_exists, sessions, sharing};
 use crate::address::{by_name, visible};
 use crate::answers::outcome;
 use crate::auth::Permission;
@@ -34,13 +34,18 @@ async fn resolve_last(call: &Call, idempotency: Option<IdempotencyTag>) -> Resul
     Ok(last.replayed)
 }
 
+/// Whether the cluster has locks, which an erasure ignores. Until then, a leader may not know the option for that.
+fn may_be_locked(call: &Call) -> bool {
+    sharing::check_format(&call.app).is_ok()
+}
+
 /// Checks `If-Match`. An erasure does not check versions, but a deletion does. So a live session is deleted first.
 async fn check_condition(
     call: &Call,
     session: SessionId,
     versions: &[Version],
 ) -> Result<(), ApiError> {
-    let removed = sessions::remove(call).await.map(drop);
+    let removed = sessions::remove(call, may_be_locked(call)).await.map(drop);
     let is_gone = matches!(&removed, Err(error) if error.code() == Code::SessionNotFound);
     if !is_gone || call.caller.access.tag.is_some() {
         return removed;
@@ -56,11 +61,12 @@ async fn probe_condition(
     versions: &[Version],
 ) -> Result<(), ApiError> {
     let not_after = call.app.clock.now().plus(call.deadline(0).time);
-    let request = WriteRequest {
+    let mut request = WriteRequest {
         if_match: Some(Vec::new()),
         tag: call.caller.access.tag.clone(),
         ..WriteRequest::new(key, new_request_id(), not_after, WriteOp::Delete)
     };
+    request.options.0.ignores_lock = may_be_locked(call);
     match call.app.sessions.write(request, call.permit()).await {
         Err(Failure::Refused(Refused::VersionMismatch { current }))
             if versions.contains(&current) =>

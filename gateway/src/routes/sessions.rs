@@ -165,13 +165,17 @@ pub(super) async fn patch(mut call: Call) -> Result<Response, ApiError> {
 }
 
 /// Deletes the session, if it has a version that `If-Match` permits.
-pub(super) async fn remove(call: &Call) -> Result<AppliedWrite, ApiError> {
+pub(super) async fn remove(call: &Call, ignores_lock: bool) -> Result<AppliedWrite, ApiError> {
     let (session, body) = (Some(call.address()?), ReceivedBody::default());
-    write(call, Write::new(session, WriteOp::Delete, body)).await
+    let deletion = Write {
+        ignores_lock,
+        ..Write::new(session, WriteOp::Delete, body)
+    };
+    write(call, deletion).await
 }
 
 pub(super) async fn delete(call: Call) -> Result<Response, ApiError> {
-    let done = remove(&call).await?;
+    let done = remove(&call, false).await?;
     let minimal = done.minimal;
     let answer = done
         .answer(StatusCode::OK, Status::Deleted, Format::Psp)
@@ -212,6 +216,8 @@ struct Write {
     body: ReceivedBody,
     /// See [`WriteOptions::replaces_login`].
     replaces_login: bool,
+    /// See [`WriteOptions::ignores_lock`].
+    ignores_lock: bool,
     sites: Option<Box<SiteOptions>>,
 }
 
@@ -222,6 +228,7 @@ impl Write {
             op,
             body,
             replaces_login: false,
+            ignores_lock: false,
             sites: None,
         }
     }
@@ -329,6 +336,7 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
             predecessor: None,
             skip_unchanged: has_body && prefers(call, SKIP_UNCHANGED)? && !prefers(call, STRICT)?,
             lock: lock_token(call)?,
+            ignores_lock: write.ignores_lock,
             by_site: write.sites.as_ref().map(|sites| sites.by_site.clone()),
         }),
         tag: call.caller.access.tag.clone(),

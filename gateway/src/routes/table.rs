@@ -160,13 +160,13 @@ pub const ROUTES: &[Route] = rows! {
         .parameters(&[IF_MATCH]).body(json::<ConflictInput>).ok(outcome!(Outcome, Chosen)).errors(&[451]);
     PUT "/api/v2/sessions/{id}/name" WRITE_SESSIONS Waiting by_id!(names::give),
         nameSession "Gives a name to a session that has none. It can be repeated."
-        .body(json::<NameInput>).answer(200, outcome!(Named, Named), &[NAME]);
+        .body(json::<NameInput>).answer(200, outcome!(Named, Named), &[NAME]).errors(&[423]);
     POST "/api/v2/sessions/{id}/move" WRITE_SESSION Waiting by_id!(home::relocate),
         moveSession "Moves a session to another region."
         .body(json::<MoveInput>).answer(200, outcome!(Moved, Moved), &[ETAG]).errors(&[451]);
     POST "/api/v2/sessions/{id}/erase" WRITE_SESSION Control plain!(erase::erase),
         eraseSession "Destroys a live or deleted session and its encryption key. This cannot be undone."
-        .parameters(&[IF_MATCH, IDEMPOTENCY]).ok(json::<SessionReceipt>).errors(&[423]);
+        .parameters(&[IF_MATCH, IDEMPOTENCY]).ok(json::<SessionReceipt>);
     GET "/api/v2/sessions/{id}/erase" READ_SESSION Control by_id!(erase::show),
         showErasure "Returns the receipt of a session's erasure.".ok(json::<SessionReceipt>);
     POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting plain!(erase::undelete),

@@ -24,10 +24,12 @@ pub struct WriteOptions {
     pub lock: Option<LockToken>,
     /// For a `Put`: which sites it saves, and how they are merged.
     pub by_site: Option<Box<SaveBySite>>,
+    /// For the `Delete` that checks the condition of an erasure: whether it needs no token.
+    pub ignores_lock: bool,
 }
 
 tagged_fields!(WriteOptions {} optional {
-    1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged, 5: lock, 6: by_site
+    1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged, 5: lock, 6: by_site, 7: ignores_lock
 });
 
 /// What the leader has noticed in a write.

@@ -377,7 +377,10 @@ impl Reader {
         let form = form.ok_or(ContentError::Missing("a session's key"))?;
         let form = self.ring.wrap_for_transport(keys, session_key, &form)?;
         Frame::Key(tenant, session, form).write(&mut piece.bytes);
-        if self.since.is_some_and(|since| live.last_changed() < since) {
+        if self
+            .since
+            .is_some_and(|since| !live.has_changed_since(since))
+        {
             Frame::Unchanged(tenant, session, live.version).write(&mut piece.bytes);
             return Ok(());
         }

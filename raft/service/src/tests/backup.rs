@@ -1,5 +1,7 @@
 //! What shards export for a backup while sessions move.
 
+use document::sharing::SiteChange;
+use interface::ShareOp;
 use model::backup::{ExportRequest, Frame};
 use model::id::{RegionId, SessionKey};
 use model::placement;
@@ -76,4 +78,40 @@ async fn an_export_has_the_new_regions_of_moved_sessions_and_single_sessions_on_
     };
     assert_eq!((*of, arrival.live.version), (session, moved));
     assert_eq!(*other, unknown);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_incremental_export_has_a_report_from_the_millisecond_of_the_last_backup() {
+    let regions = FakeRegions::new([1.0; 3]);
+    let session = SessionId::new(EU, Slot::wrapping(5), secret::random());
+    let report = ShareOp::Change {
+        site: "a.test".to_owned(),
+        change: SiteChange::Report {
+            is_ok: false,
+            version: None,
+        },
+    };
+    for op in [
+        WriteOp::Create(blob("{}")),
+        WriteOp::Share(Box::new(report)),
+    ] {
+        let request = write_request(&*regions.clock, TENANT, session, op);
+        regions.service(EU).write(request, &NoPermit).await.unwrap();
+    }
+    let full = exported(&regions, EU, session, ExportRequest::default()).await;
+    let [Frame::Session(_, _, stored)] = full.as_slice() else {
+        panic!("{full:?}")
+    };
+    let reported = stored.live.sharing().table_changed;
+    let since = |millis| ExportRequest {
+        since: Some(reported.plus(Duration::from_millis(millis))),
+        ..ExportRequest::default()
+    };
+    let next = exported(&regions, EU, session, since(1)).await;
+    assert!(matches!(next.as_slice(), [Frame::Session(..)]), "{next:?}");
+    let later = exported(&regions, EU, session, since(2)).await;
+    assert!(
+        matches!(later.as_slice(), [Frame::Unchanged(..)]),
+        "{later:?}"
+    );
 }

@@ -131,9 +131,40 @@ async fn only_an_owner_breaks_a_lock_and_an_erasure_ignores_it() {
     assert!(records.any(|record| record.contains("lock.break") && record.contains(&id)));
 
     member.lock("@shop").await;
-    let conditional = owner.with_header("if-match", "\"1.1\"");
-    conditional.ask("POST @shop/erase").await.with_status(423);
     owner.ask("POST @shop/erase").await.with_status(200);
+}
+
+#[tokio::test]
+async fn a_conditional_erasure_ignores_the_lock_and_leaves_it_if_it_is_refused() {
+    let (owner, _) = Agent::start().await;
+    let keyed = owner.with_header("idempotency-key", "erase");
+    for eraser in [&owner, &keyed] {
+        let made = owner.send("PUT @new", login("s", "m")).await;
+        let holder = owner.lock("@new").await;
+        let outdated = eraser.with_header("if-match", "\"1.9\"");
+        outdated.ask("POST @new/erase").await.with_status(412);
+        holder.ask("PUT @new/lock").await.with_status(200);
+        let current = eraser.with_header("if-match", made.header("etag"));
+        current.ask("POST @new/erase").await.with_status(200);
+        let late = holder.send("PUT @new", login("x", "x")).await;
+        late.assert_error(409, "lock_lost");
+    }
+}
+
+#[tokio::test]
+async fn a_locked_session_gets_a_name_only_after_the_release() {
+    let (owner, _) = Agent::start().await;
+    let made = owner.send("POST ", login("s", "m")).await.with_status(201);
+    let id = made.text("id");
+    let holder = owner.lock(id).await;
+    let (give, name) = (format!("PUT {id}/name"), json!({"name": "new"}));
+    let refused = owner.send(&give, name.clone()).await;
+    refused.assert_error(423, "locked");
+    holder
+        .ask(&format!("DELETE {id}/lock"))
+        .await
+        .with_status(204);
+    owner.send(&give, name).await.with_status(200);
 }
 
 #[tokio::test]

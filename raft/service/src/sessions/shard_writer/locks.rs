@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use interface::{LockStatus, Refused, ShareOp, SharingReport};
+use interface::{LockStatus, Refused, ShareOp, SharingReport, WriteOp};
 use model::id::{SessionKey, Version};
 use model::shard::{Live, Lock, LockUpdate, ShardHead, Share, SharingState};
 use model::sharing::{LockToken, MAX_HOLDER_BYTES, MAX_LOCK_TTL, SharingRefusal};
@@ -52,10 +52,11 @@ pub(super) const fn check_not_moving(live: &Live) -> Result<(), TryError> {
 }
 
 impl WriteJob<'_> {
-    /// Whether the write has the token of the live lock, or has none while no lock lives.
+    /// Whether the write has the token of the live lock, has none while no lock lives, or needs none.
     pub(super) fn fits_lock(&self, state: &SharingState, now: UnixMillis) -> bool {
         state.live_lock(now).map(|lock| lock.token) == self.request.options.lock
             || self.name.is_some_and(NameCheck::is_by_system)
+            || (self.request.options.ignores_lock && self.request.op == WriteOp::Delete)
     }
 }
 

@@ -414,7 +414,7 @@ impl ShardWriter {
             return Ok(RoundResult::Refuse(refused));
         }
         if job.request.op == WriteOp::Delete {
-            return self.delete(job, live.version).await;
+            return self.delete(job, &live, now).await;
         }
         let merged = self.merge_applied(job, &view, &live, now);
         let changed = timeout_at(job.deadline, pin!(merged)).await;

@@ -17,6 +17,7 @@ use model::shard::{Command, IndexToken, Live, Outcome, Record, Rejection, Rename
 use model::sharing::SharingRefusal;
 use model::tagged::Added;
 use model::tenant::Policy;
+use model::time::UnixMillis;
 
 use super::merge::expiry_warning;
 use super::sites::{SiteWrite, guard};
@@ -225,19 +226,23 @@ impl ShardWriter {
         Ok(outcome)
     }
 
+    /// Proposes a deletion that fits the session's lock at `now`.
     pub(super) async fn delete(
         &self,
         job: &WriteJob<'_>,
-        current: Version,
+        live: &Live,
+        now: UnixMillis,
     ) -> Result<RoundResult, TryError> {
+        let token = live.sharing().live_lock(now).map(|lock| lock.token);
         let SessionKey { tenant, session } = job.session_key();
         let command = Command::Delete {
             tenant,
             session,
             request: job.tag(),
             idempotency: job.request.idempotency,
-            expected: (job.request.if_match.is_some() || job.name.is_some()).then_some(current),
-            guard: Added(guard(0, job.request.options.lock, None)),
+            expected: (job.request.if_match.is_some() || job.name.is_some())
+                .then_some(live.version),
+            guard: Added(guard(0, token, None)),
         };
         let outcome = job.group.propose(command, job.deadline).await?;
         self.finish_write(job, outcome, None).await

@@ -1,6 +1,7 @@
 //! Fencing, repeated requests, and what a lock must not change or show.
 
 use model::format::Format;
+use model::shard::{Record, TenantCounters};
 
 use super::*;
 
@@ -127,9 +128,8 @@ async fn an_older_format_stores_nothing_of_sharing() {
     for call in [shop.acquire("first", 0), shop.save(&[]).only("b.test")] {
         assert_eq!(call.send().await.unwrap_err(), Failure::Upgrading);
     }
-    let record =
-        model::shard::Record::load(&shop.0.group(session).stored(NodeId(1)), TENANT, session);
-    assert!(matches!(record, Ok(Some(model::shard::Record::Live(live))) if live.sharing.is_none()));
+    let record = Record::load(&shop.0.group(session).stored(NodeId(1)), TENANT, session);
+    assert!(matches!(record, Ok(Some(Record::Live(live))) if live.sharing.is_none()));
     shop.0.write_format(Format::SHARING);
     assert_eq!(shop.inspect().await.sites[0].site, "a.test");
 }
@@ -145,4 +145,32 @@ async fn a_write_keeps_its_token_and_its_sites_if_a_leader_does_not_understand_i
     shop.0.call_fault(CallFault::NotUnderstood);
     shop.save(&[("b.test", "b-1")]).only("b.test").ok().await;
     assert!(shop.load().await.unwrap().contains("a-1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_is_not_billed_in_a_new_month_or_for_a_free_name() {
+    let usage = |shop: &Shop, session: SessionId| {
+        let state = shop.0.group(session).stored(NodeId(1));
+        let Some(Record::Live(live)) = Record::load(&state, TENANT, session).unwrap() else {
+            return (None, TenantCounters::load(&state, TENANT).unwrap());
+        };
+        (
+            Some(live.active_months),
+            TenantCounters::load(&state, TENANT).unwrap(),
+        )
+    };
+    let (shop, session) = Shop::saved().await;
+    let before = usage(&shop, session);
+    shop.0.clock.advance(Duration::from_hours(32 * 24));
+    let lock = shop.lock().await;
+    shop.renew(lock).ok().await;
+    shop.inspect().await;
+    shop.release(lock).ok().await;
+    assert_eq!(usage(&shop, session), before);
+    shop.save(&[]).ok().await;
+    assert_ne!(usage(&shop, session).0, before.0);
+
+    let free = Shop::free();
+    let session = free.acquire("first", 0).ok().await.session;
+    assert_eq!(usage(&free, session), (None, TenantCounters::default()));
 }

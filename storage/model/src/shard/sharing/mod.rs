@@ -147,10 +147,11 @@ impl Live {
         self.sharing.as_deref().map_or(0, SharingState::weight)
     }
 
-    /// Log time of the last change of the content or of the site table.
+    /// Whether an incremental backup needs the session. The last backup was made in the millisecond before `since`. A
+    /// later write in that millisecond shows in the version, but a change of the site table does not.
     #[must_use]
-    pub fn last_changed(&self) -> UnixMillis {
-        self.updated.max(self.sharing().table_changed)
+    pub fn has_changed_since(&self, since: UnixMillis) -> bool {
+        self.updated >= since || self.sharing().table_changed.0.saturating_add(1) >= since.0
     }
 
     /// The session's version and sequence.

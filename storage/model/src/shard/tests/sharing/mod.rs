@@ -228,7 +228,7 @@ fn a_share_makes_no_version_event_or_bill_and_keeps_the_last_tickets() {
         });
     }
     let mut after = shard.live(id);
-    assert_eq!(after.last_changed(), shard.now);
+    assert!(after.has_changed_since(shard.now));
     assert_eq!(after.sharing().tickets.len(), MAX_TICKETS);
     assert_eq!(after.sharing().tickets.last(), Some(&Ticket([40; 16])));
     after.sharing.clone_from(&before.sharing);
