@@ -220,26 +220,21 @@ pub(crate) fn patched(
 /// A document that is being changed.
 struct Change {
     sections: Sections,
-    /// Whether a section of the checksum has changed.
-    hashed: bool,
-    /// The value of `encryption` before the change.
-    encryption: Option<Bytes>,
+    before: Sections,
 }
 
 impl Change {
     fn of(sections: Sections) -> Self {
-        let encryption = sections.field(Field::Encryption);
         Self {
-            encryption: encryption.map(|part| part.text.clone()),
+            before: sections.clone(),
             sections,
-            hashed: false,
         }
     }
 
     /// Refuses a change that marks a field as plain while its value is still encrypted. No `PUT` would accept such a
     /// document.
     fn check_decrypted(&self) -> Result<(), DocumentError> {
-        let before = self.encryption.as_deref();
+        let before = self.before.text(Field::Encryption);
         let now = self.sections.text(Field::Encryption);
         if before == now {
             return Ok(());
@@ -279,7 +274,6 @@ impl Change {
                     cookies.domains.iter().map(String::as_str),
                     cookies.domain_count,
                 );
-                self.hashed = true;
             }
             Field::Origins => {
                 summary.origin_count = if text.is_some() {
@@ -287,10 +281,9 @@ impl Change {
                 } else {
                     0
                 };
-                self.hashed = true;
             }
-            Field::IndexedDb => self.hashed = true,
-            Field::ServiceWorkers
+            Field::IndexedDb
+            | Field::ServiceWorkers
             | Field::BrowserContext
             | Field::Source
             | Field::Encryption
@@ -327,7 +320,7 @@ impl Change {
                 limit: MAX_DOCUMENT_BYTES,
             });
         }
-        if self.hashed {
+        if !self.sections.hashes_like(&self.before) {
             self.sections.recompute()?;
         }
         Ok(self.sections.into())

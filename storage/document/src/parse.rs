@@ -152,14 +152,6 @@ impl Parsed {
         Ok(parsed)
     }
 
-    /// Sets the value of a field.
-    pub(crate) fn give(&mut self, field: Field, part: Part) {
-        self.tallies.set(field, None);
-        if let Some(slot) = self.fields.get_mut(field as usize) {
-            *slot = FieldValue::Value(part);
-        }
-    }
-
     /// Whether the body has a field that is not null.
     pub(crate) fn has(&self, field: Field) -> bool {
         matches!(self.fields.get(field as usize), Some(FieldValue::Value(_)))

@@ -235,6 +235,13 @@ impl Sections {
         }
     }
 
+    /// Whether the fields of the checksum equal those of `other`.
+    pub(crate) fn hashes_like(&self, other: &Self) -> bool {
+        ODD_FLAGS
+            .iter()
+            .all(|(field, _)| self.field(*field) == other.field(*field))
+    }
+
     /// Computes the checksum again.
     pub(crate) fn recompute(&mut self) -> Result<(), DocumentError> {
         let part = |field| {

@@ -39,10 +39,10 @@ mod storage;
 
 use bytes::Bytes;
 
-use super::change::{PreparedDocument, create_from, replace_from};
+use super::change::{PreparedDocument, create_from, remove_and_replace};
 use super::error::DocumentError;
 use super::field::Field;
-use super::parse::{BodyOrigin, FieldValue, Parsed};
+use super::parse::{BodyOrigin, Parsed};
 use super::sections::Sections;
 
 pub use export::to_playwright;
@@ -71,16 +71,13 @@ pub fn create_playwright(body: &Bytes) -> Result<PreparedDocument, DocumentError
 /// # Errors
 /// As [`put`](super::put). The paths in errors are those of the state.
 pub fn put_playwright(current: &Sections, body: &Bytes) -> Result<PreparedDocument, DocumentError> {
-    let mut parsed = Parsed::read(
+    let parsed = Parsed::read(
         &converted(body, EmptyField::Omitted)?.into(),
         BodyOrigin::Made,
     )?;
-    let mut current = current.clone();
-    for field in [Field::IndexedDb, Field::Playwright] {
-        match parsed.take(field) {
-            FieldValue::Value(part) => parsed.give(field, part),
-            FieldValue::Absent | FieldValue::Null => current.set(field, None),
-        }
-    }
-    replace_from(current, parsed)
+    remove_and_replace(
+        current.clone(),
+        &[Field::IndexedDb, Field::Playwright],
+        parsed,
+    )
 }
