@@ -194,9 +194,13 @@ impl Merge<'_> {
             (difference.stored.content.is_none() && self.is_interrupted(members))
                 || self.repeats_login(members)
         };
-        if difference.changes_login()
-            || (self.at.lock.is_some() && (difference.changes_content || is_stuck()))
-        {
+        // The stored credentials are spent while an answer is unsaved, and only that answer has valid ones.
+        let may_be_new = || {
+            difference.changes_content
+                && (members.iter().all(|member| member.entry.unsaved() == 0)
+                    || self.is_interrupted(members))
+        };
+        if difference.changes_login() || (self.at.lock.is_some() && (may_be_new() || is_stuck())) {
             Verdict::Replace
         } else {
             Verdict::Continue

@@ -206,3 +206,11 @@ fn the_holder_ends_an_interruption_with_an_identical_login_by_naming_the_site() 
     }
     session.begin(A, 2).unwrap();
 }
+
+#[test]
+fn a_holder_that_leaves_the_credentials_drops_no_unsaved_answer() {
+    let mut session = Session::locked("a=1");
+    session.refresh(A, 10);
+    assert!(!session.put("a=1 a~dark").drops_answers);
+    assert_eq!(session.generations(A), (2, 1));
+}
