@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { PSP } from '../js/dist/index.js';
 import { bridge, headersFor, textOf } from '../js/dist/sharing/answers.js';
 import { matches } from '../js/dist/sharing/patterns.js';
-import { Step, TokenHistory, spendsNothing } from '../js/dist/sharing/tokens.js';
+import { Step, TokenHistory, hasExpired, spendsNothing } from '../js/dist/sharing/tokens.js';
 
 const url = 'https://shop.example/api/refresh';
 const request = (body, cookie = '') => ({ url, method: 'POST', headers: { cookie }, body });
@@ -89,4 +89,14 @@ test('the token in a request counts more than the generation of its page', () =>
   history.record(new Step(request('refresh=r1', 'sid=s1'), rotated, storage({})), { from: 1, to: 2 });
   assert.equal(history.generationOf(request('refresh=r1', 'sid=s2'), 2), 1);
   assert.equal(history.generationOf(request('refresh=r2', 'sid=s2'), 1), 2);
+});
+
+test('an answer expires with its JWT, its expires_in or its cookie', () => {
+  const date = new Date(0).toUTCString();
+  const access = `eyJhbGc.${Buffer.from('{"exp": 60}').toString('base64url')}.signature`;
+  const cookie = { date, 'set-cookie': 'access=a1; Max-Age=60' };
+  for (const it of [answer({ access }), answer({ expires_in: 60 }, { date }), answer({}, cookie)]) {
+    assert.deepEqual([hasExpired(it, 59_000), hasExpired(it, 60_000)], [false, true]);
+  }
+  assert.ok(!hasExpired(answer({}, { date, 'set-cookie': 'access=gone; Max-Age=0' }), 60_000));
 });

@@ -85,6 +85,7 @@ for (const mode of MODES) {
     // The second agent names no pattern.
     await tab((first) => use({}, async (context) => {
       const pages = [first, await open(context, site), await open(context, site)];
+      for (const owner of [first, context]) await owner.route('**/*', (route) => route.continue());
       for (const callers of [pages, [first], [first], pages, [pages[1]], [pages[2]], pages]) {
         const { rotations } = site.counts;
         site.expire();
@@ -356,4 +357,18 @@ test('a session that has expired gets one new login', RARE, async (t) => {
   await until('the cookies have expired', () => Date.now() / 1000 > expires + 1);
   await Promise.all([tab(call), tab(call)]);
   expect({ logins: 2 });
+});
+
+test('an idle page is restored if the stored answer has expired', RARE, async (t) => {
+  const { site, tab, expect } = await loggedIn(t, 'localStorage');
+  await tab(async (idle) => {
+    site.expire();
+    site.announce(1);
+    await tab(call);
+    const end = Date.now() + 1000;
+    await until('the answer has expired', () => Date.now() > end);
+    site.expire();
+    await Promise.all([idle.waitForEvent('framenavigated'), call(idle)]);
+  });
+  expect({ logins: 1, rotations: 2 });
 });

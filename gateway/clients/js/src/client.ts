@@ -202,6 +202,7 @@ export class PSP {
     checkName(name);
     const answer = await this.#transport.send({ method: 'DELETE', name });
     if (members(answer.text).status !== 'deleted') throw unexpected(answer.node, answer.status);
+    this.#sharing.noteDeletion(name);
   }
 
   async #capture(name: string, browser: Browser, options: SaveOptions): Promise<{ body: string; lost: string[] }> {

@@ -64,7 +64,7 @@ export function optionsFor(url) {
 export async function startRotatingSite(mode, host = '127.0.0.1') {
   const counts = { logins: 0, rotations: 0, reuses: 0, held: [] };
   const [accessTokens, refreshTokens] = [new Map(), new Map()];
-  let gate, open, nextStatus, padding;
+  let gate, open, nextStatus, padding, announced;
   const controls = {
     expire: () => accessTokens.clear(),
     revoke: () => refreshTokens.forEach(({ login }) => (login.isRevoked = true)),
@@ -75,6 +75,7 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
       open?.();
     },
     failOnce: (status) => void (nextStatus = Number(status)),
+    announce: (seconds) => void (announced = { expires_in: Number(seconds) }),
     pad: (bytes) => void (padding = 'x'.repeat(bytes)),
   };
 
@@ -82,7 +83,7 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
     const tokens = { access: randomUUID(), refresh: randomUUID() };
     accessTokens.set(tokens.access, login);
     refreshTokens.set(tokens.refresh, { login });
-    if (mode === 'localStorage' || mode === 'memory') return tokens;
+    if (mode === 'localStorage' || mode === 'memory') return { ...tokens, ...announced };
     const cookies = Object.entries(tokens).map(([name, value]) => `${name}=${value}; Path=/; HttpOnly`);
     response.setHeader('Set-Cookie', [...cookies, 'known=1; Path=/']);
     return { padding };

@@ -16,7 +16,7 @@ export interface StoredAnswer extends SiteAnswer {
 }
 
 /** Headers that describe one transfer, and would be false in a replay. */
-const TRANSFER = /^(content-(encoding|length|md5|digest)|transfer-encoding|connection|keep-alive|date|etag|:.*)$/;
+const TRANSFER = /^(content-(encoding|length|md5|digest)|transfer-encoding|connection|keep-alive|etag|:.*)$/;
 
 /** An answer as it is stored and replayed. */
 export function portable(answer: SiteAnswer): SiteAnswer {

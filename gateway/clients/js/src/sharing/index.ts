@@ -73,7 +73,7 @@ export class Sharing {
     const { result, signal } = await lock.hold(async (held) =>
       ({ result: await this.#inside(name, lock, () => work(held)), signal: held.signal }));
     // The work was not alone for all of its time.
-    signal.throwIfAborted();
+    if (!lock.hasDeleted) signal.throwIfAborted();
     return result;
   }
 
@@ -107,6 +107,10 @@ export class Sharing {
   /** The token for a write, if the caller runs in the callback of the name's lock. */
   tokenFor(name: string): string | undefined {
     return this.#enclosing(name)?.token;
+  }
+
+  noteDeletion(name: string): void {
+    this.#enclosing(name)?.noteDeletion();
   }
 
   #enclosing(name: string): Lock | undefined {

@@ -26,6 +26,7 @@ export class Lock {
   readonly #outer?: Lock;
   readonly #borrowers = new Queue();
   #users = 0;
+  #hasDeleted = false;
   #grant?: Promise<Grant>;
   #held?: HeldLock;
 
@@ -41,6 +42,16 @@ export class Lock {
   /** The token, while the lock is held. */
   get token(): string | undefined {
     return this.#held?.token;
+  }
+
+  /** Whether the holder has deleted the session, which ends the lock. */
+  get hasDeleted(): boolean {
+    return this.#hasDeleted;
+  }
+
+  noteDeletion(): void {
+    this.#hasDeleted = true;
+    this.#outer?.noteDeletion();
   }
 
   /** Runs a task under the lock. The last task that ends releases it. */

@@ -11,7 +11,7 @@ import type { Logins, Parts } from './logins.js';
 import { matches } from './patterns.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { hostOf, isSame } from './states.js';
-import { NO_GENERATION, Step, spendsNothing } from './tokens.js';
+import { NO_GENERATION, Step, hasExpired, spendsNothing } from './tokens.js';
 
 /** How long a page may take to store an answer. After that, other agents go on with the stored answer. */
 const STORE_TIMEOUT_MS = 5_000;
@@ -143,7 +143,9 @@ export class Rotations {
     if (isGroupAhead || generation > to || generation === NO_GENERATION) return { kind: 'restore' };
     if (generation === to) return isSent ? { kind: 'login', reason: REASONS.interrupted } : { kind: 'send' };
     const answer = bridge(sites.body.answers ?? [], request.url, { from: generation, to });
-    if (answer) return { kind: 'replay', answer, to };
+    // A page that refreshes only once would log out with an expired token. After a restore, its own request goes out.
+    const isUseless = savedGeneration === to && sites.body.answers?.slice(-1).some((it) => hasExpired(it, Date.now()));
+    if (answer && !isUseless) return { kind: 'replay', answer, to };
     return savedGeneration > generation ? { kind: 'restore' } : { kind: 'login', reason: REASONS.unsaved };
   }
 

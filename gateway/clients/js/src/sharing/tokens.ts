@@ -3,6 +3,7 @@
 // The package does not know how a site's script keeps its tokens. So it looks for the values themselves. In doubt, a
 // state or request counts as behind: that costs a replay, while the opposite error would spend a token twice.
 
+import { members } from '../errors.js';
 import type { StorageState } from '../types.js';
 import { type SiteAnswer, textOf } from './answers.js';
 import { isEmpty, isSame } from './states.js';
@@ -100,6 +101,25 @@ const firstFilled = (...lists: Field[][]) => lists.find((list) => list.length > 
 export function spendsNothing(request: SiteRequest): boolean {
   const grant = sentFields(request).find(({ name }) => /^grant_?type$/i.test(name));
   return request.method === 'OPTIONS' || (grant !== undefined && !/refresh/i.test(grant.value));
+}
+
+function jwtEnd(value: string): number {
+  const claims = /^eyJ[\w-]*\.([\w-]+)\./.exec(value)?.[1] ?? '';
+  return Number(members(Buffer.from(claims, 'base64url').toString()).exp ?? NaN) * 1000;
+}
+
+/** Whether a token of an answer is known to have expired: by a JWT's `exp`, `expires_in` or a cookie's `Max-Age`. */
+export function hasExpired(answer: SiteAnswer, nowMs: number): boolean {
+  const header = (wanted: string) => valuesOf(answer.headers.filter(({ name }) => name.toLowerCase() === wanted));
+  const lines = header('set-cookie').filter((line) => pairFields([cookiePair(line)]).some(isSecret));
+  const fields = [...bodyFields(textOf(answer)), ...pairFields(lines.map(cookiePair))];
+  const lifetimes = [
+    ...valuesOf(fields.filter(({ name }) => /^expires_?in$/i.test(name))),
+    ...lines.map((line) => /;\s*max-age=(\d+)/i.exec(line)?.[1]),
+  ].map(Number).filter((seconds) => seconds > 0);
+  const issued = Date.parse(header('date')[0] ?? '');
+  const ends = [...valuesOf(fields).map(jwtEnd), ...lifetimes.map((seconds) => issued + seconds * 1000)];
+  return ends.some((end) => end <= nowMs);
 }
 
 /** What one answer changes in a browser. */

@@ -53,7 +53,7 @@ export class Requests {
     context.on('response', (response) => {
       if (!this.#isRefresh(response.url()) || this.#seen.has(response.request())) return;
       interceptor.warn(`A request to ${endpointOf(response.url())} was not shared, and may have spent the token. ` +
-        'In your own routes, call route.fallback() in place of route.continue().');
+        'Unless a route of yours has answered it, a redirect has led there: use `exclusive`.');
     });
     this.#guardApiRequests();
   }
@@ -63,7 +63,7 @@ export class Requests {
     if (this.#held || this.#interceptor.patterns().length === 0) return;
     const isHeld = (url: URL) => this.#pause !== undefined || this.#isRefresh(url.href);
     await this.#context.route(isHeld, (route) => this.#route(route).catch(() => route.abort().catch(ignore)));
-    this.#held = new HeldRoutes(this.#context);
+    this.#held = new HeldRoutes(this.#context, (url) => this.#isRefresh(url));
   }
 
   /**
