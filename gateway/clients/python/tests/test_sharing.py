@@ -93,6 +93,10 @@ class TestSynchronousUse:
         psp, shop = PSP(), make_shop(mode)
         with psp.use(shop.name, browser, **shop.options(check=None)) as one, psp.use(shop.name, browser) as other:
             first, second = shop.open(one), shop.open(other)
+            first.route("**/*", lambda route: route.continue_())
+            other.route("**/*", lambda route, request: route.continue_(headers={**request.headers, "x-own": "1"}))
+            first.route("**/*", block := lambda route: route.abort())
+            first.unroute("**/*", block)
             for pages in ([first, second], [first], [first], [second, first]):
                 shop.control("expire")
                 for page in pages:
@@ -163,6 +167,7 @@ def test_async_agents_log_in_once_and_share_rotations_also_if_one_is_cancelled(m
         async def agent(browser: AsyncBrowser) -> None:
             async with psp.use(shop.name, browser, **shop.options()) as context:
                 page = await context.new_page()
+                await page.route("**/*", lambda route: route.continue_())
                 await page.goto(shop.url)
                 await page.get_by_text("Sign out").wait_for()
                 opened.put_nowait((asyncio.current_task(), page))

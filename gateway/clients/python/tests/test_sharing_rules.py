@@ -16,7 +16,7 @@ from psp_edge import PSP, AsyncPSP, PSPError
 from psp_edge._sharing.answers import SiteAnswer, bridge, headers_for
 from psp_edge._sharing.patterns import matches
 from psp_edge._sharing.states import host_of
-from psp_edge._sharing.tokens import SiteRequest, Step, TokenHistory, spends_nothing
+from psp_edge._sharing.tokens import SiteRequest, Step, TokenHistory, has_expired, spends_nothing
 
 URL = "https://shop.example/api/refresh"
 NO_ROUTE = Reply(404, {"code": "route_not_found", "error": "No such route"})
@@ -128,3 +128,15 @@ def test_the_token_in_a_request_counts_more_than_the_generation_of_its_page() ->
     history.record(Step(request("refresh=r1", "sid=s1"), rotated, storage()), after=1, to=2)
     assert history.generation_of(request("refresh=r1", "sid=s2"), 2) == 1
     assert history.generation_of(request("refresh=r2", "sid=s2"), 1) == 2
+
+
+def test_an_answer_expires_with_its_first_token() -> None:
+    date = ("date", "Thu, 01 Jan 1970 00:00:40 GMT")
+    until_100 = [
+        answer({"expires_in": 60}, date),
+        answer({}, date, ("set-cookie", "access=a1; Max-Age=60")),
+        answer({"access": "eyJ9.eyJleHAiOjEwMH0.x"}),
+    ]
+    assert all(has_expired(it, 100) and not has_expired(it, 99) for it in until_100)
+    unknown = [answer({"expires_in": 60}), answer({"expires_in": "soon", "access": "eyJ9.x.x"}, date)]
+    assert not any(has_expired(it, 1_000) for it in unknown)

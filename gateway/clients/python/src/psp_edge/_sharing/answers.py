@@ -10,7 +10,7 @@ from typing import Any
 from .._browser import origins_of
 from .patterns import endpoint_of
 
-_TRANSFER = re.compile(r"content-(encoding|length|md5|digest)|transfer-encoding|connection|keep-alive|date|etag|:.*")
+_TRANSFER = re.compile(r"content-(encoding|length|md5|digest)|transfer-encoding|connection|keep-alive|etag|:.*")
 """Headers that describe one transfer, and would be false in a replay."""
 
 
@@ -39,6 +39,12 @@ def portable(url: str, status: int, headers: list[dict[str, str]], body: bytes) 
     return SiteAnswer(endpoint_of(url), status, kept, body)
 
 
+def from_json(stored: dict[str, Any]) -> SiteAnswer:
+    return portable(
+        stored["url"], stored["status"], stored.get("headers", []), base64.b64decode(stored.get("body", ""))
+    )
+
+
 def _overlay(earlier: Any, later: Any) -> Any:
     if not isinstance(earlier, dict) or not isinstance(later, dict):
         return later
@@ -58,9 +64,7 @@ def _join_bodies(answers: list[SiteAnswer]) -> bytes:
 def bridge(stored: list[dict[str, Any]], url: str, *, after: int, to: int) -> SiteAnswer | None:
     """One answer that takes a page over a gap of generations; None if the answers of this endpoint do not cover it."""
     answers = [
-        portable(it["url"], it["status"], it.get("headers", []), base64.b64decode(it.get("body", "")))
-        for it in stored
-        if after < it["generation"] <= to and endpoint_of(it["url"]) == endpoint_of(url)
+        from_json(it) for it in stored if after < it["generation"] <= to and endpoint_of(it["url"]) == endpoint_of(url)
     ]
     if not answers or len(answers) != to - after:
         return None

@@ -9,13 +9,13 @@ from typing import Literal
 
 from .._errors import PSPError
 from .._types import State
-from .answers import SiteAnswer, bridge
+from .answers import SiteAnswer, bridge, from_json
 from .driver import HeldRequest
 from .logins import Logins, Parts
 from .patterns import matches
 from .reasons import Advice, Reason, not_logged_in
 from .states import host_of
-from .tokens import NO_GENERATION, Step, spends_nothing
+from .tokens import NO_GENERATION, Step, has_expired, spends_nothing
 
 _STORE_TIMEOUT = 5.0
 """How long a page may take to store an answer. After that, other agents go on with the stored answer."""
@@ -164,8 +164,11 @@ class Rotations:
             return "restore"
         if generation == status.generation:
             return _Login(Reason.INTERRUPTED) if refresh.is_sent else "send"
-        answer = bridge(sites.body.get("answers", []), request.content.url, after=generation, to=status.generation)
-        if answer:
+        stored = sites.body.get("answers", [])
+        answer = bridge(stored, request.content.url, after=generation, to=status.generation)
+        is_saved = status.saved_generation == status.generation
+        # A page that refreshes only once would log out with an expired token. After a restore, its own request leaves.
+        if answer and not (is_saved and has_expired(from_json(stored[-1]), time.time())):
             return _Replay(answer, status.generation)
         return "restore" if status.saved_generation > generation else _Login(Reason.UNSAVED)
 

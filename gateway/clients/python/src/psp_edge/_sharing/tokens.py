@@ -4,11 +4,13 @@ The package does not know how a site's script keeps its tokens. So it looks for 
 state or request counts as behind: that costs a replay, while the opposite error would spend a token twice.
 """
 
+import base64
 import json
 import re
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from email.utils import mktime_tz, parsedate_tz
 from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -126,6 +128,26 @@ def spends_nothing(request: SiteRequest) -> bool:
     """Whether a request to a refresh endpoint spends no refresh token: a preflight, or another grant of OAuth."""
     grants = [it.value for it in _sent_fields(request) if re.fullmatch(r"(?i)grant_?type", it.name)]
     return request.method == "OPTIONS" or (bool(grants) and "refresh" not in grants[0].lower())
+
+
+def has_expired(answer: SiteAnswer, now: float) -> bool:
+    """Whether a token of an answer is known to have expired: by a JWT's `exp`, `expires_in` or a cookie's `Max-Age`."""
+    lines = [line for name, line in answer.headers if name == "set-cookie"]
+    lines = [line for line in lines if any(it.is_secret for it in _leaves(*_cookie_pair(line)))]
+    fields = _body_fields(answer.body.decode(errors="replace")) + _pair_fields(map(_cookie_pair, lines))
+    lifetimes = [it.value for it in fields if re.fullmatch(r"(?i)expires_?in", it.name)]
+    lifetimes += [age for line in lines for age in re.findall(r"(?i);\s*max-age=(\d+)", line)]
+    issued = parsedate_tz(dict(answer.headers).get("date", ""))
+    ends = []
+    for lifetime in lifetimes:
+        with suppress(ValueError, OverflowError):
+            if issued and float(lifetime) > 0:
+                ends.append(mktime_tz(issued) + float(lifetime))
+    for field in fields:
+        with suppress(ValueError, TypeError, KeyError, OverflowError):
+            if jwt := re.match(r"eyJ[\w-]*\.([\w-]+)\.", field.value):
+                ends.append(float(json.loads(base64.urlsafe_b64decode(jwt[1] + "=="))["exp"]))
+    return any(end <= now for end in ends)
 
 
 class Step:

@@ -102,7 +102,7 @@ class Requests:
             return
         handler = self._runtime.expose(self._route)
         await done(self._context.route(lambda url: self._is_paused or self._is_refresh(url), handler))
-        self.held = HeldRoutes(self._runtime, self._context)
+        self.held = HeldRoutes(self._runtime, self._context, self._is_refresh)
 
     @asynccontextmanager
     async def unloaded(self, pages: list[Any]) -> AsyncIterator[None]:
@@ -160,7 +160,7 @@ class Requests:
         if self._is_refresh(response.url) and response.request not in self._seen:
             self._interceptor.warn(
                 f"A request to {endpoint_of(response.url)} was not shared, and may have spent the token. "
-                "In your own routes, call route.fallback() in place of route.continue_()."
+                "Unless a route of yours has answered it, a redirect has led there: use `exclusive`."
             )
 
     def _call_api(self, call: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:

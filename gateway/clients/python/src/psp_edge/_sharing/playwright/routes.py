@@ -1,9 +1,12 @@
 """Keeps held requests from escaping. Chromium sends one as it is when its tab closes or its route is removed."""
 
+import inspect
 from collections.abc import Callable
 from typing import Any
+from weakref import WeakValueDictionary
 
 from ..._browser import done
+from ..._errors import PSPError
 from ..runtime import Runtime
 from .traffic import frame_of
 
@@ -27,16 +30,46 @@ async def unload(page: Any) -> None:
             return
 
 
-class HeldRoutes:
-    """Wraps `page.close` and `context.unroute_all`. The routes that the context has at this time stay for good."""
+class _GuardedRoute:
+    """A refresh request as the user's handlers get it: they can answer or abort it, but not send it themselves."""
 
-    def __init__(self, runtime: Runtime, context: Any) -> None:
-        self._runtime = runtime
+    def __init__(self, runtime: Runtime, route: Any) -> None:
+        self._route = route
+        self.request, self.abort, self.fulfill = route.request, route.abort, route.fulfill
+        self.continue_ = self.fallback = runtime.expose(self._fall_back)
+
+    def fetch(self, **_options: object) -> None:
+        raise PSPError("route.fetch() would spend the refresh token of all agents: call route.continue_() for it.")
+
+    async def _fall_back(self, *, headers: dict[str, str] | None = None, **options: object) -> None:
+        # The browser would keep its cookies, whatever headers the handler gives.
+        if headers is not None and (cookie := (await done(self.request.all_headers())).get("cookie")):
+            headers = {**headers, "cookie": cookie}
+        await done(self._route.fallback(headers=headers, **options))
+
+
+def _call_handler(handler: Callable[..., Any], route: object, request: object) -> Any:
+    """Passes as many arguments as the handler takes, as Playwright does."""
+    for arguments in ((route, request), (route,)):
+        try:
+            inspect.signature(handler).bind(*arguments)
+        except (TypeError, ValueError):
+            continue
+        return handler(*arguments)
+    return handler()
+
+
+class HeldRoutes:
+    """Wraps `page.close` and the methods for routes. The routes that the context has at this time stay for good."""
+
+    def __init__(self, runtime: Runtime, context: Any, is_refresh: Callable[[str], bool]) -> None:
+        self._runtime, self._is_refresh = runtime, is_refresh
+        self._guard_handlers(context)
         self._by_request: dict[Any, Any] = {}
         context.on("response", lambda response: self._by_request.pop(response.request, None))
-        context.on("page", self._guard_close)
+        context.on("page", self._guard_page)
         for page in context.pages:
-            self._guard_close(page)
+            self._guard_page(page)
 
         add_route = context.route
         urls: set[object] = set()
@@ -61,7 +94,22 @@ class HeldRoutes:
                 self._by_request.pop(request, None)
                 await attempt(route.abort)
 
-    def _guard_close(self, page: Any) -> None:
+    def _guard_handlers(self, owner: Any) -> None:
+        add, remove = owner.route, owner.unroute
+        wrappers: WeakValueDictionary[object, Callable[..., Any]] = WeakValueDictionary()
+
+        def add_guarded(url: object, handler: Callable[..., Any], **options: object) -> Any:
+            def wrapper(route: Any, request: Any) -> Any:
+                given = _GuardedRoute(self._runtime, route) if self._is_refresh(request.url) else route
+                return _call_handler(handler, given, request)
+
+            return add(url, wrappers.setdefault(handler, wrapper), **options)
+
+        owner.route = add_guarded
+        owner.unroute = lambda url, handler=None: remove(url, wrappers.get(handler, handler))
+
+    def _guard_page(self, page: Any) -> None:
+        self._guard_handlers(page)
         close = page.close
 
         async def unload_and_close(**options: object) -> None:
