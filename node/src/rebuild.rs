@@ -20,12 +20,13 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::id::NodeId;
-use raft::host::{ClusterChangeError, known_peers, rejoin};
+use raft::host::{ClusterChangeError, REPLACEMENT_REFUSED, known_peers, rejoin};
 use raft::transport::ca::Identity;
 use storage::disk::RealDisk;
 use tokio::time::sleep;
@@ -240,6 +241,22 @@ async fn request_identity(
     let disk = RealDisk::open(&own)
         .or_problem(Exit::Rebuild, || format!("cannot use {}", own.display()))?;
     let disk = Arc::new(disk);
+    let cluster = join::cluster_name(config)?;
+    let ask = |address| {
+        let request = join::join_request(config, cluster.clone(), Some(old.node()));
+        rejoin(address, old, request, Arc::<RealDisk>::clone(&disk))
+    };
+    Ok(ask_peers(peers, ask).await?.identity)
+}
+
+/// Calls `ask` with the addresses of the peers until one admits the node, or refuses its role or region.
+async fn ask_peers<T, Answer>(
+    peers: &[String],
+    ask: impl Fn(SocketAddr) -> Answer,
+) -> Result<T, Problem>
+where
+    Answer: Future<Output = Result<T, ClusterChangeError>>,
+{
     let mut last = Problem::new(
         Exit::Unavailable,
         "no other node has an address that can be resolved",
@@ -251,10 +268,15 @@ async fn request_identity(
         for peer in peers {
             let addresses = tokio::net::lookup_host(peer).await.into_iter().flatten();
             for address in addresses {
-                let request =
-                    join::join_request(config, join::cluster_name(config)?, Some(old.node()));
-                match rejoin(address, old, request, Arc::<RealDisk>::clone(&disk)).await {
-                    Ok(joined) => return Ok(joined.identity),
+                match ask(address).await {
+                    Ok(admitted) => return Ok(admitted),
+                    // A peer of 0.9.0 or before would remove the old node without this check.
+                    Err(ClusterChangeError::Refused(reason))
+                        if reason.starts_with(REPLACEMENT_REFUSED) =>
+                    {
+                        let problem = admission_problem(ClusterChangeError::Refused(reason));
+                        return Err(problem.with_exit(Exit::Config));
+                    }
                     Err(error) => {
                         tracing::warn!(
                             peer,
@@ -382,6 +404,21 @@ mod tests {
         assert_eq!(kept.as_deref(), Some("not deleted yet"));
         let log = text(data, "damaged/log/segment");
         assert_eq!(log.as_deref(), Some("old log"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_refused_replacement_keeps_a_rebuild_from_asking_the_next_peer() {
+        let peers = ["127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned()];
+        for (prefix, expected) in [("", Ok(2)), (REPLACEMENT_REFUSED, Err(Exit::Config))] {
+            let ask = |address: SocketAddr| {
+                std::future::ready(match address.port() {
+                    1 => Err(ClusterChangeError::Refused(format!("{prefix}a reason"))),
+                    port => Ok(port),
+                })
+            };
+            let end = ask_peers(&peers, ask).await;
+            assert_eq!(end.map_err(|problem| problem.exit()), expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]

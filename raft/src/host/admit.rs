@@ -361,7 +361,8 @@ async fn grant(
         // The old certificate counts as a token, but only for a rebuild of this node, and not if the node was removed.
         Some(node) => {
             let replaces = Some(node).filter(|old| !inner.is_removed(*old));
-            if let Some(old) = replaces {
+            // This refusal ends the rebuild, so it must not come from a map that is behind and lacks the node.
+            if let Some(old) = replaces.filter(|old| inner.map().nodes.contains_key(old)) {
                 replacement::check_kind(inner, old, role, request.region)
                     .map_err(ClusterChangeError::Refused)?;
             }
