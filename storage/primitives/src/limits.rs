@@ -25,6 +25,9 @@ pub const MAX_REMEMBERED_REQUESTS: usize = 1024;
 pub const IDEMPOTENCY_TTL: Duration = Duration::from_hours(24);
 /// Maximum number of remembered idempotency keys of a tenant in one slot; more get 429.
 pub const MAX_IDEMPOTENCY_KEYS: u64 = 10_000;
+/// From so many keys in a slot on, a write that may be skipped gets 429 for a new key. Its client saves often and can go
+/// without one. The other half stays for other writes and for repetitions.
+pub const MAX_KEYS_FOR_SKIPPABLE_WRITES: u64 = 5_000;
 /// How long an expired session can be renewed before it is purged. In log time.
 pub const PURGE_AFTER: Duration = Duration::from_hours(24);
 /// How long a tombstone is kept. In log time.

@@ -1,6 +1,7 @@
 //! Writes of the content that a session has already: in order, after lost answers, in old formats, and across a move.
 
 use futures::future::join_all;
+use interface::Refused;
 use model::format::Format;
 use model::id::{NodeId, SessionKey};
 use model::shard::{self, Record};
@@ -67,6 +68,35 @@ async fn a_save_is_not_skipped_because_of_content_that_is_being_replaced() {
     assert_eq!(last.unwrap().version, version(3));
     let stored = read(&region, 1, session).await.unwrap();
     assert_eq!(stored.sections.summary().name, "a");
+}
+
+#[tokio::test]
+async fn saves_that_may_be_skipped_leave_half_of_the_keys_to_other_writes() {
+    let region = region(1, 1);
+    let session = create_session(&region, BODY).await;
+    region.group(session).damage(NodeId(1), |state| {
+        let key = model::state::Key::IdempotencyCount(TENANT, session.slot());
+        let count = model::limits::MAX_KEYS_FOR_SKIPPABLE_WRITES - 1;
+        model::state::StateWrite::put(state, key, model::codec::encode(&count));
+    });
+    let send = |name: &str, key: Option<u8>, may_skip: bool| {
+        let mut request = save(&*region.clock, session, &format!(r#"{{"name":"{name}"}}"#));
+        request.options.skip_unchanged = may_skip;
+        request.idempotency = key.map(|key| shard::IdempotencyTag {
+            key: [key; 32],
+            fingerprint: [key; 32],
+        });
+        region.write(1, request)
+    };
+    assert_eq!(send("b", Some(1), true).await.unwrap().version, version(2));
+    assert!(matches!(
+        send("c", Some(2), true).await,
+        Err(Failure::Refused(Refused::TooManyRequests { .. }))
+    ));
+    assert_eq!(send("b", Some(3), true).await.unwrap().version, version(2));
+    assert_eq!(send("c", None, true).await.unwrap().version, version(3));
+    assert_eq!(send("d", Some(4), false).await.unwrap().version, version(4));
+    assert!(send("b", Some(1), true).await.unwrap().replayed);
 }
 
 #[tokio::test]

@@ -58,6 +58,18 @@ pub fn outcome_of_key(
     }))
 }
 
+/// The number of a tenant's keys in a slot.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn idempotency_count(
+    state: &impl StateRead,
+    tenant: TenantId,
+    slot: Slot,
+) -> Result<u64, StateError> {
+    counter(state, &Key::IdempotencyCount(tenant, slot))
+}
+
 /// The outcome that the key determines: that of the earlier request, or a refusal. `None` if the key can be used.
 pub(super) fn known_outcome(
     state: &impl StateRead,

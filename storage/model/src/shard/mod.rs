@@ -104,7 +104,7 @@ pub use encryption_keys::{
 pub use equal_versions::{EqualVersions, Touch};
 pub use erase::{Erase, Erasure, erasure, has_remains};
 pub use former_sessions::{FormerSession, former_sessions};
-pub use idempotency::{IdempotencyOutcome, IdempotencyTag, outcome_of_key};
+pub use idempotency::{IdempotencyOutcome, IdempotencyTag, idempotency_count, outcome_of_key};
 pub use indexed_sites::{SITES_INDEXED, has_unindexed_sites};
 pub use invoices::InvoiceSource;
 pub use key_seats::most_keys;

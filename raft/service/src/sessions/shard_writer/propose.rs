@@ -2,8 +2,8 @@
 //!
 //! A small change releases its session's write lock as soon as it is in the group's queue, so that the next change can
 //! build on it (`queue.rs`). A change with chunks (`chunks.rs`) keeps the lock until it ends. Before the proposal, only
-//! the tenant's spending cap (`spending_caps/`) and its limits of stored bytes (`storage_limits.rs`) and of chunks
-//! without a reference can refuse a change.
+//! the tenant's spending cap (`spending_caps/`) and its limits of stored bytes (`storage_limits.rs`), of idempotency keys
+//! and of chunks without a reference can refuse a change.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use futures::future::FutureExt as _;
 use interface::{Refused, StoredSession, WriteOp, WriteReply, WriteReport, wait_released};
 use model::codec::Blob;
 use model::id::{SessionId, SessionKey, Version};
-use model::shard::{Command, IndexToken, Live, Outcome, Record, Rejection, Rename, Touch};
+use model::limits::MAX_KEYS_FOR_SKIPPABLE_WRITES;
+use model::shard::{self, Command, IndexToken, Live, Outcome, Record, Rejection, Rename, Touch};
 use model::sharing::SharingRefusal;
 use model::tagged::Added;
 use model::tenant::Policy;
@@ -27,7 +28,7 @@ use super::{
 use crate::billing::spending_caps::Activity;
 use crate::encryption::content::ContentError;
 use crate::encryption::index_tokens::IndexTokenizer;
-use crate::error::{NotReadyReason, TryError};
+use crate::error::{NotReadyReason, RETRY_AFTER, TryError};
 use crate::node::view::View;
 use crate::sessions::cache::DecryptedDocument;
 use crate::sessions::queue::{ChangeInProgress, Pipelined, WriteLock};
@@ -60,13 +61,23 @@ impl ShardWriter {
         }
     }
 
-    /// Proposes a change, if the tenant's storage limit permits it.
+    /// Proposes a change, if the tenant's limits of idempotency keys and of storage permit it.
     pub(super) async fn propose(
         &self,
         job: &WriteJob<'_>,
         change: Change,
         write_lock: WriteLock,
     ) -> Result<RoundResult, TryError> {
+        if job.wants_to_skip() && job.request.idempotency.is_some() {
+            let (tenant, slot) = (job.request.tenant, job.request.session.slot());
+            let count = shard::idempotency_count(&View::of(job.group)?, tenant, slot)?;
+            if count >= MAX_KEYS_FOR_SKIPPABLE_WRITES {
+                let retry_after = RETRY_AFTER;
+                return Ok(RoundResult::Refuse(Refused::TooManyRequests {
+                    retry_after,
+                }));
+            }
+        }
         let after = u64::try_from(change.plain.sections.len()).unwrap_or(u64::MAX);
         let _room = match self
             .storage_limits
