@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use environment::console;
-use environment::exit::{Exit, Problem};
+use environment::exit::{Exit, Problem, chain};
 use model::id::SessionKey;
 use serde::{Deserialize, Serialize};
 
@@ -204,7 +204,7 @@ pub(crate) async fn claim(
 
 /// Lets a cluster succeed the owner, if the backup that was restored into it is one of the owner or of a predecessor.
 /// Returns whether the cluster may write here now.
-pub(crate) async fn add_successor(
+async fn add_successor(
     place: &BackupStore,
     set: &BackupSet,
     successor: &str,
@@ -282,4 +282,34 @@ async fn lists_any(
         }
     }
     Ok(false)
+}
+
+/// After a whole restore, the cluster may succeed the owner of the place. A cluster with a namesake of one of the
+/// backup's tenants may be unrelated, such as staging.
+pub(crate) async fn hand_over(
+    source: &SourceCluster<'_>,
+    place: &BackupStore,
+    set: &BackupSet,
+    is_whole: bool,
+    has_namesake: bool,
+) {
+    let cluster = &source.cluster.cluster;
+    if *cluster == set.cluster {
+        return;
+    }
+    let why = if has_namesake {
+        "a tenant of this cluster matches the backup's only by number and name".to_owned()
+    } else if is_whole {
+        match add_successor(place, set, cluster).await {
+            Ok(true) => return,
+            Ok(false) => "the backup is not one of the place's owner".to_owned(),
+            // A place that is read-only fails no restore.
+            Err(problem) => chain(&problem),
+        }
+    } else {
+        "the restore is not whole".to_owned()
+    };
+    console::note(&format!(
+        "{why}: unless this cluster has the place already, its first backup there needs --adopt"
+    ));
 }

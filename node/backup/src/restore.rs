@@ -164,7 +164,6 @@ pub async fn restore(
     wanted: RestoreOptions,
 ) -> Result<Restored, Problem> {
     check_proof(servers, place, set).await?;
-    owner::warn_of_drill(place, set).await;
     let source = SourceCluster::open(servers).await?;
     let kept = Tenants::read(place.get(&set.tenants).await?)?;
     let there = Tenants::read(read_tenants(&source).await?.frames.into())?;
@@ -213,41 +212,25 @@ pub async fn restore(
     .await?;
     restored.missing = set.missing;
     restore_groups(servers, place, set, &mut restored).await?;
-    hand_over(&source, place, set, &restored, there.has_namesake_of(&kept)).await;
-    let skipped = std::mem::take(&mut restored.maybe_skipped);
-    let deleted = check::or_unchecked(deleted::among(&source, skipped).await)?;
-    restored.findings.set_deleted(&deleted);
-    Ok(restored)
+    let has_namesake = there.has_namesake_of(&kept);
+    conclude(&source, place, set, restored, has_namesake).await
 }
 
-/// After a whole restore, the cluster may succeed the owner of the place. A cluster with a namesake of one of the
-/// backup's tenants may be unrelated, such as staging.
-async fn hand_over(
+/// Hands the place over, and tells what the restore has not brought back.
+async fn conclude(
     source: &SourceCluster<'_>,
     place: &BackupStore,
     set: &BackupSet,
-    restored: &Restored,
+    mut restored: Restored,
     has_namesake: bool,
-) {
-    let cluster = &source.cluster.cluster;
-    if *cluster == set.cluster {
-        return;
-    }
-    let why = if has_namesake {
-        "a tenant of this cluster matches the backup's only by number and name".to_owned()
-    } else if restored.findings.is_intact() && restored.left_out().is_empty() {
-        match owner::add_successor(place, set, cluster).await {
-            Ok(true) => return,
-            Ok(false) => "the backup is not one of the place's owner".to_owned(),
-            // A place that is read-only fails no restore.
-            Err(problem) => chain(&problem),
-        }
-    } else {
-        "the restore is not whole".to_owned()
-    };
-    console::note(&format!(
-        "{why}: unless this cluster has the place already, its first backup there needs --adopt"
-    ));
+) -> Result<Restored, Problem> {
+    owner::warn_of_drill(place, set).await;
+    let is_whole = restored.findings.is_intact() && restored.left_out().is_empty();
+    owner::hand_over(source, place, set, is_whole, has_namesake).await;
+    let skipped = std::mem::take(&mut restored.maybe_skipped);
+    let deleted = check::or_unchecked(deleted::among(source, skipped).await)?;
+    restored.findings.set_deleted(&deleted);
+    Ok(restored)
 }
 
 /// The backup without the ledgers of shards in which they are damaged. Their tenants are restored without a ledger.

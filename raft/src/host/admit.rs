@@ -361,8 +361,12 @@ async fn grant(
         // The old certificate counts as a token, but only for a rebuild of this node, and not if the node was removed.
         Some(node) => {
             let replaces = Some(node).filter(|old| !inner.is_removed(*old));
-            // This refusal ends the rebuild, so it must not come from a map that is behind and lacks the node.
-            if let Some(old) = replaces.filter(|old| inner.map().nodes.contains_key(old)) {
+            if let Some(old) = replaces {
+                // A refused replacement ends the rebuild. This map may only be behind, so the next peer is asked.
+                if !inner.map().nodes.contains_key(&old) {
+                    let reason = format!("this node does not know node {old} yet");
+                    return Err(ClusterChangeError::Refused(reason));
+                }
                 replacement::check_kind(inner, old, role, request.region)
                     .map_err(ClusterChangeError::Refused)?;
             }

@@ -39,6 +39,10 @@ pub fn splice(
 
 /// What a splice does with the entries that have no site.
 #[derive(Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "one input and two independent findings"
+)]
 pub(crate) struct Siteless {
     is_taken: bool,
     /// Whether the splice has ignored the change of such an entry.
