@@ -240,7 +240,7 @@ for (const mode of MODES) {
     const { site, tab, beginRefresh, expect } = await loggedIn(t, mode);
     await tab(async (page) => {
       await beginRefresh(page);
-      await page.reload();
+      await Promise.all([page.waitForRequest('**/api/refresh'), page.reload()]);
       site.release();
       assert.ok(await call(page));
     });
