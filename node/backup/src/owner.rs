@@ -286,6 +286,10 @@ async fn lists_any(
 
 /// After a whole restore, the cluster may succeed the owner of the place. A cluster with a namesake of one of the
 /// backup's tenants may be unrelated, such as staging.
+#[expect(
+    clippy::fn_params_excessive_bools,
+    reason = "its one caller names both"
+)]
 pub(crate) async fn hand_over(
     source: &SourceCluster<'_>,
     place: &BackupStore,

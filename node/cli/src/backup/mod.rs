@@ -76,13 +76,8 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             } else {
                 cluster_if_any(context).await
             };
-            run_verify(
-                cluster.as_ref().map_err(String::clone),
-                &place,
-                &set,
-                output,
-            )
-            .await
+            let cluster = cluster.as_ref().map_err(String::clone);
+            run_verify(cluster, &place, &set, output).await
         }
         BackupCommand::Restore {
             from,
