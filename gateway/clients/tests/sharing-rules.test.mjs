@@ -4,10 +4,14 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
-import { PSP } from '../js/dist/index.js';
+import { PSP, PSPError } from '../js/dist/index.js';
 import { bridge, headersFor, textOf } from '../js/dist/sharing/answers.js';
+import { SessionApi } from '../js/dist/sharing/api.js';
+import { logIn, passes } from '../js/dist/sharing/playwright/callbacks.js';
 import { matches } from '../js/dist/sharing/patterns.js';
-import { Step, TokenHistory, hasExpired, spendsNothing } from '../js/dist/sharing/tokens.js';
+import {
+  Step, TokenHistory, hasExpired, losesLogin, losesSecret, rotates, spendsNothing,
+} from '../js/dist/sharing/tokens.js';
 
 const url = 'https://shop.example/api/refresh';
 const request = (body, cookie = '') => ({ url, method: 'POST', headers: { cookie }, body });
@@ -98,5 +102,38 @@ test('an answer expires with its JWT, its expires_in or its cookie', () => {
   for (const it of [answer({ access }), answer({ expires_in: 60 }, { date }), answer({}, cookie)]) {
     assert.deepEqual([hasExpired(it, 59_000), hasExpired(it, 60_000)], [false, true]);
   }
-  assert.ok(!hasExpired(answer({}, { date, 'set-cookie': 'access=gone; Max-Age=0' }), 60_000));
+  assert.ok(!hasExpired(answer({}, { date, 'set-cookie': 'access=gone; Max-Age=0' }), 29_000));
+});
+
+test('an answer that names no end is good for 30 seconds', () => {
+  const it = answer({ access: 'a1' }, { date: new Date(0).toUTCString() });
+  assert.deepEqual([hasExpired(it, 29_000), hasExpired(it, 30_000)], [false, true]);
+});
+
+test('a logout is told from a rotation', () => {
+  const jar = (name, value) => ({ cookies: [{ name, value }], origins: [] });
+  const judge = (later) => [losesLogin, losesSecret, rotates].map((rule) => rule(jar('refresh', 'r1'), later));
+  assert.deepEqual(judge(jar('visitor', 'v1')), [true, true, false]);
+  assert.deepEqual(judge(jar('refresh', 'r2')), [false, false, true]);
+});
+
+test('a save gives up its key when the slot has no room for it', async () => {
+  const send = async ({ idempotencyKey }) => {
+    if (idempotencyKey) throw new PSPError('full', { code: 'too_many_requests', status: 429, retryAfter: 3600 });
+    return { text: '{}', headers: new Map([['etag', '"1.2"']]) };
+  };
+  const api = new SessionApi({ transport: { send } }, 'shop');
+  assert.equal((await api.save('token', {}, { sites: ['shop.example'] })).version, '1.2');
+});
+
+test('`check` is repeated after the page has come to rest, and its timeout on a blank page names `url`', async () => {
+  let tries = 0;
+  assert.ok(await passes({}, () => ++tries > 5, async () => {}));
+  const late = () => Promise.reject(Object.assign(new Error('late'), { name: 'TimeoutError' }));
+  await assert.rejects(passes({ url: () => 'about:blank' }, late), /pass `url`/);
+});
+
+test('a page that never opens ends the login', async () => {
+  const context = { on() {}, pages: () => [], newPage: () => new Promise(() => {}) };
+  await assert.rejects(logIn(context, {}, { patterns: [], timeoutMs: 1 }), /Cannot open a page/);
 });

@@ -17,11 +17,13 @@ import { MODES, startRotatingSite } from './support/rotating-site.mjs';
 
 const RARE = { skip: !process.env.RARE && 'part of `make full`' };
 const warnings = [];
+const unverified = [];
 let cluster, browser, psp;
 let names = 0;
 
 const client = () => new PSP({
-  endpoint: cluster.env.PSP_ENDPOINT, apiKey: cluster.env.PSP_API_KEY, onWarning: (warning) => warnings.push(warning),
+  endpoint: cluster.env.PSP_ENDPOINT, apiKey: cluster.env.PSP_API_KEY,
+  onWarning: (warning) => (/saved unverified/.test(warning) ? unverified : warnings).push(warning),
 });
 
 before(async () => {
@@ -371,4 +373,25 @@ test('an idle page is restored if the stored answer has expired', RARE, async (t
     await Promise.all([idle.waitForEvent('framenavigated'), call(idle)]);
   });
   expect({ logins: 1, rotations: 2 });
+});
+
+test('without `check`, a login, an unshared rotation and a logout warn', RARE, async (t) => {
+  const { site, tab, health } = await setUp(t, 'localStorage');
+  unverified.length = 0;
+  await tab((page) => (site.expire(), call(page)), { refresh: undefined });
+  await tab((page) => page.evaluate('localStorage.clear(); localStorage.visitor = 1'));
+  assert.match(warnings.join(), /no pattern matched.*removed the credentials/);
+  assert.deepEqual([await health(), unverified.length], ['needs_login', 1]);
+});
+
+test('a page that logs out after a replay leaves the stored login', RARE, async (t) => {
+  const { site, tab, expect } = await setUp(t, 'localStorage');
+  await tab(async (idle) => {
+    await tab((page) => (site.expire(), call(page)));
+    await call(idle);
+    await idle.evaluate('localStorage.clear(); localStorage.visitor = 1');
+  });
+  assert.match(warnings.join(), /lost credentials/);
+  assert.ok(await tab(call));
+  expect({ logins: 1 });
 });

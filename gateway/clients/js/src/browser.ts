@@ -15,7 +15,7 @@ function openOrigins(context: BrowserContext): string[] {
 }
 
 /** Bounds a step, and turns Playwright's errors into ours. */
-async function step<T>(what: string, timeoutMs: number, work: Promise<T>): Promise<T> {
+export async function step<T>(what: string, timeoutMs: number, work: Promise<T>): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_, reject) => {
     timer = setTimeout(reject, timeoutMs, new Error(`not done within ${timeoutMs} ms`));

@@ -88,7 +88,14 @@ def sites(shop: Shop) -> Any:
 
 
 class TestSynchronousUse:
+    def test_a_logout_without_check_needs_a_login(self, browser: Browser, shop: Shop) -> None:
+        options = shop.options(check=None)
+        with pytest.warns(PSPWarning, match="removed the cred"), PSP().use(shop.name, browser, **options) as context:
+            shop.open(context).evaluate("localStorage.clear(); localStorage.visitor = 1")
+        assert sites(shop)["sites"]["127.0.0.1"]["health"] == "needs_login"
+
     @pytest.mark.parametrize("mode", ["cookies", "memory"])
+    @pytest.mark.filterwarnings("ignore:.*saved unverified")
     def test_two_agents_of_a_thread_share_each_rotation(self, browser: Browser, make_shop: MakeShop, mode: str) -> None:
         psp, shop = PSP(), make_shop(mode)
         with psp.use(shop.name, browser, **shop.options(check=None)) as one, psp.use(shop.name, browser) as other:
@@ -108,6 +115,7 @@ class TestSynchronousUse:
         assert shop.control("counts")["rotations"] >= 4
         assert browser.contexts == []
 
+    @pytest.mark.filterwarnings("ignore:.*saved unverified")
     def test_a_call_returns_after_its_refresh_is_saved_and_pages_follow_other_logins(
         self, browser: Browser, shop: Shop
     ) -> None:
@@ -141,6 +149,7 @@ class TestSynchronousUse:
         with pytest.raises(NotLoggedInError, match="status 401"), use as context:
             shop.open(context)
 
+    @pytest.mark.filterwarnings("ignore:.*saved unverified")
     def test_an_exclusive_agent_renews_its_lock_and_saves_after_an_error(
         self, browser: Browser, make_shop: MakeShop
     ) -> None:

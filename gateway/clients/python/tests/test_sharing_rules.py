@@ -16,7 +16,16 @@ from psp_edge import PSP, AsyncPSP, PSPError
 from psp_edge._sharing.answers import SiteAnswer, bridge, headers_for
 from psp_edge._sharing.patterns import matches
 from psp_edge._sharing.states import host_of
-from psp_edge._sharing.tokens import SiteRequest, Step, TokenHistory, has_expired, spends_nothing
+from psp_edge._sharing.tokens import (
+    SiteRequest,
+    Step,
+    TokenHistory,
+    has_expired,
+    loses_login,
+    loses_secret,
+    rotates,
+    spends_nothing,
+)
 
 URL = "https://shop.example/api/refresh"
 NO_ROUTE = Reply(404, {"code": "route_not_found", "error": "No such route"})
@@ -139,4 +148,11 @@ def test_an_answer_expires_with_its_first_token() -> None:
     ]
     assert all(has_expired(it, 100) and not has_expired(it, 99) for it in until_100)
     unknown = [answer({"expires_in": 60}), answer({"expires_in": "soon", "access": "eyJ9.x.x"}, date)]
-    assert not any(has_expired(it, 1_000) for it in unknown)
+    assert [has_expired(it, now) for it in unknown for now in (69, 70)] == [False, False, False, True]
+
+
+def test_a_logout_is_told_from_a_rotation() -> None:
+    pairs = [("refresh", "r1"), ("visitor", "v1"), ("refresh", "r2")]
+    first, *later = [{"cookies": [{"name": name, "value": value}], "origins": []} for name, value in pairs]
+    found = [[rule(first, it) for rule in (loses_login, loses_secret, rotates)] for it in later]
+    assert found == [[True, True, False], [False, False, True]]

@@ -110,6 +110,10 @@ export class Agent implements Interceptor {
       api.warn('No login is stored, so the work begins logged out. Pass `login` or `check` to prevent that.');
     } else if (reason !== undefined) return { snapshot, reason };
     api.id = snapshot.sites.body.id;
+    for (const host of snapshot.sites.body.id ? (settings.sites ?? []) : []) {
+      if (snapshot.sites.anyInGroup(copy.siteOf(host), ({ stored }) => stored)) continue;
+      api.warn(`\`sites\` has ${host}, but the session has nothing of that site. Check its spelling.`);
+    }
     for (const warning of snapshot.warnings) api.warn(warning);
     await this.#queue.run(async () => {
       if (this.#isOpen) return driver.restore(snapshot.state, () => true, () => copy.restored(snapshot));

@@ -241,6 +241,11 @@ export class SessionApi {
         if (!(error instanceof PSPError)) throw error;
         outcomeUnknown = error.outcomeUnknown ||= outcomeUnknown;
         this.#hasAnswered ||= error.status !== undefined && !hasCode(error, 'unexpected_answer', 'upgrading');
+        if (error.status === 429 && call.method === 'PUT' && !call.path && request.idempotencyKey && !outcomeUnknown) {
+          // The slot may have no room for another key. The lock fences a save without one.
+          request.idempotencyKey = undefined;
+          continue;
+        }
         const mayPass = hasCode(error, 'unreachable') || PASSING.has(error.status ?? 0);
         const pauseMs = Math.max(PAUSE_MS, (error.retryAfter ?? 0) * 1000);
         if (!mayPass || !this.#hasAnswered || performance.now() + pauseMs >= end) throw error;

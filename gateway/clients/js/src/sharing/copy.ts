@@ -28,6 +28,10 @@ export class WorkingCopy {
   readonly doubtful = new Set<string>();
   /** Sites that an exclusive agent has noted as refreshing for its whole work. */
   readonly noted = new Set<string>();
+  /** Sites with a request that a pattern has matched. */
+  readonly matched = new Set<string>();
+  /** Sites whose page has got a stored answer. If it logs out, the stored login may still be good. */
+  readonly replayed = new Set<string>();
   readonly #api: SessionApi;
   readonly #bases = new Map<string, string>();
   readonly #histories = new Map<string, TokenHistory>();

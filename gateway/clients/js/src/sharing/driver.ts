@@ -59,8 +59,8 @@ export interface Driver {
   restore(state: StorageState, has: HostFilter, restored: () => void): Promise<void>;
   /** Runs `check` in a new tab. `host` is the first one that the tab was sent to. */
   check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string }>;
-  /** Runs `login` and `check` in a clean context. Returns nothing if `check` is false. */
-  logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | undefined>;
+  /** Runs `login` and `check` in a clean context. Returns the address of the page if `check` is false. */
+  logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | { failedAt: string }>;
   /** Lets running requests end, and unloads all tabs. */
   unload(): Promise<void>;
   /** Closes the context, so that the work fails at its next step. */

@@ -111,10 +111,10 @@ export class Logins {
   async logIn(token: string, failed: Snapshot, site = this.home): Promise<void> {
     const { api, copy, driver, settings } = this.#parts;
     const refuse = (reason: string) => notLoggedIn(api.name, site, reason, ADVICE.mendLogin);
-    let login: NewLogin | undefined;
+    let login: NewLogin | { failedAt: string };
     try {
       login = await driver.logIn(this.#guessPage(failed.state), this.patterns);
-      if (!login) throw refuse(REASONS.loginFailed);
+      if ('failedAt' in login) throw refuse(`${REASONS.loginFailed} (${REASONS.timing(login.failedAt)})`);
     } catch (error) {
       // The user needs the error of the login more than that of the report.
       await this.report('needs_login', failed.version, site).catch(() => undefined);
@@ -128,10 +128,11 @@ export class Logins {
     // For a free name, only the server knows that www.shop.example has the cookies of shop.example.
     const tailOf = (host: string) => host.split('.').slice(-2).join('.');
     if (!sitesIn(state, copy.known).some((it) => sites.map(tailOf).includes(tailOf(it)))) {
-      throw refuse(REASONS.loginEmpty);
+      throw refuse(REASONS.loginEmpty + (settings.sites ? ` (\`sites\` is ${settings.sites.join(', ')})` : ''));
     }
     const save = { sites, refresh: settings.refresh, group: group.length > 1 ? group : undefined };
     if ((await api.save(token, state, save)).kept.length > 0) throw refuse(REASONS.loginSpent);
+    if (!settings.hasCheck) api.warn('The result of `login` was saved unverified. Pass `check` to verify it.');
     this.count++;
   }
 

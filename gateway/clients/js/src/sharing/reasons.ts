@@ -12,6 +12,7 @@ export const REASONS = {
   unanswered: 'the site did not answer the refresh request, so its token may be spent',
   refused: (status: number) => `the site answered the refresh request with status ${status}`,
   loginFailed: '`check` returned false after `login`, so nothing was saved',
+  timing: (page: string) => `at ${page}; if that page renders late, make \`check\` wait`,
   loginEmpty: '`login` left no cookies or storage for these sites, so nothing was saved',
   loginSpent: 'the new state has credentials that an earlier refresh has spent, so it was not saved',
   notRestored: 'the login does not work after a restore',

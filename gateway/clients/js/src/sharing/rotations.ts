@@ -91,6 +91,7 @@ export class Rotations {
     const given = settings.refresh !== undefined && involved.some(isWanted) ? [settings.refresh] : [];
     const pattern = [...stored, ...given].find((it) => matches(it, request.url));
     if (pattern === undefined) return undefined;
+    copy.matched.add(site);
     if (!stored.includes(pattern)) copy.sites = await api.configure(site, { refresh: [pattern] });
     const isGrouped = copy.groupOf(site).includes(pageSite);
     if (!isGrouped && copy.has(pageSite)) copy.sites = await api.configure(site, { group: [site, pageSite] });
@@ -201,6 +202,7 @@ export class Rotations {
     const { copy } = this.#parts;
     const { site } = refresh;
     const before = await this.#read(site);
+    copy.replayed.add(site);
     const state = await this.#deliver(refresh, answer, to, before);
     if (!state) return;
     if (isSame(before, copy.part(copy.baseline, site))) copy.rebase(copy.groupOf(site), state);

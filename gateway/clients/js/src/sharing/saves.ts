@@ -3,6 +3,9 @@
 import type { StorageState } from '../types.js';
 import type { Logins, Parts } from './logins.js';
 import { isProlonged, isSame, sitesIn } from './states.js';
+import { losesLogin, losesSecret, rotates } from './tokens.js';
+
+const ROTATION = 'If the site rotates its tokens, pass a `refresh` that matches its request, or `exclusive`.';
 
 /** The sites that the work has changed and may save, with their groups. */
 export function changedSites({ copy }: Parts, logins: Logins, state: StorageState): string[] {
@@ -26,6 +29,7 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
     const stored = await logins.load();
     const byBase = new Map<string | undefined, string[]>();
     const kept: string[] = [];
+    const loggedOut: string[] = [];
     const seen = new Set<string>();
     for (const site of changedSites(parts, logins, state)) {
       if (seen.has(site)) continue;
@@ -33,6 +37,15 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       for (const member of group) seen.add(member);
       const [ours, theirs] = [copy.part(state, site), copy.part(stored.state, site)];
       if (stored.sites.body.id && isSame(ours, theirs) && !isProlonged(ours, theirs)) continue;
+      const earlier = copy.part(copy.baseline, site);
+      if (!settings.hasCheck && group.some((it) => copy.replayed.has(it)) && losesSecret(earlier, ours)) {
+        api.warn(`A page of ${site} lost credentials after a shared refresh, so it was not saved. Pass \`check\`.`);
+        continue;
+      }
+      if (!settings.isExclusive && !group.some((it) => copy.matched.has(it)) && rotates(earlier, ours)) {
+        api.warn(`A refresh token of ${site} has changed, but no pattern matched a request. ${ROTATION}`);
+      }
+      if (!settings.hasCheck && losesLogin(earlier, ours)) loggedOut.push(...group);
       const isStale = copy.sites.anyInGroup(site, (status, member) =>
         unsafe.includes(member) ||
         status.generation !== copy.generation(member) ||
@@ -42,7 +55,7 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
         continue;
       }
       // After a replay, the baseline is a state that another agent has saved.
-      const merged = isSame(theirs, copy.part(copy.baseline, site)) ? stored.version : copy.base(site);
+      const merged = isSame(theirs, earlier) ? stored.version : copy.base(site);
       // Any change by an exclusive agent may be a rotation. A save without a base raises the generation.
       const base = settings.isExclusive ? undefined : merged;
       byBase.set(base, [...(byBase.get(base) ?? []), ...group]);
@@ -54,8 +67,13 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       const refresh = isFirst || settings.sites ? settings.refresh : undefined;
       kept.push(...(await api.save(token, state, { sites: [...sites, ...group], refresh, group, ...merge })).kept);
     }
+    for (const site of loggedOut.filter((it) => !kept.includes(it))) {
+      api.warn(`The work has removed the credentials of ${site}, so it needs a new login. Pass \`check\`.`);
+      await logins.report('needs_login', (await copy.inspect()).body.version, site);
+    }
     if (kept.length > 0) {
-      api.warn(`The changes to ${kept.join(', ')} were not saved: another agent or a refresh has changed the login.`);
+      const why = 'another agent or a refresh has changed the login';
+      api.warn(`The changes to ${kept.join(', ')} were not saved: ${why}. ${ROTATION}`);
     }
   });
 }

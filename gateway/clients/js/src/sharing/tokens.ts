@@ -17,6 +17,8 @@ const MAX_VALUES = 1_024;
 /** The time that a live page gets to store an answer that cannot be found in its storage. */
 const SHORT_GRACE_MS = 300;
 const LONG_GRACE_MS = 3_000;
+/** How long an answer that names no end counts as good. */
+const ASSUMED_LIFE_MS = 30_000;
 
 /** A request of a page. The names of its headers are in lower case, and `cookie` is among them. */
 export interface SiteRequest {
@@ -108,7 +110,7 @@ function jwtEnd(value: string): number {
   return Number(members(Buffer.from(claims, 'base64url').toString()).exp ?? NaN) * 1000;
 }
 
-/** Whether a token of an answer is known to have expired: by a JWT's `exp`, `expires_in` or a cookie's `Max-Age`. */
+/** Whether a token of an answer has expired: by a JWT's `exp`, `expires_in`, a cookie's `Max-Age`, or else its age. */
 export function hasExpired(answer: SiteAnswer, nowMs: number): boolean {
   const header = (wanted: string) => valuesOf(answer.headers.filter(({ name }) => name.toLowerCase() === wanted));
   const lines = header('set-cookie').filter((line) => pairFields([cookiePair(line)]).some(isSecret));
@@ -119,7 +121,27 @@ export function hasExpired(answer: SiteAnswer, nowMs: number): boolean {
   ].map(Number).filter((seconds) => seconds > 0);
   const issued = Date.parse(header('date')[0] ?? '');
   const ends = [...valuesOf(fields).map(jwtEnd), ...lifetimes.map((seconds) => issued + seconds * 1000)];
-  return ends.some((end) => end <= nowMs);
+  return ends.every(Number.isNaN) ? issued + ASSUMED_LIFE_MS <= nowMs : ends.some((end) => end <= nowMs);
+}
+
+/** Whether any secret of `earlier` has gone without a successor. */
+export function losesSecret(earlier: StorageState, state: StorageState): boolean {
+  const names = new Set(stateFields(state).map(({ name }) => name));
+  return stateFields(earlier).some((it) => isSecret(it) && !names.has(it.name));
+}
+
+/** Whether all refresh tokens of `earlier` have gone, or if it has none, all values that are named like credentials. */
+export function losesLogin(earlier: StorageState, state: StorageState): boolean {
+  const [old, fields] = [stateFields(earlier), stateFields(state)];
+  const named = old.filter((it) => isSecret(it) && SECRET_NAME.test(it.name) && !/[cx]srf/i.test(it.name));
+  const credentials = firstFilled(old.filter(isRefreshToken), named);
+  return credentials.length > 0 && !credentials.some(({ name }) => hasName(fields, name));
+}
+
+/** Whether a refresh token of `earlier` has got another value. */
+export function rotates(earlier: StorageState, state: StorageState): boolean {
+  const [fields, stored] = [stateFields(state), storedValues(state)];
+  return stateFields(earlier).some((it) => isRefreshToken(it) && hasName(fields, it.name) && !stored.has(it.value));
 }
 
 /** What one answer changes in a browser. */

@@ -1,7 +1,8 @@
 // Runs the user's `check` and `login`. A page that is still loading or refreshing is not taken for logged out.
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { BrowserContext, Page } from 'playwright-core';
-import { capture } from '../../browser.js';
+import { capture, step } from '../../browser.js';
 import { PSPError, invalid } from '../../errors.js';
 import type { NewLogin } from '../driver.js';
 import { endpointOf, matches } from '../patterns.js';
@@ -12,6 +13,8 @@ import { Traffic, frameOf } from './traffic.js';
 
 /** After each false `check`, the page gets so long without a request, and is asked again. */
 const RECHECK_QUIET_MS = [100, 300, 700];
+/** A page may render late without any request, so a false `check` is repeated for at least this long. */
+const RECHECK_MS = 5_000;
 /** The time in which a page stores an answer or sends its next request. */
 export const QUIET_MS = 150;
 
@@ -39,15 +42,27 @@ export async function visit(page: Page, url: string | undefined, guess: string |
   throw new PSPError(message, { code: 'site_failed' });
 }
 
+/** Runs a callback of the user, and explains a timeout on the blank page. */
+async function call(name: string, page: Page, callback?: (page: Page) => unknown): Promise<unknown> {
+  try {
+    return await callback?.(page);
+  } catch (error) {
+    if (!(error instanceof Error) || error.name !== 'TimeoutError' || page.url() !== 'about:blank') throw error;
+    throw invalid(`\`${name}\` failed on a blank page: pass \`url\`, or open a page in it. ${error.message}`);
+  }
+}
+
 /** Asks `check` until it is true or the page has come to rest. */
 export async function passes(
   page: Page,
   check: NonNullable<UseOptions<Page>['check']>,
   rest: (quietMs: number) => Promise<void>,
 ): Promise<boolean> {
-  for (const quietMs of [0, ...RECHECK_QUIET_MS]) {
-    if (quietMs > 0) await rest(quietMs);
-    const result: unknown = await check(page);
+  const end = performance.now() + RECHECK_MS;
+  for (let tries = 0; tries <= RECHECK_QUIET_MS.length || performance.now() < end; tries++) {
+    if (tries > RECHECK_QUIET_MS.length) await sleep(QUIET_MS);
+    if (tries > 0) await rest(RECHECK_QUIET_MS[tries - 1] ?? 0);
+    const result: unknown = await call('check', page, check);
     if (result === undefined) throw invalid('`check` returned nothing: return whether the page is logged in.');
     if (result) return true;
   }
@@ -59,7 +74,7 @@ export async function logIn(
   context: BrowserContext,
   { url, login, check }: UseOptions<Page>,
   { guess, patterns, timeoutMs }: { guess?: string; patterns: string[]; timeoutMs: number },
-): Promise<(NewLogin & { lastUrl: string }) | undefined> {
+): Promise<(NewLogin & { lastUrl: string }) | { failedAt: string }> {
   const [traffic, visited, refreshed] = [new Traffic(context), visitsOf(context), new Set<string>()];
   const isRefresh = (address: string) => patterns.some((pattern) => matches(pattern, address));
   let isSealed = false;
@@ -80,16 +95,16 @@ export async function logIn(
       throw new PSPError('The site did not answer a refresh during `login`. Try again later.', { code: 'site_failed' });
     }
   };
-  const page = await context.newPage();
+  const page = await step('open a page', timeoutMs, context.newPage());
   await visit(page, url, guess);
-  await login?.(page);
+  await call('login', page, login);
   await rest(QUIET_MS);
   const lastUrl = page.url();
   if (check) {
     // The same tab, because two tabs could each send the token. `check` may navigate, too.
     await visit(page, url, guess ?? frontPageOf(lastUrl));
     await rest(QUIET_MS);
-    if (!(await passes(page, check, rest))) return undefined;
+    if (!(await passes(page, check, rest))) return { failedAt: page.url().replace(/[?#].*|(?<=\/\/)[^/?#]*@/g, '') };
   }
   isSealed = true;
   await rest(QUIET_MS);

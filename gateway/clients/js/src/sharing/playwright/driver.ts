@@ -1,7 +1,7 @@
 // The protocol's `Driver` for a Playwright browser: one context for the work, and a clean one for each login.
 
 import type { Browser, BrowserContext, BrowserContextOptions, Page } from 'playwright-core';
-import { capture, rewrite } from '../../browser.js';
+import { capture, rewrite, step } from '../../browser.js';
 import { invalid } from '../../errors.js';
 import { lostOnCapture } from '../../losses.js';
 import type { StorageState } from '../../types.js';
@@ -94,11 +94,11 @@ export class PlaywrightDriver implements Driver {
     const { context, interceptor, requests } = this.#open;
     for (let attempt = 1; ; attempt++) {
       const { reloads } = requests;
-      const page = await context.newPage();
+      const page = await step('open a page', this.#timeoutMs, context.newPage());
       const visited = visitsOf(page);
       const [outcome] = await Promise.allSettled([this.#checkPage(page, guess ?? this.#loginPage)]);
       await interceptor.drain();
-      await page.close().catch(ignore);
+      await step('close a page', this.#timeoutMs, page.close()).catch(ignore);
       const isLoggedIn = outcome.status === 'fulfilled' && outcome.value;
       if (!isLoggedIn && requests.reloads !== reloads && attempt < MAX_CHECKS) continue;
       if (outcome.status === 'rejected') throw outcome.reason;
@@ -106,14 +106,14 @@ export class PlaywrightDriver implements Driver {
     }
   }
 
-  async logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | undefined> {
+  async logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | { failedAt: string }> {
     const context = await this.#newContext(undefined);
     try {
       const login = await logIn(context, this.#options, { guess, patterns, timeoutMs: this.#timeoutMs });
-      this.#loginPage = login && frontPageOf(login.lastUrl);
+      this.#loginPage = 'lastUrl' in login ? frontPageOf(login.lastUrl) : undefined;
       return login;
     } finally {
-      await context.close().catch(ignore);
+      await step('close a context', this.#timeoutMs, context.close()).catch(ignore);
     }
   }
 
@@ -123,7 +123,8 @@ export class PlaywrightDriver implements Driver {
   }
 
   async close(): Promise<void> {
-    await this.#opened?.close({ reason: 'The shared login has ended: see the result of psp.use.' }).catch(ignore);
+    const closing = this.#opened?.close({ reason: 'The shared login has ended: see the result of psp.use.' });
+    if (closing) await step('close a context', this.#timeoutMs, closing).catch(ignore);
   }
 
   /** Closes the context, or gives it back to the test runner. Its refresh requests stay blocked. */
@@ -151,6 +152,7 @@ export class PlaywrightDriver implements Driver {
 
   /** An undefined `storageState` is named, so that Playwright Test does not put its own in. */
   #newContext(storageState: StorageState | undefined): Promise<BrowserContext> {
-    return this.#browser.newContext({ ...this.#options.context, storageState, serviceWorkers: 'block' });
+    const opening = this.#browser.newContext({ ...this.#options.context, storageState, serviceWorkers: 'block' });
+    return step('open a context', this.#timeoutMs, opening);
   }
 }

@@ -118,6 +118,9 @@ class Agent:
         elif reason:
             return _Failed(snapshot, reason)
         api.id = snapshot.sites.id
+        for host in self._settings.sites if snapshot.sites.id else []:
+            if not any(it.stored for it in snapshot.sites.members(copy.site_of(host))):
+                api.warn(f"`sites` has {host}, but the session has nothing of that site. Check its spelling.")
         for warning in snapshot.warnings:
             api.warn(warning)
         async with self._queue.turn():

@@ -248,6 +248,11 @@ class SessionApi:
             except PSPError as error:
                 outcome_unknown = error.outcome_unknown = error.outcome_unknown or outcome_unknown
                 self._has_answered |= error.status is not None and error.code not in ("unexpected_answer", "upgrading")
+                is_save = request.method == "PUT" and not request.path
+                if error.status == 429 and is_save and request.idempotency_key and not outcome_unknown:
+                    # The slot may have no room for another key. The lock fences a save without one.
+                    request = replace(request, idempotency_key=None)
+                    continue
                 may_pass = error.code == "unreachable" or error.status in _PASSING
                 pause = max(_PAUSE, error.retry_after or 0)
                 if not may_pass or not self._has_answered or time.monotonic() + pause >= end:

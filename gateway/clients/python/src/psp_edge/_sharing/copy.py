@@ -32,6 +32,10 @@ class WorkingCopy:
         """Sites whose page has seen a refresh fail. It may have logged out, so only `check` can permit a save."""
         self.noted: set[str] = set()
         """Sites that an exclusive agent has noted as refreshing for its whole work."""
+        self.matched: set[str] = set()
+        """Sites with a request that a pattern has matched."""
+        self.replayed: set[str] = set()
+        """Sites whose page has got a stored answer. If it logs out, the stored login may still be good."""
         self._api = api
         self._bases: dict[str, str] = {}
         self._histories: dict[str, TokenHistory] = {}

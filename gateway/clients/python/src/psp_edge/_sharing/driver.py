@@ -95,8 +95,8 @@ class Driver(Protocol):
     async def check(self, guess: str | None) -> Checked:
         """Runs `check` in a new tab."""
 
-    async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | None:
-        """Runs `login` and `check` in a clean context. Returns None if `check` is false."""
+    async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | str:
+        """Runs `login` and `check` in a clean context. Returns the address of the page if `check` is false."""
 
     async def unload(self) -> None:
         """Lets running requests end, and unloads all tabs."""

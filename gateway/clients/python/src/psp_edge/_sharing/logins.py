@@ -121,8 +121,9 @@ class Logins:
         api, copy, settings, site = self._api, self._copy, self._settings, site or self.home
         try:
             login = await self._driver.log_in(self._guess_page(failed.state), self.patterns)
-            if not login:
-                raise not_logged_in(api.name, site, Reason.LOGIN_FAILED, Advice.MEND_LOGIN)
+            if isinstance(login, str):
+                hint = f" (at {login}; if that page renders late, make `check` wait)"
+                raise not_logged_in(api.name, site, Reason.LOGIN_FAILED + hint, Advice.MEND_LOGIN)
         except Exception:
             # The user needs the error of the login more than that of the report.
             with suppress(PSPError):
@@ -134,10 +135,13 @@ class Logins:
         sites = copy.sites.with_groups((self.wanted or self._sites_of(login, failed, site)) + group)
         # For a free name, only the server knows that www.shop.example has the cookies of shop.example.
         if not _tails_of(sites_in(login.state, copy.known)) & _tails_of(sites):
-            raise not_logged_in(api.name, site, Reason.LOGIN_EMPTY, Advice.MEND_LOGIN)
+            given = f" (`sites` is {', '.join(settings.sites)})" if settings.sites else ""
+            raise not_logged_in(api.name, site, Reason.LOGIN_EMPTY + given, Advice.MEND_LOGIN)
         group = group if len(group) > 1 else []
         if (await api.save(token, login.state, sites, refresh=settings.refresh, group=group)).kept:
             raise not_logged_in(api.name, site, Reason.LOGIN_SPENT, Advice.MEND_LOGIN)
+        if not settings.has_check:
+            api.warn("The result of `login` was saved unverified. Pass `check` to verify it.")
         self.count += 1
 
     async def report(self, status: str, version: str, site: str | None = None) -> None:

@@ -110,6 +110,7 @@ class Rotations:
         pattern = next((it for it in stored + given if matches(it, content.url)), None)
         if pattern is None:
             return None
+        copy.matched.add(site)
         if pattern not in stored:
             copy.sites = await self._api.configure(site, refresh=[pattern])
         if page_site not in copy.group_of(site) and copy.has(page_site):
@@ -219,6 +220,7 @@ class Rotations:
     async def _replay(self, refresh: _Refresh, replay: _Replay) -> None:
         copy, site = self._copy, refresh.site
         before = await self._read(site)
+        copy.replayed.add(site)
         state = await self._deliver(refresh, replay.answer, replay.to, before)
         if not state:
             return

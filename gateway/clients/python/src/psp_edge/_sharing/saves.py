@@ -4,6 +4,9 @@ from .._types import State
 from .copy import WorkingCopy
 from .logins import Logins, Parts
 from .states import is_prolonged, is_same, sites_in, unique
+from .tokens import loses_login, loses_secret, rotates
+
+_ROTATION = "If the site rotates its tokens, pass a `refresh` that matches its request, or `exclusive`."
 
 
 def _differs(state: State, earlier: State) -> bool:
@@ -34,6 +37,7 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
         is_first = not stored.sites.id
         by_base: dict[str | None, list[str]] = {}
         kept: list[str] = []
+        logged_out: list[str] = []
         seen: set[str] = set()
         for site in changed_sites(copy, logins, state):
             if site in seen:
@@ -42,6 +46,16 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
             seen.update(group)
             if not is_first and not _differs(ours, copy.part(stored.state, site)):
                 continue
+            earlier = copy.part(copy.baseline, site)
+            if not settings.has_check and copy.replayed.intersection(group) and loses_secret(earlier, ours):
+                api.warn(
+                    f"A page of {site} lost credentials after a shared refresh, so it was not saved. Pass `check`."
+                )
+                continue
+            if not settings.is_exclusive and copy.matched.isdisjoint(group) and rotates(earlier, ours):
+                api.warn(f"A refresh token of {site} has changed, but no pattern matched a request. {_ROTATION}")
+            if not settings.has_check and loses_login(earlier, ours):
+                logged_out += group
             is_unsafe = any(member in unsafe or copy.history(member).has_spent(ours) for member in group)
             if is_unsafe or copy.is_behind(site) or copy.is_blocked(site):
                 kept += group
@@ -63,5 +77,9 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
                 group=new_group,
             )
             kept += saved.kept
+        for site in (it for it in logged_out if it not in kept):
+            api.warn(f"The work has removed the credentials of {site}, so it needs a new login. Pass `check`.")
+            await logins.report("needs_login", (await copy.inspect()).version, site)
     if kept:
-        api.warn(f"The changes to {', '.join(kept)} were not saved: another agent or a refresh has changed the login.")
+        fact = f"The changes to {', '.join(kept)} were not saved: another agent or a refresh has changed the login."
+        api.warn(f"{fact} {_ROTATION}")

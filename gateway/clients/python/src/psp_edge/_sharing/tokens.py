@@ -22,6 +22,8 @@ _REFRESH_NAME = re.compile(r"refresh[_.-]?(token)?$|^rt$", re.IGNORECASE)
 _SECRET_NAME = re.compile(r"(token|refresh|access|session|auth|authorization|sid|jwt)$|^[ar]t$", re.IGNORECASE)
 _SECRET_LENGTH = 16
 _MAX_DEPTH = 24
+_ASSUMED_LIFE = 30.0
+"""How long an answer that names no end counts as good."""
 _MAX_VALUES = 1_024
 """How many spent and new values of a site are remembered."""
 _SHORT_GRACE = 0.3
@@ -131,7 +133,7 @@ def spends_nothing(request: SiteRequest) -> bool:
 
 
 def has_expired(answer: SiteAnswer, now: float) -> bool:
-    """Whether a token of an answer is known to have expired: by a JWT's `exp`, `expires_in` or a cookie's `Max-Age`."""
+    """Whether a token of an answer has expired: by a JWT's `exp`, `expires_in`, `Max-Age`, or else its age."""
     lines = [line for name, line in answer.headers if name == "set-cookie"]
     lines = [line for line in lines if any(it.is_secret for it in _leaves(*_cookie_pair(line)))]
     fields = _body_fields(answer.body.decode(errors="replace")) + _pair_fields(map(_cookie_pair, lines))
@@ -147,7 +149,31 @@ def has_expired(answer: SiteAnswer, now: float) -> bool:
         with suppress(ValueError, TypeError, KeyError, OverflowError):
             if jwt := re.match(r"eyJ[\w-]*\.([\w-]+)\.", field.value):
                 ends.append(float(json.loads(base64.urlsafe_b64decode(jwt[1] + "=="))["exp"]))
+    if issued and not ends:
+        with suppress(ValueError, OverflowError):
+            ends.append(mktime_tz(issued) + _ASSUMED_LIFE)
     return any(end <= now for end in ends)
+
+
+def loses_secret(earlier: State, state: State) -> bool:
+    """Whether any secret of `earlier` has gone without a successor."""
+    return bool(_names(it for it in _state_fields(earlier) if it.is_secret) - _names(_state_fields(state)))
+
+
+def loses_login(earlier: State, state: State) -> bool:
+    """Whether all refresh tokens of `earlier` have gone, or if it has none, all values named like credentials."""
+    old = _state_fields(earlier)
+    named = [
+        it for it in old if it.is_secret and _SECRET_NAME.search(it.name) and not re.search("(?i)[cx]srf", it.name)
+    ]
+    credentials = _names([it for it in old if it.is_refresh_token] or named)
+    return bool(credentials) and not credentials & _names(_state_fields(state))
+
+
+def rotates(earlier: State, state: State) -> bool:
+    """Whether a refresh token of `earlier` has got another value."""
+    names, stored = _names(_state_fields(state)), _stored_values(state)
+    return any(it.is_refresh_token and it.name in names and it.value not in stored for it in _state_fields(earlier))
 
 
 class Step:

@@ -3,6 +3,7 @@
 import re
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 
 from ..._browser import capture, done, origins_of
@@ -17,6 +18,8 @@ from .traffic import Traffic, frame_of
 
 _RECHECK_QUIET = (0.1, 0.3, 0.7)
 """After each false `check`, the page gets so long without a request, and is asked again."""
+_RECHECK = 5.0
+"""A page may render late without any request, so a false `check` is repeated for at least this long."""
 QUIET = 0.15
 """The time in which a page stores an answer or sends its next request."""
 
@@ -59,20 +62,41 @@ class Callbacks:
             fact = f"{endpoint_of(address)} answered with status {response.status}"
             raise PSPError(f"{fact}, so the login is unknown. Try again later.", code="site_failed")
 
+    async def new_page(self, context: Any) -> Any:
+        return await self._runtime.step(context, lambda _target: done(context.new_page()), self._timeout)
+
+    async def close(self, context: Any, close: Callable[..., object], **options: object) -> None:
+        """Closes a context or one of its pages, if the browser can."""
+        with suppress(PSPError):
+            await self._runtime.step(context, lambda _target: attempt(close, **options), self._timeout)
+
+    async def _call(self, name: str, callback: Callable[..., Any], page: Any) -> Any:
+        """Runs a callback of the user, and explains a timeout on the blank page."""
+        try:
+            return await self._runtime.call(callback, page)
+        except Exception as error:
+            if type(error).__name__ != "TimeoutError" or page.url != "about:blank":
+                raise
+            raise PSPError(f"`{name}` failed on a blank page: pass `url`, or open a page in it. {error}") from error
+
     async def passes(self, page: Any, rest: Callable[[float], Awaitable[None]]) -> bool:
         """Asks `check` until it is true or the page has come to rest."""
         check = self._options.check
-        for quiet in (0, *_RECHECK_QUIET):
+        end, quiets = time.monotonic() + _RECHECK, [0, *_RECHECK_QUIET]
+        while quiets or time.monotonic() < end:
+            if not quiets:
+                await self._runtime.sleep(QUIET)
+            quiet = quiets.pop(0) if quiets else QUIET
             if quiet:
                 await rest(quiet)
-            result = check is None or await self._runtime.call(check, page)
+            result = check is None or await self._call("check", check, page)
             if result is None:
                 raise PSPError("`check` returned None: return whether the page is logged in.")
             if result:
                 return True
         return False
 
-    async def log_in(self, context: Any, guess: str | None, patterns: list[str]) -> NewLogin | None:
+    async def log_in(self, context: Any, guess: str | None, patterns: list[str]) -> NewLogin | str:
         """Logs in, in a clean context, and closes it. No other agent has this login yet, so its refreshes go out."""
         traffic, visited = Traffic(self._runtime, context), visits_of(context)
         refreshed: list[str] = []
@@ -102,10 +126,10 @@ class Callbacks:
         try:
             if patterns:
                 await done(context.route(is_refresh, self._runtime.expose(on_route)))
-            page = await done(context.new_page())
+            page = await self.new_page(context)
             await self.visit(page, guess)
             if self._options.login:
-                await self._runtime.call(self._options.login, page)
+                await self._call("login", self._options.login, page)
             await rest(QUIET)
             self.login_page = next(iter(origins_of([page.url])), None)
             if self._options.check:
@@ -113,12 +137,12 @@ class Callbacks:
                 await self.visit(page, guess or self.login_page)
                 await rest(QUIET)
                 if not await self.passes(page, rest):
-                    return None
+                    return re.sub(r"[?#].*|(?<=//)[^/?#]*@", "", page.url)
             is_sealed = True
             await rest(QUIET)
             state = await self._runtime.step(context, lambda target: capture(target, []), self._timeout)
             return NewLogin(state, visited, unique(refreshed))
         finally:
-            await attempt(context.close)
+            await self.close(context, context.close)
             for route in blocked:
                 await attempt(route.abort)

@@ -84,7 +84,7 @@ class PlaywrightDriver:
     async def check(self, guess: str | None) -> Checked:
         for _ in range(_MAX_CHECKS):
             reloads = self._requests.reloads
-            page = await done(self.context.new_page())
+            page = await self._callbacks.new_page(self.context)
             visited = visits_of(page)
             outcome: bool | Exception
             try:
@@ -92,14 +92,14 @@ class PlaywrightDriver:
             except Exception as error:
                 outcome = error
             await self._interceptor.drain()
-            await attempt(page.close)
+            await self._callbacks.close(self.context, page.close)
             if outcome is True or self._requests.reloads == reloads:
                 break
         if isinstance(outcome, Exception):
             raise outcome
         return Checked(outcome, next(iter(visited), None))
 
-    async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | None:
+    async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | str:
         return await self._callbacks.log_in(await self._new_context(None), guess, patterns)
 
     async def unload(self) -> None:
@@ -108,7 +108,9 @@ class PlaywrightDriver:
             await attempt(page.goto, "about:blank")
 
     async def close(self) -> None:
-        await attempt(self._close, reason="The shared login has ended: see the result of psp.use.")
+        await self._callbacks.close(
+            self.context, self._close, reason="The shared login has ended: see the result of psp.use."
+        )
 
     async def dispose(self) -> None:
         """Closes the context. pytest-playwright has wrapped the `close` of a lent one, and keeps its artifacts."""
