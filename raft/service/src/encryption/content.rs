@@ -108,8 +108,7 @@ pub(crate) fn seal_document(
     };
     let packed = pack::pack(input.sections.encode());
     let (summary, body, chunks) = if packed.bytes.len() + OVERHEAD_BYTES <= MAX_INLINE_BYTES {
-        let (summary, body) = ((Kind::Summary, &summary), (Kind::Body, &packed));
-        let (summary, body) = seal::seal_pair(&key.0, SESSION_KEY_ID, owner, summary, body);
+        let (summary, body) = seal::seal_pair(&key.0, SESSION_KEY_ID, owner, &summary, &packed);
         (summary, Body::Inline(Blob(body)), Vec::new())
     } else {
         let summary = seal::seal_packed(&key.0, Kind::Summary, SESSION_KEY_ID, owner, &summary);

@@ -126,23 +126,26 @@ pub(crate) fn seal_packed(
     seal_with(&key.cipher(), &header, owner, &packed.bytes, random())
 }
 
-/// Like [`seal_packed`] for two contents. It prepares the cipher and calls the random generator once, which is most of
-/// the work for small contents.
+/// Like [`seal_packed`] for a summary and its body. It prepares the cipher and calls the random generator once, which is
+/// most of the work for small contents.
 pub(crate) fn seal_pair(
     key: &Secret,
     key_id: u32,
     owner: Owner,
-    first: (Kind, &Packed),
-    second: (Kind, &Packed),
+    summary: &Packed,
+    body: &Packed,
 ) -> (Bytes, Bytes) {
     let cipher = key.cipher();
     let bytes: [u8; 2 * NONCE_LEN] = random();
     let (nonces, _) = bytes.as_chunks::<NONCE_LEN>();
-    let seal = |(kind, packed): (Kind, &Packed), nonce| {
+    let seal = |kind, packed: &Packed, nonce| {
         let header = header(kind, key_id, packed.coding, packed.plain_bytes);
         seal_with(&cipher, &header, owner, &packed.bytes, nonce)
     };
-    (seal(first, nonces[0]), seal(second, nonces[1]))
+    (
+        seal(Kind::Summary, summary, nonces[0]),
+        seal(Kind::Body, body, nonces[1]),
+    )
 }
 
 fn header(kind: Kind, key_id: u32, coding: Coding, plain_bytes: usize) -> [u8; HEADER_BYTES] {
@@ -319,11 +322,14 @@ mod tests {
     #[test]
     fn each_envelope_of_a_pair_has_its_own_nonce() {
         let packed = pack(b"cookie".to_vec());
-        let (first, second) = seal_pair(&key(), KEY_ID, owner(), (KIND, &packed), (KIND, &packed));
-        assert_ne!(first, second);
-        for sealed in [first, second] {
+        let (first, second) = seal_pair(&key(), KEY_ID, owner(), &packed, &packed);
+        assert_ne!(
+            first[HEADER_BYTES..][..NONCE_LEN],
+            second[HEADER_BYTES..][..NONCE_LEN]
+        );
+        for (kind, sealed) in [(Kind::Summary, first), (Kind::Body, second)] {
             assert_eq!(
-                open(&key(), KIND, KEY_ID, owner(), &sealed),
+                open(&key(), kind, KEY_ID, owner(), &sealed),
                 Ok(b"cookie".to_vec())
             );
         }
