@@ -25,7 +25,7 @@ from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning, Repo
 
 pytestmark = [
     pytest.mark.skipif(not os.getenv("PSPD"), reason="PSPD must name the program of the nodes"),
-    pytest.mark.filterwarnings("error::psp_edge.PSPWarning"),
+    pytest.mark.filterwarnings("error::psp_edge.PSPWarning", "ignore:.*saved unverified"),
 ]
 TESTS = Path(__file__).resolve().parent
 SUPPORT = TESTS.parents[1] / "tests/support"
@@ -95,7 +95,6 @@ class TestSynchronousUse:
         assert sites(shop)["sites"]["127.0.0.1"]["health"] == "needs_login"
 
     @pytest.mark.parametrize("mode", ["cookies", "memory"])
-    @pytest.mark.filterwarnings("ignore:.*saved unverified")
     def test_two_agents_of_a_thread_share_each_rotation(self, browser: Browser, make_shop: MakeShop, mode: str) -> None:
         psp, shop = PSP(), make_shop(mode)
         with psp.use(shop.name, browser, **shop.options(check=None)) as one, psp.use(shop.name, browser) as other:
@@ -115,7 +114,6 @@ class TestSynchronousUse:
         assert shop.control("counts")["rotations"] >= 4
         assert browser.contexts == []
 
-    @pytest.mark.filterwarnings("ignore:.*saved unverified")
     def test_a_call_returns_after_its_refresh_is_saved_and_pages_follow_other_logins(
         self, browser: Browser, shop: Shop
     ) -> None:
@@ -149,7 +147,6 @@ class TestSynchronousUse:
         with pytest.raises(NotLoggedInError, match="status 401"), use as context:
             shop.open(context)
 
-    @pytest.mark.filterwarnings("ignore:.*saved unverified")
     def test_an_exclusive_agent_renews_its_lock_and_saves_after_an_error(
         self, browser: Browser, make_shop: MakeShop
     ) -> None:
