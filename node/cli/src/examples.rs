@@ -30,6 +30,7 @@ pspd session get @github --format playwright --playwright-version 1.66
 pspd session ls
 pspd session ls --tag ci --limit 1000 -o json
 pspd session ls --site github.com --health needs_login
+pspd session status github
 pspd session watch @github
 pspd session watch @github --count 1 --timeout 5m -o json
 pspd session name 00000cd9-f8aa-8ab7-8c3b-e81499f9205b github

@@ -38,6 +38,12 @@ async fn a_list_shows_and_filters_sites_and_their_health() {
     send(&cluster, "POST /@mail/health", None, report).await;
     let sites = ["shop.example:ok", "mail.example:needs_login"];
     assert_contains(&user.text("session ls"), &sites);
+    let why = ["mail.example", "needs_login", "an agent reported"];
+    assert_contains(&user.text("session status mail"), &why);
+    let status = user.json("session status @shop -o json");
+    let by_id = format!("session status {}", status["id"].as_str().unwrap());
+    assert_contains(&user.text(&by_id), &["shop.example", "2100-01-01"]);
+    user.ends("session status other", 6);
     let health = |options: &str| -> Vec<Value> {
         let listed = user.json(&format!("session ls -o json {options}"));
         let sessions = listed["sessions"].as_array().unwrap().iter();
@@ -79,7 +85,9 @@ async fn a_load_warns_of_an_unsaved_refresh_and_an_owner_breaks_its_lock() {
     let ends = lock["expires"].as_str().unwrap();
     let refusal = user.ends("session rm @shop", 7);
     assert_contains(&refusal, &["423", "agent-3", ends, "pspd session unlock"]);
+    assert_contains(&user.text("session status shop"), &["agent-3", ends]);
     assert_eq!(user.text("session unlock shop"), "");
+    assert!(!user.text("session status shop").contains("locked"));
     save(&user, "shop", "2");
     assert!(!warns());
 }

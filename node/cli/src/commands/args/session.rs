@@ -188,6 +188,11 @@ pub(crate) enum SessionCommand {
     /// List sessions, the last written first. Of more than 1,000, only those that were read are compared.
     #[command(alias = "list")]
     Ls(ListOptions),
+    /// Show whether each site of a session is logged in and why, and the session's lock.
+    Status {
+        /// Name of the session, or its id.
+        name: String,
+    },
     /// Print a line for each change of a session, until it is deleted.
     Watch {
         /// Id of the session, or `@NAME`.
@@ -271,7 +276,11 @@ impl SessionCommand {
             | Self::Erase { id, .. } => std::slice::from_ref(id),
             Self::Put { id, .. } | Self::Conflicts { id } => id.as_slice(),
             Self::Rm { ids } | Self::Undelete { ids } => ids,
-            Self::Save { .. } | Self::Load { .. } | Self::Unlock { .. } | Self::Ls(_) => &[],
+            Self::Save { .. }
+            | Self::Load { .. }
+            | Self::Status { .. }
+            | Self::Unlock { .. }
+            | Self::Ls(_) => &[],
         }
     }
 

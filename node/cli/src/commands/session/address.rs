@@ -3,6 +3,7 @@
 use std::fmt;
 
 use environment::exit::{Exit, Problem};
+use model::id::SessionId;
 
 /// The path of all sessions.
 pub(super) const SESSIONS: &str = "/api/v2/sessions";
@@ -39,6 +40,15 @@ impl Address {
             return Err(Problem::new(Exit::Usage, text));
         }
         Ok(Self(format!("@{name}")))
+    }
+
+    /// A whole id, or else a name with or without its `@`.
+    pub(super) fn id_or_name(text: &str) -> Result<Self, Problem> {
+        if text.parse::<SessionId>().is_ok() {
+            Self::parse(text)
+        } else {
+            Self::name(text)
+        }
     }
 
     pub(super) fn is_name(&self) -> bool {

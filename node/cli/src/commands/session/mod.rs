@@ -3,6 +3,7 @@
 mod address;
 mod list;
 mod read;
+mod status;
 mod watch;
 mod write;
 
@@ -90,6 +91,9 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
             read::deliver(&document, None)
         }
         SessionCommand::Ls(options) => list::list(cluster, &options).await,
+        SessionCommand::Status { name } => {
+            status::status(cluster, &Address::id_or_name(&name)?, output).await
+        }
         SessionCommand::Watch { id, from, count } => {
             watch::watch(context, cluster, Address::parse(&id)?, from, count).await
         }
@@ -155,11 +159,7 @@ async fn for_each(
 
 /// Breaks a lock. The request is not repeated, because a repetition could break the next holder's lock.
 async fn unlock(cluster: &Http, name: &str, output: Option<Output>) -> Result<(), Problem> {
-    let session = if name.parse::<SessionId>().is_ok() {
-        Address::parse(name)?
-    } else {
-        Address::name(name)?
-    };
+    let session = Address::id_or_name(name)?;
     let path = session.path() + "/lock?force=true";
     cluster.call(&Call::new(Method::DELETE, &path)).await?;
     let result = json!({"session": session.to_string(), "status": "unlocked"});
