@@ -96,7 +96,8 @@ for (const [name, tool] of Object.entries({ Playwright: chromium, Puppeteer: pup
     const page = await context.newPage();
     await page.goto(`${other.url}/login`);
     await page.evaluate('sessionStorage.user = "Eve"');
-    assert.deepEqual([await warningsOf('ada'), await warningsOf('bob')], [[], []]);
+    const used = tool === chromium ? [] : ['The login is in a browser that has been used'];
+    assert.deepEqual([await warningsOf('ada'), await warningsOf('bob')], [used, []]);
     assert.deepEqual(await warningsOf('ada'), [`The browser keeps the localStorage or IndexedDB of ${shop.url}`]);
     await page.goto(shop.url);
     await page.evaluate('sessionStorage.user = "Ada"');
@@ -141,7 +142,7 @@ test('the server detects the form of data, and each form replaces the login', as
   }
 });
 
-test('the Python package does the same', async () => {
+test('the Python package does the same', { skip: !process.env.RARE && 'part of `make full`' }, async () => {
   const env = { ...cluster.env, SHOP: shop.url, OTHER: other.url };
   await run(['pytest', '--quiet', '-p', 'no:cacheprovider', 'in_use.py'], { cwd: join(CLIENTS, 'tests'), env });
 });

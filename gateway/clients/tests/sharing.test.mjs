@@ -1,5 +1,5 @@
 // Agents share a login whose refresh token works once, with a real node and a real browser.
-// `.ci/clients sharing` also runs the tests that are marked as rare.
+// `.ci/clients rare` also runs the tests that are marked as rare.
 
 import assert from 'node:assert/strict';
 import { cp, mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
@@ -82,7 +82,7 @@ test('the first login happens once, and work that changes nothing writes nothing
 });
 
 for (const mode of MODES) {
-  test(`agents, tabs and parallel requests share each rotation, with the token in ${mode}`, async (t) => {
+  test(`agents, tabs and parallel requests share each rotation, with the token in ${mode}`, mode === 'localStorage' ? {} : RARE, async (t) => {
     const { site, name, use, tab, plain, expect } = await loggedIn(t, mode);
     // The second agent names no pattern.
     await tab((first) => use({}, async (context) => {
@@ -103,7 +103,7 @@ for (const mode of MODES) {
   });
 }
 
-test('two browsers log in to two sites under one name at once', async (t) => {
+test('two browsers log in to two sites under one name at once', RARE, async (t) => {
   const { site, use } = await setUp(t, 'cookies');
   const { site: other } = await setUp(t, 'localStorage', 'localhost');
   await Promise.all([site, other].map(({ options }) => use(options, () => undefined)));
@@ -111,7 +111,7 @@ test('two browsers log in to two sites under one name at once', async (t) => {
   assert.deepEqual([site.counts.logins, other.counts.logins, warnings], [1, 1, []]);
 });
 
-test('an agent that dies in its refresh costs one login, and the others go on', async (t) => {
+test('an agent that dies in its refresh costs one login, and the others go on', RARE, async (t) => {
   const { site, name, tab, expect } = await loggedIn(t, 'localStorage');
   const doomed = startAgents(cluster.env, { name, site, agents: ['browser'], ttlSeconds: 2 });
   t.after(() => doomed.kill().then(doomed.clean));
@@ -198,7 +198,7 @@ test('saves by site merge, and a report of a replaced login is ignored', async (
   assert.equal((await psp.report('merged', report)).health, 'needs_login');
 });
 
-test('four workers of Playwright Test log in once, and pass across a rotation', async (t) => {
+test('four workers of Playwright Test log in once, and pass across a rotation', RARE, async (t) => {
   const { site, expect } = await setUp(t, 'localStorage');
   const cwd = await mkdtemp(join(tmpdir(), 'clients-workers-'));
   t.after(() => rm(cwd, { recursive: true }));

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -15,6 +16,11 @@ import pytest
 from psp_edge import PSP, AsyncPSP
 
 KEY = "psp_secret"
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    if item.get_closest_marker("rare") and not os.getenv("RARE"):
+        pytest.skip("part of `make full`")
 
 
 @dataclass(frozen=True)

@@ -94,7 +94,7 @@ class TestSynchronousUse:
             shop.open(context).evaluate("localStorage.clear(); localStorage.visitor = 1")
         assert sites(shop)["sites"]["127.0.0.1"]["health"] == "needs_login"
 
-    @pytest.mark.parametrize("mode", ["cookies", "memory"])
+    @pytest.mark.parametrize("mode", ["cookies", pytest.param("memory", marks=pytest.mark.rare)])
     def test_two_agents_of_a_thread_share_each_rotation(self, browser: Browser, make_shop: MakeShop, mode: str) -> None:
         psp, shop = PSP(), make_shop(mode)
         with psp.use(shop.name, browser, **shop.options(check=None)) as one, psp.use(shop.name, browser) as other:
@@ -259,6 +259,7 @@ def test_saves_by_site_merge_and_a_report_of_a_replaced_login_is_ignored(client:
     assert psp.report(name, site="www.a.example", status="needs_login") == Reported("a.example", "needs_login", False)
 
 
+@pytest.mark.rare
 def test_workers_of_xdist_log_in_once_and_pass_across_a_rotation(make_shop: MakeShop, tmp_path: Path) -> None:
     shop = make_shop("localStorage")
     for name in ("workers.py", "shop.py"):
