@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::TabletError;
@@ -30,6 +31,8 @@ pub struct MissingPart {
 pub struct SnapshotReceiver {
     manifest: SnapshotManifest,
     staging: Directory,
+    /// Tells the store that the staged files are in use.
+    _staging_use: Arc<()>,
     /// The files that are not complete yet, by their number in the manifest.
     arriving: BTreeMap<usize, PartialFile>,
     /// Whether every value of the snapshot was read and checked.
@@ -52,7 +55,11 @@ impl std::fmt::Debug for SnapshotReceiver {
 
 impl SnapshotReceiver {
     /// Continues with the files that are already staged. Removes those that this snapshot does not need.
-    pub(crate) fn new(manifest: SnapshotManifest, staging: Directory) -> Result<Self, TabletError> {
+    pub(crate) fn new(
+        manifest: SnapshotManifest,
+        staging: Directory,
+        staging_use: Arc<()>,
+    ) -> Result<Self, TabletError> {
         let wanted: BTreeSet<String> = manifest
             .files
             .iter()
@@ -66,6 +73,7 @@ impl SnapshotReceiver {
         let mut receiver = Self {
             manifest,
             staging,
+            _staging_use: staging_use,
             arriving: BTreeMap::new(),
             verified: AtomicBool::new(false),
         };

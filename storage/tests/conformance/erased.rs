@@ -35,6 +35,30 @@ fn count_on_disk(folder: &Path, wanted: &[Bytes]) -> usize {
 }
 
 #[test]
+fn a_transfer_delays_the_purge_only_while_it_runs() {
+    let source = Fixture::rocksdb();
+    let leader = source.open();
+    let wanted = [value(SESSIONS, 80)];
+    let mut txn = leader.current().begin();
+    txn.put(wrapped_key(0), wanted[0].clone());
+    leader.current().commit(&txn, b"end").unwrap();
+    let snapshot = leader.checkpoint().unwrap().seal().unwrap();
+    let fixture = Fixture::rocksdb();
+    let store = fixture.open();
+    let mut receiver = store.receive(snapshot.manifest().clone()).unwrap();
+    while let Some(part) = receiver.missing().pop() {
+        let piece = snapshot.read_at(part.file, part.offset, 4096).unwrap();
+        receiver.write_at(part.file, part.offset, &piece).unwrap();
+    }
+    let error = store.purge_erased(&|| true).unwrap_err();
+    assert!(error.to_string().contains("staging"), "{error}");
+    assert!(count_on_disk(&fixture.directory(), &wanted) > 0);
+    drop(receiver);
+    assert!(store.purge_erased(&|| true).unwrap());
+    assert_eq!(count_on_disk(&fixture.directory(), &wanted), 0);
+}
+
+#[test]
 fn deleted_keys_go_from_tables_and_snapshots_and_others_stay() {
     let fixture = Fixture::rocksdb();
     let store = fixture.open();

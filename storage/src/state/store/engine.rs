@@ -59,6 +59,7 @@ impl StateEngine {
                 removed: false,
             }),
             installing: Mutex::new(()),
+            staging_use: Mutex::default(),
             replacing: Mutex::new(()),
         })))
     }

@@ -79,6 +79,8 @@ struct Inner {
     installing: Mutex<()>,
     /// Held while a tablet is replaced, and while a checkpoint is made.
     replacing: Mutex<()>,
+    /// Each receiver has a clone. Locked while unused received files are removed, so that no transfer begins.
+    staging_use: Mutex<Arc<()>>,
 }
 
 #[derive(Debug)]
@@ -93,6 +95,17 @@ impl Inner {
             true => Err(TabletError::Removed),
             false => Ok(()),
         }
+    }
+
+    /// Removes the files of a transfer that broke off, or whose snapshot was not needed any more.
+    fn clear_unused_staging(&self) -> Result<(), TabletError> {
+        let staging_use = self.staging_use.lock();
+        if Arc::strong_count(&staging_use) > 1 {
+            return Ok(());
+        }
+        let _no_removal = self.installing.lock();
+        self.check()?;
+        clear(&self.home.staging()?)
     }
 
     /// Makes a snapshot the newest one, unless there is a newer one.
@@ -205,6 +218,7 @@ impl TabletStore {
         if self.snapshot().is_some() {
             self.checkpoint()?.seal()?;
         }
+        self.0.clear_unused_staging()?;
         let newest = self
             .0
             .state
@@ -241,7 +255,8 @@ impl TabletStore {
                 "the snapshot is of another group or kind of store",
             ));
         }
-        SnapshotReceiver::new(manifest, self.0.home.staging()?)
+        let staging_use = Arc::clone(&*self.0.staging_use.lock());
+        SnapshotReceiver::new(manifest, self.0.home.staging()?, staging_use)
     }
 
     /// Reads and checks every value of a received snapshot, so that its install need not.
