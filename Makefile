@@ -27,12 +27,12 @@ test: ## Run the tests of the merge check: Rust, browser, client packages, Helm 
 	@.ci/setup build test
 	@.ci/test $(if $(CRATE),crate $(CRATE))
 
-full: ## Run those and the long tests; build the documentation and the benchmarks; then, as root, three fault scenarios
+full: ## Run those and the long tests; build the documentation and the benchmarks; then, as root, five fault scenarios
 	@.ci/setup build test chaos
 	@.ci/test full
 	@.ci/step .ci/build docs
 	@.ci/step .ci/build benchmarks
-	@.ci/step .ci/chaos s08 s13 s15
+	@.ci/step .ci/chaos s06 s08 s12 s13 s15
 
 compatibility: ## Save a login with each browser tool, restore it with each other one, and print what each pair keeps (PSPD=path skips the build)
 	@.ci/setup build test

@@ -31,10 +31,12 @@ const PEOPLE: [&str; 9] = [
     "users",
 ];
 
-/// Whether a line has a word, also as a part of a name such as `is_owner`.
-fn has_word(line: &str, word: &str) -> bool {
+/// Whether a line has one of these words, also as a part of a name such as `is_owner`.
+fn has_word(line: &str, words: &[&str]) -> bool {
     let parts = line.split(|it: char| !it.is_alphabetic());
-    parts.into_iter().any(|it| it.eq_ignore_ascii_case(word))
+    parts
+        .into_iter()
+        .any(|it| words.iter().any(|word| it.eq_ignore_ascii_case(word)))
 }
 
 #[test]
@@ -46,8 +48,7 @@ fn machines_and_code_are_named_and_not_called_somebody() {
     for path in all.filter(|it| !it.ends_with(Path::new(file!()).file_name().expect("a file"))) {
         let text = read(&path);
         for (number, line) in text.lines().enumerate() {
-            let is_of_people = PEOPLE.iter().any(|person| has_word(line, person));
-            if !is_of_people && PERSONS.iter().any(|word| has_word(line, word)) {
+            if has_word(line, &PERSONS) && !has_word(line, &PEOPLE) {
                 broken.push(format!("{}:{}: {}", name(&path), number + 1, line.trim()));
             }
         }

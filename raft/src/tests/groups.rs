@@ -53,7 +53,16 @@ async fn a_write_is_read_on_the_leader_and_on_followers() {
 /// In virtual time: a pause of the machine for longer than an election timeout would cause a second election.
 #[tokio::test(start_paused = true)]
 async fn another_leads_within_700_ms_after_a_kill_and_nothing_is_lost() {
-    for seed in 0..50 {
+    kill_leaders(0..10).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_leads_within_700_ms_with_more_seeds() {
+    kill_leaders(10..50).await;
+}
+
+async fn kill_leaders(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         let _seeded = crate::random::seed_rng(seed);
         kill_the_leader(seed).await;
     }

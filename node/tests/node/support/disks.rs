@@ -21,6 +21,14 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// Cuts off the unused space of a log's file. One block of it stays, because what is searched for may end with zeros.
+fn without_unused_end(bytes: &[u8]) -> &[u8] {
+    const ZEROS: &[u8] = &[0; 4096];
+    let blocks = bytes.rchunks(ZEROS.len());
+    let unused = blocks.take_while(|block| *block == ZEROS).count();
+    &bytes[..bytes.len() - unused.saturating_sub(1) * ZEROS.len()]
+}
+
 /// Passes everything that a stopped node has stored to `look`, piece by piece, with the place of each piece.
 pub(crate) fn search(cluster: &Cluster, node: usize, look: &mut dyn FnMut(&str, &[u8])) {
     let folder = cluster.folder().join(format!("node-{node}"));
@@ -29,7 +37,7 @@ pub(crate) fn search(cluster: &Cluster, node: usize, look: &mut dyn FnMut(&str, 
     assert!(all.len() > 10, "{all:?}");
     for path in all {
         let bytes = fs::read(&path).expect("a file");
-        look(&path.display().to_string(), &bytes);
+        look(&path.display().to_string(), without_unused_end(&bytes));
     }
     let groups = folder.join("data/groups");
     let engine = StateEngine::rocksdb(StateConfig::default()).expect("an engine");

@@ -287,7 +287,16 @@ fn run(seed: u64) {
 
 #[test]
 fn random_runs_agree_with_the_model() {
-    for seed in 0..400 {
+    run_seeds(0..80);
+}
+
+#[test]
+fn random_runs_agree_with_more_seeds() {
+    run_seeds(80..400);
+}
+
+fn run_seeds(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         println!("seed {seed}");
         run(seed);
     }
