@@ -57,8 +57,10 @@ export interface Driver {
   read(): Promise<StorageState>;
   /** Unloads the tabs of some hosts, replaces their state, calls `restored`, and loads the tabs again. */
   restore(state: StorageState, has: HostFilter, restored: () => void): Promise<void>;
-  /** Runs `check` in a new tab. `host` is the first one that the tab was sent to. */
-  check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string }>;
+  /** Runs a task, while all requests of the context wait. */
+  paused(task: () => Promise<void>): Promise<void>;
+  /** Runs `check` in a new tab. `host` is the first one that the tab was sent to, and `url` where it has ended. */
+  check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string; url: string }>;
   /** Runs `login` and `check` in a clean context. Returns the address of the page if `check` is false. */
   logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | { failedAt: string }>;
   /** Lets running requests end, and unloads all tabs. */

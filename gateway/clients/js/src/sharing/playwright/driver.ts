@@ -90,19 +90,24 @@ export class PlaywrightDriver implements Driver {
     });
   }
 
-  async check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string }> {
+  paused(task: () => Promise<void>): Promise<void> {
+    return this.#open.requests.reload([], task);
+  }
+
+  async check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string; url: string }> {
     const { context, interceptor, requests } = this.#open;
     for (let attempt = 1; ; attempt++) {
       const { reloads } = requests;
       const page = await step('open a page', this.#timeoutMs, context.newPage());
       const visited = visitsOf(page);
       const [outcome] = await Promise.allSettled([this.#checkPage(page, guess ?? this.#loginPage)]);
+      const url = page.url();
       await interceptor.drain();
       await step('close a page', this.#timeoutMs, page.close()).catch(ignore);
       const isLoggedIn = outcome.status === 'fulfilled' && outcome.value;
       if (!isLoggedIn && requests.reloads !== reloads && attempt < MAX_CHECKS) continue;
       if (outcome.status === 'rejected') throw outcome.reason;
-      return { isLoggedIn, host: visited[0] };
+      return { isLoggedIn, host: visited[0], url };
     }
   }
 

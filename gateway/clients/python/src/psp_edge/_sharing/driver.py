@@ -1,6 +1,7 @@
 """What the protocol needs of a browser. The package `playwright` beside this file provides it."""
 
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Literal, Protocol
 
@@ -72,13 +73,15 @@ class NewLogin:
     """The hosts that got a refresh request."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, repr=False)
 class Checked:
     """The result of the user's `check`."""
 
     is_logged_in: bool
     host: str | None
     """The first host that its tab was sent to."""
+    url: str
+    """Where its tab has ended."""
 
 
 class Driver(Protocol):
@@ -91,6 +94,9 @@ class Driver(Protocol):
 
     async def restore(self, state: State, has: HostFilter, restored: Callable[[], None]) -> None:
         """Unloads the tabs of some hosts, replaces their state, calls `restored`, and loads the tabs again."""
+
+    def paused(self) -> AbstractAsyncContextManager[None]:
+        """During its block, all requests of the context wait."""
 
     async def check(self, guess: str | None) -> Checked:
         """Runs `check` in a new tab."""

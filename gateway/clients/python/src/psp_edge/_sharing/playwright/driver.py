@@ -2,6 +2,7 @@
 
 import functools
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Any
 
@@ -81,6 +82,9 @@ class PlaywrightDriver:
             await self._rewrite(lambda present: splice(present, state, has))
             restored()
 
+    def paused(self) -> AbstractAsyncContextManager[None]:
+        return self._requests.unloaded([])
+
     async def check(self, guess: str | None) -> Checked:
         for _ in range(_MAX_CHECKS):
             reloads = self._requests.reloads
@@ -91,13 +95,14 @@ class PlaywrightDriver:
                 outcome = await self._check_page(page, guess or self._callbacks.login_page)
             except Exception as error:
                 outcome = error
+            url = page.url
             await self._interceptor.drain()
             await self._callbacks.close(self.context, page.close)
             if outcome is True or self._requests.reloads == reloads:
                 break
         if isinstance(outcome, Exception):
             raise outcome
-        return Checked(outcome, next(iter(visited), None))
+        return Checked(outcome, next(iter(visited), None), url)
 
     async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | str:
         return await self._callbacks.log_in(await self._new_context(None), guess, patterns)
