@@ -229,3 +229,24 @@ impl Drop for Listener<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use model::id::{SessionId, TenantId};
+
+    use super::{MAX_QUEUES, SessionKey, Ticket, Waiters};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tenant_that_fills_the_node_leaves_room_for_the_queues_of_others() {
+        let waiters = Waiters::default();
+        let fill = |tenant: u32| {
+            let joins = |number: &u128| {
+                let session = SessionId::from_bytes(number.to_be_bytes());
+                let key = SessionKey::new(TenantId(tenant), session);
+                waiters.join(key, Ticket([0; 16]), "").is_ok()
+            };
+            (0..100_000_u128).take_while(joins).count()
+        };
+        assert_eq!([2, 1, 3].map(fill), [MAX_QUEUES, 256, 256]);
+    }
+}

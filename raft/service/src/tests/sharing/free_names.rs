@@ -129,3 +129,23 @@ async fn a_refused_save_of_the_holder_leaves_the_expired_session_under_its_name(
     assert_eq!(save.refused().await, Refused::SessionLimit { cap: 0 });
     assert_eq!(shop.acquire("next", 0).ok().await.session, old);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_key_for_a_tag_neither_sees_the_holder_of_a_free_name_nor_breaks_its_lock() {
+    let shop = Shop::free();
+    let lock = shop.lock().await;
+    let mut calls = [
+        shop.acquire("next", 0),
+        shop.save(&[]),
+        shop.share(ShareOp::Break),
+    ];
+    for call in &mut calls {
+        call.request.tag = Some("team".to_owned());
+    }
+    let [acquire, save, force] = calls;
+    assert_eq!(acquire.clone().locked_by().await, "");
+    assert_eq!(save.locked_by().await, "");
+    assert_eq!(force.refused().await, Refused::NotFound);
+    shop.release(lock).ok().await;
+    acquire.ok().await;
+}

@@ -214,3 +214,16 @@ fn a_holder_that_leaves_the_credentials_drops_no_unsaved_answer() {
     assert!(!session.put("a=1 a~dark").drops_answers);
     assert_eq!(session.generations(A), (2, 1));
 }
+
+#[test]
+fn a_holder_that_saves_the_restored_credentials_ends_no_interruption() {
+    let mut session = Session::locked("a=1");
+    session.begin(A, 1).unwrap();
+    session.lock = NEXT_LOCK;
+    for state in ["a=1", "a=1 a~dark"] {
+        let saved = session.try_save(state, &only(&[A])).unwrap();
+        assert!(saved.warnings.concat().contains("stays interrupted"));
+    }
+    session.put("a=1 a~light");
+    assert_eq!(session.begin(A, 1), Err(SharingRefusal::RefreshInterrupted));
+}
