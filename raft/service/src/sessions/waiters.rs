@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::id::SessionKey;
+use model::id::{SessionId, SessionKey, TenantId};
 use model::shard::{Event, EventKind};
 use model::sharing::{MAX_WAITERS, Ticket};
 use parking_lot::Mutex;
@@ -18,8 +18,10 @@ use tokio::time::Instant;
 pub(crate) const PLACE_TTL: Duration = Duration::from_secs(1);
 /// How long a queue stands still while the lock's holder takes the name and the lock to a new session.
 const SUCCESSION_TIME: Duration = Duration::from_secs(2);
-/// Most sessions with a queue for their lock.
+/// Most sessions with a queue for their lock, apart from [`RESERVED_QUEUES`].
 const MAX_QUEUES: usize = 50_000;
+/// The queues that each tenant may have, however many the others have.
+const RESERVED_QUEUES: usize = 256;
 /// How often queues whose places have all ended are removed, at most.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -62,6 +64,15 @@ struct State {
     swept: Option<Instant>,
 }
 
+impl State {
+    /// Whether the tenant may have one more queue.
+    fn has_room_for(&self, tenant: TenantId) -> bool {
+        let key = |byte: u8| SessionKey::new(tenant, SessionId::from_bytes([byte; 16]));
+        let own = self.queues.range(key(0)..=key(u8::MAX));
+        self.queues.len() < MAX_QUEUES || own.take(RESERVED_QUEUES).count() < RESERVED_QUEUES
+    }
+}
+
 /// Where a ticket stands in its queue.
 pub(crate) enum Position {
     /// It has no place, so its request must be made again.
@@ -76,7 +87,7 @@ pub(crate) enum Position {
 pub(crate) enum QueueFull {
     /// The session has [`MAX_WAITERS`].
     Session,
-    /// The node has [`MAX_QUEUES`].
+    /// The node has [`MAX_QUEUES`], and the tenant has [`RESERVED_QUEUES`].
     Node,
 }
 
@@ -103,7 +114,7 @@ impl Waiters {
                 Arc::strong_count(&queue.changed) > 1 || !queue.places().is_empty()
             });
         }
-        if state.queues.len() >= MAX_QUEUES && !state.queues.contains_key(&key) {
+        if !state.queues.contains_key(&key) && !state.has_room_for(key.tenant) {
             return Err(QueueFull::Node);
         }
         let (queue, until) = (state.queues.entry(key).or_default(), now + PLACE_TTL);
