@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use interface::{LockStatus, Refused, ShareOp, SharingReport, WriteOp};
 use model::id::{SessionKey, Version};
-use model::shard::{Live, Lock, LockUpdate, ShardHead, Share, SharingState};
+use model::shard::{Live, Lock, LockUpdate, Record, ShardHead, Share, SharingState};
 use model::sharing::{LockToken, MAX_HOLDER_BYTES, MAX_LOCK_TTL, SharingRefusal};
 use model::time::UnixMillis;
 
@@ -51,6 +51,20 @@ pub(super) const fn check_not_moving(live: &Live) -> Result<(), TryError> {
     Ok(())
 }
 
+/// The refusal that names a holder. A placeholder has no tags, so a key for a tag does not get the name there.
+fn locked(
+    job: &WriteJob<'_>,
+    view: &View,
+    mut holder: String,
+    until: UnixMillis,
+) -> Result<SharingRefusal, TryError> {
+    let SessionKey { tenant, session } = job.session_key();
+    if job.request.tag.is_some() && Record::load(view, tenant, session)?.is_none() {
+        holder.clear();
+    }
+    Ok(SharingRefusal::Locked { holder, until })
+}
+
 impl WriteJob<'_> {
     /// Whether the write has the token of the live lock, has none while no lock lives, or needs none.
     pub(super) fn fits_lock(&self, state: &SharingState, now: UnixMillis) -> bool {
@@ -71,10 +85,7 @@ impl ShardWriter {
     ) -> Result<RoundResult, TryError> {
         if let (Some(lock), None) = (state.live_lock(now), job.request.options.lock) {
             let holder = self.holder_of(view, job.session_key(), lock)?;
-            return Ok(refuse(SharingRefusal::Locked {
-                holder,
-                until: lock.until,
-            }));
+            return Ok(refuse(locked(job, view, holder, lock.until)?));
         }
         if commit_lock_end(job, view, state, now).await? {
             return Ok(RoundResult::Again);
@@ -131,19 +142,16 @@ impl ShardWriter {
             {
                 return Ok(refuse(SharingRefusal::LockLost));
             }
-            Some(lock) => SharingRefusal::Locked {
-                holder: self.holder_of(round.view, key, lock)?,
-                until: lock.until,
-            },
+            Some(lock) => {
+                let present = self.holder_of(round.view, key, lock)?;
+                locked(round.job, round.view, present, lock.until)?
+            }
             None => {
                 let Some(next) = self.waiters.other_first(key, round.ticket) else {
                     let token = inherited.unwrap_or_else(|| LockToken(random()));
                     return self.set_lock(round, token, ttl, holder).await;
                 };
-                SharingRefusal::Locked {
-                    holder: next,
-                    until: round.now.plus(PLACE_TTL),
-                }
+                locked(round.job, round.view, next, round.now.plus(PLACE_TTL))?
             }
         };
         if round.op.wait().is_zero() {

@@ -169,6 +169,8 @@ impl ShardWriter {
                 }
                 self.is_in_scope(&round, live)?
             }
+            // A placeholder has no tags, so its lock may be that of any key.
+            None if *op == ShareOp::Break && job.request.tag.is_some() => false,
             None => is_for_placeholder || job.name.is_some_and(NameCheck::may_create),
         };
         match (op, &live) {
