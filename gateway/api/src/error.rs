@@ -125,8 +125,8 @@ codes! {
     ChecksumMismatch 422 "checksum_mismatch" "Session checksum validation failed"
     /// The `Idempotency-Key` was used for another request. Use a new one.
     KeyReused 422 "idempotency_key_reused" "The idempotency key was used for another request"
-    /// The session is locked (`holder`, `expires`). Wait for the lock, or send its token in `PSP-Lock`.
-    Locked 423 "locked" "The session is locked: wait for the lock with `waitSeconds` in POST /api/v2/sessions/{id}/lock, or send its token in PSP-Lock"
+    /// The session is locked (`holder`, `expires`). Wait for the lock, or send its token in `PSP-Lock`. Naming must wait.
+    Locked 423 "locked" "The session is locked: wait for the lock with `waitSeconds` in POST /api/v2/sessions/{id}/lock, or send its token in PSP-Lock. A change of the name takes no token: repeat it after the lock has ended"
     /// The route speaks WebSocket. Open a WebSocket.
     UpgradeRequired 426 "upgrade_required" "This route speaks WebSocket"
     /// A session gets over 1,024 changes in 10 s or has 512 queued, or a limit on idempotency keys, API keys,
