@@ -71,6 +71,7 @@ async fn the_store_gets_the_sites_of_hosts_and_the_version_of_a_tag() {
         keeps_on_conflict: true,
         refresh: Some("**/r".into()),
         group: both,
+        is_new_login: false,
     };
     let options = setup.fake.writes().pop().expect("a write").options.0;
     assert_eq!(options.by_site.as_deref(), Some(&expected));

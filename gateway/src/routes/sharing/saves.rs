@@ -15,6 +15,7 @@ use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::query::Query;
 use crate::routes::Operation;
+use crate::routes::named_writes::prefers;
 use crate::routes::openapi::parts::{LOCK, SITES};
 
 const PARAMETERS: [&str; 6] = [
@@ -98,6 +99,7 @@ pub(in crate::routes) fn options(call: &Call) -> Result<Option<Box<SiteOptions>>
         keeps_on_conflict,
         refresh: query.get("refresh").map(str::to_owned),
         group: sites("group")?.unwrap_or_default(),
+        is_new_login: prefers(call, "new-login")?,
     });
     Ok(Some(Box::new(SiteOptions {
         by_site,

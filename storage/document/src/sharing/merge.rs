@@ -129,6 +129,13 @@ impl Merge<'_> {
         self.by_site.is_some_and(|save| save.keeps_on_conflict)
     }
 
+    /// Whether the client says that it has logged in to the named sites. A restored state can look just the same.
+    fn is_new_login(&self) -> bool {
+        self.by_site.is_some_and(|save| {
+            save.is_new_login && save.sites.is_some() && !save.keeps_on_conflict
+        })
+    }
+
     /// The save's generation of a site: the one that it names, or that of its base.
     fn generation(&self, entry: &Entry) -> Option<u64> {
         let named = self.by_site?.generation_of(&entry.site);
@@ -197,8 +204,11 @@ impl Merge<'_> {
         // The stored credentials are spent while an answer is unsaved, and only that answer has valid ones.
         let may_be_new = || {
             difference.changes_content
-                && (members.iter().all(|member| member.entry.unsaved() == 0)
-                    || self.is_interrupted(members))
+                && if self.is_interrupted(members) {
+                    self.is_new_login()
+                } else {
+                    members.iter().all(|member| member.entry.unsaved() == 0)
+                }
         };
         if difference.changes_login() || (self.at.lock.is_some() && (may_be_new() || is_stuck())) {
             Verdict::Replace
@@ -207,15 +217,14 @@ impl Merge<'_> {
         }
     }
 
-    /// Whether the holder's unchanged save is a new login, as with a site that always sets the same cookie. It must name
-    /// the site, and no refresh may have been seen to change the credentials.
+    /// Whether the holder's unchanged save is a new login, as with a site that always sets the same cookie. It must say
+    /// so, and no refresh may have been seen to change the credentials.
     fn repeats_login(&self, members: &[Member<'_>]) -> bool {
         let is_stuck = |member: &Member<'_>| {
             member.entry.is_interrupted(&self.at) || member.entry.is_full(|| self.is_full)
         };
-        self.by_site.is_some_and(|save| {
-            save.sites.is_some() && save.generations.is_empty() && !save.keeps_on_conflict
-        }) && members.iter().any(is_stuck)
+        self.is_new_login()
+            && members.iter().any(is_stuck)
             && members
                 .iter()
                 .all(|member| member.entry.details().spent.is_empty())

@@ -171,10 +171,12 @@ pub struct SaveBySite {
     pub refresh: Option<String>,
     /// Sites to join, with their groups.
     pub group: Vec<String>,
+    /// Whether the client has just logged in, so that even the stored credentials are valid.
+    pub is_new_login: bool,
 }
 
 tagged_fields!(SaveBySite {} optional {
-    1: sites, 2: base, 3: generations, 4: keeps_on_conflict, 5: refresh, 6: group
+    1: sites, 2: base, 3: generations, 4: keeps_on_conflict, 5: refresh, 6: group, 7: is_new_login
 });
 
 impl SaveBySite {

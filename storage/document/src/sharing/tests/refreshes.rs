@@ -193,16 +193,20 @@ fn a_group_needs_a_login_while_the_answers_of_a_member_leave_no_room() {
 }
 
 #[test]
-fn the_holder_ends_an_interruption_with_an_identical_login_by_naming_the_site() {
+fn the_holder_ends_an_interruption_with_an_identical_login_by_saying_that_it_is_new() {
+    let login = SaveBySite {
+        is_new_login: true,
+        ..only(&[A])
+    };
     let mut session = Session::locked("a=1");
     session.begin(A, 1).unwrap();
     session.lock = None;
-    session.save("a=1", &only(&[A]));
+    session.save("a=1", &login);
     session.lock = NEXT_LOCK;
     session.put("a=1 b=1");
     assert_eq!(session.begin(A, 1), Err(SharingRefusal::RefreshInterrupted));
     for _ in 0..2 {
-        session.save("a=1", &only(&[A]));
+        session.save("a=1", &login);
     }
     session.begin(A, 2).unwrap();
 }
