@@ -84,6 +84,8 @@ export interface SiteSave {
   base?: string;
   generations?: Map<string, number>;
   keepsOnConflict?: boolean;
+  /** The state comes from `login`, so it ends an interruption even with the stored credentials. */
+  isNewLogin?: boolean;
   refresh?: string;
   group?: string[];
 }
@@ -153,7 +155,7 @@ export class SessionApi {
       group: save.group?.join() ?? '',
     };
     const query = Object.fromEntries(Object.entries(parameters).filter(([, value]) => value));
-    const headers = { Prefer: 'return=minimal' };
+    const headers = { Prefer: save.isNewLogin ? 'return=minimal, new-login' : 'return=minimal' };
     const answer = await this.#send({ method: 'PUT', query, headers, token, json: state });
     const { kept = [], warnings = [] } = members(answer.text) as { kept?: string[]; warnings?: string[] };
     for (const warning of warnings) this.warn(warning);

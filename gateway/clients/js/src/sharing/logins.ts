@@ -130,7 +130,7 @@ export class Logins {
     if (!sitesIn(state, copy.known).some((it) => sites.map(tailOf).includes(tailOf(it)))) {
       throw refuse(REASONS.loginEmpty + (settings.sites ? ` (\`sites\` is ${settings.sites.join(', ')})` : ''));
     }
-    const save = { sites, refresh: settings.refresh, group: group.length > 1 ? group : undefined };
+    const save = { sites, refresh: settings.refresh, group: group.length > 1 ? group : undefined, isNewLogin: true };
     if ((await api.save(token, state, save)).kept.length > 0) throw refuse(REASONS.loginSpent);
     if (!settings.hasCheck) api.warn('The result of `login` was saved unverified. Pass `check` to verify it.');
     this.count++;

@@ -37,13 +37,13 @@ export async function refresh(api: SessionApi, lock: Lock, renew: Renew, options
     api.id = sites.body.id;
     const site = await chooseSite(api, stored, options.site);
     const part = (state: StorageState, of: string) => partOf(state, within(sites.withGroups([of]), sites.names));
-    const save = async (state: StorageState) => {
+    const save = async (state: StorageState, { isNewLogin = false } = {}) => {
       const changed = sitesIn(state, sites.names).filter((it) => !isSame(part(state, it), part(stored.state, it)));
       if (isEmpty(site !== undefined && api.id ? part(state, site) : state)) {
         throw notLoggedIn(api.name, site, 'the callback returned no login, so nothing was saved', ADVICE.logIn);
       }
       const saved = sites.withGroups(site === undefined ? changed : [site, ...changed]);
-      const { kept } = await api.save(token, state, { sites: saved });
+      const { kept } = await api.save(token, state, { sites: saved, isNewLogin });
       if (kept.length > 0) throw notLoggedIn(api.name, site, REASONS.loginSpent, ADVICE.logIn);
     };
 
@@ -51,7 +51,7 @@ export async function refresh(api: SessionApi, lock: Lock, renew: Renew, options
     if (site === undefined || problem !== undefined) {
       const advice = problem === REASONS.unsaved ? `Open the site with \`use\`. Or: ${ADVICE.logIn}` : ADVICE.logIn;
       if (!options.login) throw notLoggedIn(api.name, site, problem ?? REASONS.missing, advice);
-      await save(checked(await options.login()));
+      await save(checked(await options.login()), { isNewLogin: true });
       return (await api.load()).state;
     }
     const hasRisen = sites.anyInGroup(site, (status, it) => status.generation !== atCall.status(it).savedGeneration);

@@ -148,6 +148,7 @@ class SessionApi:
         base: str | None = None,
         generations: dict[str, int] | None = None,
         keeps_on_conflict: bool = False,
+        is_new_login: bool = False,
         refresh: str | None = None,
         group: Sequence[str] = (),
     ) -> SiteSaved:
@@ -164,7 +165,8 @@ class SessionApi:
             "group": ",".join(group),
         }
         request = self._request("PUT", "", state, token=token, query=query)
-        answer = await self._send(replace(request, headers={**request.headers, "Prefer": "return=minimal"}))
+        prefer = "return=minimal, new-login" if is_new_login else "return=minimal"
+        answer = await self._send(replace(request, headers={**request.headers, "Prefer": prefer}))
         members = answer.members()
         for warning in members.get("warnings", []):
             self.warn(warning)

@@ -138,7 +138,7 @@ class Logins:
             given = f" (`sites` is {', '.join(settings.sites)})" if settings.sites else ""
             raise not_logged_in(api.name, site, Reason.LOGIN_EMPTY + given, Advice.MEND_LOGIN)
         group = group if len(group) > 1 else []
-        if (await api.save(token, login.state, sites, refresh=settings.refresh, group=group)).kept:
+        if (await api.save(token, login.state, sites, refresh=settings.refresh, group=group, is_new_login=True)).kept:
             raise not_logged_in(api.name, site, Reason.LOGIN_SPENT, Advice.MEND_LOGIN)
         if not settings.has_check:
             api.warn("The result of `login` was saved unverified. Pass `check` to verify it.")

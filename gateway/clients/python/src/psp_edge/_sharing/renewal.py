@@ -50,13 +50,14 @@ async def refresh(
         def part(state: State, of: str) -> State:
             return part_of(state, within(sites.with_groups([of]), sites.names))
 
-        async def save(state: State) -> None:
+        async def save(state: State, *, is_new_login: bool = False) -> None:
             if is_empty(part(state, site) if site and api.id else state):
                 reason = "the callback returned no login, so nothing was saved"
                 raise not_logged_in(api.name, site, reason, Advice.LOG_IN)
             found = sites_in(state, sites.names)
             changed = [it for it in found if not is_same(part(state, it), part(stored.state, it))]
-            if (await api.save(held.token, state, sites.with_groups([site, *changed] if site else changed))).kept:
+            saved = sites.with_groups([site, *changed] if site else changed)
+            if (await api.save(held.token, state, saved, is_new_login=is_new_login)).kept:
                 raise not_logged_in(api.name, site, Reason.LOGIN_SPENT, Advice.LOG_IN)
 
         problem = site and _problem_of(sites.members(site))
@@ -64,7 +65,7 @@ async def refresh(
             if not login:
                 first = "Open the site with `use`. Or: " if problem == Reason.UNSAVED else ""
                 raise not_logged_in(api.name, site, problem or Reason.MISSING, first + Advice.LOG_IN)
-            await save(_checked(await api.runtime.call(login)))
+            await save(_checked(await api.runtime.call(login)), is_new_login=True)
             return (await api.load()).state
         has_risen = any(it.generation != at_call.status(it.site).saved_generation for it in sites.members(site))
         if has_risen or sites.id != at_call.id:
