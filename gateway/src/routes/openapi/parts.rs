@@ -93,6 +93,7 @@ parameters! {
     /// With `return=minimal`, the answer has no document, and a deletion answers 204. With `skip-unchanged`, a change
     /// that leaves the content as it is may be answered with the current version, and its `Idempotency-Key` stays
     /// unused. `handling=strict` marks a repetition after an unknown outcome, which is never skipped.
+    /// `new-login` marks a save by site as a new login, even if it has the stored credentials.
     PREFER: header "Prefer" as Prefer, TEXT;
     /// For 24 hours, a repetition with this key changes nothing and gets the first outcome. A different request with
     /// the same key gets 422.
