@@ -105,7 +105,8 @@ def test_a_restore_warns_of_storage_that_stays(context: BrowserContext, tmp_path
     page = context.pages[0]
     page.goto(f"{OTHER}/login")
     page.evaluate("sessionStorage.user = 'Eve'")
-    assert warnings_of("python-ada") == warnings_of("python-bob") == []
+    assert warnings_of("python-ada") == ["The login is in a browser that has been used"]
+    assert warnings_of("python-bob") == []
     assert warnings_of("python-ada") == [f"The browser keeps the localStorage or IndexedDB of {SHOP}"]
     page.goto(SHOP)
     page.evaluate("sessionStorage.user = 'Ada'")

@@ -126,6 +126,7 @@ for (const body of [{ cookies: COOKIES }, { origins: ORIGINS }, {}, { cookies: n
     const whole = { cookies: body.cookies ?? [], origins: body.origins ?? [] };
     let written;
     const context = {
+      browser: () => ({ contexts: () => [{}, context] }),
       pages: () => [],
       storageState: async () => STATE,
       setStorageState: async (state) => { written = state; },

@@ -10,7 +10,8 @@ export function originOf(url: string): string[] {
   return /^https?:\/\//i.test(url) && URL.canParse(url) ? [new URL(url).origin] : [];
 }
 
-function openOrigins(context: BrowserContext): string[] {
+/** The origins that the open tabs and their frames show. */
+export function openOrigins(context: BrowserContext): string[] {
   return context.pages().flatMap((page) => page.frames()).flatMap((frame) => originOf(frame.url()));
 }
 
@@ -56,7 +57,7 @@ async function refuseOtherContexts(browser: PlaywrightBrowser): Promise<void> {
 }
 
 /** The origins of the open tabs, and of their histories. */
-async function visitedOrigins(context: BrowserContext): Promise<Set<string>> {
+export async function visitedOrigins(context: BrowserContext): Promise<Set<string>> {
   const origins = new Set(openOrigins(context));
   for (const page of context.pages()) {
     try {
@@ -69,7 +70,8 @@ async function visitedOrigins(context: BrowserContext): Promise<Set<string>> {
   return origins;
 }
 
-const HAS_STORAGE = 'indexedDB.databases().then((databases) => databases.length + localStorage.length > 0)';
+/** An expression for a page: whether its origin has localStorage or IndexedDB. */
+export const HAS_STORAGE = 'indexedDB.databases().then((databases) => databases.length + localStorage.length > 0)';
 
 /** The origins of open tabs that have storage, and that a state lacks. */
 async function missedOrigins(context: BrowserContext, state: StorageState): Promise<string[]> {
@@ -84,7 +86,7 @@ async function missedOrigins(context: BrowserContext, state: StorageState): Prom
 }
 
 /** Playwright saves only origins that it has seen loading. So a tab of ours loads an empty page for each one. */
-async function announceOrigins(context: BrowserContext, origins: Set<string>): Promise<void> {
+export async function announceOrigins(context: BrowserContext, origins: Set<string>): Promise<void> {
   if (origins.size === 0) return;
   await withPage(context, async (page) => {
     // Only Chromium has CDP.
@@ -197,51 +199,4 @@ export function rewrite(context: BrowserContext, change: (present: StorageState)
     await setWhole(context, change(present));
   };
   return step('restore the login', timeoutMs, write());
-}
-
-/** How long a tab may take to answer: one that shows a dialog never does. */
-const TAB_TIMEOUT_MS = 2_000;
-
-/** Whether a login has storage for an origin, or a cookie that its host gets. */
-function covers(saved: StorageState, origin: string): boolean {
-  if (saved.origins.some((it) => it.origin === origin)) return true;
-  const { hostname } = new URL(origin);
-  return saved.cookies.some(({ domain }) =>
-    domain.startsWith('.') ? `.${hostname}`.endsWith(domain) : hostname === domain);
-}
-
-/** The origins of the login's open tabs in which an expression is true. */
-async function tabOriginsWith(context: BrowserContext, saved: StorageState, expression: string): Promise<string[]> {
-  const found = new Set<string>();
-  for (const page of context.pages()) {
-    const [origin] = originOf(page.url());
-    if (origin === undefined || !covers(saved, origin)) continue;
-    if (await step('read a tab', TAB_TIMEOUT_MS, page.evaluate(expression)).catch(() => false)) found.add(origin);
-  }
-  return [...found];
-}
-
-/**
- * Warns of storage that a restore has left on the login's hosts. It is not cleared, because callers add cookies to
- * the storage of the same user. `known` origins are read in addition to those that the tabs know.
- */
-export function leftovers(target: Target, saved: StorageState, known: string[], timeoutMs: number): Promise<string[]> {
-  const { context, attached } = target;
-  const isKept = (origin: string) => covers(saved, origin) && !saved.origins.some((it) => it.origin === origin);
-  const read = async () => {
-    if (attached) {
-      await announceOrigins(context, new Set([...known, ...(await visitedOrigins(context))].filter(isKept)));
-    }
-    const stored = (await context.storageState({ indexedDB: true })).origins.map(({ origin }) => origin);
-    const kept = [...new Set([...stored, ...(await tabOriginsWith(context, saved, HAS_STORAGE))])].filter(isKept);
-    const tabs = await tabOriginsWith(context, saved, 'sessionStorage.length > 0');
-    const risk = "which may be another user's. To change users,";
-    return [
-      ...kept.map((origin) =>
-        `The browser keeps the localStorage or IndexedDB of ${origin}, ${risk} use a new context or profile.`),
-      ...tabs.map((origin) => `An open tab keeps the sessionStorage of ${origin}, ${risk} use a new tab.`),
-    ];
-  };
-  const unchecked = "The login is restored, but the browser could not be checked for another user's storage.";
-  return step('read the storage', timeoutMs, read()).catch(() => [unchecked]);
 }

@@ -1,8 +1,9 @@
 // The client: saves, loads, restores and deletes logins by name.
 
 import { withTarget } from './attach.js';
-import { apply, capture, leftovers, originOf } from './browser.js';
+import { capture, originOf } from './browser.js';
 import { invalid, members, unexpected } from './errors.js';
+import { applyAndCheck } from './leftovers.js';
 import { lostOnCapture, lostOnRestore } from './losses.js';
 import { installed } from './playwright.js';
 import { Sharing } from './sharing/index.js';
@@ -135,8 +136,6 @@ export class PSP {
     ];
     const answer = await this.#transport.send({
       method: 'PUT',
-      // A repeated merge would meet its own first attempt.
-      idempotencyKey: options.base && crypto.randomUUID(),
       name,
       query,
       headers: { ...condition, 'Content-Type': type, ...(prefer.length > 0 && { Prefer: prefer.join(', ') }) },
@@ -189,9 +188,8 @@ export class PSP {
     const { timeoutMs } = this.#transport;
     return withTarget(browser, timeoutMs, async (target) => {
       const loaded = await this.get(name, { playwrightVersion: target.version });
-      await apply(target, loaded.state, timeoutMs);
       const known = [...new Set([...this.#origins.values()].flat())].flatMap(originOf);
-      const kept = await leftovers(target, loaded.state, known, timeoutMs);
+      const kept = await applyAndCheck(target, loaded.state, known, timeoutMs);
       this.#remember(name, loaded.state);
       return { ...loaded, warnings: [...loaded.warnings, ...this.#warn(name, kept)] };
     });

@@ -110,6 +110,7 @@ def test_a_state_is_loaded_and_restored_with_both_lists(
     psp = client(node(Reply(200, body, {"ETag": ETAG})))
     whole = {"cookies": body.get("cookies") or [], "origins": body.get("origins") or []}
     context = Mock(pages=[], storage_state=(Mock if isinstance(psp, PSP) else AsyncMock)(return_value=STATE))
+    context.browser.new_browser_cdp_session().send.return_value = {"cookies": []}
     assert psp.restore("shop", context).state == psp.load("shop") == whole
     if whole["origins"]:
         context.set_storage_state.assert_called_once_with(whole)

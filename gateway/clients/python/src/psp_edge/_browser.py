@@ -35,7 +35,8 @@ def origins_of(urls: Iterable[str]) -> list[str]:
     return list(dict.fromkeys((match[1] + match[2]).lower() for match in found if match))
 
 
-def _open_origins(context: Any) -> list[str]:
+def open_origins(context: Any) -> list[str]:
+    """The origins that the open tabs and their frames show."""
     return origins_of(frame.url for page in context.pages for frame in page.frames)
 
 
@@ -51,12 +52,13 @@ async def _refuse_other_contexts(browser: Any) -> None:
         )
 
 
-async def _visited_urls(context: Any) -> list[str]:
+async def visited_urls(context: Any) -> list[str]:
     """The addresses of the open tabs, and of their histories."""
-    urls = _open_origins(context)
+    urls = open_origins(context)
     for page in context.pages:
         try:
-            history = await (await context.new_cdp_session(page)).send("Page.getNavigationHistory")
+            session = await done(context.new_cdp_session(page))
+            history = await done(session.send("Page.getNavigationHistory"))
             urls += [entry["url"] for entry in history["entries"]]
         except Exception:
             if not page.is_closed():
@@ -64,7 +66,7 @@ async def _visited_urls(context: Any) -> list[str]:
     return urls
 
 
-_HAS_STORAGE = "indexedDB.databases().then((databases) => databases.length + localStorage.length > 0)"
+HAS_STORAGE = "indexedDB.databases().then((databases) => databases.length + localStorage.length > 0)"
 
 
 async def _missed_urls(context: Any, state: State) -> list[str]:
@@ -74,12 +76,12 @@ async def _missed_urls(context: Any, state: State) -> list[str]:
     for page in context.pages:
         # A page that closes, navigates or may not have storage has none to save.
         with suppress(Exception):
-            if set(origins_of([page.url])) - saved and await done(page.evaluate(_HAS_STORAGE)):
+            if set(origins_of([page.url])) - saved and await done(page.evaluate(HAS_STORAGE)):
                 missed.append(page.url)
     return missed
 
 
-async def _announce_origins(context: Any, origins: list[str]) -> None:
+async def announce_origins(context: Any, origins: list[str]) -> None:
     """Playwright saves only origins that it has seen loading. So a tab of ours loads an empty page for each one."""
     if not origins:
         return
@@ -105,14 +107,14 @@ async def capture(target: Target, origins: list[str]) -> State:
     context = target.context
     if target.attached:
         await _refuse_other_contexts(target.attached)
-        urls = origins + await _visited_urls(context)
+        urls = origins + await visited_urls(context)
     else:
         # The user's Playwright may have connected after a tab was opened, or has forgotten it in a restore.
         state = dict(await done(context.storage_state(indexed_db=True)))
         urls = await _missed_urls(context, state)
         if not urls:
             return state
-    await _announce_origins(context, origins_of(urls))
+    await announce_origins(context, origins_of(urls))
     return dict(await done(context.storage_state(indexed_db=True)))
 
 
@@ -169,7 +171,7 @@ async def _set_whole(context: Any, state: State) -> None:
     raise PSPError("A database lost its records three times: close the site's pages.", code="browser_failed")
 
 
-async def _apply(target: Target, saved: State) -> None:
+async def apply(target: Target, saved: State) -> None:
     """Replaces the cookies of the login's domains and the storage of its origins. Other sites keep theirs."""
     context = target.context
     if not hasattr(context, "set_storage_state"):
@@ -189,63 +191,7 @@ async def rewrite(context: Any, change: Callable[[State], State], busy: list[dic
     """Replaces the whole state of a context. `busy` origins may have open databases: by default, those of its tabs."""
     present = await done(context.storage_state(indexed_db=True))
     if busy is None:
-        shown = set(_open_origins(context))
+        shown = set(open_origins(context))
         busy = [it for it in present["origins"] if it.get("indexedDB") and it["origin"] in shown]
     await _release_databases(context, [it["origin"] for it in busy])
     await _set_whole(context, change(present))
-
-
-_TAB_TIMEOUT_MS = 2_000
-"""How long a tab may take to answer: one that shows a dialog never does."""
-
-
-def _covers(saved: State, origin: str) -> bool:
-    """Whether a login has storage for an origin, or a cookie that its host gets."""
-    host = re.sub(r":\d+$", "", urlsplit(origin).netloc)
-    return any(it["origin"] == origin for it in saved["origins"]) or any(
-        f".{host}".endswith(it["domain"]) if it["domain"].startswith(".") else host == it["domain"]
-        for it in saved["cookies"]
-    )
-
-
-async def _tab_origins_with(context: Any, saved: State, expression: str) -> list[str]:
-    """The origins of the login's open tabs in which an expression is true."""
-    urls = []
-    for page in context.pages:
-        if any(_covers(saved, origin) for origin in origins_of([page.url])):
-            with suppress(Exception):
-                if await done(page.locator(":root").evaluate(expression, timeout=_TAB_TIMEOUT_MS)):
-                    urls.append(page.url)
-    return origins_of(urls)
-
-
-async def _leftovers(target: Target, saved: State, known: list[str]) -> list[str]:
-    context = target.context
-    replaced = {it["origin"] for it in saved["origins"]}
-
-    def kept(urls: list[str]) -> list[str]:
-        return [origin for origin in origins_of(urls) if origin not in replaced and _covers(saved, origin)]
-
-    if target.attached:
-        await _announce_origins(context, kept(known + await _visited_urls(context)))
-    stored = [it["origin"] for it in (await done(context.storage_state(indexed_db=True)))["origins"]]
-    stored += await _tab_origins_with(context, saved, _HAS_STORAGE)
-    tabs = await _tab_origins_with(context, saved, "sessionStorage.length > 0")
-    risk = "which may be another user's. To change users,"
-    return [
-        f"The browser keeps the localStorage or IndexedDB of {origin}, {risk} use a new context or profile."
-        for origin in kept(stored)
-    ] + [f"An open tab keeps the sessionStorage of {origin}, {risk} use a new tab." for origin in tabs]
-
-
-async def apply_and_check(target: Target, saved: State, known: list[str]) -> list[str]:
-    """Applies a login, and returns warnings of the storage that is left on its hosts.
-
-    That storage is not cleared, because callers add cookies to the storage of the same user. `known` origins are read
-    in addition to those that the tabs know.
-    """
-    await _apply(target, saved)
-    try:
-        return await _leftovers(target, saved, known)
-    except Exception:
-        return ["The login is restored, but the browser could not be checked for another user's storage."]

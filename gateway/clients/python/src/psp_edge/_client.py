@@ -18,7 +18,8 @@ from ._base import (
     refuse_file_name,
     save_request,
 )
-from ._browser import apply_and_check, capture
+from ._browser import capture
+from ._leftovers import apply_and_check
 from ._sharing.client import Sharing
 from ._sharing.lock import TTL, WAIT
 from ._sharing.options import UseOptions

@@ -1,0 +1,104 @@
+// Warns of storage that a restore leaves on the login's hosts. It is not cleared, because callers add cookies to the
+// storage of the same user. A browser does not list its origins, so a used profile always gets a warning.
+
+import type { BrowserContext, CDPSession } from 'playwright-core';
+import type { Target } from './attach.js';
+import { HAS_STORAGE, announceOrigins, apply, openOrigins, originOf, step, visitedOrigins } from './browser.js';
+import type { StorageState } from './types.js';
+
+const UNCHECKED = "could not be checked for another user's storage. To change users, use a new context or profile.";
+/** Each guessed origin costs two loads of an empty page. */
+const MAX_GUESSES = 8;
+/** The buckets of http and https in Chromium's count of navigations. */
+const WEB_SCHEMES = [1, 2];
+/** How long a tab may take to answer: one that shows a dialog never does. */
+const TAB_TIMEOUT_MS = 2_000;
+
+/** Whether a login has storage for an origin, or a cookie that its host gets. */
+function covers(saved: StorageState, origin: string): boolean {
+  if (saved.origins.some((it) => it.origin === origin)) return true;
+  const { hostname } = new URL(origin);
+  return saved.cookies.some(({ domain }) =>
+    domain.startsWith('.') ? `.${hostname}`.endsWith(domain) : hostname === domain);
+}
+
+/** The origins of the login's open tabs in which an expression is true. */
+async function tabOriginsWith(context: BrowserContext, saved: StorageState, expression: string): Promise<string[]> {
+  const found = new Set<string>();
+  for (const page of context.pages()) {
+    const [origin] = originOf(page.url());
+    if (origin === undefined || !covers(saved, origin)) continue;
+    if (await step('read a tab', TAB_TIMEOUT_MS, page.evaluate(expression)).catch(() => false)) found.add(origin);
+  }
+  return [...found];
+}
+
+/** Asks the browser over CDP. The answer is undefined if the browser refuses, or is not Chromium. */
+async function askBrowser<T>(context: BrowserContext, ask: (session: CDPSession) => Promise<T>) {
+  const session = await context.browser()?.newBrowserCDPSession().catch(() => undefined);
+  const answer = session && (await ask(session).catch(() => undefined));
+  await session?.detach();
+  return answer;
+}
+
+/** Whether the context has a cookie, or its browser has loaded a web page, also in a tab that is closed by now. */
+async function isUsed(context: BrowserContext): Promise<boolean> {
+  if ((await context.cookies()).length > 0) return true;
+  const query = 'Navigation.MainFrameScheme';
+  const counts = await askBrowser(context, (session) => session.send('Browser.getHistograms', { query }));
+  return (counts?.histograms ?? []).some(({ buckets }) => buckets.some(({ low }) => WEB_SCHEMES.includes(low)));
+}
+
+/** Whether the login may be in the browser's default context. Of each other one, Playwright has seen all origins. */
+async function isInProfile({ context, attached }: Target, saved: StorageState): Promise<boolean> {
+  if (attached) return true;
+  if ((context.browser()?.contexts()[0] ?? context) !== context) return false;
+  const profile = await askBrowser(context, (session) => session.send('Storage.getCookies'));
+  const domains = new Set(saved.cookies.map(({ domain }) => domain));
+  return profile?.cookies.some(({ domain }) => domains.has(domain)) ?? true;
+}
+
+/** The usual origins of the login's cookies. An IP address and `localhost` have no usual port. */
+function usualOrigins({ cookies }: StorageState): string[] {
+  const domains = [...cookies.filter(({ httpOnly }) => httpOnly), ...cookies].map(({ domain }) => domain);
+  const hosts = domains
+    .filter((domain) => !/(localhost|\.\d+|\])$/.test(domain))
+    .flatMap((domain) => (domain.startsWith('.') ? [domain.slice(1), `www${domain}`] : [domain]));
+  return [...new Set(hosts)].flatMap((host) => originOf(`https://${host}`));
+}
+
+async function leftovers(target: Target, saved: StorageState, known: string[], wasUsed: boolean): Promise<string[]> {
+  const { context } = target;
+  const isReplaced = (origin: string) => saved.origins.some((it) => it.origin === origin);
+  const isKept = (origin: string) => covers(saved, origin) && !isReplaced(origin);
+  let isUnchecked = false;
+  if (await isInProfile(target, saved)) {
+    // Only Chromium tells a tab's history.
+    const visited = [...(await visitedOrigins(context).catch(() => openOrigins(context)))];
+    isUnchecked = saved.cookies.length > 0 && (wasUsed || visited.length > 0);
+    // A profile that has lost its cookies in a restart looks new.
+    const guesses = isUnchecked ? [] : usualOrigins(saved).filter(isKept).slice(0, MAX_GUESSES);
+    await announceOrigins(context, new Set([...known, ...visited, ...guesses].filter(isKept)));
+  } else if (saved.origins.length > 0 || 'credentials' in saved) {
+    // Playwright has just forgotten the origins without storage, where open tabs can still write.
+    await announceOrigins(context, new Set(openOrigins(context).filter((origin) => !isReplaced(origin))));
+  }
+  const stored = (await context.storageState({ indexedDB: true })).origins.map(({ origin }) => origin);
+  const kept = [...new Set([...stored, ...(await tabOriginsWith(context, saved, HAS_STORAGE))])].filter(isKept);
+  const tabs = await tabOriginsWith(context, saved, 'sessionStorage.length > 0');
+  const risk = "which may be another user's. To change users,";
+  return [
+    ...kept.map((origin) =>
+      `The browser keeps the localStorage or IndexedDB of ${origin}, ${risk} use a new context or profile.`),
+    ...tabs.map((origin) => `An open tab keeps the sessionStorage of ${origin}, ${risk} use a new tab.`),
+    ...(isUnchecked && kept.length === 0 ? [`The login is in a browser that has been used, which ${UNCHECKED}`] : []),
+  ];
+}
+
+/** Applies a login, and returns the warnings. `known` origins are read in addition to those that the tabs know. */
+export async function applyAndCheck(target: Target, saved: StorageState, known: string[], timeoutMs: number) {
+  const wasUsed = await step('read the cookies', timeoutMs, isUsed(target.context)).catch(() => true);
+  await apply(target, saved, timeoutMs);
+  return step('read the storage', timeoutMs, leftovers(target, saved, known, wasUsed))
+    .catch(() => [`The login is restored, but the browser ${UNCHECKED}`]);
+}
