@@ -82,7 +82,7 @@ test('a state shows an answer only with the new token', () => {
 
 test('storage that cannot be read shows an answer if it has changed, and its page has had time', () => {
   const step = new Step(request('refresh_token=r1'), answer({ refresh_token: 'r2' }), storage({ sealed: 'x' }));
-  const cases = [['x', 4_000, true], ['y', 10, true], ['y', 4_000, false], ['y', 4_000, true]];
+  const cases = [['x', 4_000, true], ['yz', 10, true], ['yz', 4_000, false], ['yz', 4_000, true]];
   const shown = cases.map(([sealed, ...page]) => step.isShownBy(storage({ sealed }), ...page));
   assert.deepEqual(shown, [false, false, false, true]);
 });

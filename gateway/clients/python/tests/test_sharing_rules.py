@@ -127,7 +127,7 @@ def test_a_state_shows_an_answer_only_with_the_new_token() -> None:
 
 def test_storage_that_cannot_be_read_shows_an_answer_if_it_has_changed_and_its_page_has_had_time() -> None:
     step = Step(request("refresh_token=r1"), answer({"refresh_token": "r2"}), storage(sealed="x"))
-    cases = [("x", 4, True), ("y", 0, True), ("y", 4, False), ("y", 4, True)]
+    cases = [("x", 4, True), ("yz", 0, True), ("yz", 4, False), ("yz", 4, True)]
     shown = [step.is_shown_by(storage(sealed=it), elapsed, is_page_alive=alive) for it, elapsed, alive in cases]
     assert shown == [False, False, False, True]
 

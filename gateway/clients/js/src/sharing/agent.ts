@@ -1,6 +1,6 @@
 // One `use` from its start to its end: it gets a login that works, serves refreshes during the work, and saves.
 
-import { NotLoggedInError } from '../errors.js';
+import { NotLoggedInError, PSPError } from '../errors.js';
 import type { Snapshot } from './api.js';
 import type { Generations, HeldRequest, Interceptor } from './driver.js';
 import { Logins, type Parts } from './logins.js';
@@ -8,7 +8,7 @@ import { Queue } from './queue.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Rotations } from './rotations.js';
 import { changedSites, saveChanges } from './saves.js';
-import { isSame } from './states.js';
+import { losesSecret } from './tokens.js';
 
 /** Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change. */
 const UNLOCKED_TRIES = 3;
@@ -46,9 +46,9 @@ export class Agent implements Interceptor {
     const attempt = async () => (await this.#open()) ?? { result: await this.#work(work) };
     try {
       for (;;) {
-        const outcome = await (settings.isExclusive ? lock.hold(attempt) : attempt());
+        const outcome = await (settings.isExclusive ? lock.holdThroughout(attempt) : attempt());
         if ('result' in outcome) return outcome.result;
-        await this.#logins.awaitOther(outcome.snapshot, outcome.reason, end);
+        await this.#logins.awaitOther(outcome.snapshot, outcome.reason, () => end);
       }
     } finally {
       await this.#seal();
@@ -124,15 +124,14 @@ export class Agent implements Interceptor {
     this.#rotations.unshown.clear();
     await this.#configure();
     await this.#note();
-    const isLoggedIn = await this.#check().catch(async (error: unknown) => {
-      await this.#seal();
-      // A site that is down has rotated nothing.
-      if (!this.#failure && isSame(await driver.read(), copy.baseline)) await this.#removeNotes();
-      throw error;
-    });
-    if (!isLoggedIn) {
+    const refusal = await this.#check();
+    if (refusal !== undefined) {
+      if (copy.doubtful.size > 0 && !settings.hasLogin) {
+        const message = `Session "${api.name}" cannot be checked: ${REASONS.turnedAway}. Try again later.`;
+        throw new PSPError(message, { code: 'site_failed' });
+      }
       api.id = undefined;
-      return { snapshot, reason: REASONS.check };
+      return { snapshot, reason: refusal };
     }
     const { home } = this.#logins;
     if (settings.hasCheck && home !== undefined) await this.#logins.report('ok', copy.base(home));
@@ -144,7 +143,7 @@ export class Agent implements Interceptor {
     const { api, lock, copy, settings } = this.#parts;
     const confirm = async () => {
       const snapshot = await this.#logins.load();
-      const isUnchanged = failed.reason === REASONS.check && !copy.isOutdatedBy(snapshot, this.#logins.home);
+      const isUnchanged = failed.reason.startsWith(REASONS.check) && !copy.isOutdatedBy(snapshot, this.#logins.home);
       const reason = this.#logins.problemOf(snapshot) ?? (isUnchanged || isLast ? failed.reason : undefined);
       return reason === undefined ? undefined : { snapshot, reason };
     };
@@ -160,7 +159,7 @@ export class Agent implements Interceptor {
       // Another agent's death can interrupt even a new login. Any other failure would only repeat.
       if (this.#logins.count >= (reason === REASONS.interrupted ? UNLOCKED_TRIES : 1)) {
         await this.#logins.report('needs_login', snapshot.version);
-        throw notLoggedIn(api.name, this.#logins.home, `${REASONS.notRestored} (${reason})`, ADVICE.mendSites);
+        throw notLoggedIn(api.name, this.#logins.home, `${REASONS.notRestored}: ${reason}`, ADVICE.mendSites);
       }
       await this.#logins.logIn(token, snapshot);
     });
@@ -201,8 +200,27 @@ export class Agent implements Interceptor {
     copy.noted.clear();
   }
 
-  #check(): Promise<boolean> {
-    return this.#unlessFailed(() => this.#logins.check());
+  async #check(): Promise<string | undefined> {
+    try {
+      return await this.#unlessFailed(() => this.#logins.check());
+    } catch (error) {
+      await this.#saveUnchecked().catch((failure: Error) => {
+        this.warn(`The login was not saved after \`check\` had failed: ${failure.message}`);
+      });
+      throw error;
+    }
+  }
+
+  /** After `check` has thrown, an exclusive agent may have the only cookie that still works. */
+  async #saveUnchecked(): Promise<void> {
+    const { copy, driver, settings } = this.#parts;
+    await this.#seal();
+    if (!settings.isExclusive || this.#failure) return;
+    const state = await driver.read();
+    const changed = changedSites(this.#parts, this.#logins, state);
+    if (changed.some((site) => losesSecret(copy.part(copy.baseline, site), copy.part(state, site)))) return;
+    await saveChanges(this.#parts, this.#logins, state, [...this.#rotations.unshown.keys(), ...copy.doubtful]);
+    await this.#removeNotes();
   }
 
   /** A failure closes the context. The user needs its cause, and not the errors that follow from it. */
@@ -255,13 +273,14 @@ export class Agent implements Interceptor {
       await this.#rotations.saveLate();
       return savesChanges && changedSites(this.#parts, this.#logins, await driver.read()).length > 0;
     });
-    const isLoggedIn = !hasChanges || (await this.#check());
+    const refusal = hasChanges ? await this.#check() : undefined;
     await this.#seal();
     if (this.#failure) return;
-    if (!isLoggedIn) {
+    if (refusal !== undefined) {
       const snapshot = await this.#logins.load();
-      if (!copy.isOutdatedBy(snapshot, this.#logins.home)) await this.#logins.report('needs_login', snapshot.version);
-      throw notLoggedIn(api.name, this.#logins.home, REASONS.check, 'The stored login stays as it was.');
+      const mayWork = copy.doubtful.size > 0 || copy.isOutdatedBy(snapshot, this.#logins.home);
+      if (!mayWork) await this.#logins.report('needs_login', snapshot.version);
+      throw notLoggedIn(api.name, this.#logins.home, refusal, 'The stored login stays as it was.');
     }
     if (hasChanges) {
       const unsafe = [...this.#rotations.unshown.keys(), ...(settings.hasCheck ? [] : copy.doubtful)];

@@ -1,5 +1,6 @@
 // A site's answers to refresh requests: what is stored of one, and how several become one. It has no I/O.
 
+import { randomUUID } from 'node:crypto';
 import { endpointOf } from './patterns.js';
 
 /** An answer of a site. Its body is decompressed, in Base64. */
@@ -18,10 +19,15 @@ export interface StoredAnswer extends SiteAnswer {
 /** Headers that describe one transfer, and would be false in a replay. */
 const TRANSFER = /^(content-(encoding|length|md5|digest)|transfer-encoding|connection|keep-alive|etag|:.*)$/;
 
-/** An answer as it is stored and replayed. */
+/** A header of a stored answer, with the hash of the token that the answer has replaced. No page gets it. */
+export const SPENT_HEADER = 'psp-spent';
+const STRING_OR_NUMBER = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
+
+/** An answer as it is replayed. */
 export function portable(answer: SiteAnswer): SiteAnswer {
   const headers = answer.headers.map(({ name, value }) => ({ name: name.toLowerCase(), value }));
-  return { ...answer, url: endpointOf(answer.url), headers: headers.filter(({ name }) => !TRANSFER.test(name)) };
+  const kept = headers.filter(({ name }) => !TRANSFER.test(name) && name !== SPENT_HEADER);
+  return { ...answer, url: endpointOf(answer.url), headers: kept };
 }
 
 export function textOf(answer: SiteAnswer): string {
@@ -40,11 +46,14 @@ function overlay(earlier: unknown, later: unknown): unknown {
 
 /** A site may send a new refresh token only now and then, so the newest body alone can lack it. */
 function joinBodies(answers: SiteAnswer[], newest: SiteAnswer): string {
+  // JavaScript rounds large numbers, so they pass as marked strings.
+  const mark = randomUUID();
+  const quote = (literal: string) => (literal.startsWith('"') ? literal : `"${mark}${literal}"`);
   try {
-    const bodies = answers.map((answer) => JSON.parse(textOf(answer)) as unknown);
+    const bodies = answers.map((answer) => JSON.parse(textOf(answer).replace(STRING_OR_NUMBER, quote)) as unknown);
     const joined = JSON.stringify(bodies.reduce(overlay));
-    // The site's own bytes are better: JavaScript rounds large numbers.
-    return joined === JSON.stringify(bodies.at(-1)) ? newest.body : Buffer.from(joined).toString('base64');
+    if (joined === JSON.stringify(bodies.at(-1))) return newest.body;
+    return Buffer.from(joined.replace(new RegExp(`"${mark}([^"]*)"`, 'g'), '$1')).toString('base64');
   } catch {
     return newest.body;
   }

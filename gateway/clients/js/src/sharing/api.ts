@@ -145,6 +145,10 @@ export class SessionApi {
 
   /** Saves some sites of a state. */
   async save(token: string, state: StorageState, save: SiteSave): Promise<{ version: string; kept: string[] }> {
+    // Without `sites`, the save would replace all of them.
+    if (save.sites.length === 0) {
+      throw invalid('This state has no site to save: give each cookie a domain, and each origin a host.');
+    }
     const parameters = {
       format: 'playwright',
       sites: save.sites.join(),

@@ -3,7 +3,7 @@
 // | files                                      | job                                          |
 // |--------------------------------------------|----------------------------------------------|
 // | api, lock                                  | the server's routes                          |
-// | states, answers, tokens, patterns          | pure rules                                   |
+// | states, answers, tokens, chain, patterns   | pure rules                                   |
 // | agent, logins, rotations, saves, copy      | the protocol of `use`, against `Driver`      |
 // | renewal                                    | the protocol of `refresh`                    |
 // | playwright/                                | `Driver` for Playwright                      |
@@ -22,8 +22,16 @@ import { refresh } from './renewal.js';
 import { hostOf } from './states.js';
 import type { HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported, UseOptions } from './types.js';
 
+interface Scope {
+  owner: Sharing;
+  name: string;
+  lock: Lock;
+}
+
 /** The locks whose callbacks the present code runs in, the innermost last. */
-const scopes = new AsyncLocalStorage<{ owner: Sharing; name: string; lock: Lock }[]>();
+const scopes = new AsyncLocalStorage<Scope[]>();
+/** The agents, except exclusive ones, whose work the present code runs in. */
+const agents = new AsyncLocalStorage<Scope[]>();
 
 export class Sharing {
   readonly #connection: Connection;
@@ -59,7 +67,8 @@ export class Sharing {
     const run = () => work(driver.context);
     try {
       const agent = new Agent({ api, lock, copy: new WorkingCopy(api), driver, settings });
-      return await agent.run(exclusive ? () => this.#inside(name, lock, run) : run);
+      const working = [...(agents.getStore() ?? []), { owner: this, name, lock }];
+      return await agent.run(() => (exclusive ? this.#inside(name, lock, run) : agents.run(working, run)));
     } finally {
       await driver.dispose();
     }
@@ -70,11 +79,13 @@ export class Sharing {
       [(held: HeldLock) => unknown, LockOptions?];
     checkFunction('The last argument of `lock`', work);
     const { lock } = this.#session(name, options);
-    const { result, signal } = await lock.hold(async (held) =>
-      ({ result: await this.#inside(name, lock, () => work(held)), signal: held.signal }));
-    // The work was not alone for all of its time.
-    if (!lock.hasDeleted) signal.throwIfAborted();
-    return result;
+    return await lock.holdThroughout((held) => {
+      // The callback may wait for a page whose refresh needs the lock.
+      for (const agent of agents.getStore() ?? []) {
+        if (agent.owner === this && agent.name === name) agent.lock.borrowFrom(lock);
+      }
+      return this.#inside(name, lock, () => work(held));
+    });
   }
 
   refresh(name: string, renew: Renew, options: RefreshOptions): Promise<StorageState> {

@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { SessionNotFoundError, hasCode } from '../errors.js';
+import { PSPError, SessionNotFoundError, hasCode } from '../errors.js';
 import type { SessionApi } from './api.js';
 import { checkSeconds } from './options.js';
 import { Queue } from './queue.js';
@@ -14,6 +14,8 @@ import type { HeldLock, LockOptions } from './types.js';
 /** The wait of one call. It is below the time after which the transport takes a node for hanging. */
 const CALL_WAIT_SECONDS = 10;
 const RENEWALS_PER_TTL = 3;
+/** The part of a lock's time that its holder can count on: the server's time began before the answer came. */
+const TRUSTED_SHARE = 0.8;
 
 interface Grant extends HeldLock {
   release: () => Promise<void>;
@@ -23,10 +25,15 @@ interface Grant extends HeldLock {
 export class Lock {
   readonly #api: SessionApi;
   readonly #settings: Required<LockOptions>;
+  /** The locks that it may borrow while they are held, the innermost first. */
+  #lenders: Lock[];
   readonly #outer?: Lock;
   readonly #borrowers = new Queue();
   #users = 0;
+  /** Whether the holder has deleted the session, which ends the lock. */
   #hasDeleted = false;
+  /** When the server last granted or renewed the lock. */
+  #confirmedAt = 0;
   #grant?: Promise<Grant>;
   #held?: HeldLock;
 
@@ -37,6 +44,7 @@ export class Lock {
     this.#api = api;
     this.#settings = { ttlSeconds, waitSeconds, holder };
     this.#outer = outer;
+    this.#lenders = outer ? [outer] : [];
   }
 
   /** The token, while the lock is held. */
@@ -44,9 +52,13 @@ export class Lock {
     return this.#held?.token;
   }
 
-  /** Whether the holder has deleted the session, which ends the lock. */
-  get hasDeleted(): boolean {
-    return this.#hasDeleted;
+  get #lender(): Lock | undefined {
+    return this.#lenders.find((lender) => lender.#held);
+  }
+
+  /** Borrows another lock for as long as that one is held. */
+  borrowFrom(lender: Lock): void {
+    this.#lenders = [lender, ...this.#lenders.filter((earlier) => earlier.#held)];
   }
 
   noteDeletion(): void {
@@ -65,25 +77,46 @@ export class Lock {
     } finally {
       if (--this.#users === 0) {
         this.#grant = this.#held = undefined;
-        await grant?.release();
+        // A borrower may be in the middle of a refresh.
+        await this.#borrowers.run(() => grant?.release());
       }
     }
   }
 
+  /** Like `hold`, but throws `lock_lost` if the task may not have been alone for all of its time. */
+  async holdThroughout<T>(task: (held: HeldLock) => T | Promise<T>): Promise<T> {
+    const { result, signal } = await this.hold(async (held) => ({ result: await task(held), signal: held.signal }));
+    if (!this.#hasDeleted) signal.throwIfAborted();
+    return result;
+  }
+
   async #take(): Promise<Grant> {
-    if (this.#outer) {
-      const leave = await this.#outer.#borrowers.enter();
-      if (this.#outer.#held) return { ...this.#outer.#held, release: () => Promise.resolve(leave()) };
-      leave();
+    for (;;) {
+      const lender = this.#lender;
+      if (lender) {
+        const leave = await lender.#borrowers.enter();
+        if (lender.#held) return { ...lender.#held, release: () => Promise.resolve(leave()) };
+        leave();
+      } else {
+        const token = await this.#acquire();
+        if (token !== undefined) return this.#keep(token);
+      }
     }
-    const token = await this.#acquire();
+  }
+
+  #keep(token: string): Grant {
+    this.#confirmedAt = performance.now();
     const [lost, released] = [new AbortController(), new AbortController()];
     void this.#renew(token, lost, released.signal);
     const release = async () => {
       released.abort();
+      const hasRunOut = performance.now() - this.#confirmedAt > TRUSTED_SHARE * this.#settings.ttlSeconds * 1000;
       await this.#api.release(token).catch((error: unknown) => {
         if (hasCode(error, 'lock_lost')) lost.abort(error);
-        else if (!(error instanceof SessionNotFoundError)) {
+        else if (hasRunOut) {
+          const message = `Session "${this.#api.name}": the lock could not be renewed, and may have ended in the work.`;
+          lost.abort(new PSPError(`${message} Check the connection, and begin again.`, { code: 'lock_lost' }));
+        } else if (!(error instanceof SessionNotFoundError)) {
           this.#api.warn(`The lock could not be released. It ends within ${this.#settings.ttlSeconds} s.`);
         }
       });
@@ -91,7 +124,8 @@ export class Lock {
     return { token, signal: lost.signal, release };
   }
 
-  async #acquire(): Promise<string> {
+  /** Returns the token, or nothing once there is a lock to borrow. */
+  async #acquire(): Promise<string | undefined> {
     const end = performance.now() + this.#settings.waitSeconds * 1000;
     const longest = Math.min(CALL_WAIT_SECONDS, this.#api.connection.transport.timeoutMs / 2000);
     let ticket = randomUUID();
@@ -101,6 +135,7 @@ export class Lock {
       try {
         return await this.#api.acquire(ticket, { ...this.#settings, waitSeconds });
       } catch (error) {
+        if (hasCode(error, 'locked') && this.#lender) return undefined;
         if (!hasCode(error, 'locked', 'lock_lost', 'too_many_requests') || performance.now() >= end) throw error;
         // An attempt whose answer was lost got a lock, and that one has ended.
         if (hasCode(error, 'lock_lost')) ticket = randomUUID();
@@ -116,6 +151,7 @@ export class Lock {
       try {
         await sleep((ttlSeconds * 1000) / RENEWALS_PER_TTL, undefined, { signal: released, ref: false });
         await this.#api.renew(token, ttlSeconds);
+        this.#confirmedAt = performance.now();
       } catch (error) {
         // After any other error, the next renewal may still be in time.
         if (hasCode(error, 'lock_lost') && !released.aborted) lost.abort(error);

@@ -5,7 +5,7 @@ import type { SessionApi, Snapshot } from './api.js';
 import { type WorkingCopy, onlySite } from './copy.js';
 import type { Driver, NewLogin } from './driver.js';
 import type { Lock } from './lock.js';
-import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
+import { ADVICE, REASONS, checkedAt, notLoggedIn } from './reasons.js';
 import { hostOf, isEmpty, sitesIn, supersedes } from './states.js';
 
 const POLL_MS = 1_000;
@@ -91,13 +91,15 @@ export class Logins {
     return settings.hasLogin && this.count === 0 ? REASONS.end : undefined;
   }
 
-  /** Runs `check`, if there is one. */
-  async check(): Promise<boolean> {
+  /** Runs `check`, if there is one. Returns the reason for the user if it is false. */
+  async check(): Promise<string | undefined> {
     const { copy, driver, settings } = this.#parts;
-    if (!settings.hasCheck) return true;
-    const { isLoggedIn, host } = await driver.check(this.#guessPage(copy.baseline));
+    if (!settings.hasCheck) return undefined;
+    const start = performance.now();
+    const { isLoggedIn, host, url } = await driver.check(this.#guessPage(copy.baseline));
     this.#namedHost ??= host;
-    return isLoggedIn;
+    const seconds = Math.round((performance.now() - start) / 1000);
+    return isLoggedIn ? undefined : `${REASONS.check} for ${seconds} s ${checkedAt(url)}`;
   }
 
   /** Whether `login` is for this site. */
@@ -114,7 +116,7 @@ export class Logins {
     let login: NewLogin | { failedAt: string };
     try {
       login = await driver.logIn(this.#guessPage(failed.state), this.patterns);
-      if ('failedAt' in login) throw refuse(`${REASONS.loginFailed} (${REASONS.timing(login.failedAt)})`);
+      if ('failedAt' in login) throw refuse(`${REASONS.loginFailed} ${checkedAt(login.failedAt)}`);
     } catch (error) {
       // The user needs the error of the login more than that of the report.
       await this.report('needs_login', failed.version, site).catch(() => undefined);
@@ -124,7 +126,7 @@ export class Logins {
     this.#namedHost ??= this.#guessedSite ?? visited[0];
     const joined = refreshed.length > 0 ? [...refreshed, ...visited.slice(0, 1)] : [];
     const group = [...new Set([...settings.group, ...joined].map((host) => copy.siteOf(host)))];
-    const sites = copy.sites.withGroups([...(this.wanted ?? this.#sitesOf(login, failed, site)), ...group]);
+    const sites = copy.sites.withGroups([...this.#sitesOf(login, failed, site), ...group]);
     // For a free name, only the server knows that www.shop.example has the cookies of shop.example.
     const tailOf = (host: string) => host.split('.').slice(-2).join('.');
     if (!sitesIn(state, copy.known).some((it) => sites.map(tailOf).includes(tailOf(it)))) {
@@ -148,22 +150,26 @@ export class Logins {
   }
 
   /** Waits until the session has another login than one that has failed. Throws at `end`, a time of `performance`. */
-  async awaitOther(failed: Snapshot, reason: string, end: number, site = this.home): Promise<void> {
+  async awaitOther(failed: Snapshot, reason: string, end: () => number, site = this.home): Promise<void> {
     const { api, copy } = this.#parts;
     const isDown = () => site !== undefined && copy.sites.anyInGroup(site, ({ health }) => health === 'needs_login');
     const wasDown = isDown();
-    while (performance.now() < end) {
-      await sleep(Math.min(POLL_MS, end - performance.now()));
+    while (performance.now() < end()) {
+      await sleep(Math.min(POLL_MS, end() - performance.now()));
       const { id, version } = (await copy.inspect()).body;
       if (id !== failed.sites.body.id || version !== failed.version || (wasDown && !isDown())) return;
     }
     throw notLoggedIn(api.name, site, reason, ADVICE.wait);
   }
 
-  /** The sites of a login for which the user has named none. A tracker's cookie must not replace another login. */
+  /** The sites that a login replaces. One that it has not touched may have a login of its own. */
   #sitesOf({ state, visited }: NewLogin, failed: Snapshot, site: string | undefined): string[] {
     const { copy } = this.#parts;
     const shown = visited.map((host) => copy.siteOf(host));
+    const isUntouched = (it: string) =>
+      failed.sites.status(it).stored && !shown.includes(it) && isEmpty(copy.part(state, it));
+    if (this.wanted) return this.wanted.filter((it) => !isUntouched(it));
+    // A tracker's cookie must not replace another login.
     const found = sitesIn(state, copy.known).filter((it) =>
       shown.includes(it) || supersedes(copy.part(state, it), copy.part(failed.state, it)));
     return site !== undefined && shown.includes(site) ? [site, ...found] : found;

@@ -5,6 +5,7 @@ import { NotLoggedInError } from '../errors.js';
 export const REASONS = {
   missing: 'no login is stored',
   check: '`check` returned false',
+  turnedAway: 'the site was out of reach for a refresh, or answered it with status 429',
   reported: 'an agent has reported that the login no longer works',
   end: 'its cookies and tokens have expired',
   interrupted: 'a refresh ended without a stored answer, so its token may be spent',
@@ -12,7 +13,6 @@ export const REASONS = {
   unanswered: 'the site did not answer the refresh request, so its token may be spent',
   refused: (status: number) => `the site answered the refresh request with status ${status}`,
   loginFailed: '`check` returned false after `login`, so nothing was saved',
-  timing: (page: string) => `at ${page}; if that page renders late, make \`check\` wait`,
   loginEmpty: '`login` left no cookies or storage for these sites, so nothing was saved',
   loginSpent: 'the new state has credentials that an earlier refresh has spent, so it was not saved',
   notRestored: 'the login does not work after a restore',
@@ -24,6 +24,12 @@ export const ADVICE = {
   mendLogin: 'Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`.',
   mendSites: 'Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared.',
 };
+
+/** Where `check` was false, and what to try. A URL's user, parameters and fragment may be secret. */
+export function checkedAt(url: string): string {
+  const page = url.replace(/(?<=\/\/)[^/?#]*@/, '').replace(/[;?#].*/s, '');
+  return `(at ${page}; if that is the wrong page, set \`url\`; if it renders late, make \`check\` wait)`;
+}
 
 export function notLoggedIn(name: string, site: string | undefined, reason: string, advice: string): NotLoggedInError {
   const message = `Session "${name}" is not logged in${site ? ` to ${site}` : ''}: ${reason}. ${advice}`;

@@ -6,7 +6,8 @@ import type { SessionApi, Sites, Snapshot } from './api.js';
 import { onlySite } from './copy.js';
 import type { Lock } from './lock.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
-import { isEmpty, isSame, partOf, sitesIn, within } from './states.js';
+import { isEmpty, isProlonged, isSame, partOf, sitesIn, within } from './states.js';
+import { hasRefreshToken } from './tokens.js';
 import type { RefreshOptions, Renew } from './types.js';
 
 function checked(state: StorageState | undefined): StorageState {
@@ -60,7 +61,10 @@ export async function refresh(api: SessionApi, lock: Lock, renew: Renew, options
     await api.beginRefresh(token, site, sites.status(site).generation);
     // After an error, the note stays: the site may have spent the token.
     const state = checked(await renew(structuredClone(stored.state)));
-    if (!isSame(state, stored.state)) await save(state);
+    if (hasRefreshToken(part(stored.state, site)) && !hasRefreshToken(part(state, site))) {
+      throw notLoggedIn(api.name, site, 'the callback returned no refresh token, so nothing was saved', ADVICE.logIn);
+    }
+    if (!isSame(state, stored.state) || isProlonged(state, stored.state)) await save(state);
     if (isSame(part(state, site), part(stored.state, site))) await api.cancelRefresh(token, site);
     return state;
   });

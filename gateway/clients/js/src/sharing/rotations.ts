@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, hasCode } from '../errors.js';
 import type { StorageState } from '../types.js';
 import { type SiteAnswer, bridge, portable } from './answers.js';
+import { hasNewestToken, spentAt, stamped } from './chain.js';
 import type { HeldRequest } from './driver.js';
 import type { Logins, Parts } from './logins.js';
 import { matches } from './patterns.js';
@@ -32,11 +33,20 @@ interface Refresh {
   /** Whether its page belongs to the site. */
   isOwnSite: boolean;
   isSent: boolean;
+  /** Whether its token is older than its page seemed to be. The saved state may hide the same token. */
+  isMisjudged?: boolean;
+}
+
+interface Replay {
+  kind: 'replay';
+  answer: SiteAnswer;
+  to: number;
+  isExpired: boolean;
 }
 
 type Plan =
   | { kind: 'send' | 'restore' | 'done' }
-  | { kind: 'replay'; answer: SiteAnswer; to: number }
+  | Replay
   | { kind: 'login'; reason: string };
 
 export class Rotations {
@@ -107,7 +117,7 @@ export class Rotations {
     if (plan.kind === 'send' || plan.kind === 'login') {
       plan = await lock.hold(({ token }) => this.#decideLocked(refresh, token));
     }
-    if (plan.kind === 'replay') await this.#replay(refresh, plan.answer, plan.to);
+    if (plan.kind === 'replay') await this.#replay(refresh, plan);
     else if (plan.kind === 'login') await this.#awaitLogin(site, plan.reason);
     else if (plan.kind === 'restore') {
       const isTabBehind = copy.groupOf(site).some((it) =>
@@ -125,17 +135,23 @@ export class Rotations {
     if (plan.kind !== 'login' || this.isEnding || !this.#logins.canLogIn(refresh.site)) return plan;
     if (refresh.isSent) this.#countRepair(refresh.site, plan.reason);
     await this.#logins.logIn(token, await this.#logins.load(), refresh.site);
-    await this.#parts.copy.inspect();
-    return { kind: 'restore' };
+    const { generation, savedGeneration } = (await this.#parts.copy.inspect()).status(refresh.site);
+    // `login` may have been for another site.
+    return this.#parts.copy.isBlocked(refresh.site) || savedGeneration < generation ? plan : { kind: 'restore' };
   }
 
-  async #plan({ request, site, generation, isSent }: Refresh): Promise<Plan> {
+  async #plan(refresh: Refresh): Promise<Plan> {
     const { api, copy } = this.#parts;
+    const { request, site, isSent } = refresh;
     if (!request.isAlive() && !isSent) {
       await request.abort();
       return { kind: 'done' };
     }
-    const sites = (copy.sites = await api.answers(site, Math.max(generation, 0)));
+    const sites = (copy.sites = await api.answers(site, 0));
+    const { answers = [] } = sites.body;
+    const generation = Math.min(refresh.generation, spentAt(answers, request) ?? Infinity);
+    refresh.isMisjudged ||= generation < refresh.generation;
+    refresh.generation = generation;
     const { generation: to, savedGeneration } = sites.status(site);
     if (copy.isBlocked(site)) return { kind: 'login', reason: REASONS.interrupted };
     if (!sites.anyInGroup(site, ({ stored }) => stored)) return { kind: 'login', reason: REASONS.missing };
@@ -143,10 +159,13 @@ export class Rotations {
       member !== site && status.savedGeneration > (request.generations.get(member) ?? 0));
     if (isGroupAhead || generation > to || generation === NO_GENERATION) return { kind: 'restore' };
     if (generation === to) return isSent ? { kind: 'login', reason: REASONS.interrupted } : { kind: 'send' };
-    const answer = bridge(sites.body.answers ?? [], request.url, { from: generation, to });
+    const missed = answers.filter((it) => it.generation > generation);
+    const answer = bridge(missed, request.url, { from: generation, to });
     // A page that refreshes only once would log out with an expired token. After a restore, its own request goes out.
-    const isUseless = savedGeneration === to && sites.body.answers?.slice(-1).some((it) => hasExpired(it, Date.now()));
-    if (answer && !isUseless) return { kind: 'replay', answer, to };
+    const isExpired = !refresh.isMisjudged && missed.slice(-1).some((it) => hasExpired(it, Date.now()));
+    if (answer && hasNewestToken(answer, missed) && !(isExpired && savedGeneration === to)) {
+      return { kind: 'replay', answer, to, isExpired };
+    }
     return savedGeneration > generation ? { kind: 'restore' } : { kind: 'login', reason: REASONS.unsaved };
   }
 
@@ -168,7 +187,7 @@ export class Rotations {
     }
     if (sent.status < 200 || sent.status > 299) return { kind: 'login', reason: REASONS.refused(sent.status) };
     const answer = portable(sent);
-    const isStored = await this.#store(token, site, answer);
+    const isStored = await this.#store(token, site, stamped(answer, request, Date.now()));
     const state = await this.#deliver(refresh, answer, generation + 1, before);
     if (isStored) {
       // The page has its answer, so the request must not be decided again. Another agent can save in its place.
@@ -198,12 +217,18 @@ export class Rotations {
     }
   }
 
-  async #replay(refresh: Refresh, answer: SiteAnswer, to: number): Promise<void> {
-    const { copy } = this.#parts;
+  async #replay(refresh: Refresh, { answer, to, isExpired }: Replay): Promise<void> {
+    const { copy, driver } = this.#parts;
     const { site } = refresh;
     const before = await this.#read(site);
     copy.replayed.add(site);
-    const state = await this.#deliver(refresh, answer, to, before);
+    let state: StorageState | undefined;
+    const deliver = async () => {
+      state = await this.#deliver(refresh, answer, to, before);
+      if (state && isExpired) await refresh.request.reload();
+    };
+    // Only a page can turn an answer into a state. It must not try an expired token meanwhile, and log out.
+    await (isExpired ? driver.paused(deliver) : deliver());
     if (!state) return;
     if (isSame(before, copy.part(copy.baseline, site))) copy.rebase(copy.groupOf(site), state);
     await this.#saveIfMissing(site, state);
@@ -265,12 +290,12 @@ export class Rotations {
     const { copy, settings } = this.#parts;
     const { generation } = copy.sites.status(site);
     // No other agent can save a login while an exclusive one has the lock.
-    const end = performance.now() + (this.isEnding || settings.isExclusive ? 0 : settings.waitForLogin * 1000);
+    const end = performance.now() + (settings.isExclusive ? 0 : settings.waitForLogin * 1000);
     await this.#logins.report('needs_login', copy.sites.body.version, site);
     for (;;) {
       const snapshot = await this.#logins.load();
       if (snapshot.sites.status(site).generation !== generation) return this.#restore(site);
-      await this.#logins.awaitOther(snapshot, reason, end, site);
+      await this.#logins.awaitOther(snapshot, reason, () => (this.isEnding ? 0 : end), site);
     }
   }
 

@@ -25,6 +25,8 @@ export function changedSites({ copy }: Parts, logins: Logins, state: StorageStat
 export async function saveChanges(parts: Parts, logins: Logins, state: StorageState, unsafe: string[]): Promise<void> {
   const { api, lock, copy, settings } = parts;
   if (changedSites(parts, logins, state).length === 0) return;
+  // They come last, because the user may turn a warning into an error.
+  const warnings: string[] = [];
   await lock.hold(async ({ token }) => {
     const stored = await logins.load();
     const byBase = new Map<string | undefined, string[]>();
@@ -39,11 +41,11 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       if (stored.sites.body.id && isSame(ours, theirs) && !isProlonged(ours, theirs)) continue;
       const earlier = copy.part(copy.baseline, site);
       if (!settings.hasCheck && group.some((it) => copy.replayed.has(it)) && losesSecret(earlier, ours)) {
-        api.warn(`A page of ${site} lost credentials after a shared refresh, so it was not saved. Pass \`check\`.`);
+        warnings.push(`A page of ${site} lost credentials after a shared refresh, so it was not saved. Pass \`check\`.`);
         continue;
       }
       if (!settings.isExclusive && !group.some((it) => copy.matched.has(it)) && rotates(earlier, ours)) {
-        api.warn(`A refresh token of ${site} has changed, but no pattern matched a request. ${ROTATION}`);
+        warnings.push(`A refresh token of ${site} has changed, but no pattern matched a request. ${ROTATION}`);
       }
       if (!settings.hasCheck && losesLogin(earlier, ours)) loggedOut.push(...group);
       const isStale = copy.sites.anyInGroup(site, (status, member) =>
@@ -68,12 +70,13 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       kept.push(...(await api.save(token, state, { sites: [...sites, ...group], refresh, group, ...merge })).kept);
     }
     for (const site of loggedOut.filter((it) => !kept.includes(it))) {
-      api.warn(`The work has removed the credentials of ${site}, so it needs a new login. Pass \`check\`.`);
+      warnings.push(`The work has removed the credentials of ${site}, so it needs a new login. Pass \`check\`.`);
       await logins.report('needs_login', (await copy.inspect()).body.version, site);
     }
     if (kept.length > 0) {
       const why = 'another agent or a refresh has changed the login';
-      api.warn(`The changes to ${kept.join(', ')} were not saved: ${why}. ${ROTATION}`);
+      warnings.push(`The changes to ${kept.join(', ')} were not saved: ${why}. ${ROTATION}`);
     }
   });
+  for (const warning of warnings) api.warn(warning);
 }

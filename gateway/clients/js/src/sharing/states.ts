@@ -77,6 +77,12 @@ export function isSame(one: StorageState, other: StorageState): boolean {
   return ones.size === others.size && [...ones].every(([place, value]) => others.get(place) === value);
 }
 
+/** The values of the entries that `earlier` lacks, or has with another value. */
+export function newValues(state: StorageState, earlier: StorageState): string[] {
+  const old = contentOf(earlier);
+  return [...contentOf(state)].filter(([place, value]) => old.get(place) !== value).map(([, value]) => value);
+}
+
 /** Whether `state` has a value in each place in which `earlier` has one. */
 export function supersedes(state: StorageState, earlier: StorageState): boolean {
   const content = contentOf(state);

@@ -6,7 +6,7 @@
 import { members } from '../errors.js';
 import type { StorageState } from '../types.js';
 import { type SiteAnswer, textOf } from './answers.js';
-import { isEmpty, isSame } from './states.js';
+import { isEmpty, newValues } from './states.js';
 
 const REFRESH_NAME = /refresh[_.-]?(token)?$|^rt$/i;
 const SECRET_NAME = /(token|refresh|access|session|auth|authorization|sid|jwt)$|^[ar]t$/i;
@@ -83,6 +83,10 @@ function sentFields({ url, headers, body }: SiteRequest): Field[] {
   return [...bodyFields(body), ...pairFields(new URL(url).searchParams), ...scriptHeaders(Object.entries(headers))];
 }
 
+function answeredFields(answer: SiteAnswer): Field[] {
+  return [...bodyFields(textOf(answer)), ...scriptHeaders(answer.headers.map(({ name, value }) => [name, value]))];
+}
+
 function stateFields({ cookies, origins }: StorageState): Field[] {
   const entries = [...cookies, ...origins.flatMap(({ localStorage }) => localStorage ?? [])];
   const databases = origins.flatMap(({ indexedDB }) => leaves('', indexedDB));
@@ -91,8 +95,8 @@ function stateFields({ cookies, origins }: StorageState): Field[] {
 
 const valuesOf = (fields: Field[]) => fields.map(({ value }) => value);
 const storedValues = (state: StorageState) => new Set(valuesOf(stateFields(state)));
-/** A small number is a flag or a time, whatever its name. */
-const isDistinct = (value: string) => !/^\d{1,7}$/.test(value);
+/** A small number or a time is no token, whatever its name. */
+const isDistinct = (value: string) => !/^(\d{1,7}|[12]\d{9}(\d{3})?|\d{4}-\d\d-\d\dT.*)$/.test(value);
 const isRefreshToken = ({ name, value }: Field) => REFRESH_NAME.test(name) && isDistinct(value);
 const isSecret = ({ name, value }: Field) =>
   value.length >= SECRET_LENGTH || (SECRET_NAME.test(name) && isDistinct(value));
@@ -103,6 +107,20 @@ const firstFilled = (...lists: Field[][]) => lists.find((list) => list.length > 
 export function spendsNothing(request: SiteRequest): boolean {
   const grant = sentFields(request).find(({ name }) => /^grant_?type$/i.test(name));
   return request.method === 'OPTIONS' || (grant !== undefined && !/refresh/i.test(grant.value));
+}
+
+/** The refresh tokens that the page's script has put into a request. */
+export function sentTokens(request: SiteRequest): string[] {
+  return valuesOf(sentFields(request).filter(isRefreshToken));
+}
+
+/** The refresh tokens that an answer has for the page's script. */
+export function issuedTokens(answer: SiteAnswer): string[] {
+  return valuesOf(answeredFields(answer).filter(isRefreshToken));
+}
+
+export function hasRefreshToken(state: StorageState): boolean {
+  return stateFields(state).some(isRefreshToken);
 }
 
 function jwtEnd(value: string): number {
@@ -164,10 +182,8 @@ export class Step {
   /** `before` is the state of the site's group before the browser got anything of the answer. */
   constructor(request: SiteRequest, answer: SiteAnswer, before: StorageState) {
     const [sent, cookies, stored] = [sentFields(request), sentCookies(request), storedValues(before)];
-    const headers = answer.headers.map(({ name, value }): [string, string] => [name, value]);
-    const lines = headers.filter(([name]) => name === 'set-cookie');
-    const set = pairFields(new Map(lines.map(([, line]) => cookiePair(line))));
-    const got = [...bodyFields(textOf(answer)), ...scriptHeaders(headers)];
+    const lines = valuesOf(answer.headers.filter(({ name }) => name === 'set-cookie'));
+    const [set, got] = [pairFields(new Map(lines.map(cookiePair))), answeredFields(answer)];
     const [asked, answered] = [new Set(valuesOf([...sent, ...cookies])), new Set(valuesOf([...got, ...set]))];
 
     const issued = got.filter(({ value }) => !asked.has(value));
@@ -203,8 +219,14 @@ export class Step {
     if (this.#expected.length === 0) return true;
     // From here on, the page keeps the new values in its memory, or in a form that cannot be read.
     if (this.#isInCookies) return elapsedMs >= SHORT_GRACE_MS || !isPageAlive;
-    if (this.#hasSuccessor && (this.#carried.length > 0 || isSame(state, this.#before))) return false;
+    if (this.#hasSuccessor && (this.#carried.length > 0 || !this.#mayHide(state))) return false;
     return isPageAlive && elapsedMs >= LONG_GRACE_MS;
+  }
+
+  /** Whether a state has a new entry that is long enough to be the new token, encrypted. */
+  #mayHide(state: StorageState): boolean {
+    return newValues(state, this.#before).some((value) =>
+      !this.answered.has(value) && this.#expected.some((token) => value.length >= token.length));
   }
 
   /** The request's secrets that the page has removed from its storage. */

@@ -2,10 +2,10 @@
 
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
+from contextlib import asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass
 
-from .._errors import NotLoggedInError
+from .._errors import NotLoggedInError, PSPError
 from .api import Snapshot
 from .driver import Generations, HeldRequest
 from .logins import Logins, Parts
@@ -13,7 +13,7 @@ from .queue import Queue
 from .reasons import Advice, Reason, not_logged_in
 from .rotations import Rotations
 from .saves import changed_sites, save_changes
-from .states import is_same
+from .tokens import loses_secret
 
 _UNLOCKED_TRIES = 3
 """Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change."""
@@ -49,13 +49,13 @@ class Agent:
         end = time.monotonic() + self._settings.wait_for_login
         try:
             while True:
-                async with self._locked_if(self._settings.is_exclusive):
+                async with self._lock.hold_throughout() if self._settings.is_exclusive else nullcontext():
                     failed = await self._open()
                     if not failed:
                         async with self._work():
                             yield
                         return
-                await self._logins.await_other(failed.snapshot, failed.reason, end)
+                await self._logins.await_other(failed.snapshot, failed.reason, lambda: end)
         finally:
             await self._seal()
 
@@ -87,16 +87,13 @@ class Agent:
                 self._failure = error
                 await self._driver.close()
 
-    def _locked_if(self, condition: bool) -> AbstractAsyncContextManager[object]:
-        return self._lock.hold() if condition else nullcontext()
-
     async def _open(self) -> _Failed | None:
         """Leaves the context logged in, or returns why an agent without `login` is not."""
         tries = 0
         while True:
             tries += 1
             is_last = tries > _UNLOCKED_TRIES
-            async with self._locked_if(is_last):
+            async with self._lock.hold() if is_last else nullcontext():
                 failed = await self._try()
                 if not failed:
                     return None
@@ -133,17 +130,12 @@ class Agent:
         self._rotations.unshown.clear()
         await self._configure()
         await self._note()
-        try:
-            is_logged_in = await self._check()
-        except Exception:
-            await self._seal()
-            # A site that is down has rotated nothing.
-            if not self._failure and is_same(await driver.read(), copy.baseline):
-                await self._remove_notes()
-            raise
-        if not is_logged_in:
+        if refusal := await self._check():
+            if copy.doubtful and not self._settings.has_login:
+                message = f'Session "{api.name}" cannot be checked: {Reason.TURNED_AWAY}. Try again later.'
+                raise PSPError(message, code="site_failed")
             api.id = None
-            return _Failed(snapshot, Reason.CHECK)
+            return _Failed(snapshot, refusal)
         if self._settings.has_check and self._logins.home:
             await self._logins.report("ok", copy.base(self._logins.home))
         return None
@@ -151,7 +143,8 @@ class Agent:
     async def _confirm(self, failed: _Failed, is_last: bool) -> _Failed | None:
         """Returns None if another agent has stored a login meanwhile."""
         snapshot = await self._logins.load()
-        is_unchanged = failed.reason == Reason.CHECK and not self._copy.is_outdated_by(snapshot, self._logins.home)
+        was_checked = failed.reason.startswith(Reason.CHECK)
+        is_unchanged = was_checked and not self._copy.is_outdated_by(snapshot, self._logins.home)
         reason = self._logins.problem_of(snapshot) or (failed.reason if is_unchanged or is_last else None)
         return _Failed(snapshot, reason) if reason else None
 
@@ -163,7 +156,7 @@ class Agent:
             # Another agent's death can interrupt even a new login. Any other failure would only repeat.
             if self._logins.count >= (_UNLOCKED_TRIES if confirmed.reason == Reason.INTERRUPTED else 1):
                 await self._logins.report("needs_login", confirmed.snapshot.version)
-                reason = f"{Reason.NOT_RESTORED} ({confirmed.reason})"
+                reason = f"{Reason.NOT_RESTORED}: {confirmed.reason}"
                 raise not_logged_in(self._api.name, self._logins.home, reason, Advice.MEND_SITES)
             await self._logins.log_in(held.token, confirmed.snapshot)
 
@@ -195,9 +188,28 @@ class Agent:
                     await self._api.cancel_refresh(token, site)
             self._copy.noted.clear()
 
-    async def _check(self) -> bool:
-        with self._unless_failed():
-            return await self._logins.check()
+    async def _check(self) -> str | None:
+        try:
+            with self._unless_failed():
+                return await self._logins.check()
+        except Exception:
+            try:
+                await self._save_unchecked()
+            except Exception as failure:
+                self.warn(f"The login was not saved after `check` had failed: {failure}")
+            raise
+
+    async def _save_unchecked(self) -> None:
+        """After `check` has raised, an exclusive agent may have the only cookie that still works."""
+        await self._seal()
+        if not self._settings.is_exclusive or self._failure:
+            return
+        copy, state = self._copy, await self._driver.read()
+        changed = changed_sites(copy, self._logins, state)
+        if any(loses_secret(copy.part(copy.baseline, it), copy.part(state, it)) for it in changed):
+            return
+        await save_changes(self._parts, self._logins, state, [*self._rotations.unshown, *copy.doubtful])
+        await self._remove_notes()
 
     @contextmanager
     def _unless_failed(self) -> Iterator[None]:
@@ -245,15 +257,15 @@ class Agent:
         async with self._queue.turn():
             await self._rotations.save_late()
             has_changes = saves_changes and bool(changed_sites(copy, logins, await driver.read()))
-        is_logged_in = not has_changes or await self._check()
+        refusal = await self._check() if has_changes else None
         await self._seal()
         if self._failure:
             return
-        if not is_logged_in:
+        if refusal:
             snapshot = await logins.load()
-            if not copy.is_outdated_by(snapshot, logins.home):
+            if not copy.doubtful and not copy.is_outdated_by(snapshot, logins.home):
                 await logins.report("needs_login", snapshot.version)
-            raise not_logged_in(self._api.name, logins.home, Reason.CHECK, "The stored login stays as it was.")
+            raise not_logged_in(self._api.name, logins.home, refusal, "The stored login stays as it was.")
         if has_changes:
             unsafe = [*self._rotations.unshown, *([] if self._settings.has_check else copy.doubtful)]
             await save_changes(self._parts, logins, await driver.read(), unsafe)

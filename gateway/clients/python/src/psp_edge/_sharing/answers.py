@@ -12,6 +12,8 @@ from .patterns import endpoint_of
 
 _TRANSFER = re.compile(r"content-(encoding|length|md5|digest)|transfer-encoding|connection|keep-alive|etag|:.*")
 """Headers that describe one transfer, and would be false in a replay."""
+SPENT_HEADER = "psp-spent"
+"""A header of a stored answer, with the hash of the token that the answer has replaced. No page gets it."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -36,7 +38,7 @@ class SiteAnswer:
 def portable(url: str, status: int, headers: list[dict[str, str]], body: bytes) -> SiteAnswer:
     """An answer without what belongs to its transfer."""
     kept = [(it["name"].lower(), it["value"]) for it in headers if not _TRANSFER.fullmatch(it["name"].lower())]
-    return SiteAnswer(endpoint_of(url), status, kept, body)
+    return SiteAnswer(endpoint_of(url), status, [it for it in kept if it[0] != SPENT_HEADER], body)
 
 
 def from_json(stored: dict[str, Any]) -> SiteAnswer:

@@ -1,13 +1,13 @@
 """Joins the parts of `use`, `lock`, `refresh` and `report` for one client."""
 
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager, nullcontext
+from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from typing import Any
 
 from .._base import check_name
-from .._errors import ADVICE, Answer, PSPError
+from .._errors import Answer, PSPError
 from .._retries import Cluster, Request
 from .._types import HeldLock, LockOptions, Reported, State
 from .agent import Agent
@@ -31,6 +31,8 @@ class _Scope:
 
 _scopes: ContextVar[tuple[_Scope, ...]] = ContextVar("psp_edge_locks", default=())
 """The locks in whose blocks the present code runs, the innermost first."""
+_agents: ContextVar[tuple[_Scope, ...]] = ContextVar("psp_edge_agents", default=())
+"""The agents, except exclusive ones, in whose work the present code runs."""
 
 
 @dataclass(frozen=True)
@@ -70,7 +72,7 @@ class Sharing:
         with self.runtime.using(browser.browser if is_lent else browser):
             try:
                 async with Agent(Parts(api, lock, WorkingCopy(api), driver, settings)).run():
-                    with self._inside(name, lock) if options.exclusive else nullcontext():
+                    with self._inside(name, lock, _scopes if options.exclusive else _agents):
                         yield driver.context
             finally:
                 await driver.dispose()
@@ -78,12 +80,13 @@ class Sharing:
     @asynccontextmanager
     async def lock(self, name: str, options: LockOptions) -> AsyncIterator[HeldLock]:
         lock = self._lock(self._api(name), options)
-        async with lock.hold() as held:
+        async with lock.hold_throughout() as held:
+            # The block may wait for a page whose refresh needs the lock.
+            for agent in _agents.get():
+                if agent.cluster is self.cluster and agent.name == name:
+                    agent.lock.borrow_from(lock)
             with self._inside(name, lock):
                 yield held
-        if held.lost.is_set() and not lock.has_deleted:
-            message = f'Session "{name}": the lock ended before the work did. {ADVICE["lock_lost"]}'
-            raise PSPError(message, code="lock_lost", status=409)
 
     async def refresh(
         self,
@@ -129,14 +132,14 @@ class Sharing:
         return next((lock for lock in own if lock.token), None)
 
     @contextmanager
-    def _inside(self, name: str, lock: Lock) -> Iterator[None]:
+    def _inside(self, name: str, lock: Lock, scopes: ContextVar[tuple[_Scope, ...]] = _scopes) -> Iterator[None]:
         scope = _Scope(self.cluster, name, lock)
-        _scopes.set((scope, *_scopes.get()))
+        scopes.set((scope, *scopes.get()))
         try:
             yield
         finally:
             # `reset` would fail in a fixture that ends in another task than it began in.
-            _scopes.set(tuple(it for it in _scopes.get() if it is not scope))
+            scopes.set(tuple(it for it in scopes.get() if it is not scope))
 
     def _api(self, name: str) -> SessionApi:
         check_name(name)

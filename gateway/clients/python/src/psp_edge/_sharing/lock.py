@@ -11,7 +11,7 @@ import uuid
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
-from .._errors import PSPError, SessionNotFoundError
+from .._errors import ADVICE, PSPError, SessionNotFoundError
 from .._types import HeldLock, LockOptions
 from .api import SessionApi
 from .options import check_seconds
@@ -22,6 +22,8 @@ WAIT = 600
 _CALL_WAIT = 10
 """The wait of one call. It is below the time after which the transport takes a node for hanging."""
 _RENEWALS_PER_TTL = 3
+_TRUSTED_SHARE = 0.8
+"""The part of a lock's time that its holder can count on: the server's time began before the answer came."""
 
 
 class Lock:
@@ -35,10 +37,14 @@ class Lock:
         self._holder = options.get("holder") or f"{socket.gethostname()[:100]}:{os.getpid()}"
         check_seconds("ttl_seconds", self._ttl, 1, 600)
         check_seconds("wait_seconds", self._wait)
-        self.has_deleted = False
+        self._has_deleted = False
         """Whether the holder has deleted the session, and has so ended the lock itself."""
         self._api = api
         self._outer = outer
+        self._lenders = [outer] if outer else []
+        """The locks that it may borrow while they are held, the innermost first."""
+        self._confirmed_at = 0.0
+        """When the server last granted or renewed the lock."""
         self._takers = Queue(api.runtime)
         self._borrowers = Queue(api.runtime)
         self._users = 0
@@ -50,8 +56,16 @@ class Lock:
         """The token, while the lock is held."""
         return self._held.token if self._held else None
 
+    @property
+    def _lender(self) -> "Lock | None":
+        return next((it for it in self._lenders if it._held), None)
+
+    def borrow_from(self, lender: "Lock") -> None:
+        """Borrows another lock for as long as that one is held."""
+        self._lenders = [lender, *(it for it in self._lenders if it._held)]
+
     def note_deletion(self) -> None:
-        self.has_deleted = True
+        self._has_deleted = True
         if self._outer:
             self._outer.note_deletion()
 
@@ -68,18 +82,34 @@ class Lock:
                 self._users -= 1
                 if self._users == 0:
                     self._held = None
-                    await self._grant.pop_all().aclose()
+                    # The release waits for a borrower, which may be in the middle of a refresh.
+                    async with self._grant.pop_all(), self._borrowers.turn():
+                        pass
         # A synchronous route handler may have waited for this lock. This lets it finish.
         await self._api.runtime.sleep(0)
 
     @asynccontextmanager
+    async def hold_throughout(self) -> AsyncIterator[HeldLock]:
+        """Like `hold`, but raises `lock_lost` if the block may not have been alone for all of its time."""
+        async with self.hold() as held:
+            yield held
+        if held.lost.is_set() and not self._has_deleted:
+            message = f'Session "{self._api.name}": the lock ended before the work did. {ADVICE["lock_lost"]}'
+            raise PSPError(message, code="lock_lost", status=409)
+
+    @asynccontextmanager
     async def _take(self) -> AsyncIterator[HeldLock]:
-        if self._outer:
-            async with self._outer._borrowers.turn():
-                if self._outer._held:
-                    yield self._outer._held
-                    return
-        held, released = HeldLock(await self._acquire(), threading.Event()), threading.Event()
+        token = None
+        while token is None:
+            if lender := self._lender:
+                async with lender._borrowers.turn():
+                    if lender._held:
+                        yield lender._held
+                        return
+            else:
+                token = await self._acquire()
+        self._confirmed_at = time.monotonic()
+        held, released = HeldLock(token, threading.Event()), threading.Event()
         try:
             # A thread, because the holder may block its own thread or event loop for longer than the lock lasts.
             threading.Thread(target=self._renew, args=(held, released), name="psp-lock", daemon=True).start()
@@ -88,7 +118,8 @@ class Lock:
             released.set()
             await self._release(held)
 
-    async def _acquire(self) -> str:
+    async def _acquire(self) -> str | None:
+        """Returns the token, or None once there is a lock to borrow."""
         end = time.monotonic() + self._wait
         ticket = str(uuid.uuid4())
         while True:
@@ -97,6 +128,8 @@ class Lock:
             try:
                 return await self._api.acquire(ticket, ttl=self._ttl, wait=wait, holder=self._holder)
             except PSPError as error:
+                if error.code == "locked" and self._lender:
+                    return None
                 if error.code not in ("locked", "lock_lost", "too_many_requests") or time.monotonic() >= end:
                     raise
                 # An attempt whose answer was lost got a lock, and that one has ended.
@@ -109,16 +142,18 @@ class Lock:
         while not held.lost.is_set() and not released.wait(self._ttl / _RENEWALS_PER_TTL):
             try:
                 self._api.renew(held.token, self._ttl)
+                self._confirmed_at = time.monotonic()
             except PSPError as error:
                 # After any other error, the next renewal may still be in time.
                 if error.code == "lock_lost" and not released.is_set():
                     held.lost.set()
 
     async def _release(self, held: HeldLock) -> None:
+        has_run_out = time.monotonic() - self._confirmed_at > _TRUSTED_SHARE * self._ttl
         try:
             await self._api.release(held.token)
         except PSPError as error:
-            if error.code == "lock_lost":
+            if error.code == "lock_lost" or has_run_out:
                 held.lost.set()
             elif not isinstance(error, SessionNotFoundError):
                 self._api.warn(f"The lock could not be released. It ends within {self._ttl} s.")

@@ -2,6 +2,7 @@
 
 import re
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -11,7 +12,7 @@ from .api import SessionApi, Snapshot
 from .copy import WorkingCopy, only_site
 from .driver import Driver, NewLogin
 from .lock import Lock
-from .reasons import Advice, Reason, not_logged_in
+from .reasons import Advice, Reason, checked_at, not_logged_in
 from .states import host_of, is_empty, sites_in, supersedes, unique
 
 _POLL = 1.0
@@ -104,13 +105,15 @@ class Logins:
             return Reason.REPORTED
         return Reason.END if settings.has_login and self.count == 0 else None
 
-    async def check(self) -> bool:
-        """Runs `check`, if there is one."""
+    async def check(self) -> str | None:
+        """Runs `check`, if there is one. Returns the reason for the user if it is false."""
         if not self._settings.has_check:
-            return True
+            return None
+        start = time.monotonic()
         checked = await self._driver.check(self._guess_page(self._copy.baseline))
         self._named_host = self._named_host or checked.host
-        return checked.is_logged_in
+        seconds = round(time.monotonic() - start)
+        return None if checked.is_logged_in else f"{Reason.CHECK} for {seconds} s {checked_at(checked.url)}"
 
     def can_log_in(self, site: str) -> bool:
         """Whether `login` is for this site."""
@@ -122,8 +125,7 @@ class Logins:
         try:
             login = await self._driver.log_in(self._guess_page(failed.state), self.patterns)
             if isinstance(login, str):
-                hint = f" (at {login}; if that page renders late, make `check` wait)"
-                raise not_logged_in(api.name, site, Reason.LOGIN_FAILED + hint, Advice.MEND_LOGIN)
+                raise not_logged_in(api.name, site, f"{Reason.LOGIN_FAILED} {checked_at(login)}", Advice.MEND_LOGIN)
         except Exception:
             # The user needs the error of the login more than that of the report.
             with suppress(PSPError):
@@ -132,7 +134,7 @@ class Logins:
         self._named_host = self._named_host or self._guessed_site or next(iter(login.visited), None)
         joined = login.refreshed + login.visited[:1] if login.refreshed else []
         group = unique(map(copy.site_of, settings.group + joined))
-        sites = copy.sites.with_groups((self.wanted or self._sites_of(login, failed, site)) + group)
+        sites = copy.sites.with_groups(self._sites_of(login, failed, site) + group)
         # For a free name, only the server knows that www.shop.example has the cookies of shop.example.
         if not _tails_of(sites_in(login.state, copy.known)) & _tails_of(sites):
             given = f" (`sites` is {', '.join(settings.sites)})" if settings.sites else ""
@@ -157,7 +159,9 @@ class Logins:
         if known.stored and not is_known:
             self._copy.sites = await self._api.report(site, status, version)
 
-    async def await_other(self, failed: Snapshot, reason: str, end: float, site: str | None = None) -> None:
+    async def await_other(
+        self, failed: Snapshot, reason: str, end: Callable[[], float], site: str | None = None
+    ) -> None:
         """Waits until the session has another login than one that has failed. Raises at `end`, a monotonic time."""
         site = site or self.home
 
@@ -165,17 +169,24 @@ class Logins:
             return site is not None and any(it.health == "needs_login" for it in self._copy.sites.members(site))
 
         was_down = is_down()
-        while time.monotonic() < end:
-            await self._api.runtime.sleep(min(_POLL, end - time.monotonic()))
+        while time.monotonic() < end():
+            await self._api.runtime.sleep(min(_POLL, end() - time.monotonic()))
             sites = await self._copy.inspect()
             if sites.id != failed.sites.id or sites.version != failed.version or (was_down and not is_down()):
                 return
         raise not_logged_in(self._api.name, site, reason, Advice.WAIT)
 
     def _sites_of(self, login: NewLogin, failed: Snapshot, site: str | None) -> list[str]:
-        """The sites of a login for which the user has named none. A tracker's cookie must not replace another login."""
+        """The sites that a login replaces. One that it has not touched may have a login of its own."""
         copy = self._copy
         shown = list(map(copy.site_of, login.visited))
+
+        def is_untouched(it: str) -> bool:
+            return failed.sites.status(it).stored and it not in shown and is_empty(copy.part(login.state, it))
+
+        if self.wanted:
+            return [it for it in self.wanted if not is_untouched(it)]
+        # A tracker's cookie must not replace another login.
         found = [
             it
             for it in sites_in(login.state, copy.known)

@@ -1,11 +1,14 @@
 """Says why an agent is not logged in, and what the user can do."""
 
+import re
+
 from .._errors import NotLoggedInError
 
 
 class Reason:
     MISSING = "no login is stored"
     CHECK = "`check` returned false"
+    TURNED_AWAY = "the site was out of reach for a refresh, or answered it with status 429"
     REPORTED = "an agent has reported that the login no longer works"
     END = "its cookies and tokens have expired"
     INTERRUPTED = "a refresh ended without a stored answer, so its token may be spent"
@@ -23,6 +26,12 @@ class Advice:
     WAIT = f"{LOG_IN} `wait_for_login` waits for that."
     MEND_LOGIN = "Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`."
     MEND_SITES = "Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared."
+
+
+def checked_at(url: str) -> str:
+    """Where `check` was false, and what to try. A URL's user, parameters and fragment may be secret."""
+    page = re.sub(r"(?s)(?<=//)[^/?#]*@|[;?#].*", "", url)
+    return f"(at {page}; if that is the wrong page, set `url`; if it renders late, make `check` wait)"
 
 
 def not_logged_in(name: str, site: str | None, reason: str, advice: str) -> NotLoggedInError:

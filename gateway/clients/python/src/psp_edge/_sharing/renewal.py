@@ -9,7 +9,8 @@ from .api import SessionApi, SiteStatus, Snapshot
 from .copy import only_site
 from .lock import Lock
 from .reasons import Advice, Reason, not_logged_in
-from .states import is_empty, is_same, part_of, sites_in, within
+from .states import is_empty, is_prolonged, is_same, part_of, sites_in, within
+from .tokens import has_refresh_token
 
 
 def _checked(state: object) -> State:
@@ -74,7 +75,10 @@ async def refresh(
         await api.begin_refresh(held.token, site, sites.status(site).generation)
         # After an error, the note stays: the site may have spent the token.
         state = _checked(await api.runtime.call(renew, deepcopy(stored.state)))
-        if not is_same(state, stored.state):
+        if has_refresh_token(part(stored.state, site)) and not has_refresh_token(part(state, site)):
+            reason = "the callback returned no refresh token, so nothing was saved"
+            raise not_logged_in(api.name, site, reason, Advice.LOG_IN)
+        if not is_same(state, stored.state) or is_prolonged(state, stored.state):
             await save(state)
         if is_same(part(state, site), part(stored.state, site)):
             await api.cancel_refresh(held.token, site)

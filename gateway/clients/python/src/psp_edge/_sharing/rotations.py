@@ -4,12 +4,14 @@ A request leaves only under the lock, after its note, and at most once. The call
 """
 
 import time
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Literal
 
 from .._errors import PSPError
 from .._types import State
 from .answers import SiteAnswer, bridge, from_json
+from .chain import has_newest_token, spent_at, stamped
 from .driver import HeldRequest
 from .logins import Logins, Parts
 from .patterns import matches
@@ -40,12 +42,15 @@ class _Refresh:
     is_own_site: bool
     """Whether its page belongs to the site."""
     is_sent: bool = False
+    is_misjudged: bool = False
+    """Whether its token is older than its page seemed to be. The saved state may hide the same token."""
 
 
 @dataclass(frozen=True)
 class _Replay:
     answer: SiteAnswer
     to: int
+    is_expired: bool
 
 
 @dataclass(frozen=True)
@@ -146,15 +151,20 @@ class Rotations:
         if refresh.is_sent:
             self._count_repair(refresh.site, plan.reason)
         await self._logins.log_in(token, await self._logins.load(), refresh.site)
-        await self._copy.inspect()
-        return "restore"
+        status = (await self._copy.inspect()).status(refresh.site)
+        # `login` may have been for another site.
+        return plan if self._copy.is_blocked(refresh.site) or status.saved_generation < status.generation else "restore"
 
     async def _plan(self, refresh: _Refresh) -> _Plan:
         request, site, generation = refresh.request, refresh.site, refresh.generation
         if not request.is_alive() and not refresh.is_sent:
             await request.abort()
             return "done"
-        sites = self._copy.sites = await self._api.answers(site, max(generation, 0))
+        sites = self._copy.sites = await self._api.answers(site, 0)
+        stored = sites.body.get("answers", [])
+        if (spent := spent_at(stored, request.content)) is not None and spent < generation:
+            generation = refresh.generation = spent
+            refresh.is_misjudged = True
         status, *others = sites.members(site)
         if self._copy.is_blocked(site):
             return _Login(Reason.INTERRUPTED)
@@ -165,12 +175,13 @@ class Rotations:
             return "restore"
         if generation == status.generation:
             return _Login(Reason.INTERRUPTED) if refresh.is_sent else "send"
-        stored = sites.body.get("answers", [])
+        missed = [from_json(it) for it in stored if it["generation"] > generation]
         answer = bridge(stored, request.content.url, after=generation, to=status.generation)
         is_saved = status.saved_generation == status.generation
         # A page that refreshes only once would log out with an expired token. After a restore, its own request leaves.
-        if answer and not (is_saved and has_expired(from_json(stored[-1]), time.time())):
-            return _Replay(answer, status.generation)
+        is_expired = not refresh.is_misjudged and any(has_expired(it, time.time()) for it in missed[-1:])
+        if answer and has_newest_token(answer, missed) and not (is_expired and is_saved):
+            return _Replay(answer, status.generation, is_expired)
         return "restore" if status.saved_generation > generation else _Login(Reason.UNSAVED)
 
     async def _send(self, refresh: _Refresh, token: str) -> _Plan:
@@ -191,7 +202,7 @@ class Rotations:
             return "done"
         if not 200 <= sent.status < 300:
             return _Login(Reason.REFUSED.format(status=sent.status))
-        is_stored = await self._store(token, site, sent)
+        is_stored = await self._store(token, site, stamped(sent, request.content, time.time()))
         state = await self._deliver(refresh, sent, refresh.generation + 1, before)
         if is_stored:
             if state:
@@ -221,7 +232,11 @@ class Rotations:
         copy, site = self._copy, refresh.site
         before = await self._read(site)
         copy.replayed.add(site)
-        state = await self._deliver(refresh, replay.answer, replay.to, before)
+        # Only a page can turn an answer into a state. It must not try an expired token meanwhile, and log out.
+        async with self._driver.paused() if replay.is_expired else nullcontext():
+            state = await self._deliver(refresh, replay.answer, replay.to, before)
+            if state and replay.is_expired:
+                await refresh.request.reload()
         if not state:
             return
         if copy.is_unchanged(before, site):
@@ -291,10 +306,10 @@ class Rotations:
     async def _await_login(self, site: str, reason: str) -> None:
         generation = self._copy.sites.status(site).generation
         # No other agent can save a login while an exclusive one has the lock.
-        end = time.monotonic() + (0 if self.is_ending or self._settings.is_exclusive else self._settings.wait_for_login)
+        end = time.monotonic() + (0 if self._settings.is_exclusive else self._settings.wait_for_login)
         await self._logins.report("needs_login", self._copy.sites.version, site)
         while (snapshot := await self._logins.load()).sites.status(site).generation == generation:
-            await self._logins.await_other(snapshot, reason, end, site)
+            await self._logins.await_other(snapshot, reason, lambda: 0 if self.is_ending else end, site)
         await self._restore(site)
 
     async def _restore(self, site: str) -> None:

@@ -32,6 +32,8 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
     api, copy, settings = parts.api, parts.copy, parts.settings
     if not changed_sites(copy, logins, state):
         return
+    # They come last, because the user may turn a warning into an error.
+    warnings: list[str] = []
     async with parts.lock.hold() as held:
         stored = await logins.load()
         is_first = not stored.sites.id
@@ -48,12 +50,12 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
                 continue
             earlier = copy.part(copy.baseline, site)
             if not settings.has_check and copy.replayed.intersection(group) and loses_secret(earlier, ours):
-                api.warn(
+                warnings.append(
                     f"A page of {site} lost credentials after a shared refresh, so it was not saved. Pass `check`."
                 )
                 continue
             if not settings.is_exclusive and copy.matched.isdisjoint(group) and rotates(earlier, ours):
-                api.warn(f"A refresh token of {site} has changed, but no pattern matched a request. {_ROTATION}")
+                warnings.append(f"A refresh token of {site} has changed, but no pattern matched a request. {_ROTATION}")
             if not settings.has_check and loses_login(earlier, ours):
                 logged_out += group
             is_unsafe = any(member in unsafe or copy.history(member).has_spent(ours) for member in group)
@@ -78,8 +80,10 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
             )
             kept += saved.kept
         for site in (it for it in logged_out if it not in kept):
-            api.warn(f"The work has removed the credentials of {site}, so it needs a new login. Pass `check`.")
+            warnings.append(f"The work has removed the credentials of {site}, so it needs a new login. Pass `check`.")
             await logins.report("needs_login", (await copy.inspect()).version, site)
     if kept:
         fact = f"The changes to {', '.join(kept)} were not saved: another agent or a refresh has changed the login."
-        api.warn(f"{fact} {_ROTATION}")
+        warnings.append(f"{fact} {_ROTATION}")
+    for warning in warnings:
+        api.warn(warning)

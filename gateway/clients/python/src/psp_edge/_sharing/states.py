@@ -89,6 +89,11 @@ def is_same(one: State, other: State) -> bool:
     return _content_of(one) == _content_of(other)
 
 
+def new_values(state: State, earlier: State) -> set[str]:
+    """The values of the entries that `earlier` lacks, or has with another value."""
+    return {value for _place, value in _content_of(state).items() - _content_of(earlier).items()}
+
+
 def supersedes(state: State, earlier: State) -> bool:
     """Whether `state` has a value in each place in which `earlier` has one."""
     return _content_of(earlier).keys() <= _content_of(state).keys()
@@ -99,6 +104,6 @@ def is_prolonged(state: State, earlier: State) -> bool:
     now = time.time()
     ends = {_cookie_key(it): it["expires"] for it in earlier["cookies"]}
     return any(
-        (end := ends.get(_cookie_key(it), -1)) > 0 and it["expires"] - now > 1.1 * (end - now)
+        (end := ends.get(_cookie_key(it), -1)) > 0 and (it.get("expires") or -1) - now > 1.1 * (end - now)
         for it in state["cookies"]
     )

@@ -16,7 +16,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from .._types import State
 from .answers import SiteAnswer
-from .states import is_empty, is_same
+from .states import is_empty, new_values
 
 _REFRESH_NAME = re.compile(r"refresh[_.-]?(token)?$|^rt$", re.IGNORECASE)
 _SECRET_NAME = re.compile(r"(token|refresh|access|session|auth|authorization|sid|jwt)$|^[ar]t$", re.IGNORECASE)
@@ -50,8 +50,8 @@ class _Field(NamedTuple):
 
     @property
     def is_distinct(self) -> bool:
-        """A small number is a flag or a time, whatever its name."""
-        return not re.fullmatch(r"\d{1,7}", self.value)
+        """A small number or a time is no token, whatever its name."""
+        return not re.fullmatch(r"\d{1,7}|[12]\d{9}(\d{3})?|\d{4}-\d\d-\d\dT.*", self.value)
 
     @property
     def is_refresh_token(self) -> bool:
@@ -108,6 +108,10 @@ def _sent_fields(request: SiteRequest) -> list[_Field]:
     return _body_fields(request.body) + query + _script_headers(request.headers.items())
 
 
+def _answered_fields(answer: SiteAnswer) -> list[_Field]:
+    return _body_fields(answer.body.decode(errors="replace")) + _script_headers(answer.headers)
+
+
 def _state_fields(state: State) -> list[_Field]:
     entries = state["cookies"] + [entry for it in state["origins"] for entry in it.get("localStorage") or []]
     databases = [("", it.get("indexedDB")) for it in state["origins"]]
@@ -130,6 +134,20 @@ def spends_nothing(request: SiteRequest) -> bool:
     """Whether a request to a refresh endpoint spends no refresh token: a preflight, or another grant of OAuth."""
     grants = [it.value for it in _sent_fields(request) if re.fullmatch(r"(?i)grant_?type", it.name)]
     return request.method == "OPTIONS" or (bool(grants) and "refresh" not in grants[0].lower())
+
+
+def sent_tokens(request: SiteRequest) -> set[str]:
+    """The refresh tokens that the page's script has put into a request."""
+    return _values(it for it in _sent_fields(request) if it.is_refresh_token)
+
+
+def issued_tokens(answer: SiteAnswer) -> set[str]:
+    """The refresh tokens that an answer has for the page's script."""
+    return _values(it for it in _answered_fields(answer) if it.is_refresh_token)
+
+
+def has_refresh_token(state: State) -> bool:
+    return any(it.is_refresh_token for it in _state_fields(state))
 
 
 def has_expired(answer: SiteAnswer, now: float) -> bool:
@@ -184,13 +202,13 @@ class Step:
         sent, cookies, stored = _sent_fields(request), _sent_cookies(request), _stored_values(before)
         jar = dict(_cookie_pair(line) for name, line in answer.headers if name == "set-cookie")
         new_cookies = _pair_fields(jar.items())
-        got = _body_fields(answer.body.decode(errors="replace")) + _script_headers(answer.headers)
+        got = _answered_fields(answer)
         asked = _values(sent + cookies)
 
         issued = [it for it in got if it.value not in asked]
-        sent_tokens = [it for it in sent if it.is_refresh_token]
+        old_tokens = [it for it in sent if it.is_refresh_token]
         new_tokens = [it for it in issued if it.is_refresh_token]
-        secrets = sent_tokens or [it for it in sent if it.is_secret]
+        secrets = old_tokens or [it for it in sent if it.is_secret]
         successors = new_tokens or [it for it in issued if it.is_secret and it.name in _names(secrets)]
         unseen = [it for it in issued if it.value not in stored]
         rotated = [it for it in new_cookies if it.is_secret and it.name in _names(cookies) and it.value not in asked]
@@ -208,7 +226,7 @@ class Step:
             successors or [it for it in unseen if it.is_secret] or ([] if self._is_in_cookies else unseen)
         )
         """The new values that the page should store."""
-        self.replaced = _values((sent_tokens if new_tokens else []) + old_cookies) - self.answered
+        self.replaced = _values((old_tokens if new_tokens else []) + old_cookies) - self.answered
         """The values of the request that the answer has replaced for certain."""
         self.proofs = _values(rotated if self._is_in_cookies else successors)
         """The values by which a later request shows that its page has the answer."""
@@ -229,9 +247,14 @@ class Step:
         # From here on, the page keeps the new values in its memory, or in a form that cannot be read.
         if self._is_in_cookies:
             return elapsed >= _SHORT_GRACE or not is_page_alive
-        if self._has_successor and (self._carried or is_same(state, self._before)):
+        if self._has_successor and (self._carried or not self._may_hide(state)):
             return False
         return is_page_alive and elapsed >= _LONG_GRACE
+
+    def _may_hide(self, state: State) -> bool:
+        """Whether a state has a new entry that is long enough to be the new token, encrypted."""
+        shortest = min(map(len, self._expected))
+        return any(len(it) >= shortest for it in new_values(state, self._before) - self.answered)
 
     def dropped_by(self, state: State) -> set[str]:
         """The request's secrets that the page has removed from its storage."""

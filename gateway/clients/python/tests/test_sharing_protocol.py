@@ -1,0 +1,287 @@
+"""Orders of events in `use`, `lock` and `refresh`, with a real node and a scripted page in the place of a browser."""
+
+import asyncio
+import functools
+import json
+import os
+import time
+import uuid
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
+from typing import Any, NoReturn
+from unittest.mock import patch
+
+import pytest
+from scripted import SITE, Page, Site, storage
+from shop import until
+from test_sharing import ask, cluster  # noqa: F401 (a fixture)
+
+from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning
+from psp_edge._sharing.answers import SiteAnswer
+from psp_edge._sharing.api import SessionApi
+from psp_edge._sharing.tokens import SiteRequest, Step
+
+pytestmark = [
+    pytest.mark.skipif(not os.getenv("PSPD"), reason="PSPD must name the program of the nodes"),
+    pytest.mark.filterwarnings("error::psp_edge.PSPWarning", "ignore:.*saved unverified"),
+]
+FIRST = str(uuid.uuid4())
+EXPIRED = "eyJhbGc.eyJleHAiOiA2MH0.signature"
+MAIL = "mail.example"
+
+
+def scripted(_page: object) -> None:
+    """The scripted page does the work of `check` and `login`."""
+
+
+def fail(*_arguments: object) -> NoReturn:
+    raise KeyError("mine")
+
+
+def awaited(test: Callable[..., Awaitable[None]]) -> Callable[..., None]:
+    return functools.wraps(test)(lambda **fixtures: asyncio.run(asyncio.wait_for(test(**fixtures), 20)))
+
+
+class Login:
+    def __init__(self) -> None:
+        self.name, self.site, self.psp = str(uuid.uuid4()), Site(), AsyncPSP()
+        origins = storage(refresh=FIRST)["origins"] + storage(MAIL, refresh="mail")["origins"]
+        PSP().save(self.name, {"cookies": [], "origins": origins})
+
+    def use(self, script: dict[str, Any] | None = None, **options: Any) -> AbstractAsyncContextManager[Any]:
+        page = Page(self.site)
+        vars(page).update(script or {})
+        return self.psp.use(self.name, page, **{"sites": [SITE], "refresh": "**/refresh", **options})
+
+    async def refresh(self, script: dict[str, Any] | None = None, **options: Any) -> Any:
+        async with self.use(script, **options) as page:
+            await page.refresh()
+        return page
+
+    def stored(self) -> str:
+        return json.dumps(PSP().load(self.name))
+
+    def status(self) -> Any:
+        return ask("GET", f"{self.name}/sites").json()["sites"][SITE]
+
+    async def reported(self) -> None:
+        await asyncio.to_thread(until, lambda: self.status()["health"] == "needs_login")
+
+
+@pytest.fixture
+def login(monkeypatch: pytest.MonkeyPatch) -> Login:
+    monkeypatch.setattr("psp_edge._sharing.client.PlaywrightDriver", lambda _runtime, page, *_rest: page)
+    return Login()
+
+
+async def is_renewed(page: Page) -> bool:
+    return page.entries["refresh"] != FIRST
+
+
+@awaited
+async def test_an_answer_without_a_date_expires(login: Login) -> None:
+    async with login.use() as idle:
+        await login.refresh()
+        with patch("time.time", return_value=time.time() + 31):
+            await idle.refresh()
+    assert idle.events == ["restore"]
+
+
+@awaited
+async def test_a_page_stores_an_expired_answer_that_no_agent_has_saved_and_cannot_use_it(login: Login) -> None:
+    login.site.members = {"access": EXPIRED, "refresh": "second"}
+    with pytest.raises(KeyError, match="mine"):
+        await login.refresh({"on_answer": fail})
+    assert (await login.refresh()).events == ["paused answer", "reload"]
+    assert "second" in login.stored()
+
+
+@awaited
+async def test_a_token_that_a_saved_state_hides_is_not_sent_twice(login: Login) -> None:
+    login.site.members = {"access": EXPIRED}
+    # Each new page decrypts the first token, although the storage seems to show the answer.
+    for _ in range(2):
+        page = await login.refresh({"token": FIRST})
+    assert login.site.seen == [FIRST]
+    assert list(dict(page.headers)) == ["date"]
+
+
+def test_neither_a_logout_nor_a_small_change_passes_for_an_encrypted_token() -> None:
+    sealed, access = FIRST[::-1], str(uuid.uuid4())
+    answer = SiteAnswer("", 200, [], json.dumps({"access": access, "refresh": str(uuid.uuid4())}).encode())
+    step = Step(SiteRequest("", "POST", {}, f"refresh={FIRST}"), answer, storage(sealed=sealed, seen="1"))
+    for state in (storage(seen="1"), storage(sealed=sealed, seen="2"), storage(sealed=sealed, access=access)):
+        assert not step.is_shown_by(state, 4, is_page_alive=True)
+    assert step.is_shown_by(storage(sealed=access[::-1]), 4, is_page_alive=True)
+
+
+@pytest.mark.parametrize("due", [1_800_000_000, "2027-01-01T00:00:00Z"])
+@awaited
+async def test_a_time_in_an_answer_is_no_new_token(login: Login, due: object) -> None:
+    login.site.members = {"refresh": None, "next_refresh": due, "access": "second"}
+    async with login.use() as page:
+        page.on_answer = lambda: page.set(access="second")
+        await page.refresh()
+    assert "second" in login.stored()
+
+
+@awaited
+async def test_a_page_is_restored_if_the_joined_answers_lack_the_newest_token(login: Login) -> None:
+    async with login.use() as idle:
+        await login.refresh()
+        login.site.members = {"refresh": None}
+        await login.refresh()
+        await idle.refresh()
+    assert idle.events == ["restore"]
+
+
+@awaited
+async def test_a_false_check_names_its_page_without_secrets_its_time_and_what_to_try(login: Login) -> None:
+    message = r"returned false for \d+ s \(at https://shop.example/signin; if .*`url`.*make `check` wait"
+    with pytest.raises(NotLoggedInError, match=message):
+        await login.refresh({"is_logged_in": is_renewed}, check=scripted)
+
+
+@awaited
+async def test_a_page_that_logs_out_after_a_429_is_not_saved(login: Login) -> None:
+    login.site.status = 429
+    with pytest.warns(PSPWarning, match="not saved"):
+        async with login.use() as page:
+            await page.refresh()
+            page.set(refresh="")
+    login.site.status = 200
+    await login.refresh()
+    assert login.site.seen == [FIRST, FIRST]
+
+
+@awaited
+async def test_a_false_check_after_a_429_of_the_site_reports_nothing(login: Login) -> None:
+    async def is_logged_in(page: Page) -> bool:
+        await page.refresh()
+        return False
+
+    login.site.status = 429
+    with pytest.raises(PSPError, match="Try again later"):
+        await login.refresh({"is_logged_in": is_logged_in}, check=scripted)
+    with pytest.warns(PSPWarning, match="not saved"):
+        async with login.use(check=scripted) as page:
+            page.is_logged_in = is_logged_in
+            page.set(refresh="")
+    assert login.status()["health"] == "ok"
+
+
+@awaited
+async def test_a_group_is_stored_and_saved_as_a_whole(login: Login) -> None:
+    await login.refresh(group=[SITE, f"https://www.{MAIL}"])
+    assert MAIL in login.status()["group"]
+    async with login.use() as page:
+        origins = storage(**page.entries)["origins"] + storage(MAIL, refresh="mail", cart="tea")["origins"]
+        page.state = {"cookies": [], "origins": origins}
+    assert '"tea"' in login.stored()
+
+
+@awaited
+async def test_a_login_leaves_another_of_the_sites_that_it_has_not_touched(login: Login) -> None:
+    login.site.status = 401
+    await login.refresh(sites=[SITE, MAIL], login=scripted)
+    assert login.site.logins == 1 and MAIL in login.stored()
+
+
+@awaited
+async def test_a_login_that_does_not_mend_the_failed_site_fails_the_work(login: Login) -> None:
+    login.site.status = 401
+    with pytest.raises(NotLoggedInError, match=f"not logged in to {MAIL}"):
+        async with login.use(sites=[SITE, MAIL], login=scripted) as page:
+            await page.refresh(MAIL)
+
+
+@pytest.mark.parametrize("check", [scripted, None], ids=["before the work", "in a refresh"])
+@awaited
+async def test_an_agent_waits_for_the_login_of_a_person(login: Login, check: object) -> None:
+    login.site.status = 401
+    agent = asyncio.create_task(login.refresh({"is_logged_in": is_renewed}, check=check, wait_for_login=30))
+    await login.reported()
+    login.site.status, login.site.members = 200, {"refresh": "new"}
+    await login.psp.save(login.name, storage(refresh="new"), sites=[SITE])
+    assert (await agent).entries == {"refresh": "new"}
+
+
+@awaited
+async def test_the_wait_for_a_login_ends_with_the_work(login: Login) -> None:
+    login.site.status = 401
+    with pytest.raises(NotLoggedInError, match="may be spent"), pytest.warns(PSPWarning, match="status 401"):
+        async with login.use(wait_for_login=30) as page:
+            request = asyncio.create_task(page.refresh())
+            await login.reported()
+            await login.refresh(wait_for_login=0.1)
+    await request
+
+
+@awaited
+async def test_an_exclusive_agent_saves_a_rotation_although_check_raises(login: Login) -> None:
+    script = {"is_logged_in": lambda page: fail(page.set(refresh="second"))}
+    with pytest.raises(KeyError, match="mine"):
+        await login.refresh(script, exclusive=True, check=scripted)
+    assert "second" in login.stored()
+    for token in ("third", ""):
+        with pytest.raises(KeyError, match="mine"):
+            async with login.use(exclusive=True, check=scripted) as page:
+                page.is_logged_in = fail
+                page.set(refresh=token)
+        assert "third" in login.stored()
+
+
+@awaited
+async def test_exclusive_work_that_has_lost_its_lock_fails(login: Login) -> None:
+    with pytest.raises(PSPError, match="the lock ended"):
+        async with login.use(exclusive=True):
+            ask("DELETE", f"{login.name}/lock?force=true")
+
+
+def test_work_fails_if_its_lock_has_run_out_while_the_cluster_was_out_of_reach(login: Login) -> None:
+    cut = PSPError("cut", code="unreachable")
+    with (
+        patch.object(SessionApi, "renew", side_effect=cut),
+        patch.object(SessionApi, "release", side_effect=cut),
+        pytest.raises(PSPError, match="the lock ended"),
+        PSP().lock(login.name, ttl_seconds=1),
+    ):
+        end = time.monotonic() + 1
+        until(lambda: time.monotonic() > end)
+
+
+@awaited
+async def test_a_page_refreshes_inside_a_lock_of_the_work_which_ends_after_the_refresh(login: Login) -> None:
+    async with login.use(lock={"wait_seconds": 1}) as page:
+        async with login.psp.lock(login.name):
+            await page.refresh()
+        assert page.events == ["answer"]
+        answered = asyncio.Event()
+        login.site.members, page.on_answer = {"refresh": "third"}, answered.set
+        async with login.psp.lock(login.name):
+            request = asyncio.create_task(page.refresh())
+            await answered.wait()
+        assert "third" in login.stored()
+        await request
+
+
+@awaited
+async def test_a_warning_that_raises_does_not_prevent_the_save(login: Login) -> None:
+    with pytest.raises(PSPWarning, match="no pattern"):
+        async with login.use() as page:
+            page.set(refresh="second")
+    assert "second" in login.stored()
+
+
+def test_refresh_saves_a_cookie_that_only_lasts_longer(login: Login) -> None:
+    now, cookie = int(time.time()), {"name": "sid", "value": FIRST, "domain": SITE, "path": "/", "httpOnly": True}
+    login.name += "-cookie"
+    PSP().save(login.name, [cookie | {"expires": now + 600}])
+    PSP().refresh(login.name, lambda state: state | {"cookies": [cookie | {"expires": now + 6_000}]})
+    assert str(now + 6_000) in login.stored() and login.status()["health"] != "needs_login"
+
+
+def test_refresh_refuses_a_state_that_has_lost_its_refresh_token(login: Login) -> None:
+    with pytest.raises(NotLoggedInError, match="no refresh token"):
+        PSP().refresh(login.name, lambda _state: storage(error="invalid_grant"), site=SITE)
+    assert "invalid_grant" not in login.stored()

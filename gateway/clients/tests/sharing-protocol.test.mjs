@@ -1,0 +1,224 @@
+// Orders of events in `use`, `lock` and `refresh`, with a real node and a scripted page in the place of a browser.
+
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { after, test } from 'node:test';
+import { until } from '../../../chaos-tests/browser/cluster.mjs';
+import { PSP, PSPError } from '../js/dist/index.js';
+import { bridge, textOf } from '../js/dist/sharing/answers.js';
+import { PlaywrightDriver } from '../js/dist/sharing/playwright/driver.js';
+import { SessionApi } from '../js/dist/sharing/api.js';
+import { Step } from '../js/dist/sharing/tokens.js';
+import { SITE, ScriptedDriver, ScriptedSite, storage } from './sharing/scripted.mjs';
+import { startCluster } from './support/cluster.mjs';
+
+const { env, stop } = await startCluster(1);
+after(stop);
+const client = (onWarning = () => {}) => new PSP({ endpoint: env.PSP_ENDPOINT, apiKey: env.PSP_API_KEY, onWarning });
+const psp = client();
+const FIRST = randomUUID();
+const EXPIRED = `eyJhbGc.${Buffer.from('{"exp": 60}').toString('base64url')}.signature`;
+/** The scripted driver does the work of `check` and `login`. */
+const scripted = () => true;
+const fail = () => Promise.reject(new Error('mine'));
+const base64 = (text) => Buffer.from(text).toString('base64');
+
+// Each driver of this process passes its calls to the page of the `use` that has begun last.
+let newest;
+for (const method of ['open', 'read', 'restore', 'paused', 'check', 'logIn', 'unload', 'close']) {
+  PlaywrightDriver.prototype[method] = function (...values) {
+    return (this.page ??= newest)[method](...values);
+  };
+}
+Object.defineProperty(PlaywrightDriver.prototype, 'context', { get() { return this.page; } });
+
+async function loggedIn(state = storage({ refresh: FIRST })) {
+  const [name, site] = [randomUUID(), new ScriptedSite()];
+  await psp.save(name, state);
+  const use = (work, { script, by = psp, ...options } = {}) => {
+    newest = new ScriptedDriver(site);
+    Object.assign(newest, script?.(newest));
+    return by.use(name, { newContext: assert.fail }, { sites: [SITE], refresh: '**/refresh', ...options }, work);
+  };
+  const http = (path, method) => fetch(`${env.PSP_ENDPOINT}/api/v2/sessions/@${name}${path}`,
+    { method, headers: { Authorization: `Bearer ${env.PSP_API_KEY}` } });
+  const health = async () => (await (await http('/sites')).json()).sites[SITE].health;
+  return { name, site, use, http, health, stored: async () => JSON.stringify(await psp.load(name)) };
+}
+const refresh = (page) => page.refresh();
+
+test('an answer without a Date expires', async (t) => {
+  const { use } = await loggedIn();
+  await use(async (idle) => {
+    await use(refresh);
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 31_000 });
+    await idle.refresh();
+    assert.deepEqual(idle.events, ['restore']);
+  });
+});
+
+test('a page stores an expired answer that no agent has saved, and cannot use it', async () => {
+  const { site, use, stored } = await loggedIn();
+  site.members = { access: EXPIRED, refresh: 'second' };
+  await assert.rejects(use(refresh, { script: () => ({ store: () => assert.fail('dies') }) }), /dies/);
+  await use(async (page) => {
+    await page.refresh();
+    assert.deepEqual(page.events, ['paused answer', 'reload']);
+  });
+  assert.match(await stored(), /second/);
+});
+
+test('a token that a saved state hides is not sent twice', async () => {
+  const { site, use } = await loggedIn();
+  // Each new page decrypts the first token, although the storage seems to show the answer.
+  const script = () => ({ token: () => FIRST });
+  site.members = { access: EXPIRED };
+  await use(refresh, { script });
+  await use(async (page) => {
+    await page.refresh();
+    assert.deepEqual(site.seen, [FIRST]);
+    assert.deepEqual(page.answer.headers.map(({ name }) => name), ['date']);
+  }, { script });
+});
+
+test('neither a logout nor a small change passes for an encrypted token', () => {
+  const [sealed, access] = [base64(FIRST), randomUUID()];
+  const request = { url: `https://${SITE}`, headers: {}, body: `refresh=${FIRST}` };
+  const answer = { headers: [], body: base64(JSON.stringify({ access, refresh: randomUUID() })) };
+  const step = new Step(request, answer, storage({ sealed, seen: '1' }));
+  const states = [{ seen: '1' }, { sealed, seen: '2' }, { sealed, access }, { sealed: base64(access) }];
+  assert.deepEqual(states.map((it) => step.isShownBy(storage(it), 4_000, true)), [false, false, false, true]);
+});
+
+test('a time in an answer is no new token', async () => {
+  for (const due of [1_800_000_000, '2027-01-01T00:00:00Z']) {
+    const { site, use, stored } = await loggedIn();
+    site.members = { refresh: null, next_refresh: due, access: 'second' };
+    await use(refresh, { script: (page) => ({ store: ({ access }) => page.set({ access }) }) });
+    assert.match(await stored(), /second/);
+  }
+});
+
+test('a page is restored if the joined answers lack the newest token', async () => {
+  const { site, use } = await loggedIn();
+  await use(async (idle) => {
+    await use(refresh);
+    site.members = { refresh: null };
+    await use(refresh);
+    await idle.refresh();
+    assert.deepEqual(idle.events, ['restore']);
+  });
+});
+
+test('joined answers keep large numbers', () => {
+  const bodies = ['{"refresh":"r \\" 1"}', '{"id":12345678901234567891}'];
+  const stored = bodies.map((body, index) => ({ url: SITE, generation: index + 1, body: base64(body) }));
+  assert.equal(textOf(bridge(stored, SITE, { from: 0, to: 2 })), '{"id":12345678901234567891,"refresh":"r \\" 1"}');
+});
+
+test('a false `check` names its page without secrets, its time, and what to try', async () => {
+  const { use } = await loggedIn();
+  await assert.rejects(use(assert.fail, { check: scripted, script: () => ({ isLoggedIn: () => false }) }),
+    /returned false for \d+ s \(at https:\/\/shop.example\/signin; if .*`url`.*make `check` wait/);
+});
+
+test('a false `check` after a 429 of the site reports nothing', async () => {
+  const { site, use, health } = await loggedIn();
+  site.status = 429;
+  const script = (page) => ({ isLoggedIn: () => page.refresh().then(() => false) });
+  await assert.rejects(use(assert.fail, { check: scripted, script }), { code: 'site_failed' });
+  await use((page) => Object.assign(page, script(page)).set({ refresh: '' }), { check: scripted });
+  assert.equal(await health(), 'ok');
+});
+
+const twoSites = { cookies: [], origins: [SITE, 'mail.example'].flatMap((it) => storage({ refresh: it }, it).origins) };
+const both = { sites: [SITE, 'mail.example'], login: scripted };
+
+test('a login leaves another of the `sites` that it has not touched', async () => {
+  const { site, use, stored } = await loggedIn(twoSites);
+  site.status = 401;
+  await use(refresh, both);
+  assert.equal(site.logins, 1);
+  assert.match(await stored(), /mail.example/);
+});
+
+test('a login that does not mend the failed site fails the work', async () => {
+  const { site, use } = await loggedIn(twoSites);
+  site.status = 401;
+  await assert.rejects(use((page) => page.refresh('mail.example'), both), /not logged in to mail.example/);
+});
+
+test('the wait for a login ends with the work', { timeout: 20_000 }, async () => {
+  const { site, use, health } = await loggedIn();
+  site.status = 401;
+  await assert.rejects(use(async (page) => {
+    void page.refresh();
+    await until('the agent waits', async () => (await health()) === 'needs_login');
+    await use(assert.fail).catch(fail);
+  }, { waitForLogin: 30 }), /mine/);
+});
+
+test('an exclusive agent saves a rotation although `check` throws', async () => {
+  const { use, stored } = await loggedIn();
+  const options = { exclusive: true, check: scripted };
+  const script = (page) => ({ isLoggedIn: () => (page.set({ refresh: 'second' }), fail()) });
+  await assert.rejects(use(assert.fail, { ...options, script }), /mine/);
+  assert.match(await stored(), /second/);
+  for (const token of ['third', '']) {
+    const work = (page) => Object.assign(page, { isLoggedIn: fail }).set({ refresh: token });
+    await assert.rejects(use(work, options), /mine/);
+    assert.match(await stored(), /third/);
+  }
+});
+
+test('exclusive work that has lost its lock fails', async () => {
+  const { use, http } = await loggedIn();
+  await assert.rejects(use(() => http('/lock?force=true', 'DELETE'), { exclusive: true }), { code: 'lock_lost' });
+});
+
+test('work fails if its lock has run out while the cluster was out of reach', async (t) => {
+  const { name } = await loggedIn();
+  for (const method of ['renew', 'release']) {
+    t.mock.method(SessionApi.prototype, method, () => Promise.reject(new PSPError('cut', { code: 'unreachable' })));
+  }
+  await assert.rejects(psp.lock(name, { ttlSeconds: 1 }, () => {
+    const end = performance.now() + 1000;
+    return until('the lock has run out', () => performance.now() > end);
+  }), { code: 'lock_lost' });
+});
+
+test('a page refreshes inside a `lock` of the work, which ends after the refresh', async () => {
+  const { name, site, use, stored } = await loggedIn();
+  await use(async (page) => {
+    await psp.lock(name, () => page.refresh());
+    assert.deepEqual(page.events, ['answer']);
+    site.members = { refresh: 'third' };
+    await psp.lock(name, () => new Promise((answered) => {
+      page.store = (tokens) => answered(page.set(tokens));
+      void page.refresh();
+    }));
+    assert.match(await stored(), /third/);
+  }, { lock: { waitSeconds: 1 } });
+});
+
+test('a warning that throws does not prevent the save', async () => {
+  const { use, stored } = await loggedIn();
+  await assert.rejects(use((page) => page.set({ refresh: 'second' }), { by: client(assert.fail) }), /no pattern/);
+  assert.match(await stored(), /second/);
+});
+
+test('`refresh` saves a cookie that only lasts longer', async () => {
+  const now = Math.round(Date.now() / 1000);
+  const cookie = { name: 'sid', value: FIRST, domain: SITE, path: '/', httpOnly: true };
+  const jar = (seconds) => ({ cookies: [{ ...cookie, expires: now + seconds }], origins: [] });
+  const { name, health } = await loggedIn(jar(600));
+  await psp.refresh(name, () => jar(6_000));
+  assert.equal((await psp.load(name)).cookies[0].expires, now + 6_000);
+  assert.notEqual(await health(), 'needs_login');
+});
+
+test('`refresh` refuses a state that has lost its refresh token', async () => {
+  const { name, stored } = await loggedIn();
+  await assert.rejects(psp.refresh(name, () => storage({ error: 'invalid_grant' })), /no refresh token/);
+  assert.ok((await stored()).includes(FIRST));
+});
