@@ -375,6 +375,22 @@ test('an idle page is restored if the stored answer has expired', RARE, async (t
   expect({ logins: 1, rotations: 2 });
 });
 
+test('a page does not try an expired answer that no agent has saved', RARE, async (t) => {
+  const { site, tab, expect } = await loggedIn(t, 'localStorage');
+  site.announce(1);
+  for (const next of ['api()', 'location.reload()']) {
+    await tab(async (page) => {
+      const request = "{ method: 'POST', body: JSON.stringify({ token: tokens().refresh }) }";
+      await tab((forgetful) => forgetful.evaluate(`fetch('/api/refresh', ${request}).then(() => {})`));
+      site.expire();
+      const refreshing = `void getTokens('/api/refresh').then(() => ${next})`;
+      await Promise.all([page.waitForEvent('framenavigated'), page.evaluate(refreshing)]);
+      assert.ok(await call(page));
+    });
+  }
+  expect({ logins: 1, rotations: 4 });
+});
+
 test('without `check`, a login, an unshared rotation and a logout warn', RARE, async (t) => {
   const { site, tab, health } = await setUp(t, 'localStorage');
   unverified.length = 0;
