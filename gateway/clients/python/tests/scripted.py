@@ -61,7 +61,7 @@ class Request:
 class Page:
     """It stands for the browser, its driver and its context."""
 
-    new_context = None
+    new_context: Any = None
 
     def __init__(self, site: Site) -> None:
         self.site, self.context, self.is_paused = site, self, False

@@ -41,7 +41,8 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       if (stored.sites.body.id && isSame(ours, theirs) && !isProlonged(ours, theirs)) continue;
       const earlier = copy.part(copy.baseline, site);
       if (!settings.hasCheck && group.some((it) => copy.replayed.has(it)) && losesSecret(earlier, ours)) {
-        warnings.push(`A page of ${site} lost credentials after a shared refresh, so it was not saved. Pass \`check\`.`);
+        const fact = `A page of ${site} lost credentials after a shared refresh, so it was not saved.`;
+        warnings.push(`${fact} Pass \`check\`.`);
         continue;
       }
       if (!settings.isExclusive && !group.some((it) => copy.matched.has(it)) && rotates(earlier, ours)) {
