@@ -6,6 +6,7 @@
 //   page          one cookie, which each load of / rotates
 //
 // / shows "Sign out" or a button "Sign in". Its `api()` says whether a call has worked, and refreshes if it must.
+// /api/moved redirects to /api/refresh.
 // `node rotating-site.mjs MODE [HOST]` prints the address. /control/NAME calls a control and returns the counts.
 
 import { randomUUID } from 'node:crypto';
@@ -113,6 +114,8 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
     if (path.startsWith('/control/')) {
       controls[path.slice('/control/'.length)]?.(argument);
       response.end(JSON.stringify(counts));
+    } else if (path === '/api/moved') {
+      response.writeHead(307, { Location: '/api/refresh' }).end();
     } else if (path === '/api/login') {
       counts.logins++;
       json(issue({}, response));

@@ -2,13 +2,15 @@
 
 import { NotLoggedInError, PSPError } from '../errors.js';
 import type { Snapshot } from './api.js';
-import type { Generations, HeldRequest, Interceptor } from './driver.js';
+import type { Generations, HeldRequest, Interceptor, UnsharedRequest } from './driver.js';
+import { LatePatterns } from './late-patterns.js';
 import { Logins, type Parts } from './logins.js';
 import { Queue } from './queue.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Rotations } from './rotations.js';
 import { changedSites, saveChanges } from './saves.js';
 import { losesSecret } from './tokens.js';
+import { containUnshared } from './unshared.js';
 
 /** Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change. */
 const UNLOCKED_TRIES = 3;
@@ -25,6 +27,7 @@ export class Agent implements Interceptor {
   readonly #parts: Parts;
   readonly #logins: Logins;
   readonly #rotations: Rotations;
+  readonly #late: LatePatterns;
   /** Refreshes, restores and the last save of a context never overlap. */
   readonly #queue = new Queue();
   #isOpen = false;
@@ -36,6 +39,7 @@ export class Agent implements Interceptor {
   constructor(parts: Parts) {
     this.#parts = parts;
     this.#logins = new Logins(parts);
+    this.#late = new LatePatterns(parts);
     this.#rotations = new Rotations(parts, this.#logins);
   }
 
@@ -56,7 +60,15 @@ export class Agent implements Interceptor {
   }
 
   patterns(): string[] {
-    return this.#logins.patterns;
+    return [...new Set([...this.#logins.patterns, ...this.#late.patterns])];
+  }
+
+  expectsPattern(): boolean {
+    return this.#late.isExpected;
+  }
+
+  learn(method: string, hosts: string[]): Promise<void> {
+    return this.#late.learn(method, hosts);
   }
 
   generations(): Generations {
@@ -73,12 +85,28 @@ export class Agent implements Interceptor {
 
   async handle(request: HeldRequest): Promise<void> {
     if (this.#queue.length >= MAX_HELD_REQUESTS) return request.abort();
-    await this.#queue.run(async () => {
+    await this.#serve(async () => {
       // The request stays unanswered: an error could make the page log out, also at the site.
-      if (this.#isSealed || this.#failure) return;
+      if (this.#isSealed) return;
+      await this.#rotations.handle(request);
+      if (this.#isWorking) await this.#note();
+    });
+  }
+
+  async contain(request: UnsharedRequest): Promise<void> {
+    // An exclusive agent is alone, and saves before the next one loads.
+    if (this.#parts.settings.isExclusive || this.#queue.length >= MAX_HELD_REQUESTS) return;
+    const generations = this.generations();
+    await this.#serve(() => containUnshared(this.#parts, request, generations));
+  }
+
+  /** Runs the task of a refresh request in its turn. Its failure ends the work. */
+  #serve(task: () => Promise<void>): Promise<void> {
+    return this.#queue.run(async () => {
+      if (this.#failure) return;
       try {
-        await this.#rotations.handle(request);
-        if (this.#isWorking) await this.#note();
+        if (this.patterns().length > this.#logins.patterns.length) await this.#parts.copy.inspect();
+        await task();
       } catch (error) {
         this.#failure = error instanceof Error ? error : new Error(String(error));
         await this.#parts.driver.close();
@@ -290,8 +318,9 @@ export class Agent implements Interceptor {
   }
 
   /** Waits for the refresh that has begun. No other one begins. */
-  #seal(): Promise<void> {
+  async #seal(): Promise<void> {
     this.#isSealed = true;
-    return this.drain();
+    await this.#late.close();
+    await this.drain();
   }
 }

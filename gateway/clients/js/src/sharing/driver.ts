@@ -8,6 +8,8 @@ import type { SiteRequest } from './tokens.js';
 /** The generation of each site. A site that is missing has 0. */
 export type Generations = Map<string, number>;
 
+export type Sent = SiteAnswer | 'not_sent' | 'unknown';
+
 /** A request that matches a pattern. It waits in the browser until one of the methods ends it. */
 export interface HeldRequest extends SiteRequest {
   /** The host of the document that has made the request. */
@@ -19,7 +21,7 @@ export interface HeldRequest extends SiteRequest {
   /** Notes that the document has reached a generation. */
   advance(site: string, generation: number): void;
   /** Sends it once. The context gets the answer's cookies, and the page nothing. */
-  send(): Promise<SiteAnswer | 'not_sent' | 'unknown'>;
+  send(): Promise<Sent>;
   /** Gives the page an answer. `isOwnSite`: the page may read it, whatever its CORS headers say. */
   answer(answer: SiteAnswer, isOwnSite: boolean): Promise<void>;
   /** Lets the browser send it. */
@@ -29,13 +31,28 @@ export interface HeldRequest extends SiteRequest {
   reload(): Promise<void>;
 }
 
+/** A request that matches a pattern, and that has left without being held. */
+export interface UnsharedRequest {
+  /** It has its cookies only after `outcome`: the browser tells them with the answer. */
+  content: SiteRequest;
+  pageHost: string;
+  redirectedFrom?: string;
+  outcome(): Promise<Sent>;
+}
+
 /** What the browser asks of the protocol. */
 export interface Interceptor {
   patterns(): string[];
+  /** Whether requests should wait for `learn`, although there is no pattern yet. */
+  expectsPattern(): boolean;
+  /** Updates the patterns for a request, by its host and its page's. It never throws. */
+  learn(method: string, hosts: string[]): Promise<void>;
   /** The generations of a document that is loaded now. */
   generations(): Generations;
   /** It never throws. */
   handle(request: HeldRequest): Promise<void>;
+  /** Keeps other agents from sending this request's token. It never throws. */
+  contain(request: UnsharedRequest): Promise<void>;
   /** Waits for the requests that are held now. */
   drain(): Promise<void>;
   warn(warning: string): void;

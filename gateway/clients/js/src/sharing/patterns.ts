@@ -1,11 +1,16 @@
 // Tells refresh requests from others. A pattern is a glob as in Playwright: `**`, `*`, `{a,b}`, and `\` to escape.
 
 /** The expression for a glob; none if its braces do not match. */
-export function compile(glob: string): RegExp | undefined {
+export function compile(pattern: string): RegExp | undefined {
+  const glob = pattern.replace(/^https?:\/\/[^/*]+(?=\/)/, (origin) =>
+    origin.toLowerCase().replace(origin.startsWith('https') ? /:443$/ : /:80$/, ''));
+  // The path of a pattern must not be found in a query, as in /log?failed=/api/refresh.
+  const pathEnd = /[?=]/.test(glob) ? 0 : glob.lastIndexOf('/');
   let depth = 0;
-  const source = glob.replace(/\\.|(?<=\/)\*{2,}\/|\*+|\W/g, (part) => {
-    if (part.startsWith('**')) return part.endsWith('/') ? '(?:.*/)?' : '.*';
-    if (part === '*') return '[^/]*';
+  const source = glob.replace(/\\.|(?<=\/)\*{2,}\/|\*+|\W/g, (part, offset: number) => {
+    const [any, segment] = offset < pathEnd ? ['[^?]*', '[^/?]*'] : ['.*', '[^/]*'];
+    if (part.startsWith('**')) return part.endsWith('/') ? `(?:${any}/)?` : any;
+    if (part === '*') return segment;
     if (part === '{' || part === '}') {
       depth += part === '{' ? 1 : -1;
       return part === '{' ? '(?:' : ')';

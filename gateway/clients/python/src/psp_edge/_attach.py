@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from ._browser import Target
 from ._errors import PSPError
+from ._limits import limit, within
 
 T = TypeVar("T")
 Step = Callable[[Target], Coroutine[Any, Any, T]]
@@ -66,7 +67,7 @@ def _address_of(browser: Any) -> str:
     return address
 
 
-def _failed(failure: Exception) -> PSPError:
+def browser_failed(failure: Exception) -> PSPError:
     why = " ".join(str(failure).split("\nCall log")[0].splitlines()[:2]) or "not done in time"
     advice = "Check that the browser is open, and close pages that show a dialog or keep a database busy."
     return PSPError(f"A step in the browser failed: {why}. {advice}", code="browser_failed")
@@ -74,11 +75,11 @@ def _failed(failure: Exception) -> PSPError:
 
 async def _bounded(work: Coroutine[Any, Any, T], timeout: float) -> T:
     try:
-        return await asyncio.wait_for(work, timeout)
+        return await within(work, timeout)
     except PSPError:
         raise
     except Exception as failure:
-        raise _failed(failure) from None
+        raise browser_failed(failure) from None
 
 
 async def _attached(address: str, step: Step[T], timeout: float) -> T:
@@ -131,11 +132,12 @@ def run(browser: object, step: Step[T], timeout: float) -> T:
     if inspect.iscoroutinefunction(context.storage_state):
         raise PSPError("This context is of Playwright's async API: use AsyncPSP.")
     try:
-        return drive(step(Target(context)))
+        with limit(context, timeout):
+            return drive(step(Target(context)))
     except PSPError:
         raise
     except Exception as failure:
-        raise _failed(failure) from None
+        raise browser_failed(failure) from None
 
 
 async def run_async(browser: object, step: Step[T], timeout: float) -> T:

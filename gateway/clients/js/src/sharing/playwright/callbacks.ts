@@ -8,7 +8,8 @@ import type { NewLogin } from '../driver.js';
 import { endpointOf, matches } from '../patterns.js';
 import { hostOf } from '../states.js';
 import type { UseOptions } from '../types.js';
-import { ignore } from './routes.js';
+import { guardScript } from './guard.js';
+import { bounded, ignore } from './routes.js';
 import { Traffic, frameOf } from './traffic.js';
 
 /** After each false `check`, the page gets so long without a request, and is asked again. */
@@ -64,6 +65,9 @@ export async function passes(
     if (tries > 0) await rest(RECHECK_QUIET_MS[tries - 1] ?? 0);
     const result: unknown = await call('check', page, check);
     if (result === undefined) throw invalid('`check` returned nothing: return whether the page is logged in.');
+    if (typeof result === 'function' || 'waitFor' in Object(result)) {
+      throw invalid('`check` returned a locator or a function, which is always true: call it, as in isVisible().');
+    }
     if (result) return true;
   }
   return false;
@@ -79,11 +83,12 @@ export async function logIn(
   const isRefresh = (address: string) => patterns.some((pattern) => matches(pattern, address));
   let isSealed = false;
   if (patterns.length > 0) {
-    await context.route(({ href }) => isRefresh(href), async (route) => {
+    await bounded(context.addInitScript(guardScript(patterns)));
+    await bounded(context.route(({ href }) => isRefresh(href), async (route) => {
       refreshed.add(hostOf(route.request().url()));
       if (isSealed) traffic.forget(route.request());
       else await route.fallback();
-    });
+    }));
   }
   // A navigation or a capture in the middle of a refresh would keep the spent token.
   const rest = async (quietMs: number) => {

@@ -10,7 +10,7 @@ import { type HostFilter, hostOf, splice } from '../states.js';
 import type { UseOptions } from '../types.js';
 import { QUIET_MS, frontPageOf, logIn, passes, visit, visitsOf } from './callbacks.js';
 import { Requests } from './requests.js';
-import { ignore } from './routes.js';
+import { bounded, ignore, unload } from './routes.js';
 import { Traffic } from './traffic.js';
 
 /** How often `check` begins again because a restore has replaced its page. */
@@ -69,7 +69,7 @@ export class PlaywrightDriver implements Driver {
     this.#opened = { context, interceptor, requests, traffic: new Traffic(context), close };
     // Work that closes its context would cut off a running refresh, and leave nothing to save.
     context.close = () => Promise.resolve();
-    await lent?.addInitScript(BLOCK_WORKERS);
+    if (lent) await bounded(lent.addInitScript(BLOCK_WORKERS));
     if (!isPlain) await rewrite(context, () => state, this.#timeoutMs);
     await requests.intercept();
   }
@@ -124,7 +124,7 @@ export class PlaywrightDriver implements Driver {
 
   async unload(): Promise<void> {
     await this.#open.traffic.rest(0);
-    await Promise.all(this.context.pages().map((page) => page.goto('about:blank').catch(ignore)));
+    await Promise.all(this.context.pages().map(unload));
   }
 
   async close(): Promise<void> {

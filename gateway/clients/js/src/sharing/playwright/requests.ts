@@ -2,30 +2,14 @@
 
 import type { BrowserContext, Frame, Page, Request, Route } from 'playwright-core';
 import { invalid } from '../../errors.js';
-import { type SiteAnswer, headersFor } from '../answers.js';
+import { headersFor } from '../answers.js';
 import type { Generations, HeldRequest, Interceptor } from '../driver.js';
 import { endpointOf, matches } from '../patterns.js';
 import { hostOf } from '../states.js';
-import { HeldRoutes, ignore, unload } from './routes.js';
-import { frameOf } from './traffic.js';
-
-const SEND_TIMEOUT_MS = 30_000;
-/** Failures before a connection existed: the site has seen nothing of the request. */
-const NOT_SENT = /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|connect E[A-Z]+|certificate|before secure TLS connection/;
-
-async function send(route: Route, headers: Record<string, string>): Promise<SiteAnswer | 'not_sent' | 'unknown'> {
-  try {
-    // A kept connection can break just as it is used again, and then the token's fate is unknown.
-    const own = { ...headers, connection: 'close', 'accept-encoding': 'gzip, deflate, br' };
-    const response = await route.fetch({ headers: own, maxRedirects: 0, maxRetries: 0, timeout: SEND_TIMEOUT_MS });
-    const body = (await response.body()).toString('base64');
-    await response.dispose().catch(ignore);
-    return { url: route.request().url(), status: response.status(), headers: response.headersArray(), body };
-  } catch (failure) {
-    // The error goes no further: its call log has the request's cookies.
-    return NOT_SENT.test(String(failure).split('\n')[0] ?? '') ? 'not_sent' : 'unknown';
-  }
-}
+import { send, unshared } from './exchanges.js';
+import { guardScript } from './guard.js';
+import { HeldRoutes, bounded, ignore, unload } from './routes.js';
+import { frameOf, pageHostOf } from './traffic.js';
 
 export class Requests {
   /** How often tabs were loaded again. */
@@ -36,10 +20,14 @@ export class Requests {
   readonly #documents = new WeakMap<Frame, Generations>();
   /** The request for each frame's next document. `framenavigated` alone may be a change of the history. */
   readonly #navigations = new WeakMap<Frame, Request>();
+  readonly #asked = new WeakSet<Request>();
   readonly #seen = new WeakSet<Request>();
   /** Set while the storage is replaced. */
   #pause?: Promise<void>;
   #held?: HeldRoutes;
+  #isExpecting = false;
+  /** The patterns that documents have a guard for. */
+  readonly #guarded = new Set<string>();
 
   constructor(context: BrowserContext, interceptor: Interceptor) {
     this.#context = context;
@@ -49,21 +37,31 @@ export class Requests {
     context.on('request', (request) => {
       const frame = frameOf(request);
       if (frame && request.isNavigationRequest()) this.#navigations.set(frame, request);
+      // No route sees the target of a redirect.
+      if (!this.#held || request.redirectedFrom()) void this.#watch(request).catch(ignore);
     });
-    context.on('response', (response) => {
-      if (!this.#isRefresh(response.url()) || this.#seen.has(response.request())) return;
-      interceptor.warn(`A request to ${endpointOf(response.url())} was not shared, and may have spent the token. ` +
-        'Unless a route of yours has answered it, a redirect has led there: use `exclusive`.');
-    });
+    // A route of the user may have sent it.
+    context.on('response', (response) => void this.#watch(response.request()).catch(ignore));
     this.#guardApiRequests();
   }
 
-  /** Begins to intercept, once there is a pattern. A route turns the browser's cache off. */
+  /** Begins to intercept, once a pattern is known or expected. A route turns the browser's cache off. */
   async intercept(): Promise<void> {
-    if (this.#held || this.#interceptor.patterns().length === 0) return;
-    const isHeld = (url: URL) => this.#pause !== undefined || this.#isRefresh(url.href);
-    await this.#context.route(isHeld, (route) => this.#route(route).catch(() => route.abort().catch(ignore)));
-    this.#held = new HeldRoutes(this.#context, (url) => this.#isRefresh(url));
+    const added = this.#interceptor.patterns().filter((pattern) => !this.#guarded.has(pattern));
+    for (const pattern of added) this.#guarded.add(pattern);
+    if (added.length > 0 || !this.#held) this.#isExpecting = this.#interceptor.expectsPattern();
+    if (!this.#held && (added.length > 0 || this.#isExpecting)) {
+      const isHeld = (url: URL) => this.#isExpecting || this.#pause !== undefined || this.#isRefresh(url.href);
+      const handler = (route: Route) => this.#route(route).catch(() => route.abort().catch(ignore));
+      const routing = this.#context.route(isHeld, handler);
+      this.#held = new HeldRoutes(this.#context, (url) => this.#isRefresh(url));
+      await bounded(routing);
+    }
+    if (added.length === 0) return;
+    const script = guardScript(added);
+    await bounded(this.#context.addInitScript(script));
+    // A frame may be waiting for the request that has led here.
+    for (const frame of this.#context.pages().flatMap((page) => page.frames())) frame.evaluate(script).catch(ignore);
   }
 
   /**
@@ -86,6 +84,25 @@ export class Requests {
       // The work may have sent the tab elsewhere. The load is not awaited, because it may need a refresh.
       if (this.#nextUrl(page) === undefined) void page.goto(url, { waitUntil: 'commit' }).catch(ignore);
     }
+  }
+
+  async #learn(request: Request): Promise<void> {
+    if (this.#asked.has(request)) return;
+    this.#asked.add(request);
+    await this.#interceptor.learn(request.method(), [hostOf(request.url()), pageHostOf(request)]);
+  }
+
+  /** Follows a request that the package's route may have missed. */
+  async #watch(request: Request): Promise<void> {
+    if (!this.#isRefresh(request.url())) await this.#learn(request);
+    this.#notice(request);
+    if (this.#interceptor.patterns().length > 0) await this.intercept();
+  }
+
+  #notice(request: Request): void {
+    if (!this.#isRefresh(request.url()) || this.#seen.has(request) || this.#held?.mocked.has(request)) return;
+    this.#seen.add(request);
+    void this.#interceptor.contain(unshared(request));
   }
 
   #nextUrl(page: Page): string | undefined {
@@ -130,22 +147,29 @@ export class Requests {
 
   async #route(route: Route): Promise<void> {
     const request = route.request();
+    // The document may change during any wait.
+    const held = this.#hold(route);
+    if (!this.#isRefresh(request.url())) {
+      await this.#learn(request);
+      await this.intercept();
+    }
     if (!this.#isRefresh(request.url())) {
       await this.#pause;
       return route.fallback();
     }
     this.#seen.add(request);
     this.#held?.add(route);
-    await this.#interceptor.handle(await this.#hold(route));
+    Object.assign(held.headers, await bounded(this.#headersOf(request)));
+    await this.#interceptor.handle(held);
   }
 
-  async #hold(route: Route): Promise<HeldRequest> {
+  #hold(route: Route): HeldRequest {
     const request = route.request();
     const frame = frameOf(request);
     const document = frame ? this.#documentOf(frame) : this.#interceptor.generations();
     const generations = new Map(document);
-    const pageHost = frame?.url().startsWith('http') ? hostOf(frame.url()) : '';
-    const headers = await this.#headersOf(request);
+    const pageHost = pageHostOf(request);
+    const headers: Record<string, string> = {};
     const isLoaded = () =>
       !frame || (!frame.isDetached() && !frame.page().isClosed() && this.#documents.get(frame) === document);
     return {
@@ -158,13 +182,13 @@ export class Requests {
       isAlive: () => isLoaded() && !request.failure(),
       advance: (site, generation) => document.set(site, generation),
       send: () => send(route, headers),
-      answer: (answer, isOwnSite) => route.fulfill({
+      answer: (answer, isOwnSite) => bounded(route.fulfill({
         status: answer.status,
         headers: headersFor(answer, isOwnSite ? headers.origin : undefined),
         body: Buffer.from(answer.body, 'base64'),
-      }).catch(ignore),
+      })).catch(ignore),
       pass: () => route.fallback().catch(ignore),
-      abort: () => route.abort().catch(ignore),
+      abort: () => bounded(route.abort()).catch(ignore),
       reload: () => this.reload(frame ? [frame.page()] : [], () => Promise.resolve()),
     };
   }

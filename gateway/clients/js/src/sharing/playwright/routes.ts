@@ -1,10 +1,15 @@
 // Keeps held requests from escaping. Chromium sends one as it is when its tab closes or its route is removed.
 
 import type { BrowserContext, Page, Request, Route } from 'playwright-core';
+import { step } from '../../browser.js';
 import { invalid } from '../../errors.js';
 import { frameOf } from './traffic.js';
 
 const UNLOAD_TIMEOUT_MS = 10_000;
+const CALL_TIMEOUT_MS = 30_000;
+
+/** For calls that have no timeout of their own. */
+export const bounded = <T>(call: Promise<T>, timeoutMs = CALL_TIMEOUT_MS) => step('use the browser', timeoutMs, call);
 
 /** For calls that fail only because their page is gone. */
 export const ignore = () => undefined;
@@ -20,7 +25,7 @@ export async function unload(page: Page): Promise<void> {
 type Handler = Parameters<Page['route']>[1];
 
 /** A refresh request as the user's handlers get it: they can answer or abort it, but not send it past the protocol. */
-function guarded(route: Route): Route {
+function guarded(route: Route, mocked: WeakSet<Request>): Route {
   const fallback: Route['fallback'] = async (options) => {
     // The browser would keep its cookies, whatever headers the handler gives.
     const { cookie } = await route.request().allHeaders();
@@ -31,7 +36,10 @@ function guarded(route: Route): Route {
   return {
     request: () => route.request(),
     abort: (code) => route.abort(code),
-    fulfill: (options) => route.fulfill(options),
+    fulfill: (options) => {
+      mocked.add(route.request());
+      return route.fulfill(options);
+    },
     fetch: () => Promise.reject(invalid(refusal)),
     continue: fallback,
     fallback,
@@ -40,12 +48,14 @@ function guarded(route: Route): Route {
 
 /** Wraps `page.close` and the methods for routes. The routes that the context has at this time stay for good. */
 export class HeldRoutes {
+  /** The refresh requests that the user's handlers have answered. */
+  readonly mocked = new WeakSet<Request>();
   readonly #byPage = new WeakMap<Page, Map<Request, Route>>();
   readonly #isRefresh: (url: string) => boolean;
 
   constructor(context: BrowserContext, isRefresh: (url: string) => boolean) {
     this.#isRefresh = isRefresh;
-    this.#guardHandlers(context);
+    const calls = this.#guardHandlers(context);
     context.on('page', (page) => this.#guardPage(page));
     for (const page of context.pages()) this.#guardPage(page);
 
@@ -55,9 +65,12 @@ export class HeldRoutes {
       urls.add(url);
       return route(url, ...rest);
     };
-    context.unrouteAll = async () => {
-      for (const url of urls) await context.unroute(url);
+    context.unrouteAll = async (options) => {
+      if (options?.behavior === 'ignoreErrors') calls.clear();
+      const removals = [...urls].map((url) => context.unroute(url));
       urls.clear();
+      await Promise.all(removals);
+      if (options?.behavior === 'wait') await Promise.allSettled(calls);
     };
   }
 
@@ -66,16 +79,25 @@ export class HeldRoutes {
     if (page) this.#byPage.get(page)?.set(route.request(), route);
   }
 
-  #guardHandlers(owner: Pick<Page, 'route' | 'unroute'>): void {
+  /** Returns the running calls of handlers. The error of a call that is removed from them is ignored. */
+  #guardHandlers(owner: Pick<Page, 'route' | 'unroute'>): Set<Promise<unknown>> {
+    const calls = new Set<Promise<unknown>>();
     const [add, remove] = [owner.route.bind(owner), owner.unroute.bind(owner)];
     const wrappers = new WeakMap<Handler, Handler>();
     owner.route = (url, handler, options) => {
-      const wrapper: Handler = wrappers.get(handler) ??
-        ((route, request): unknown => handler(this.#isRefresh(request.url()) ? guarded(route) : route, request));
+      const wrapper: Handler = wrappers.get(handler) ?? ((route, request) => {
+        const given = this.#isRefresh(request.url()) ? guarded(route, this.mocked) : route;
+        const call = Promise.resolve<unknown>(handler(given, request));
+        calls.add(call);
+        return call.then(() => calls.delete(call), (error: unknown) => {
+          if (calls.delete(call)) throw error;
+        });
+      });
       wrappers.set(handler, wrapper);
       return add(url, wrapper, options);
     };
     owner.unroute = (url, handler) => remove(url, handler && (wrappers.get(handler) ?? handler));
+    return calls;
   }
 
   #guardPage(page: Page): void {
@@ -87,7 +109,7 @@ export class HeldRoutes {
     page.close = async (options) => {
       // Also with no held request: the event of one may be on its way.
       if (!options?.runBeforeUnload) await unload(page);
-      await Promise.all([...held.values()].map((route) => route.abort().catch(ignore)));
+      await Promise.all([...held.values()].map((route) => bounded(route.abort()).catch(ignore)));
       await close(options);
     };
   }

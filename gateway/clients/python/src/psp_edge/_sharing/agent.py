@@ -1,19 +1,22 @@
 """One `use` from its start to its end: it gets a login that works, serves refreshes during the work, and saves."""
 
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass
 
 from .._errors import NotLoggedInError, PSPError
 from .api import Snapshot
-from .driver import Generations, HeldRequest
+from .driver import Generations, HeldRequest, UnsharedRequest
+from .late_patterns import LatePatterns
 from .logins import Logins, Parts
 from .queue import Queue
 from .reasons import Advice, Reason, not_logged_in
 from .rotations import Rotations
 from .saves import changed_sites, save_changes
+from .states import unique
 from .tokens import loses_secret
+from .unshared import contain_unshared
 
 _UNLOCKED_TRIES = 3
 """Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change."""
@@ -36,6 +39,7 @@ class Agent:
         self._parts, self._api, self._lock, self._copy = parts, parts.api, parts.lock, parts.copy
         self._driver, self._settings = parts.driver, parts.settings
         self._logins = Logins(parts)
+        self._late = LatePatterns(parts)
         self._rotations = Rotations(parts, self._logins)
         self._queue = Queue(parts.api.runtime)
         """Refreshes, restores and the last save of a context never overlap."""
@@ -60,7 +64,13 @@ class Agent:
             await self._seal()
 
     def patterns(self) -> list[str]:
-        return self._logins.patterns
+        return unique([*self._logins.patterns, *self._late.patterns])
+
+    def expects_pattern(self) -> bool:
+        return self._late.is_expected
+
+    async def learn(self, method: str, hosts: list[str]) -> None:
+        await self._late.learn(method, hosts)
 
     def generations(self) -> Generations:
         return dict(self._copy.generations)
@@ -75,14 +85,32 @@ class Agent:
     async def handle(self, request: HeldRequest) -> None:
         if self._queue.length >= _MAX_HELD_REQUESTS:
             return await request.abort()
-        async with self._queue.turn():
+
+        async def decide() -> None:
             # The request stays unanswered: an error could make the page log out, also at the site.
-            if self._is_sealed or self._failure:
+            if self._is_sealed:
+                return
+            await self._rotations.handle(request)
+            if self._is_working:
+                await self._note()
+
+        await self._serve(decide)
+
+    async def contain(self, request: UnsharedRequest) -> None:
+        # An exclusive agent is alone, and saves before the next one loads.
+        if not self._settings.is_exclusive and self._queue.length < _MAX_HELD_REQUESTS:
+            generations = self.generations()
+            await self._serve(lambda: contain_unshared(self._parts, request, generations))
+
+    async def _serve(self, task: Callable[[], Awaitable[None]]) -> None:
+        """Runs the task of a refresh request in its turn. Its failure ends the work."""
+        async with self._queue.turn():
+            if self._failure:
                 return
             try:
-                await self._rotations.handle(request)
-                if self._is_working:
-                    await self._note()
+                if len(self.patterns()) > len(self._logins.patterns):
+                    await self._copy.inspect()
+                await task()
             except Exception as error:
                 self._failure = error
                 await self._driver.close()
@@ -274,4 +302,5 @@ class Agent:
     async def _seal(self) -> None:
         """Waits for the refresh that has begun. No other one begins."""
         self._is_sealed = True
+        await self._late.close()
         await self.drain()

@@ -45,16 +45,36 @@ class HeldRequest(Protocol):
         """Loads its tab again."""
 
 
+class UnsharedRequest(Protocol):
+    """A request that matches a pattern, and that has left without being held."""
+
+    content: SiteRequest
+    """It may lack its cookies before `outcome`: the browser tells them with the answer."""
+    page_host: str
+    redirected_from: str | None
+
+    async def outcome(self) -> Sent: ...
+
+
 class Interceptor(Protocol):
     """What the browser asks of the protocol."""
 
     def patterns(self) -> list[str]: ...
+
+    def expects_pattern(self) -> bool:
+        """Whether requests should wait for `learn`, although there is no pattern yet."""
+
+    async def learn(self, method: str, hosts: list[str]) -> None:
+        """Updates the patterns for a request, by its host and its page's. It never raises."""
 
     def generations(self) -> Generations:
         """The generations of a document that is loaded now."""
 
     async def handle(self, request: HeldRequest) -> None:
         """It never raises."""
+
+    async def contain(self, request: UnsharedRequest) -> None:
+        """Keeps other agents from sending this request's token. It never raises."""
 
     async def drain(self) -> None:
         """Waits for the requests that are held now."""

@@ -7,15 +7,20 @@ import re
 @functools.lru_cache(maxsize=256)
 def compile_glob(glob: str) -> re.Pattern[str] | None:
     """The expression for a glob; None if its braces do not match."""
+    port = ":443" if glob.startswith("https") else ":80"
+    glob = re.sub(r"^https?://[^/*]+(?=/)", lambda origin: origin[0].lower().removesuffix(port), glob)
+    # The path of a pattern must not be found in a query, as in /log?failed=/api/refresh.
+    path_end = 0 if re.search("[?=]", glob) else glob.rfind("/")
     depth = 0
 
     def translate(match: re.Match[str]) -> str:
         nonlocal depth
         part = match[0]
+        anything, segment = ("[^?]*", "[^/?]*") if match.start() < path_end else (".*", "[^/]*")
         if part.startswith("**"):
-            return "(?:.*/)?" if part.endswith("/") else ".*"
+            return f"(?:{anything}/)?" if part.endswith("/") else anything
         if part == "*":
-            return "[^/]*"
+            return segment
         if part in ("{", "}"):
             depth += 1 if part == "{" else -1
             return "(?:" if part == "{" else ")"

@@ -13,14 +13,17 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, nullcontext
 from typing import Any, Protocol, TypeVar
 
-from .._attach import Step, drive, run, run_async
+from .._attach import Step, browser_failed, drive, run, run_async
+from .._browser import done
 from .._errors import Answer, PSPError
+from .._limits import TaskFactory, limit, within
 from .._retries import Cluster, Request
 from .._transport import send, send_async
 
 T = TypeVar("T")
 Task = Callable[..., Coroutine[Any, Any, Any]]
 POLL = 0.01
+_CALL_TIMEOUT = 30.0
 
 
 class Runtime(Protocol):
@@ -32,6 +35,9 @@ class Runtime(Protocol):
 
     async def step(self, context: object, step: Step[T], timeout: float) -> T:
         """Reads or writes a context."""
+
+    async def bounded(self, call: Callable[[], Any], timeout: float = _CALL_TIMEOUT) -> Any:
+        """Makes a call of either API that has no timeout of its own."""
 
     async def call(self, callback: Callable[..., Any], *arguments: object) -> Any:
         """Runs a callback of the user."""
@@ -63,6 +69,12 @@ class AsyncRuntime:
 
     async def step(self, context: object, step: Step[T], timeout: float) -> T:
         return await run_async(context, step, timeout)
+
+    async def bounded(self, call: Callable[[], Any], timeout: float = _CALL_TIMEOUT) -> Any:
+        try:
+            return await within(done(call()), timeout)
+        except TimeoutError as failure:
+            raise browser_failed(failure) from None
 
     async def call(self, callback: Callable[..., Any], *arguments: object) -> Any:
         result = callback(*arguments)
@@ -120,17 +132,17 @@ async def _outlast_locks(call: Coroutine[Any, Any, T]) -> T:
             await asyncio.sleep(POLL)
 
 
-def _delay_calls(loop: Any) -> None:
+class _DelayedCalls(TaskFactory):
     """Playwright makes a task for each call. If the user has a lock, a handler may be waiting for that one."""
-    user = _current_greenlet()
-    earlier = _thread.task_factory = loop.get_task_factory()
 
-    def make_task(loop: Any, call: Any, **options: Any) -> Any:
-        if _current_greenlet() is user and user not in _thread.lockers:
-            call = _outlast_locks(call)
-        return earlier(loop, call, **options) if earlier else asyncio.Task(call, loop=loop, **options)
+    def __init__(self, loop: Any) -> None:
+        super().__init__(loop)
+        self._user = _current_greenlet()
 
-    loop.set_task_factory(make_task)
+    def wrap(self, call: Any) -> Any:
+        # The wait for a handler's lock does not count towards the call's limit.
+        call = super().wrap(call)
+        return _outlast_locks(call) if _current_greenlet() is self._user and self._user not in _thread.lockers else call
 
 
 class SyncRuntime:
@@ -151,6 +163,13 @@ class SyncRuntime:
     async def step(self, context: object, step: Step[T], timeout: float) -> T:
         return run(context, step, timeout)
 
+    async def bounded(self, call: Callable[[], Any], timeout: float = _CALL_TIMEOUT) -> Any:
+        try:
+            with limit(next(iter(_thread.browsers), None), timeout):
+                return await done(call())
+        except TimeoutError as failure:
+            raise browser_failed(failure) from None
+
     async def call(self, callback: Callable[..., Any], *arguments: object) -> Any:
         result = callback(*arguments)
         if inspect.iscoroutine(result):
@@ -163,14 +182,16 @@ class SyncRuntime:
 
     def spawn(self, task: Task) -> None:
         # A greenlet returns to the one that has made it, which must be the loop's.
-        _thread.browsers[-1]._loop.call_soon(lambda: sys.modules["greenlet"].greenlet(self.expose(task)).switch())
+        if _thread.browsers:
+            _thread.browsers[-1]._loop.call_soon(lambda: sys.modules["greenlet"].greenlet(self.expose(task)).switch())
 
     @contextmanager
     def using(self, browser: Any) -> Iterator[None]:
         if not hasattr(browser, "_sync"):
             raise PSPError("This browser is not of Playwright's sync API: use AsyncPSP.")
         if not _thread.browsers:
-            _delay_calls(browser._loop)
+            _thread.task_factory = browser._loop.get_task_factory()
+            browser._loop.set_task_factory(_DelayedCalls(browser._loop))
         _thread.browsers.append(browser)
         try:
             yield

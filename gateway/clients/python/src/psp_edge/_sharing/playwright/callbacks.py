@@ -13,6 +13,7 @@ from ..options import UseOptions
 from ..patterns import endpoint_of, matches
 from ..runtime import Runtime
 from ..states import host_of, unique
+from .guard import guard_script
 from .routes import attempt
 from .traffic import Traffic, frame_of
 
@@ -92,6 +93,9 @@ class Callbacks:
             result = check is None or await self._call("check", check, page)
             if result is None:
                 raise PSPError("`check` returned None: return whether the page is logged in.")
+            if callable(result) or hasattr(result, "wait_for"):
+                fact = "`check` returned a locator or a function, which is always true"
+                raise PSPError(f"{fact}: call it, as in is_visible().")
             if result:
                 return True
         return False
@@ -125,7 +129,8 @@ class Callbacks:
 
         try:
             if patterns:
-                await done(context.route(is_refresh, self._runtime.expose(on_route)))
+                await self._runtime.bounded(lambda: context.add_init_script(guard_script(patterns)))
+                await self._runtime.bounded(lambda: context.route(is_refresh, self._runtime.expose(on_route)))
             page = await self.new_page(context)
             await self.visit(page, guess)
             if self._options.login:
@@ -145,4 +150,4 @@ class Callbacks:
         finally:
             await self.close(context, context.close)
             for route in blocked:
-                await attempt(route.abort)
+                await attempt(self._runtime.bounded, route.abort)

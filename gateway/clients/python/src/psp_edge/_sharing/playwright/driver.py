@@ -8,7 +8,7 @@ from typing import Any
 
 from ..._attach import playwright_version
 from ..._base import encode
-from ..._browser import capture, done, rewrite
+from ..._browser import capture, rewrite
 from ..._errors import PSPError
 from ..._losses import lost_on_capture
 from ..._types import State
@@ -18,7 +18,7 @@ from ..runtime import Runtime
 from ..states import HostFilter, host_of, splice
 from .callbacks import QUIET, Callbacks, visits_of
 from .requests import Requests
-from .routes import attempt
+from .routes import unload
 from .traffic import Traffic
 
 _MAX_CHECKS = 10
@@ -64,7 +64,7 @@ class PlaywrightDriver:
         self.context, self._interceptor, self._traffic = context, interceptor, Traffic(self._runtime, context)
         self._close, context.close = context.close, self._runtime.expose(_stay_open)
         if lent:
-            await done(lent.add_init_script(_BLOCK_WORKERS))
+            await self._runtime.bounded(lambda: lent.add_init_script(_BLOCK_WORKERS))
         if not is_plain:
             await self._rewrite(lambda _present: state)
         await self._requests.intercept()
@@ -110,7 +110,7 @@ class PlaywrightDriver:
     async def unload(self) -> None:
         await self._traffic.rest(0)
         for page in self.context.pages:
-            await attempt(page.goto, "about:blank")
+            await unload(page)
 
     async def close(self) -> None:
         await self._callbacks.close(
@@ -146,4 +146,4 @@ class PlaywrightDriver:
 
     async def _new_context(self, state: State | None) -> Any:
         options = {**self._options.context, "storage_state": state, "service_workers": "block"}
-        return await done(self._browser.new_context(**options))
+        return await self._runtime.bounded(lambda: self._browser.new_context(**options), self._timeout)

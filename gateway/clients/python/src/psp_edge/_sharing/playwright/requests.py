@@ -1,8 +1,7 @@
 """Holds a context's refresh requests for the protocol, and knows which document has made each."""
 
-import re
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 from urllib.parse import urljoin
@@ -10,31 +9,26 @@ from weakref import WeakKeyDictionary, WeakSet
 
 from ..._browser import done
 from ..._errors import PSPError
-from ..answers import SiteAnswer, headers_for, portable
+from ..answers import SiteAnswer, headers_for
 from ..driver import Generations, Interceptor, Sent
 from ..patterns import endpoint_of, matches
 from ..runtime import POLL, Runtime
 from ..states import host_of
-from ..tokens import SiteRequest
+from .exchanges import Unshared, content_of, send
+from .guard import guard_script
 from .routes import HeldRoutes, attempt, unload
-from .traffic import frame_of
-
-_SEND_TIMEOUT_MS = 30_000
-_NOT_SENT = re.compile(r"ECONNREFUSED|ENOTFOUND|EAI_AGAIN|connect E[A-Z]+|certificate|before secure TLS connection")
-"""Failures before a connection existed: the site has seen nothing of the request."""
+from .traffic import frame_of, page_host_of
 
 
 class _Held:
     """The protocol's `HeldRequest` for a route."""
 
-    def __init__(self, requests: "Requests", route: Any) -> None:
+    def __init__(self, runtime: Runtime, requests: "Requests", route: Any) -> None:
         request = route.request
-        self._requests, self._route, self._frame = requests, route, frame_of(request)
+        self._runtime, self._requests, self._route, self._frame = runtime, requests, route, frame_of(request)
         self._document = requests.document_of(self._frame)
         self.generations = dict(self._document)
-        self.page_host = host_of(self._frame.url) if self._frame and self._frame.url.startswith("http") else ""
-        body = (request.post_data_buffer or b"").decode(errors="replace")
-        self.content = SiteRequest(request.url, request.method, {}, body)
+        self.page_host, self.content = page_host_of(request), content_of(request)
 
     def is_alive(self) -> bool:
         frame = self._frame
@@ -47,28 +41,18 @@ class _Held:
         self._document[site] = generation
 
     async def send(self) -> Sent:
-        # A kept connection can break just as it is used again, and then the token's fate is unknown.
-        headers = {**self.content.headers, "connection": "close", "accept-encoding": "gzip, deflate, br"}
-        try:
-            response = await done(
-                self._route.fetch(headers=headers, max_redirects=0, max_retries=0, timeout=_SEND_TIMEOUT_MS)
-            )
-            body = await done(response.body())
-        except Exception as failure:
-            # The error goes no further: its call log has the request's cookies.
-            return "not_sent" if _NOT_SENT.search(str(failure).partition("\n")[0]) else "unknown"
-        await attempt(response.dispose)
-        return portable(self.content.url, response.status, response.headers_array, body)
+        return await send(self._runtime, self._route, self.content)
 
     async def answer(self, answer: SiteAnswer, is_own_site: bool) -> None:
         headers = headers_for(answer, self.content.headers.get("origin") if is_own_site else None)
-        await attempt(self._route.fulfill, status=answer.status, headers=headers, body=answer.body)
+        fulfill = partial(self._route.fulfill, status=answer.status, headers=headers, body=answer.body)
+        await attempt(self._runtime.bounded, fulfill)
 
     async def pass_on(self) -> None:
         await attempt(self._route.fallback)
 
     async def abort(self) -> None:
-        await attempt(self._route.abort)
+        await attempt(self._runtime.bounded, self._route.abort)
 
     async def reload(self) -> None:
         async with self._requests.unloaded([self._frame.page] if self._frame else []):
@@ -87,22 +71,36 @@ class Requests:
         self._navigations: dict[Any, Any] = {}
         """The request for each frame's next document. `framenavigated` alone may be a change of the history."""
         self._seen: WeakSet[Any] = WeakSet()
-        self._is_paused = False
+        self._asked: WeakSet[Any] = WeakSet()
+        self._guarded: set[str] = set()
+        """The patterns that documents have a guard for."""
+        self._is_paused = self._is_expecting = False
         context.on("page", self._follow)
         for page in context.pages:
             self._follow(page)
         context.on("request", self._on_request)
+        # A route of the user may have sent it.
         context.on("response", self._on_response)
         for method in ("fetch", "get", "head", "post", "put", "patch", "delete"):
             setattr(context.request, method, partial(self._call_api, getattr(context.request, method)))
 
     async def intercept(self) -> None:
-        """Begins to intercept, once there is a pattern. A route turns the browser's cache off."""
-        if self.held or not self._interceptor.patterns():
-            return
-        handler = self._runtime.expose(self._route)
-        await done(self._context.route(lambda url: self._is_paused or self._is_refresh(url), handler))
-        self.held = HeldRoutes(self._runtime, self._context, self._is_refresh)
+        """Begins to intercept, once a pattern is known or expected. A route turns the browser's cache off."""
+        runtime, context = self._runtime, self._context
+        added = [it for it in self._interceptor.patterns() if it not in self._guarded]
+        self._guarded.update(added)
+        if added or not self.held:
+            self._is_expecting = self._interceptor.expects_pattern()
+        if not self.held and (added or self._is_expecting):
+            add_route = partial(context.route, self._is_held, runtime.expose(self._route))
+            self.held = HeldRoutes(runtime, context, self._is_refresh)
+            await runtime.bounded(add_route)
+        if added:
+            script = guard_script(added)
+            await runtime.bounded(partial(context.add_init_script, script))
+            # A frame may be waiting for the request that has led here.
+            for frame in [frame for page in context.pages for frame in page.frames]:
+                runtime.spawn(partial(attempt, frame.evaluate, script))
 
     @asynccontextmanager
     async def unloaded(self, pages: list[Any]) -> AsyncIterator[None]:
@@ -136,6 +134,9 @@ class Requests:
     def _is_refresh(self, url: str) -> bool:
         return any(matches(pattern, url) for pattern in self._interceptor.patterns())
 
+    def _is_held(self, url: str) -> bool:
+        return self._is_expecting or self._is_paused or self._is_refresh(url)
+
     def _follow(self, page: Any) -> None:
         for frame in page.frames:
             self.document_of(frame)
@@ -155,13 +156,29 @@ class Requests:
             for gone in [it for it in self._navigations if it.is_detached() or it.page.is_closed()]:
                 del self._navigations[gone]
             self._navigations[frame] = request
+        # No route sees the target of a redirect.
+        if not self.held or request.redirected_from:
+            self._runtime.spawn(partial(self._watch, request))
 
     def _on_response(self, response: Any) -> None:
-        if self._is_refresh(response.url) and response.request not in self._seen:
-            self._interceptor.warn(
-                f"A request to {endpoint_of(response.url)} was not shared, and may have spent the token. "
-                "Unless a route of yours has answered it, a redirect has led there: use `exclusive`."
-            )
+        self._runtime.spawn(partial(self._watch, response.request))
+
+    async def _learn(self, request: Any) -> None:
+        if request not in self._asked:
+            self._asked.add(request)
+            await self._interceptor.learn(request.method, [host_of(request.url), page_host_of(request)])
+
+    async def _watch(self, request: Any) -> None:
+        """Follows a request that the package's route may have missed."""
+        with suppress(Exception):
+            if not self._is_refresh(request.url):
+                await self._learn(request)
+            if not self._guarded.issuperset(self._interceptor.patterns()):
+                self._runtime.spawn(partial(attempt, self.intercept))
+            is_mocked = self.held and request in self.held.mocked
+            if self._is_refresh(request.url) and request not in self._seen and not is_mocked:
+                self._seen.add(request)
+                await self._interceptor.contain(Unshared(self._runtime, request))
 
     def _call_api(self, call: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
         """Routes do not see `context.request`, and Playwright cannot give it a stored answer."""
@@ -176,6 +193,11 @@ class Requests:
 
     async def _route(self, route: Any, request: Any) -> None:
         try:
+            # The document may change during any wait.
+            held = _Held(self._runtime, self, route)
+            if not self._is_refresh(request.url):
+                await self._learn(request)
+                await self.intercept()
             if not self._is_refresh(request.url):
                 while self._is_paused:
                     await self._runtime.sleep(POLL)
@@ -184,8 +206,7 @@ class Requests:
             self._seen.add(request)
             if self.held:
                 self.held.add(route)
-            held = _Held(self, route)
-            held.content.headers = await self._headers_of(request)
+            held.content.headers = await self._runtime.bounded(partial(self._headers_of, request))
             await self._interceptor.handle(held)
         except Exception:
             await attempt(route.abort)

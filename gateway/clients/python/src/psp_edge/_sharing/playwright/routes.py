@@ -3,11 +3,11 @@
 import inspect
 from collections.abc import Callable
 from typing import Any
-from weakref import WeakValueDictionary
+from weakref import WeakSet, WeakValueDictionary
 
 from ..._browser import done
 from ..._errors import PSPError
-from ..runtime import Runtime
+from ..runtime import POLL, Runtime
 from .traffic import frame_of
 
 _UNLOAD_TIMEOUT_MS = 10_000
@@ -33,10 +33,14 @@ async def unload(page: Any) -> None:
 class _GuardedRoute:
     """A refresh request as the user's handlers get it: they can answer or abort it, but not send it themselves."""
 
-    def __init__(self, runtime: Runtime, route: Any) -> None:
-        self._route = route
-        self.request, self.abort, self.fulfill = route.request, route.abort, route.fulfill
+    def __init__(self, runtime: Runtime, route: Any, mocked: WeakSet[Any]) -> None:
+        self._route, self._mocked = route, mocked
+        self.request, self.abort = route.request, route.abort
         self.continue_ = self.fallback = runtime.expose(self._fall_back)
+
+    def fulfill(self, **options: object) -> Any:
+        self._mocked.add(self.request)
+        return self._route.fulfill(**options)
 
     def fetch(self, **_options: object) -> None:
         raise PSPError("route.fetch() would spend the refresh token of all agents: call route.continue_() for it.")
@@ -64,7 +68,9 @@ class HeldRoutes:
 
     def __init__(self, runtime: Runtime, context: Any, is_refresh: Callable[[str], bool]) -> None:
         self._runtime, self._is_refresh = runtime, is_refresh
-        self._guard_handlers(context)
+        self.mocked: WeakSet[Any] = WeakSet()
+        """The refresh requests that the user's handlers have answered."""
+        calls = self._guard_handlers(context)
         self._by_request: dict[Any, Any] = {}
         context.on("response", lambda response: self._by_request.pop(response.request, None))
         context.on("page", self._guard_page)
@@ -78,9 +84,13 @@ class HeldRoutes:
             urls.add(url)
             return add_route(url, *rest, **options)
 
-        async def unroute_all(**_options: object) -> None:
+        async def unroute_all(*, behavior: str | None = None) -> None:
+            if behavior == "ignoreErrors":
+                calls.clear()
             while urls:
                 await done(context.unroute(urls.pop()))
+            while behavior == "wait" and calls:
+                await runtime.sleep(POLL)
 
         context.route, context.unroute_all = route, runtime.expose(unroute_all)
 
@@ -92,21 +102,31 @@ class HeldRoutes:
         for request, route in list(self._by_request.items()):
             if page is None or ((frame := frame_of(request)) and frame.page is page):
                 self._by_request.pop(request, None)
-                await attempt(route.abort)
+                await attempt(self._runtime.bounded, route.abort)
 
-    def _guard_handlers(self, owner: Any) -> None:
+    def _guard_handlers(self, owner: Any) -> set[object]:
+        """Returns the running calls of handlers. The error of a call that is removed from them is ignored."""
+        calls: set[object] = set()
         add, remove = owner.route, owner.unroute
         wrappers: WeakValueDictionary[object, Callable[..., Any]] = WeakValueDictionary()
 
         def add_guarded(url: object, handler: Callable[..., Any], **options: object) -> Any:
-            def wrapper(route: Any, request: Any) -> Any:
-                given = _GuardedRoute(self._runtime, route) if self._is_refresh(request.url) else route
-                return _call_handler(handler, given, request)
+            async def wrapper(route: Any, request: Any) -> None:
+                given = _GuardedRoute(self._runtime, route, self.mocked) if self._is_refresh(request.url) else route
+                calls.add(call := object())
+                try:
+                    await done(_call_handler(handler, given, request))
+                except Exception:
+                    if call in calls:
+                        raise
+                finally:
+                    calls.discard(call)
 
-            return add(url, wrappers.setdefault(handler, wrapper), **options)
+            return add(url, wrappers.setdefault(handler, self._runtime.expose(wrapper)), **options)
 
         owner.route = add_guarded
         owner.unroute = lambda url, handler=None: remove(url, wrappers.get(handler, handler))
+        return calls
 
     def _guard_page(self, page: Any) -> None:
         self._guard_handlers(page)

@@ -4,6 +4,7 @@ import time
 from typing import Any
 
 from ..runtime import Runtime
+from ..states import host_of
 
 _POLL = 0.02
 _MAX_WAIT = 5.0
@@ -16,6 +17,12 @@ def frame_of(request: Any) -> Any:
         return request.frame
     except Exception:
         return None
+
+
+def page_host_of(request: Any) -> str:
+    """The host of the document that has made a request, or an empty string."""
+    frame = frame_of(request)
+    return host_of(frame.url) if frame and frame.url.startswith("http") else ""
 
 
 class Traffic:

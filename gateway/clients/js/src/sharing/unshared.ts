@@ -1,0 +1,82 @@
+// Limits the harm of a refresh request that the browser has sent by itself, as after a redirect.
+//
+// The new state is saved at once, and other agents restore it. If none appears, the site stays interrupted.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Generations, UnsharedRequest } from './driver.js';
+import type { Parts } from './logins.js';
+import { endpointOf, matches } from './patterns.js';
+import { hostOf, isSame } from './states.js';
+import { Step, losesLogin, rotates, spendsNothing } from './tokens.js';
+
+/** How long the page may take to store its answer. */
+const STORE_TIMEOUT_MS = 5_000;
+const POLL_MS = 100;
+
+interface Spending {
+  request: UnsharedRequest;
+  site: string;
+  generation: number;
+}
+
+/** `generations` are those of the context when the request was noticed. */
+export async function containUnshared(parts: Parts, request: UnsharedRequest, generations: Generations): Promise<void> {
+  const { api, lock, copy, settings } = parts;
+  const { content } = request;
+  if (spendsNothing(content) || !copy.sites.body.id) return;
+  const sites = [await copy.resolve(hostOf(content.url)), await copy.resolve(request.pageHost)];
+  const given = settings.refresh === undefined || settings.sites ? [] : [settings.refresh];
+  const site = sites.find((it) => copy.has(it) &&
+    copy.sites.anyInGroup(it, ({ refresh }) => [...refresh, ...given].some((glob) => matches(glob, content.url))));
+  if (site === undefined) return;
+  copy.matched.add(site);
+  const generation = copy.history(site).generationOf(content, generations.get(site) ?? 0);
+  const isSafe = await lock.hold(({ token }) => settle(parts, token, { request, site, generation }));
+  const result = isSafe ? 'The stored login is up to date.' : 'The site may need a new login.';
+  const advice = request.redirectedFrom === undefined
+    ? 'Pass `refresh` to every agent, and add your routes inside the work.'
+    : `${endpointOf(request.redirectedFrom)} redirects there: use \`exclusive\` in every agent. ` +
+      'If that URL only refreshes, by a 307 or 308 within its origin, name it in `refresh` instead.';
+  api.warn(`A request to ${endpointOf(content.url)} was not shared. ${result} ${advice}`);
+}
+
+/** Returns whether the stored token is known to be unspent. */
+async function settle({ api, copy, driver }: Parts, token: string, spending: Spending): Promise<boolean> {
+  const { request, site, generation } = spending;
+  const stored = copy.part((await copy.load()).state, site);
+  const status = copy.sites.status(site);
+  // An outdated request had another token than the stored one.
+  if (copy.isBlocked(site) || status.generation !== generation) return false;
+  copy.sites = await api.beginRefresh(token, site, generation);
+  const sent = await request.outcome();
+  const answer = typeof sent === 'string' ? undefined : sent;
+  if (sent === 'not_sent' || answer?.status === 429) {
+    copy.sites = await api.cancelRefresh(token, site);
+    copy.doubtful.add(site);
+    return sent !== 'not_sent';
+  }
+  if (answer && answer.status >= 400) return false;
+  const step = answer && new Step(request.content, answer, stored);
+  // A redirect can have the new token in its target, where `Step` does not look.
+  const isVague = answer && answer.status >= 300 && step?.replaced.length === 0;
+  const start = performance.now();
+  for (let elapsed = 0; elapsed < STORE_TIMEOUT_MS;) {
+    await sleep(POLL_MS);
+    elapsed = performance.now() - start;
+    const state = copy.part(await driver.read(), site);
+    const isShown = step?.isShownBy(state, elapsed, false) && (!isVague || elapsed >= STORE_TIMEOUT_MS);
+    const isRotated = status.savedGeneration === generation && rotates(stored, state);
+    if (!(isShown || isRotated) || losesLogin(stored, state) || copy.history(site).hasSpent(state)) continue;
+    if (isSame(state, stored)) {
+      copy.sites = await api.cancelRefresh(token, site);
+      return true;
+    }
+    const group = copy.groupOf(site);
+    const { version, kept } = await api.save(token, state, { sites: group });
+    if (kept.length > 0) return false;
+    copy.restored({ state, version, sites: await copy.inspect(), warnings: [] }, group);
+    if (step) copy.history(site).record(step, { from: generation, to: copy.generation(site) });
+    return !copy.isBlocked(site);
+  }
+  return false;
+}

@@ -1,0 +1,128 @@
+"""Refresh requests that a route alone would not hold, and browsers that do not answer."""
+
+import asyncio
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import pytest
+import test_sharing
+from playwright.async_api import async_playwright
+from playwright.sync_api import Browser
+from shop import Shop, until
+from test_sharing import CHROMIUM, MakeShop, sites
+
+from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning
+from psp_edge._sharing.patterns import matches
+
+pytestmark = [pytest.mark.rare, *test_sharing.pytestmark]
+browser, cluster = test_sharing.browser, test_sharing.cluster
+make_shop, shop = test_sharing.make_shop, test_sharing.shop
+REFRESH = "**/api/refresh"
+REDIRECTED = 'getTokens("/api/moved")'
+
+
+@contextmanager
+def frozen(processes: Any) -> Iterator[None]:
+    [pid] = [it["id"] for it in processes["processInfo"] if it["type"] == "browser"]
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+def test_a_path_is_not_found_in_a_query_and_an_origin_is_read_as_a_browser_does() -> None:
+    assert not matches(REFRESH, "https://shop.example/log?failed=/api/refresh")
+    assert matches("**/rpc?to=*/refresh", "https://shop.example/rpc?to=api/refresh")
+    assert matches("**/graphql*Refresh", "https://shop.example/graphql?op=Refresh")
+    assert matches("https://Shop.example:443/Refresh", "https://shop.example/Refresh")
+
+
+class TestSynchronous:
+    def test_an_agent_that_began_before_the_pattern_shares(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser) as early:
+            page = shop.open(early)
+            shop.control("expire")
+            with PSP().use(shop.name, browser, refresh=REFRESH) as late:
+                shop.open(late)
+            assert page.evaluate("api()")
+        shop.expect(rotations=1)
+
+    def test_a_refresh_behind_a_redirect_is_saved_at_once(self, browser: Browser, shop: Shop) -> None:
+        with pytest.warns(PSPWarning, match="not shared"), PSP().use(shop.name, browser, refresh=REFRESH) as context:
+            shop.open(context).evaluate(REDIRECTED)
+            PSP().refresh(shop.name, shop.renew)
+        shop.expect(logins=1, rotations=2)
+
+    def test_a_pattern_can_name_the_request_that_redirects(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser, refresh="**/api/moved") as one, PSP().use(shop.name, browser) as other:
+            assert all(shop.open(context).evaluate(REDIRECTED) for context in (one, other))
+        shop.expect(rotations=1)
+
+    def test_a_popup_that_closes_itself_sends_no_token(self, browser: Browser, make_shop: MakeShop) -> None:
+        shop = make_shop("cookies")
+        with PSP().use(shop.name, browser, **shop.options(check=None)) as context:
+            page = shop.open(context)
+            with page.expect_popup() as popup:
+                page.evaluate('void open("/")')
+            popup.value.get_by_text("Sign out").wait_for()
+            with PSP().lock(shop.name), popup.value.expect_event("close"):
+                popup.value.evaluate(
+                    "(onpagehide = () => fetch('/api/refresh', { keepalive: true }))(); setTimeout(close, 200)"
+                )
+            shop.control("expire")
+            assert page.evaluate("api()")
+        shop.expect(logins=1, rotations=1)
+
+    def test_a_check_that_returns_a_locator_is_refused(self, browser: Browser, shop: Shop) -> None:
+        options = shop.options(check=lambda page: page.get_by_text("Absent"))
+        with pytest.raises(PSPError, match="always true"), PSP().use(shop.name, browser, **options):
+            pass
+
+    def test_a_mock_raises_no_alarm_and_unroute_all_waits(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser, refresh=REFRESH) as context:
+            page, steps = shop.open(context), []
+
+            def mock(route: Any) -> None:
+                route.fulfill(json={})
+                page.wait_for_function("performance.now() > (self.end ??= performance.now() + 1000)")
+                steps.append("ended")
+
+            context.route(REFRESH, mock)
+            page.evaluate("fetch('/api/refresh').then(() => 0)")
+            context.unroute_all(behavior="wait")
+            assert steps
+
+    def test_a_frozen_browser_fails_in_time(self, browser: Browser, shop: Shop) -> None:
+        psp, context = PSP(timeout=2), browser.new_context()
+        with frozen(browser.new_browser_cdp_session().send("SystemInfo.getProcessInfo")):
+            with pytest.raises(PSPError, match="not done in time"), psp.use(shop.name, browser):
+                pass
+            with pytest.raises(PSPError, match="not done in time"):
+                psp.save(shop.name, context)
+
+
+def test_an_asynchronous_agent_notes_a_lost_answer_and_leaves_a_frozen_browser(shop: Shop) -> None:
+    async def run() -> None:
+        async with async_playwright() as playwright:
+            browser = await playwright.chromium.launch(executable_path=CHROMIUM)
+            processes = await (await browser.new_browser_cdp_session()).send("SystemInfo.getProcessInfo")
+            with frozen(processes), pytest.raises(PSPError, match="not done in time"):
+                async with AsyncPSP(timeout=2).use(shop.name, browser):
+                    pass
+            async with AsyncPSP().use(shop.name, browser, refresh=REFRESH) as context:
+                page = await context.new_page()
+                await page.goto(shop.url)
+                shop.control("hold")
+                await page.evaluate(f"void {REDIRECTED}")
+                await asyncio.to_thread(until, lambda: sites(shop)["sites"]["127.0.0.1"]["refreshState"] != "idle")
+                await page.close()
+                shop.control("release")
+
+    with pytest.warns(PSPWarning, match="not shared"):
+        asyncio.run(run())
+    with pytest.raises(NotLoggedInError, match="may be spent"):
+        PSP().refresh(shop.name, shop.renew)

@@ -1,0 +1,158 @@
+// Refresh requests that a route alone would not hold. The tests with a browser are rare: `.ci/clients sharing`.
+
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { after, before, describe, test } from 'node:test';
+import { chromium } from 'playwright';
+import { until } from '../../../chaos-tests/browser/cluster.mjs';
+import { PSP } from '../js/dist/index.js';
+import { matches } from '../js/dist/sharing/patterns.js';
+import { passes } from '../js/dist/sharing/playwright/callbacks.js';
+import { call, open, withoutBrowser } from './sharing/visitors.mjs';
+import { startCluster } from './support/cluster.mjs';
+import { startRotatingSite } from './support/rotating-site.mjs';
+
+test('the path of a pattern is not found in a query, and its origin is read as a browser does', () => {
+  assert.ok(!matches('**/api/refresh', 'https://shop.example/log?failed=/api/refresh'));
+  assert.ok(matches('**/rpc?to=*/refresh', 'https://shop.example/rpc?to=api/refresh'));
+  assert.ok(matches('**/graphql*Refresh', 'https://shop.example/graphql?op=Refresh'));
+  assert.ok(matches('https://Shop.example:443/Refresh', 'https://shop.example/Refresh'));
+});
+
+test('a check that returns a locator or a method is refused', async () => {
+  const locator = { isVisible: () => false, waitFor: () => undefined };
+  for (const result of [locator, locator.isVisible]) await assert.rejects(passes({}, () => result), /always true/);
+});
+
+test('both packages give documents the same script', () => {
+  const [js, python] = ['js/src/sharing/playwright/guard.ts', 'python/src/psp_edge/_sharing/playwright/guard.py']
+    .map((path) => /\(sources\) =>.*?\n\}/s.exec(readFileSync(new URL(`../${path}`, import.meta.url), 'utf8'))[0]);
+  assert.equal(js, python);
+});
+
+describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' }, () => {
+  let cluster, browser;
+  before(async () => {
+    cluster = await startCluster(1);
+    browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
+  });
+  after(async () => {
+    await browser?.close();
+    await cluster?.stop();
+  });
+
+  async function loggedIn(t, mode = 'localStorage') {
+    const site = await startRotatingSite(mode);
+    t.after(site.stop);
+    const [name, warnings, plain] = [randomUUID(), [], withoutBrowser(site)];
+    const { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey } = cluster.env;
+    const psp = new PSP({ endpoint, apiKey, onWarning: (warning) => warnings.push(warning) });
+    await psp.save(name, await plain.login());
+    const tab = (work, options = { refresh: '**/api/refresh' }) =>
+      psp.use(name, browser, options, async (context) => work(await open(context, site)));
+    const expect = (counts) => assert.deepEqual(site.counts, { ...site.counts, logins: 1, reuses: 0, ...counts });
+    return { site, name, psp, plain, warnings, tab, expect };
+  }
+
+  test('an agent that began before the pattern was stored shares its refresh', async (t) => {
+    const { site, tab, warnings, expect } = await loggedIn(t);
+    await tab(async (early) => {
+      await tab((page) => (site.expire(), call(page)));
+      assert.ok(await call(early));
+    }, {});
+    expect({ rotations: 1 });
+    assert.deepEqual(warnings, []);
+  });
+
+  test('such an agent saves its first refresh at once if the token has an unknown name', async (t) => {
+    const { site, name, psp, tab, warnings, expect } = await loggedIn(t);
+    await psp.save(name, JSON.parse(JSON.stringify(await psp.load(name)).replace('refresh', 'ticket')));
+    await assert.rejects(tab(async (early) => {
+      await tab(() => undefined);
+      await early.evaluate('localStorage.tokens = localStorage.tokens.replace("ticket", "refresh")');
+      await early.evaluate('getTokens("/api/refresh")');
+      throw new Error('mine');
+    }, {}), /mine/);
+    assert.match(warnings.join(), /not shared/);
+    assert.ok(await tab((page) => (site.expire(), call(page))));
+    expect({ rotations: 2 });
+  });
+
+  for (const mode of ['localStorage', 'cookies']) {
+    test(`a refresh behind a redirect is saved at once, with the token in ${mode}`, async (t) => {
+      const { site, name, psp, tab, warnings, expect } = await loggedIn(t, mode);
+      await tab((first) => tab(async (second) => {
+        await first.evaluate('getTokens("/api/moved")');
+        await until('the state is saved', async () => !(await psp.get(name)).etag.includes('1.1'));
+        for (const page of [second, first]) assert.ok(await (site.expire(), call(page)));
+      }));
+      expect();
+      assert.match(warnings.join(), /not shared.*api\/moved/);
+    });
+
+    test(`a pattern can name the request that redirects, with the token in ${mode}`, async (t) => {
+      const { tab, warnings, expect } = await loggedIn(t, mode);
+      await tab((first) => tab(async (second) => {
+        for (const page of [first, second]) assert.ok(await page.evaluate('getTokens("/api/moved")'));
+      }), { refresh: '**/api/moved' });
+      expect({ rotations: 1 });
+      assert.deepEqual(warnings, []);
+    });
+  }
+
+  test('an unshared refresh whose answer is lost interrupts the login', async (t) => {
+    const { site, name, psp, plain, tab, expect } = await loggedIn(t);
+    await tab(async (page) => {
+      site.hold();
+      await page.evaluate('void getTokens("/api/moved")');
+      await until('the refresh has arrived', () => site.counts.held.length);
+      await page.close();
+      site.release();
+    });
+    await assert.rejects(psp.refresh(name, plain.renew), /may be spent/);
+    expect();
+  });
+
+  test('a popup that closes itself, a page that unloads and a shared worker send no token', async (t) => {
+    const { site, name, tab, expect } = await loggedIn(t, 'cookies');
+    const other = new PSP({ endpoint: cluster.env.PSP_ENDPOINT, apiKey: cluster.env.PSP_API_KEY });
+    const send = `fetch('/api/refresh', { method: 'POST', keepalive: true }); navigator.sendBeacon('/api/refresh');
+      const xhr = new XMLHttpRequest(); xhr.open('POST', '/api/refresh'); xhr.send();`;
+    await tab(async (page) => {
+      // The lock keeps the package from sending them.
+      await other.lock(name, async () => {
+        for (const script of [send, `onpagehide = document.onvisibilitychange = () => { ${send} };`]) {
+          const [popup] = await Promise.all([page.waitForEvent('popup'), page.evaluate('void open("/")')]);
+          await popup.getByText('Sign out').waitFor();
+          await Promise.all([popup.waitForEvent('close'), popup.evaluate(`${script} setTimeout(close, 200)`)]);
+        }
+      });
+      site.expire();
+      assert.ok(await call(page));
+      assert.equal(await page.evaluate('typeof SharedWorker'), 'undefined');
+    });
+    expect({ rotations: 1 });
+  });
+
+  test('a mocked refresh raises no alarm, and unrouteAll keeps its behavior', async (t) => {
+    const { tab, warnings } = await loggedIn(t);
+    await tab(async (page) => {
+      const context = page.context();
+      await context.route('**/api/refresh', (route) => route.fulfill({ json: {} }));
+      await page.evaluate('fetch("/api/refresh").then(() => 0)');
+      let [hasBegun, hasEnded] = [false, false];
+      await context.route('**/api/me', async (route) => {
+        hasBegun = true;
+        await page.waitForFunction('performance.now() > (self.end ??= performance.now() + 1000)');
+        await route.abort();
+        hasEnded = true;
+      });
+      await page.evaluate('void fetch("/api/me")');
+      await until('the handler runs', () => hasBegun);
+      await context.unrouteAll({ behavior: 'wait' });
+      assert.ok(hasEnded);
+    });
+    assert.deepEqual(warnings, []);
+  });
+});
