@@ -82,7 +82,8 @@ test('the first login happens once, and work that changes nothing writes nothing
 });
 
 for (const mode of MODES) {
-  test(`agents, tabs and parallel requests share each rotation, with the token in ${mode}`, mode === 'localStorage' ? {} : RARE, async (t) => {
+  const when = mode === 'localStorage' ? {} : RARE;
+  test(`agents, tabs and parallel requests share each rotation, with the token in ${mode}`, when, async (t) => {
     const { site, name, use, tab, plain, expect } = await loggedIn(t, mode);
     // The second agent names no pattern.
     await tab((first) => use({}, async (context) => {

@@ -1,7 +1,8 @@
-// Every code block of docs/tools does what its page says, with a real browser and a real node.
+// Every code block of docs/tools, and the README's script, does what its page says, with a real browser and node.
 // install.test.mjs runs those of the packages' READMEs. The tests of docs/forms.md share the node.
 
-import { readdirSync } from 'node:fs';
+import assert from 'node:assert/strict';
+import { readFileSync, readdirSync } from 'node:fs';
 import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
@@ -9,7 +10,7 @@ import { after, before, describe, test } from 'node:test';
 import { PSP, SessionNotFoundError } from '../js/dist/index.js';
 import { startCluster } from './support/cluster.mjs';
 import { testForms } from './support/forms.mjs';
-import { CLIENTS } from './support/programs.mjs';
+import { CLIENTS, run } from './support/programs.mjs';
 import { startSite } from './support/site.mjs';
 import { runSnippet, snippetsOf } from './support/snippets.mjs';
 
@@ -43,6 +44,13 @@ after(async () => {
   site?.stop();
   await cluster?.stop();
   if (cwd) await rm(cwd, { recursive: true, force: true });
+});
+
+test("the three agents of the README's script are logged in", async () => {
+  const [, script] = readFileSync(join(ROOT, 'README.md'), 'utf8').match(/^```js\n(.*?)^```$/ms);
+  await writeFile(join(cwd, 'login.mjs'), script);
+  const output = await run(['node', 'login.mjs'], { cwd, env: cluster.env });
+  assert.equal(output.trim(), "[ 'logged in', 'logged in', 'logged in' ]");
 });
 
 for (const page of pages) {
