@@ -1,6 +1,7 @@
 // Refresh requests that a route alone would not hold. The tests with a browser are rare: `.ci/clients sharing`.
 
 import assert from 'node:assert/strict';
+import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { after, before, describe, test } from 'node:test';
@@ -115,13 +116,13 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
   });
 
   test('a popup that closes itself, a page that unloads and a shared worker send no token', async (t) => {
-    const { site, name, tab, expect } = await loggedIn(t, 'cookies');
-    const other = new PSP({ endpoint: cluster.env.PSP_ENDPOINT, apiKey: cluster.env.PSP_API_KEY });
+    const { site, name, psp, tab, expect } = await loggedIn(t, 'cookies');
+    const lockOutsideWork = AsyncResource.bind(psp.lock.bind(psp));
     const send = `fetch('/api/refresh', { method: 'POST', keepalive: true }); navigator.sendBeacon('/api/refresh');
       const xhr = new XMLHttpRequest(); xhr.open('POST', '/api/refresh'); xhr.send();`;
     await tab(async (page) => {
       // The lock keeps the package from sending them.
-      await other.lock(name, async () => {
+      await lockOutsideWork(name, async () => {
         for (const script of [send, `onpagehide = document.onvisibilitychange = () => { ${send} };`]) {
           const [popup] = await Promise.all([page.waitForEvent('popup'), page.evaluate('void open("/")')]);
           await popup.getByText('Sign out').waitFor();

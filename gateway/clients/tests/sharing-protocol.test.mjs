@@ -1,12 +1,14 @@
 // Orders of events in `use`, `lock` and `refresh`, with a real node and a scripted page in the place of a browser.
 
 import assert from 'node:assert/strict';
+import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { after, test } from 'node:test';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP, PSPError } from '../js/dist/index.js';
 import { bridge, textOf } from '../js/dist/sharing/answers.js';
-import { PlaywrightDriver } from '../js/dist/sharing/playwright/driver.js';
+import { Lent, PlaywrightDriver } from '../js/dist/sharing/playwright/driver.js';
+import { unshared } from '../js/dist/sharing/playwright/exchanges.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
 import { Step } from '../js/dist/sharing/tokens.js';
 import { SITE, ScriptedDriver, ScriptedSite, storage } from './sharing/scripted.mjs';
@@ -35,10 +37,10 @@ Object.defineProperty(PlaywrightDriver.prototype, 'context', { get() { return th
 async function loggedIn(state = storage({ refresh: FIRST })) {
   const [name, site] = [randomUUID(), new ScriptedSite()];
   await psp.save(name, state);
-  const use = (work, { script, by = psp, ...options } = {}) => {
+  const use = (work, { script, by = psp, browser = { newContext: assert.fail }, ...options } = {}) => {
     newest = new ScriptedDriver(site);
     Object.assign(newest, script?.(newest));
-    return by.use(name, { newContext: assert.fail }, { sites: [SITE], refresh: '**/refresh', ...options }, work);
+    return by.use(name, browser, { sites: [SITE], refresh: '**/refresh', ...options }, work);
   };
   const http = (path, method) => fetch(`${env.PSP_ENDPOINT}/api/v2/sessions/@${name}${path}`,
     { method, headers: { Authorization: `Bearer ${env.PSP_API_KEY}` } });
@@ -221,4 +223,95 @@ test('`refresh` refuses a state that has lost its refresh token', async () => {
   const { name, stored } = await loggedIn();
   await assert.rejects(psp.refresh(name, () => storage({ error: 'invalid_grant' })), /no refresh token/);
   assert.ok((await stored()).includes(FIRST));
+});
+
+const withCookie = (value) =>
+  ({ cookies: [{ name: 'sid', value, domain: SITE, path: '/', expires: -1, httpOnly: true }], origins: [] });
+
+/** A refresh behind a redirect, as Playwright shows it. */
+const redirected = (sent, issued, { postData = '', body = async () => Buffer.from('') } = {}) => unshared({
+  url: () => `https://ada:secret@${SITE}/refresh`,
+  method: () => 'POST',
+  postData: () => postData,
+  headers: () => ({}),
+  allHeaders: async () => ({ cookie: `sid=${sent}` }),
+  frame: () => undefined,
+  isNavigationRequest: () => false,
+  redirectedFrom: () => ({ url: () => `https://${SITE}/moved;jsessionid=secret` }),
+  response: async () =>
+    ({ status: () => 200, body, headersArray: async () => [{ name: 'Set-Cookie', value: `sid=${issued}` }] }),
+});
+
+test('an unshared refresh that is noticed before the last one is saved is saved, too', async () => {
+  for (const postData of ['', `csrf=${FIRST}`]) {
+    const { use, stored } = await loggedIn(withCookie('first'));
+    await use(async (page) => {
+      page.state = withCookie('second');
+      const [first, second] = [['first', 'second'], ['second', 'third']]
+        .map((tokens) => page.agent.contain(redirected(...tokens, { postData })));
+      await first;
+      page.state = withCookie('third');
+      await second;
+      assert.match(await stored(), /third/);
+    });
+  }
+});
+
+test('an unshared refresh in cookies needs no body', async () => {
+  const { use, stored } = await loggedIn(withCookie('first'));
+  await use((page) => {
+    page.state = withCookie('second');
+    return page.agent.contain(redirected('first', 'second', { body: fail }));
+  });
+  assert.match(await stored(), /second/);
+  assert.equal(await redirected('first', 'first', { body: fail }).outcome(), 'unknown');
+  assert.equal(await redirected('first', 'second', { body: fail, postData: `rt=${FIRST}` }).outcome(), 'unknown');
+});
+
+test('the warning of an unshared refresh has no secret of a URL', async () => {
+  const [{ use }, warnings] = [await loggedIn(withCookie('first')), []];
+  await use((page) => page.agent.contain(redirected('first', 'first')), { by: client((it) => warnings.push(it)) });
+  assert.match(warnings.join(), /to https:\/\/shop.example\/refresh was not shared.*example\/moved redirects/);
+});
+
+test('after `check` has thrown, only a site that has lost its login is left out', async () => {
+  const state = (shop, mail) =>
+    ({ cookies: [], origins: [...storage(shop).origins, ...storage(mail, 'mail.example').origins] });
+  for (const credential of ['sid', 'unnamed']) {
+    const { use, stored, health } = await loggedIn(state({ [credential]: FIRST }, { sid: 'first', draft: FIRST }));
+    const warnings = [];
+    const options = { ...both, exclusive: true, check: scripted, by: client((it) => warnings.push(it)) };
+    const work = (page) => Object.assign(page, { isLoggedIn: fail, state: state({ seen: '1' }, { sid: 'second' }) });
+    await assert.rejects(use(work, options), /mine/);
+    assert.match(await stored(), /second/);
+    assert.ok((await stored()).includes(FIRST));
+    assert.match(warnings.join(), /shop.example lost its credentials/);
+    assert.equal(await health(), 'needs_login');
+  }
+});
+
+for (const exclusive of [false, true]) {
+  test(`a fixture's page refreshes inside a test's \`lock\`, with exclusive: ${exclusive}`, async () => {
+    const { name, use } = await loggedIn();
+    const lock = { waitSeconds: 0 };
+    // A test runs outside the asynchronous context of its fixture.
+    const body = AsyncResource.bind((page) => psp.lock(name, lock, () => page.refresh().then(() => page.events)));
+    assert.deepEqual(await use(body, { by: client(), browser: new Lent(), exclusive, lock }), ['answer']);
+  });
+}
+
+test('a save inside `lock` does not hide a refresh that has got no answer', async () => {
+  const { name, site, use, health } = await loggedIn();
+  await assert.rejects(use((page) => psp.lock(name, async () => {
+    await page.refresh();
+    await psp.save(name, page.state);
+    site.answer = () => 'unknown';
+    await page.refresh();
+    page.set({ cart: 'tea' });
+    const save = (options) => psp.save(name, page.state, options).catch(({ code }) => code);
+    site.codes = [await save(), await save({ sites: [`www.${SITE}`] }), await psp.lock(name, () => save())];
+    site.other = await psp.save(name, twoSites, { sites: ['mail.example'] });
+  })), /may be spent/);
+  assert.deepEqual(site.codes, Array(3).fill('refresh_interrupted'));
+  assert.deepEqual([site.other.kept, await health()], [[], 'needs_login']);
 });

@@ -2,6 +2,7 @@
 // `.ci/clients rare` also runs the tests that are marked as rare.
 
 import assert from 'node:assert/strict';
+import { AsyncResource } from 'node:async_hooks';
 import { cp, mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -293,13 +294,14 @@ test('an agent whose lock is broken in its refresh sends no token twice', RARE, 
 });
 
 test('the last save waits for the lock, and keeps changes that follow a replay', RARE, async (t) => {
+  const lockOutsideWork = AsyncResource.bind(psp.lock.bind(psp));
   const { site, name, tab, sites } = await loggedIn(t, 'localStorage');
   await tab(async (page) => {
     site.expire();
     await tab(call);
     await call(page);
     await page.evaluate('localStorage.cart = "tea"');
-    await new Promise((locked) => client().lock(name, { ttlSeconds: 3 }, async () => {
+    await new Promise((locked) => lockOutsideWork(name, { ttlSeconds: 3 }, async () => {
       const { expires } = (await sites()).lock;
       locked();
       await until('the lock is renewed', async () => (await sites()).lock.expires > expires);

@@ -124,6 +124,7 @@ export class PSP {
     const format = isData ? named : 'playwright';
     const mayBeDocument = !format || format === 'psp';
     const query = await this.#sharing.queryOf(name, options);
+    await this.#sharing.checkSave(name, options);
     if (format) query.format = format;
     // The server would merge a PSP document with the earlier login.
     if (mayBeDocument) query.replace = 'login';

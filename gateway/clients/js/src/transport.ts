@@ -2,7 +2,7 @@
 //
 // An idempotency key makes each write safe to repeat. Redirects are not followed: the API key goes to named nodes only.
 
-import { randomUUID } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, invalid, refusal, unexpected } from './errors.js';
 import { Leaders } from './leaders.js';
@@ -103,6 +103,8 @@ function withKey(request: Request, key: string | undefined, isRepeat: boolean): 
 /** The nodes of a cluster, and the key for them. */
 export class Transport {
   readonly timeoutMs: number;
+  /** The same for all clients with these nodes and this key. */
+  readonly identity: string;
   /** The token of the lock in whose callback a write is made. */
   lockTokenFor?: (name: string) => string | undefined;
   readonly #nodes: string[];
@@ -118,6 +120,7 @@ export class Transport {
     if (!/^[!-~]+$/.test(this.#key)) {
       throw invalid('The API key is missing, or has characters that no key has: set PSP_API_KEY.');
     }
+    this.identity = createHash('sha256').update([this.#key, ...[...this.#nodes].sort()].join(' ')).digest('hex');
     this.timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
     this.#attempts = options.attempts ?? this.#nodes.length + 4;
     for (const [name, value] of Object.entries({ timeoutMs: this.timeoutMs, attempts: this.#attempts })) {

@@ -6,6 +6,7 @@ import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 import test_sharing
@@ -15,6 +16,7 @@ from shop import Shop, until
 from test_sharing import CHROMIUM, MakeShop, sites
 
 from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning
+from psp_edge._sharing.lock import Lock
 from psp_edge._sharing.patterns import matches
 
 pytestmark = [pytest.mark.rare, *test_sharing.pytestmark]
@@ -69,7 +71,8 @@ class TestSynchronous:
             with page.expect_popup() as popup:
                 page.evaluate('void open("/")')
             popup.value.get_by_text("Sign out").wait_for()
-            with PSP().lock(shop.name), popup.value.expect_event("close"):
+            # As the lock of another agent, it keeps the package from sending the request.
+            with patch.object(Lock, "borrow_from"), PSP().lock(shop.name), popup.value.expect_event("close"):
                 popup.value.evaluate(
                     "(onpagehide = () => fetch('/api/refresh', { keepalive: true }))(); setTimeout(close, 200)"
                 )

@@ -7,7 +7,8 @@ import os
 import time
 import uuid
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, nullcontext
+from types import SimpleNamespace
 from typing import Any, NoReturn
 from unittest.mock import patch
 
@@ -19,6 +20,8 @@ from test_sharing import ask, cluster  # noqa: F401 (a fixture)
 from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning
 from psp_edge._sharing.answers import SiteAnswer
 from psp_edge._sharing.api import SessionApi
+from psp_edge._sharing.playwright.exchanges import Unshared
+from psp_edge._sharing.runtime import AsyncRuntime
 from psp_edge._sharing.tokens import SiteRequest, Step
 
 pytestmark = [
@@ -224,7 +227,8 @@ async def test_an_exclusive_agent_saves_a_rotation_although_check_raises(login: 
         await login.refresh(script, exclusive=True, check=scripted)
     assert "second" in login.stored()
     for token in ("third", ""):
-        with pytest.raises(KeyError, match="mine"):
+        warns = nullcontext() if token else pytest.warns(PSPWarning, match="lost its credentials")
+        with warns, pytest.raises(KeyError, match="mine"):
             async with login.use(exclusive=True, check=scripted) as page:
                 page.is_logged_in = fail
                 page.set(refresh=token)
@@ -285,3 +289,108 @@ def test_refresh_refuses_a_state_that_has_lost_its_refresh_token(login: Login) -
     with pytest.raises(NotLoggedInError, match="no refresh token"):
         PSP().refresh(login.name, lambda _state: storage(error="invalid_grant"), site=SITE)
     assert "invalid_grant" not in login.stored()
+
+
+def with_cookie(value: str) -> dict[str, Any]:
+    cookie = {"name": "sid", "value": value, "domain": SITE, "path": "/", "expires": -1, "httpOnly": True}
+    return {"cookies": [cookie], "origins": []}
+
+
+def redirected(sent: str, issued: str, data: str = "", body: Callable[[], object] = bytes) -> Unshared:
+    """A refresh behind a redirect, as Playwright shows it."""
+    headers = [{"name": "Set-Cookie", "value": f"sid={issued}"}]
+    request = SimpleNamespace(
+        url=f"https://ada:secret@{SITE}/refresh",
+        method="POST",
+        post_data_buffer=data.encode(),
+        headers={},
+        all_headers=lambda: {"cookie": f"sid={sent}"},
+        frame=None,
+        is_navigation_request=lambda: False,
+        redirected_from=SimpleNamespace(url=f"https://{SITE}/moved;jsessionid=secret"),
+        response=lambda: SimpleNamespace(status=200, body=body, headers_array=lambda: headers),
+    )
+    return Unshared(AsyncRuntime(), request)
+
+
+@pytest.mark.parametrize("data", ["", "csrf=0123456789abcdef"])
+@awaited
+async def test_an_unshared_refresh_that_is_noticed_before_the_last_one_is_saved(login: Login, data: str) -> None:
+    login.name += "-cookie"
+    PSP().save(login.name, with_cookie("first"))
+    with pytest.warns(PSPWarning, match="up to date"):
+        async with login.use() as page:
+            page.state = with_cookie("second")
+            late = redirected("second", "third", data)
+            answer = await late.outcome()
+            headers, late.content.headers = late.content.headers, {}
+
+            async def outcome() -> object:
+                late.content.headers, page.state = headers, with_cookie("third")
+                return answer
+
+            with patch.object(late, "outcome", outcome):
+                await asyncio.gather(*map(page.agent.contain, [redirected("first", "second", data), late]))
+            assert "third" in login.stored()
+
+
+@awaited
+async def test_an_unshared_refresh_in_cookies_needs_no_body(login: Login) -> None:
+    login.name += "-cookie"
+    PSP().save(login.name, with_cookie("first"))
+    with pytest.warns(PSPWarning, match="up to date"):
+        async with login.use() as page:
+            page.state = with_cookie("second")
+            await page.agent.contain(redirected("first", "second", body=fail))
+    assert "second" in login.stored()
+    assert await redirected("first", "first", body=fail).outcome() == "unknown"
+    assert await redirected("first", "second", f"rt={FIRST}", fail).outcome() == "unknown"
+
+
+@awaited
+async def test_the_warning_of_an_unshared_refresh_has_no_secret_of_a_url(login: Login) -> None:
+    with pytest.warns(PSPWarning, match=r"to https://shop.example/refresh was not shared.*example/moved redirects"):
+        async with login.use() as page:
+            await page.agent.contain(redirected("first", "first"))
+
+
+@pytest.mark.parametrize("credential", ["sid", "unnamed"])
+@awaited
+async def test_after_check_has_raised_only_a_site_without_its_login_is_left_out(login: Login, credential: str) -> None:
+    origins = storage(**{credential: FIRST})["origins"] + storage(MAIL, sid="first", draft=FIRST)["origins"]
+    PSP().save(login.name, {"cookies": [], "origins": origins})
+    with pytest.warns(PSPWarning, match=f"{SITE} lost its credentials"), pytest.raises(KeyError, match="mine"):
+        async with login.use(sites=[SITE, MAIL], exclusive=True, check=scripted, login=scripted) as page:
+            origins = storage(seen="1")["origins"] + storage(MAIL, sid="second")["origins"]
+            page.is_logged_in, page.state = fail, {"cookies": [], "origins": origins}
+    assert "second" in login.stored() and FIRST in login.stored()
+    assert login.status()["refreshState"] == "interrupted"
+
+
+@pytest.mark.parametrize("exclusive", [False, True])
+@awaited
+async def test_the_page_of_a_fixture_refreshes_inside_the_lock_of_a_test(login: Login, exclusive: bool) -> None:
+    with patch("psp_edge._sharing.client.Lent", Page):
+        fixture = login.use({"browser": None}, exclusive=exclusive, lock={"wait_seconds": 0})
+        async with fixture as page, AsyncPSP().lock(login.name, wait_seconds=0):
+            await page.refresh()
+    assert page.events == ["answer"]
+
+
+@awaited
+async def test_a_save_inside_lock_does_not_hide_a_refresh_that_has_got_no_answer(login: Login) -> None:
+    psp, name, codes = login.psp, login.name, []
+    with pytest.raises(NotLoggedInError, match="may be spent"):
+        async with login.use() as page, psp.lock(name):
+            await page.refresh()
+            await psp.save(name, page.state)
+            with patch("scripted.Request.send", return_value="unknown"):
+                await page.refresh()
+            page.set(cart="tea")
+            for sites in (None, [f"www.{SITE}"]):
+                with pytest.raises(PSPError) as refusal:
+                    await psp.save(name, page.state, sites=sites)
+                codes.append(refusal.value.code)
+            await psp.save(name, storage(MAIL, refresh="other"), sites=[MAIL])
+    assert codes == ["refresh_interrupted"] * 2
+    assert "other" in login.stored() and login.status()["refreshState"] == "interrupted"

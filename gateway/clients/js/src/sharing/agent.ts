@@ -9,7 +9,7 @@ import { Queue } from './queue.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Rotations } from './rotations.js';
 import { changedSites, saveChanges } from './saves.js';
-import { losesSecret } from './tokens.js';
+import { mayLoseLogin } from './tokens.js';
 import { containUnshared } from './unshared.js';
 
 /** Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change. */
@@ -246,8 +246,10 @@ export class Agent implements Interceptor {
     if (!settings.isExclusive || this.#failure) return;
     const state = await driver.read();
     const changed = changedSites(this.#parts, this.#logins, state);
-    if (changed.some((site) => losesSecret(copy.part(copy.baseline, site), copy.part(state, site)))) return;
-    await saveChanges(this.#parts, this.#logins, state, [...this.#rotations.unshown.keys(), ...copy.doubtful]);
+    const lost = changed.filter((site) => mayLoseLogin(copy.part(copy.baseline, site), copy.part(state, site)));
+    // Their notes stay on the server: the stored token may be spent.
+    for (const site of lost) copy.noted.delete(site);
+    await saveChanges(this.#parts, this.#logins, state, [...this.#rotations.unshown.keys(), ...copy.doubtful, ...lost]);
     await this.#removeNotes();
   }
 

@@ -100,6 +100,8 @@ export interface Connection {
 /** One session: by its name, or by `id` once that is set. */
 export class SessionApi {
   id?: string;
+  /** Called before a site is noted as refreshing. */
+  onNote?: (site: string) => void;
   readonly #warned = new Set<string>();
   #hasAnswered = false;
 
@@ -201,6 +203,7 @@ export class SessionApi {
   }
 
   beginRefresh(token: string, site: string, generation: number): Promise<Sites> {
+    this.onNote?.(site);
     return this.#sites({ method: 'POST', path: '/refresh', token, json: { site, generation } });
   }
 

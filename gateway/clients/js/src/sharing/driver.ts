@@ -33,7 +33,7 @@ export interface HeldRequest extends SiteRequest {
 
 /** A request that matches a pattern, and that has left without being held. */
 export interface UnsharedRequest {
-  /** It has its cookies only after `outcome`: the browser tells them with the answer. */
+  /** It may lack its cookies before `outcome`: the browser tells them with the answer. */
   content: SiteRequest;
   pageHost: string;
   redirectedFrom?: string;

@@ -10,7 +10,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Browser, BrowserContext, Page } from 'playwright-core';
-import { invalid } from '../errors.js';
+import { PSPError, invalid } from '../errors.js';
 import type { SaveOptions, StorageState } from '../types.js';
 import { Agent } from './agent.js';
 import { type Connection, SessionApi } from './api.js';
@@ -19,11 +19,12 @@ import { Lock } from './lock.js';
 import { checkFunction, checkOptions, checkUseOptions, hostsIn } from './options.js';
 import { Lent, PlaywrightDriver } from './playwright/driver.js';
 import { refresh } from './renewal.js';
-import { hostOf } from './states.js';
+import { hostOf, siteOf } from './states.js';
 import type { HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported, UseOptions } from './types.js';
 
 interface Scope {
-  owner: Sharing;
+  /** One client, or the identity of all clients with the same nodes and key. */
+  owner: Sharing | string;
   name: string;
   lock: Lock;
 }
@@ -32,6 +33,8 @@ interface Scope {
 const scopes = new AsyncLocalStorage<Scope[]>();
 /** The agents, except exclusive ones, whose work the present code runs in. */
 const agents = new AsyncLocalStorage<Scope[]>();
+/** The agents of test fixtures. A worker runs one test at a time, outside the asynchronous context of its fixtures. */
+const fixtures = { shared: new Set<Scope>(), exclusive: new Set<Scope>() };
 
 export class Sharing {
   readonly #connection: Connection;
@@ -62,14 +65,20 @@ export class Sharing {
     };
     const { api, lock } = this.#session(name, options.lock);
     const inLock = login && ((page: Page) => this.#inside(name, lock, () => login(page)));
-    const { timeoutMs } = this.#connection.transport;
+    const { timeoutMs, identity } = this.#connection.transport;
     const driver = new PlaywrightDriver(browser as Browser, { ...options, login: inLock }, timeoutMs);
-    const run = () => work(driver.context);
+    const scope = { owner: identity, name, lock };
+    const registered = exclusive ? fixtures.exclusive : fixtures.shared;
+    const run = () => {
+      if (browser instanceof Lent) registered.add(scope);
+      return work(driver.context);
+    };
     try {
       const agent = new Agent({ api, lock, copy: new WorkingCopy(api), driver, settings });
-      const working = [...(agents.getStore() ?? []), { owner: this, name, lock }];
+      const working = [...(agents.getStore() ?? []), scope];
       return await agent.run(() => (exclusive ? this.#inside(name, lock, run) : agents.run(working, run)));
     } finally {
+      registered.delete(scope);
       await driver.dispose();
     }
   }
@@ -81,8 +90,8 @@ export class Sharing {
     const { lock } = this.#session(name, options);
     return await lock.holdThroughout((held) => {
       // The callback may wait for a page whose refresh needs the lock.
-      for (const agent of agents.getStore() ?? []) {
-        if (agent.owner === this && agent.name === name) agent.lock.borrowFrom(lock);
+      for (const agent of new Set([...fixtures.shared, ...(agents.getStore() ?? [])])) {
+        if (this.#isOwn(agent, name)) agent.lock.borrowFrom(lock);
       }
       return this.#inside(name, lock, () => work(held));
     });
@@ -115,6 +124,20 @@ export class Sharing {
     return query;
   }
 
+  /** Refuses a save that would remove a borrower's note. The server cannot tell, since both have one token. */
+  async checkSave(name: string, options: SaveOptions): Promise<void> {
+    const noted = this.#enclosing(name)?.notedByOthers ?? [];
+    if (noted.length === 0) return;
+    const sites = await this.#session(name).api.inspect();
+    const named = options.sites && hostsIn('sites', options.sites).map((host) => siteOf(host, sites.names));
+    const saved = sites.withGroups(named ?? noted);
+    const site = noted.find((it) => saved.includes(it) && sites.status(it).refreshState === 'refreshing');
+    if (site === undefined) return;
+    const message = `Session "${name}" was not saved: a refresh of ${site} under this lock has no stored answer, ` +
+      'so its token may be spent. Let the refresh end. If it has failed, save a new login after this lock.';
+    throw new PSPError(message, { code: 'refresh_interrupted' });
+  }
+
   /** The token for a write, if the caller runs in the callback of the name's lock. */
   tokenFor(name: string): string | undefined {
     return this.#enclosing(name)?.token;
@@ -125,7 +148,12 @@ export class Sharing {
   }
 
   #enclosing(name: string): Lock | undefined {
-    return scopes.getStore()?.findLast((it) => it.owner === this && it.name === name && it.lock.token)?.lock;
+    const enclosing = [...fixtures.exclusive, ...(scopes.getStore() ?? [])];
+    return enclosing.findLast((it) => this.#isOwn(it, name) && it.lock.token)?.lock;
+  }
+
+  #isOwn(scope: Scope, name: string): boolean {
+    return scope.name === name && (scope.owner === this || scope.owner === this.#connection.transport.identity);
   }
 
   #inside<T>(name: string, lock: Lock, task: () => T): T {

@@ -29,6 +29,8 @@ export class Lock {
   #lenders: Lock[];
   readonly #outer?: Lock;
   readonly #borrowers = new Queue();
+  /** The lock that has last noted each site as refreshing. A lender and its borrowers have one map. */
+  #notes = new Map<string, Lock>();
   #users = 0;
   /** Whether the holder has deleted the session, which ends the lock. */
   #hasDeleted = false;
@@ -45,11 +47,21 @@ export class Lock {
     this.#settings = { ttlSeconds, waitSeconds, holder };
     this.#outer = outer;
     this.#lenders = outer ? [outer] : [];
+    api.onNote = (site) => this.#notes.set(site, this);
   }
 
   /** The token, while the lock is held. */
   get token(): string | undefined {
     return this.#held?.token;
+  }
+
+  /** The sites whose last refresh a borrower of the same token has begun. */
+  get notedByOthers(): string[] {
+    return [...this.#notes].filter(([, lock]) => !this.#isWithin(lock)).map(([site]) => site);
+  }
+
+  #isWithin(lock: Lock): boolean {
+    return lock === this || (this.#outer !== undefined && this.#outer.#isWithin(lock));
   }
 
   get #lender(): Lock | undefined {
@@ -95,6 +107,7 @@ export class Lock {
       const lender = this.#lender;
       if (lender) {
         const leave = await lender.#borrowers.enter();
+        this.#notes = lender.#notes;
         if (lender.#held) return { ...lender.#held, release: () => Promise.resolve(leave()) };
         leave();
       } else {
@@ -105,6 +118,7 @@ export class Lock {
   }
 
   #keep(token: string): Grant {
+    this.#notes = new Map();
     this.#confirmedAt = performance.now();
     const [lost, released] = [new AbortController(), new AbortController()];
     void this.#renew(token, lost, released.signal);

@@ -25,10 +25,14 @@ export const ADVICE = {
   mendSites: 'Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared.',
 };
 
-/** Where `check` was false, and what to try. A URL's user, parameters and fragment may be secret. */
+/** A URL for a message. Its user, parameters and fragment may be secret. */
+export function redacted(url: string): string {
+  return url.replace(/(?<=\/\/)[^/?#]*@/, '').replace(/[;?#].*/s, '');
+}
+
+/** Where `check` was false, and what to try. */
 export function checkedAt(url: string): string {
-  const page = url.replace(/(?<=\/\/)[^/?#]*@/, '').replace(/[;?#].*/s, '');
-  return `(at ${page}; if that is the wrong page, set \`url\`; if it renders late, make \`check\` wait)`;
+  return `(at ${redacted(url)}; if that is the wrong page, set \`url\`; if it renders late, make \`check\` wait)`;
 }
 
 export function notLoggedIn(name: string, site: string | undefined, reason: string, advice: string): NotLoggedInError {

@@ -3,7 +3,7 @@
 import type { StorageState } from '../types.js';
 import type { Logins, Parts } from './logins.js';
 import { isProlonged, isSame, sitesIn } from './states.js';
-import { losesLogin, losesSecret, rotates } from './tokens.js';
+import { losesLogin, losesSecret, mayLoseLogin, rotates } from './tokens.js';
 
 const ROTATION = 'If the site rotates its tokens, pass a `refresh` that matches its request, or `exclusive`.';
 
@@ -43,6 +43,10 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       if (!settings.hasCheck && group.some((it) => copy.replayed.has(it)) && losesSecret(earlier, ours)) {
         const fact = `A page of ${site} lost credentials after a shared refresh, so it was not saved.`;
         warnings.push(`${fact} Pass \`check\`.`);
+        continue;
+      }
+      if (unsafe.includes(site) && mayLoseLogin(earlier, ours)) {
+        warnings.push(`A page of ${site} lost its credentials, so its changes were not saved. It may need a login.`);
         continue;
       }
       if (!settings.isExclusive && !group.some((it) => copy.matched.has(it)) && rotates(earlier, ours)) {

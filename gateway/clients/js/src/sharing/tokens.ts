@@ -148,12 +148,22 @@ export function losesSecret(earlier: StorageState, state: StorageState): boolean
   return stateFields(earlier).some((it) => isSecret(it) && !names.has(it.name));
 }
 
-/** Whether all refresh tokens of `earlier` have gone, or if it has none, all values that are named like credentials. */
+/** The refresh tokens of a state, or if it has none, the values that are named like credentials. */
+function credentialsOf(state: StorageState): Field[] {
+  const fields = stateFields(state);
+  const named = fields.filter((it) => isSecret(it) && SECRET_NAME.test(it.name) && !/[cx]srf/i.test(it.name));
+  return firstFilled(fields.filter(isRefreshToken), named);
+}
+
+/** Whether all credentials of `earlier` have gone. */
 export function losesLogin(earlier: StorageState, state: StorageState): boolean {
-  const [old, fields] = [stateFields(earlier), stateFields(state)];
-  const named = old.filter((it) => isSecret(it) && SECRET_NAME.test(it.name) && !/[cx]srf/i.test(it.name));
-  const credentials = firstFilled(old.filter(isRefreshToken), named);
+  const [credentials, fields] = [credentialsOf(earlier), stateFields(state)];
   return credentials.length > 0 && !credentials.some(({ name }) => hasName(fields, name));
+}
+
+/** Like `losesLogin`, but if no value is named like a credential, any secret may be one. */
+export function mayLoseLogin(earlier: StorageState, state: StorageState): boolean {
+  return credentialsOf(earlier).length > 0 ? losesLogin(earlier, state) : losesSecret(earlier, state);
 }
 
 /** Whether a refresh token of `earlier` has got another value. */
@@ -170,6 +180,10 @@ export class Step {
   readonly proofs: string[];
   /** All values of the answer. */
   readonly answered: Set<string>;
+  /** Whether it has replaced values, and the earlier state has all of them. */
+  readonly replacesStored: boolean;
+  /** Whether it replaces a secret cookie, and the page's script has no part in the refresh. */
+  readonly isInCookies: boolean;
   readonly #before: StorageState;
   /** The request's secrets that came from the storage. */
   readonly #carried: string[];
@@ -177,7 +191,6 @@ export class Step {
   readonly #expected: string[];
   readonly #rotatedCookies: Field[];
   readonly #hasSuccessor: boolean;
-  readonly #isInCookies: boolean;
 
   /** `before` is the state of the site's group before the browser got anything of the answer. */
   constructor(request: SiteRequest, answer: SiteAnswer, before: StorageState) {
@@ -200,10 +213,11 @@ export class Step {
     this.#carried = valuesOf(secrets).filter((value) => stored.has(value) && !answered.has(value));
     this.#rotatedCookies = rotated;
     this.#hasSuccessor = successors.length > 0;
-    this.#isInCookies = rotated.length > 0 && secrets.length === 0 && !this.#hasSuccessor;
-    this.#expected = valuesOf(firstFilled(successors, unseen.filter(isSecret), this.#isInCookies ? [] : unseen));
+    this.isInCookies = rotated.length > 0 && secrets.length === 0 && !this.#hasSuccessor;
+    this.#expected = valuesOf(firstFilled(successors, unseen.filter(isSecret), this.isInCookies ? [] : unseen));
     this.replaced = valuesOf([...oldTokens, ...oldCookies]).filter((value) => !answered.has(value));
-    this.proofs = valuesOf(this.#isInCookies ? rotated : successors);
+    this.replacesStored = this.replaced.length > 0 && this.replaced.every((value) => stored.has(value));
+    this.proofs = valuesOf(this.isInCookies ? rotated : successors);
   }
 
   /** Whether a state has the answer. The page got it `elapsedMs` ago, and `isPageAlive` if it is still loaded. */
@@ -218,7 +232,7 @@ export class Step {
     if (this.#carried.some((value) => !isStored(value) && !this.replaced.includes(value))) return false;
     if (this.#expected.length === 0) return true;
     // From here on, the page keeps the new values in its memory, or in a form that cannot be read.
-    if (this.#isInCookies) return elapsedMs >= SHORT_GRACE_MS || !isPageAlive;
+    if (this.isInCookies) return elapsedMs >= SHORT_GRACE_MS || !isPageAlive;
     if (this.#hasSuccessor && (this.#carried.length > 0 || !this.#mayHide(state))) return false;
     return isPageAlive && elapsedMs >= LONG_GRACE_MS;
   }

@@ -3,9 +3,12 @@
 // The new state is saved at once, and other agents restore it. If none appears, the site stays interrupted.
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { StorageState } from '../types.js';
+import type { WorkingCopy } from './copy.js';
 import type { Generations, UnsharedRequest } from './driver.js';
 import type { Parts } from './logins.js';
-import { endpointOf, matches } from './patterns.js';
+import { matches } from './patterns.js';
+import { redacted } from './reasons.js';
 import { hostOf, isSame } from './states.js';
 import { Step, losesLogin, rotates, spendsNothing } from './tokens.js';
 
@@ -16,7 +19,8 @@ const POLL_MS = 100;
 interface Spending {
   request: UnsharedRequest;
   site: string;
-  generation: number;
+  /** The context's generation when the request was noticed. */
+  noticedAt: number;
 }
 
 /** `generations` are those of the context when the request was noticed. */
@@ -30,23 +34,34 @@ export async function containUnshared(parts: Parts, request: UnsharedRequest, ge
     copy.sites.anyInGroup(it, ({ refresh }) => [...refresh, ...given].some((glob) => matches(glob, content.url))));
   if (site === undefined) return;
   copy.matched.add(site);
-  const generation = copy.history(site).generationOf(content, generations.get(site) ?? 0);
-  const isSafe = await lock.hold(({ token }) => settle(parts, token, { request, site, generation }));
+  const noticedAt = generations.get(site) ?? 0;
+  const isSafe = await lock.hold(({ token }) => settle(parts, token, { request, site, noticedAt }));
   const result = isSafe ? 'The stored login is up to date.' : 'The site may need a new login.';
   const advice = request.redirectedFrom === undefined
     ? 'Pass `refresh` to every agent, and add your routes inside the work.'
-    : `${endpointOf(request.redirectedFrom)} redirects there: use \`exclusive\` in every agent. ` +
+    : `${redacted(request.redirectedFrom)} redirects there: use \`exclusive\` in every agent. ` +
       'If that URL only refreshes, by a 307 or 308 within its origin, name it in `refresh` instead.';
-  api.warn(`A request to ${endpointOf(content.url)} was not shared. ${result} ${advice}`);
+  api.warn(`A request to ${redacted(content.url)} was not shared. ${result} ${advice}`);
+}
+
+/** Whether the request had another token than the stored one. */
+async function isOutdated(copy: WorkingCopy, spending: Spending, stored: StorageState): Promise<boolean> {
+  const { request, site, noticedAt } = spending;
+  const [history, { generation }] = [copy.history(site), copy.sites.status(site)];
+  if (history.generationOf(request.content, noticedAt) === generation) return false;
+  // It may have the cookie of a refresh that was saved after it was noticed.
+  const sent = await request.outcome();
+  const replacesStored = typeof sent !== 'string' && new Step(request.content, sent, stored).replacesStored;
+  return history.generationOf(request.content, replacesStored ? copy.generation(site) : noticedAt) !== generation;
 }
 
 /** Returns whether the stored token is known to be unspent. */
 async function settle({ api, copy, driver }: Parts, token: string, spending: Spending): Promise<boolean> {
-  const { request, site, generation } = spending;
+  const { request, site } = spending;
   const stored = copy.part((await copy.load()).state, site);
   const status = copy.sites.status(site);
-  // An outdated request had another token than the stored one.
-  if (copy.isBlocked(site) || status.generation !== generation) return false;
+  const { generation } = status;
+  if (copy.isBlocked(site) || (await isOutdated(copy, spending, stored))) return false;
   copy.sites = await api.beginRefresh(token, site, generation);
   const sent = await request.outcome();
   const answer = typeof sent === 'string' ? undefined : sent;

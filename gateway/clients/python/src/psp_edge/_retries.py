@@ -1,5 +1,6 @@
 """Decides which node gets the next attempt of a request, when, and when to give up. It sends nothing itself."""
 
+import hashlib
 import os
 import random
 import re
@@ -72,6 +73,8 @@ class Cluster:
         self.key = (os.environ.get("PSP_API_KEY", "") if api_key is None else api_key).strip()
         if not re.fullmatch(r"[!-~]+", self.key):
             raise PSPError("The API key is missing, or has characters that no key has: set PSP_API_KEY.")
+        self.identity = hashlib.sha256(" ".join([self.key, *sorted(map(str, self.nodes))]).encode()).hexdigest()
+        """The same for all clients with these nodes and this key."""
         self.timeout = timeout
         if not 0 < timeout <= 86_400:
             raise PSPError(f"timeout is {timeout}: use more than 0 and at most 86400 seconds.")

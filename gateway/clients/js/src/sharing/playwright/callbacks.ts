@@ -5,7 +5,8 @@ import type { BrowserContext, Page } from 'playwright-core';
 import { capture, step } from '../../browser.js';
 import { PSPError, invalid } from '../../errors.js';
 import type { NewLogin } from '../driver.js';
-import { endpointOf, matches } from '../patterns.js';
+import { matches } from '../patterns.js';
+import { redacted } from '../reasons.js';
 import { hostOf } from '../states.js';
 import type { UseOptions } from '../types.js';
 import { guardScript } from './guard.js';
@@ -39,7 +40,7 @@ export async function visit(page: Page, url: string | undefined, guess: string |
   });
   const status = response?.status() ?? 0;
   if (status < 500 && status !== 429) return;
-  const message = `${endpointOf(address)} answered with status ${status}, so the login is unknown. Try again later.`;
+  const message = `${redacted(address)} answered with status ${status}, so the login is unknown. Try again later.`;
   throw new PSPError(message, { code: 'site_failed' });
 }
 

@@ -5,6 +5,7 @@ import { invalid } from '../../errors.js';
 import { headersFor } from '../answers.js';
 import type { Generations, HeldRequest, Interceptor } from '../driver.js';
 import { endpointOf, matches } from '../patterns.js';
+import { redacted } from '../reasons.js';
 import { hostOf } from '../states.js';
 import { send, unshared } from './exchanges.js';
 import { guardScript } from './guard.js';
@@ -140,7 +141,7 @@ export class Requests {
       const { baseURL } = (this.#context as { _options?: { baseURL?: string } })._options ?? {};
       const url = new URL(given, baseURL ?? 'http://base.invalid').href;
       if (!this.#isRefresh(url)) return fetch(target, options);
-      throw invalid(`context.request would spend the refresh token of all agents at ${endpointOf(url)}. ` +
+      throw invalid(`context.request would spend the refresh token of all agents at ${redacted(url)}. ` +
         'Send this request from a page, as with page.evaluate(() => fetch(...)), or use psp.refresh.');
     };
   }

@@ -15,7 +15,7 @@ from .reasons import Advice, Reason, not_logged_in
 from .rotations import Rotations
 from .saves import changed_sites, save_changes
 from .states import unique
-from .tokens import loses_secret
+from .tokens import may_lose_login
 from .unshared import contain_unshared
 
 _UNLOCKED_TRIES = 3
@@ -234,9 +234,10 @@ class Agent:
             return
         copy, state = self._copy, await self._driver.read()
         changed = changed_sites(copy, self._logins, state)
-        if any(loses_secret(copy.part(copy.baseline, it), copy.part(state, it)) for it in changed):
-            return
-        await save_changes(self._parts, self._logins, state, [*self._rotations.unshown, *copy.doubtful])
+        lost = [it for it in changed if may_lose_login(copy.part(copy.baseline, it), copy.part(state, it))]
+        # Their notes stay on the server: the stored token may be spent.
+        copy.noted.difference_update(lost)
+        await save_changes(self._parts, self._logins, state, [*self._rotations.unshown, *copy.doubtful, *lost])
         await self._remove_notes()
 
     @contextmanager

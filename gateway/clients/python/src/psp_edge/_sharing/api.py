@@ -97,6 +97,8 @@ class SessionApi:
         self.runtime = runtime
         self.name = name
         self.id: str | None = None
+        self.on_note: Callable[[str], None] = lambda _site: None
+        """Called before a site is noted as refreshing."""
         self._warn = warn
         self._warned: set[str] = set()
         self._has_answered = False
@@ -204,6 +206,7 @@ class SessionApi:
         return str((await self.answers(host, _AFTER_ALL_GENERATIONS)).body.get("site", host))
 
     async def begin_refresh(self, token: str, site: str, generation: int) -> Sites:
+        self.on_note(site)
         body = {"site": site, "generation": generation}
         return await self._sites(self._request("POST", "/refresh", body, token=token))
 

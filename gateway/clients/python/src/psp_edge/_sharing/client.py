@@ -19,14 +19,18 @@ from .options import UseOptions, check_callbacks, hosts_in
 from .playwright.driver import Lent, PlaywrightDriver
 from .renewal import refresh
 from .runtime import Runtime
-from .states import host_of
+from .states import host_of, site_of
 
 
 @dataclass(frozen=True)
 class _Scope:
-    cluster: Cluster
+    owner: Cluster | str
+    """One client, or the identity of all clients with the same nodes and key."""
     name: str
     lock: Lock
+
+    def is_for(self, cluster: Cluster, name: str) -> bool:
+        return self.name == name and self.owner in (cluster, cluster.identity)
 
 
 _scopes: ContextVar[tuple[_Scope, ...]] = ContextVar("psp_edge_locks", default=())
@@ -72,7 +76,9 @@ class Sharing:
         with self.runtime.using(browser.browser if is_lent else browser):
             try:
                 async with Agent(Parts(api, lock, WorkingCopy(api), driver, settings)).run():
-                    with self._inside(name, lock, _scopes if options.exclusive else _agents):
+                    # A test cannot reach the client of its fixture.
+                    is_for_all = is_lent or not options.exclusive
+                    with self._inside(name, lock, _scopes if options.exclusive else _agents, is_for_all=is_for_all):
                         yield driver.context
             finally:
                 await driver.dispose()
@@ -83,7 +89,7 @@ class Sharing:
         async with lock.hold_throughout() as held:
             # The block may wait for a page whose refresh needs the lock.
             for agent in _agents.get():
-                if agent.cluster is self.cluster and agent.name == name:
+                if agent.is_for(self.cluster, name):
                     agent.lock.borrow_from(lock)
             with self._inside(name, lock):
                 yield held
@@ -120,6 +126,8 @@ class Sharing:
         if query:
             await self._api(request.name).inspect()
         lock = self._enclosing(request.name)
+        if lock and lock.noted_by_others and request.method == "PUT":
+            await self._check_save(request.name, lock.noted_by_others, sites)
         headers = {"PSP-Lock": lock.token} if lock and lock.token else {}
         request = replace(request, query=request.query | query, headers=request.headers | headers)
         answer = await self.runtime.send(self.cluster, request)
@@ -127,13 +135,27 @@ class Sharing:
             lock.note_deletion()
         return answer
 
+    async def _check_save(self, name: str, noted: list[str], named: Sequence[str] | None) -> None:
+        """Refuses a save that would remove a borrower's note. The server cannot tell, since both have one token."""
+        sites = await self._api(name).inspect()
+        saved = sites.with_groups(site_of(it, sites.names) for it in hosts_in("sites", named)) if named else noted
+        for site in noted:
+            if site in saved and sites.status(site).refresh_state == "refreshing":
+                raise PSPError(
+                    f'Session "{name}" was not saved: a refresh of {site} under this lock has no stored answer, so its '
+                    "token may be spent. Let the refresh end. If it has failed, save a new login after this lock.",
+                    code="refresh_interrupted",
+                )
+
     def _enclosing(self, name: str) -> Lock | None:
-        own = (it.lock for it in _scopes.get() if it.cluster is self.cluster and it.name == name)
+        own = (it.lock for it in _scopes.get() if it.is_for(self.cluster, name))
         return next((lock for lock in own if lock.token), None)
 
     @contextmanager
-    def _inside(self, name: str, lock: Lock, scopes: ContextVar[tuple[_Scope, ...]] = _scopes) -> Iterator[None]:
-        scope = _Scope(self.cluster, name, lock)
+    def _inside(
+        self, name: str, lock: Lock, scopes: ContextVar[tuple[_Scope, ...]] = _scopes, *, is_for_all: bool = False
+    ) -> Iterator[None]:
+        scope = _Scope(self.cluster.identity if is_for_all else self.cluster, name, lock)
         scopes.set((scope, *scopes.get()))
         try:
             yield

@@ -47,6 +47,9 @@ class Lock:
         """When the server last granted or renewed the lock."""
         self._takers = Queue(api.runtime)
         self._borrowers = Queue(api.runtime)
+        self._notes: dict[str, Lock] = {}
+        """The lock that has last noted each site as refreshing. A lender and its borrowers have one dict."""
+        api.on_note = lambda site: self._notes.update({site: self})
         self._users = 0
         self._grant = AsyncExitStack()
         self._held: HeldLock | None = None
@@ -55,6 +58,14 @@ class Lock:
     def token(self) -> str | None:
         """The token, while the lock is held."""
         return self._held.token if self._held else None
+
+    @property
+    def noted_by_others(self) -> list[str]:
+        """The sites whose last refresh a borrower of the same token has begun."""
+        return [site for site, lock in self._notes.items() if not self._is_within(lock)]
+
+    def _is_within(self, lock: "Lock") -> bool:
+        return lock is self or (self._outer is not None and self._outer._is_within(lock))
 
     @property
     def _lender(self) -> "Lock | None":
@@ -104,11 +115,13 @@ class Lock:
             if lender := self._lender:
                 async with lender._borrowers.turn():
                     if lender._held:
+                        self._notes = lender._notes
                         yield lender._held
                         return
             else:
                 token = await self._acquire()
         self._confirmed_at = time.monotonic()
+        self._notes = {}
         held, released = HeldLock(token, threading.Event()), threading.Event()
         try:
             # A thread, because the holder may block its own thread or event loop for longer than the lock lasts.

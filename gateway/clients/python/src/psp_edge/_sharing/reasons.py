@@ -28,10 +28,14 @@ class Advice:
     MEND_SITES = "Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared."
 
 
+def redacted(url: str) -> str:
+    """A URL for a message. Its user, parameters and fragment may be secret."""
+    return re.sub(r"(?s)(?<=//)[^/?#]*@|[;?#].*", "", url)
+
+
 def checked_at(url: str) -> str:
-    """Where `check` was false, and what to try. A URL's user, parameters and fragment may be secret."""
-    page = re.sub(r"(?s)(?<=//)[^/?#]*@|[;?#].*", "", url)
-    return f"(at {page}; if that is the wrong page, set `url`; if it renders late, make `check` wait)"
+    """Where `check` was false, and what to try."""
+    return f"(at {redacted(url)}; if that is the wrong page, set `url`; if it renders late, make `check` wait)"
 
 
 def not_logged_in(name: str, site: str | None, reason: str, advice: str) -> NotLoggedInError:

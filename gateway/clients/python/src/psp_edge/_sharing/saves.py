@@ -4,7 +4,7 @@ from .._types import State
 from .copy import WorkingCopy
 from .logins import Logins, Parts
 from .states import is_prolonged, is_same, sites_in, unique
-from .tokens import loses_login, loses_secret, rotates
+from .tokens import loses_login, loses_secret, may_lose_login, rotates
 
 _ROTATION = "If the site rotates its tokens, pass a `refresh` that matches its request, or `exclusive`."
 
@@ -52,6 +52,11 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
             if not settings.has_check and copy.replayed.intersection(group) and loses_secret(earlier, ours):
                 warnings.append(
                     f"A page of {site} lost credentials after a shared refresh, so it was not saved. Pass `check`."
+                )
+                continue
+            if site in unsafe and may_lose_login(earlier, ours):
+                warnings.append(
+                    f"A page of {site} lost its credentials, so its changes were not saved. It may need a login."
                 )
                 continue
             if not settings.is_exclusive and copy.matched.isdisjoint(group) and rotates(earlier, ours):

@@ -178,14 +178,24 @@ def loses_secret(earlier: State, state: State) -> bool:
     return bool(_names(it for it in _state_fields(earlier) if it.is_secret) - _names(_state_fields(state)))
 
 
-def loses_login(earlier: State, state: State) -> bool:
-    """Whether all refresh tokens of `earlier` have gone, or if it has none, all values named like credentials."""
-    old = _state_fields(earlier)
+def _credential_names(state: State) -> set[str]:
+    """Those of its refresh tokens, or if it has none, of the values that are named like credentials."""
+    fields = _state_fields(state)
     named = [
-        it for it in old if it.is_secret and _SECRET_NAME.search(it.name) and not re.search("(?i)[cx]srf", it.name)
+        it for it in fields if it.is_secret and _SECRET_NAME.search(it.name) and not re.search("(?i)[cx]srf", it.name)
     ]
-    credentials = _names([it for it in old if it.is_refresh_token] or named)
+    return _names([it for it in fields if it.is_refresh_token] or named)
+
+
+def loses_login(earlier: State, state: State) -> bool:
+    """Whether all credentials of `earlier` have gone."""
+    credentials = _credential_names(earlier)
     return bool(credentials) and not credentials & _names(_state_fields(state))
+
+
+def may_lose_login(earlier: State, state: State) -> bool:
+    """Like `loses_login`, but if no value is named like a credential, any secret may be one."""
+    return loses_login(earlier, state) if _credential_names(earlier) else loses_secret(earlier, state)
 
 
 def rotates(earlier: State, state: State) -> bool:
@@ -221,14 +231,17 @@ class Step:
         """The request's secrets that came from the storage."""
         self._rotated_cookies = _names(rotated)
         self._has_successor = bool(successors)
-        self._is_in_cookies = bool(rotated) and not secrets and not successors
+        self.is_in_cookies = bool(rotated) and not secrets and not successors
+        """Whether it replaces a secret cookie, and the page's script has no part in the refresh."""
         self._expected = _values(
-            successors or [it for it in unseen if it.is_secret] or ([] if self._is_in_cookies else unseen)
+            successors or [it for it in unseen if it.is_secret] or ([] if self.is_in_cookies else unseen)
         )
         """The new values that the page should store."""
         self.replaced = _values((old_tokens if new_tokens else []) + old_cookies) - self.answered
         """The values of the request that the answer has replaced for certain."""
-        self.proofs = _values(rotated if self._is_in_cookies else successors)
+        self.replaces_stored = bool(self.replaced) and self.replaced <= stored
+        """Whether it has replaced values, and the earlier state has all of them."""
+        self.proofs = _values(rotated if self.is_in_cookies else successors)
         """The values by which a later request shows that its page has the answer."""
 
     def is_shown_by(self, state: State, elapsed: float, *, is_page_alive: bool) -> bool:
@@ -245,7 +258,7 @@ class Step:
         if not self._expected:
             return True
         # From here on, the page keeps the new values in its memory, or in a form that cannot be read.
-        if self._is_in_cookies:
+        if self.is_in_cookies:
             return elapsed >= _SHORT_GRACE or not is_page_alive
         if self._has_successor and (self._carried or not self._may_hide(state)):
             return False

@@ -5,10 +5,13 @@ The new state is saved at once, and other agents restore it. If none appears, th
 
 import time
 
+from .._types import State
 from .api import Snapshot
+from .copy import WorkingCopy
 from .driver import Generations, UnsharedRequest
 from .logins import Parts
-from .patterns import endpoint_of, matches
+from .patterns import matches
+from .reasons import redacted
 from .states import host_of, is_same
 from .tokens import Step, loses_login, rotates, spends_nothing
 
@@ -31,26 +34,38 @@ async def contain_unshared(parts: Parts, request: UnsharedRequest, generations: 
     else:
         return
     copy.matched.add(site)
-    generation = copy.history(site).generation_of(content, generations.get(site, 0))
     async with parts.lock.hold() as held:
-        is_safe = await _settle(parts, held.token, request, site, generation)
+        is_safe = await _settle(parts, held.token, request, site, generations.get(site, 0))
     result = "The stored login is up to date." if is_safe else "The site may need a new login."
     advice = "Pass `refresh` to every agent, and add your routes inside the work."
     if request.redirected_from:
         advice = (
-            f"{endpoint_of(request.redirected_from)} redirects there: use `exclusive` in every agent. "
+            f"{redacted(request.redirected_from)} redirects there: use `exclusive` in every agent. "
             "If that URL only refreshes, by a 307 or 308 within its origin, name it in `refresh` instead."
         )
-    parts.api.warn(f"A request to {endpoint_of(content.url)} was not shared. {result} {advice}")
+    parts.api.warn(f"A request to {redacted(content.url)} was not shared. {result} {advice}")
 
 
-async def _settle(parts: Parts, token: str, request: UnsharedRequest, site: str, generation: int) -> bool:
+async def _is_outdated(copy: WorkingCopy, request: UnsharedRequest, site: str, noticed_at: int, stored: State) -> bool:
+    """Whether the request had another token than the stored one."""
+    history, generation = copy.history(site), copy.sites.status(site).generation
+    if history.generation_of(request.content, noticed_at) == generation:
+        return False
+    # It may have the cookie of a refresh that was saved after it was noticed.
+    sent = await request.outcome()
+    replaces_stored = not isinstance(sent, str) and Step(request.content, sent, stored).replaces_stored
+    return (
+        history.generation_of(request.content, copy.generation(site) if replaces_stored else noticed_at) != generation
+    )
+
+
+async def _settle(parts: Parts, token: str, request: UnsharedRequest, site: str, noticed_at: int) -> bool:
     """Returns whether the stored token is known to be unspent."""
     api, copy = parts.api, parts.copy
     stored = copy.part((await copy.load()).state, site)
     status = copy.sites.status(site)
-    # An outdated request had another token than the stored one.
-    if copy.is_blocked(site) or status.generation != generation:
+    generation = status.generation
+    if copy.is_blocked(site) or await _is_outdated(copy, request, site, noticed_at, stored):
         return False
     copy.sites = await api.begin_refresh(token, site, generation)
     sent = await request.outcome()

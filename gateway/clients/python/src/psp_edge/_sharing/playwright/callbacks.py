@@ -10,7 +10,8 @@ from ..._browser import capture, done, origins_of
 from ..._errors import PSPError
 from ..driver import NewLogin
 from ..options import UseOptions
-from ..patterns import endpoint_of, matches
+from ..patterns import matches
+from ..reasons import redacted
 from ..runtime import Runtime
 from ..states import host_of, unique
 from .guard import guard_script
@@ -60,7 +61,7 @@ class Callbacks:
             await attempt(page.wait_for_url, re.compile("^chrome-error:"), timeout=1_000)
             return
         if response and (response.status >= 500 or response.status == 429):
-            fact = f"{endpoint_of(address)} answered with status {response.status}"
+            fact = f"{redacted(address)} answered with status {response.status}"
             raise PSPError(f"{fact}, so the login is unknown. Try again later.", code="site_failed")
 
     async def new_page(self, context: Any) -> Any:

@@ -10,7 +10,8 @@ from ..._browser import origins_of
 from ..answers import portable
 from ..driver import Sent
 from ..runtime import POLL, Runtime
-from ..tokens import SiteRequest
+from ..states import empty_state
+from ..tokens import SiteRequest, Step
 from .routes import attempt
 from .traffic import page_host_of
 
@@ -84,7 +85,10 @@ class Unshared:
         # A route has answered it.
         if not self.redirected_from and not await bounded(response.server_addr):
             return "not_sent"
-        has_body = response.status < 300 and response.status != 204
-        body = await bounded(response.body, _BODY_TIMEOUT) if has_body else b""
+        body = b"" if response.status >= 300 or response.status == 204 else None
+        if body is None:
+            with suppress(Exception):
+                body = await bounded(response.body, _BODY_TIMEOUT)
         self.content.headers = await bounded(self._request.all_headers)
-        return portable(self.content.url, response.status, await bounded(response.headers_array), body)
+        answer = portable(self.content.url, response.status, await bounded(response.headers_array), body or b"")
+        return "unknown" if body is None and not Step(self.content, answer, empty_state()).is_in_cookies else answer

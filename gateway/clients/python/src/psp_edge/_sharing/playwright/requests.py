@@ -12,6 +12,7 @@ from ..._errors import PSPError
 from ..answers import SiteAnswer, headers_for
 from ..driver import Generations, Interceptor, Sent
 from ..patterns import endpoint_of, matches
+from ..reasons import redacted
 from ..runtime import POLL, Runtime
 from ..states import host_of
 from .exchanges import Unshared, content_of, send
@@ -186,7 +187,7 @@ class Requests:
         url = urljoin(self._base_url, target if isinstance(target, str) else target.url)
         if self._is_refresh(url):
             raise PSPError(
-                f"context.request would spend the refresh token of all agents at {endpoint_of(url)}. "
+                f"context.request would spend the refresh token of all agents at {redacted(url)}. "
                 'Send this request from a page, as with page.evaluate("fetch(...)"), or use psp.refresh.'
             )
         return call(*arguments, **options)
