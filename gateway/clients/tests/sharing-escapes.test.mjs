@@ -12,6 +12,7 @@ import { matches } from '../js/dist/sharing/patterns.js';
 import { passes } from '../js/dist/sharing/playwright/callbacks.js';
 import { call, open, withoutBrowser } from './sharing/visitors.mjs';
 import { startCluster } from './support/cluster.mjs';
+import './support/programs.mjs';
 import { startRotatingSite } from './support/rotating-site.mjs';
 
 test('the path of a pattern is not found in a query, and its origin is read as a browser does', () => {
@@ -28,7 +29,7 @@ test('a check that returns a locator or a method is refused', async () => {
 
 test('both packages give documents the same script', () => {
   const [js, python] = ['js/src/sharing/playwright/guard.ts', 'python/src/psp_edge/_sharing/playwright/guard.py']
-    .map((path) => /\(sources\) =>.*?\n\}/s.exec(readFileSync(new URL(`../${path}`, import.meta.url), 'utf8'))[0]);
+    .map((path) => /\(sources, padding\) =>.*?\n\}/s.exec(readFileSync(new URL(`../${path}`, import.meta.url), 'utf8'))[0]);
   assert.equal(js, python);
 });
 
@@ -113,6 +114,30 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
     });
     await assert.rejects(psp.refresh(name, plain.renew), /may be spent/);
     expect();
+  });
+
+  test('a refresh that the browser sends after the end of the route spends no token', async (t) => {
+    const { site, tab, expect } = await loggedIn(t, 'cookies');
+    await tab(async (page) => {
+      const xhr = `new Promise((onloadend) => {
+        const xhr = Object.assign(new XMLHttpRequest(), { onloadend });
+        xhr.open('POST', '/api/refresh');
+        xhr.send();
+      })`;
+      await page.evaluate(xhr);
+      assert.ok(await (site.expire(), call(page)));
+      // So it is when the agent's process dies.
+      await Object.getPrototypeOf(page.context()).unrouteAll.call(page.context(), { behavior: 'wait' });
+      await page.evaluate(`Promise.allSettled([${xhr}, fetch(new Request('/api/refresh', { method: 'POST' }))])`);
+    });
+    expect({ rotations: 2, refused: 2 });
+  });
+
+  test('a request that matches the pattern, but spends no token, reaches the site', async (t) => {
+    const { tab, expect } = await loggedIn(t);
+    const exchange = `fetch('/api/login', { method: 'POST', body: 'grant_type=authorization_code' })`;
+    assert.ok(await tab((page) => page.evaluate(`${exchange}.then(({ ok }) => ok)`), { refresh: '**/api/login' }));
+    expect({ logins: 2, refused: 0 });
   });
 
   test('a popup that closes itself, a page that unloads and a shared worker send no token', async (t) => {

@@ -80,6 +80,18 @@ class TestSynchronous:
             assert page.evaluate("api()")
         shop.expect(logins=1, rotations=1)
 
+    @pytest.mark.filterwarnings("ignore::psp_edge.PSPWarning")
+    def test_a_refresh_after_the_end_of_the_route_spends_no_token(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser, refresh=REFRESH) as context:
+            page = shop.open(context)
+            # So it is when the agent's process dies.
+            type(context).unroute_all(context, behavior="wait")
+            page.evaluate(
+                "fetch('/api/refresh', { method: 'POST', body: JSON.stringify({ token: tokens().refresh }) })"
+                ".catch(() => {})"
+            )
+        shop.expect(rotations=0, refused=1)
+
     def test_a_check_that_returns_a_locator_is_refused(self, browser: Browser, shop: Shop) -> None:
         options = shop.options(check=lambda page: page.get_by_text("Absent"))
         with pytest.raises(PSPError, match="always true"), PSP().use(shop.name, browser, **options):

@@ -85,7 +85,8 @@ async function runMode(cluster, mode) {
     const { name, logins, strike } = faults[(offset + struck) % faults.length];
     await strike();
     await round(all);
-    say(`${mode}: ${name}; ${counts.rotations} rotations, ${counts.logins} logins, ${counts.reuses} tokens twice`);
+    say(`${mode}: ${name}; ${counts.rotations} rotations, ${counts.logins} logins, ${counts.reuses} tokens twice, ` +
+      `${counts.refused} requests refused for their size`);
     assert.ok(logins.includes(counts.logins - before), `${counts.logins - before} logins after ${name}`);
   }
   await Promise.all(browsers.map((agent) => processes[indexOf(agent)].order(agent, true)));

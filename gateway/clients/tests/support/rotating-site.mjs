@@ -63,7 +63,7 @@ export function optionsFor(url) {
 
 /** Starts the site. `held` has the user agent of each refresh whose answer waits for `release`. */
 export async function startRotatingSite(mode, host = '127.0.0.1') {
-  const counts = { logins: 0, rotations: 0, reuses: 0, held: [] };
+  const counts = { logins: 0, rotations: 0, reuses: 0, refused: 0, held: [] };
   const [accessTokens, refreshTokens] = [new Map(), new Map()];
   let gate, open, nextStatus, padding, announced;
   const controls = {
@@ -134,6 +134,14 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
       if (mode === 'page') rotate(cookies.refresh, response);
       response.setHeader('Content-Type', 'text/html').end(app(mode));
     }
+  });
+  // This is what Node.js does by itself, with a count.
+  server.on('clientError', ({ code }, socket) => {
+    if (code === 'HPE_HEADER_OVERFLOW' && socket.writable) {
+      counts.refused++;
+      socket.write('HTTP/1.1 431 Request Header Fields Too Large\r\nConnection: close\r\n\r\n');
+    }
+    socket.destroy();
   });
   // A client may send a request again when a kept connection closes.
   server.keepAliveTimeout = 0;

@@ -5,7 +5,13 @@
 
 import { compile } from '../patterns.js';
 
-const GUARD = `(sources) => {
+/**
+ * Chromium also sends a held request when the agent's process dies. So each has this header of 64 KiB, for which web
+ * servers refuse it. The package removes the header from what it sends.
+ */
+const PADDING_HEADER = 'psp-held';
+
+const GUARD = `(sources, padding) => {
   const patterns = sources.map((source) => new RegExp('^(?:' + source + ')$'));
   const isRefresh = (target) => {
     try {
@@ -15,6 +21,7 @@ const GUARD = `(sources) => {
       return false;
     }
   };
+  const oversized = 'x'.repeat(65536);
   let isLeaving = false;
   addEventListener('pagehide', (event) => (isLeaving ||= event.isTrusted), true);
   addEventListener('pageshow', () => (isLeaving = false), true);
@@ -24,8 +31,9 @@ const GUARD = `(sources) => {
   const send = wrap(window, 'fetch', (call, given) => {
     if (!isRefresh(given[0])) return call(...given);
     if (isLeaving) return new Promise(() => {});
-    if (!(given[1]?.keepalive ?? given[0].keepalive)) return call(...given);
-    return call(new Request(...given), { keepalive: false });
+    const request = new Request(...given);
+    if (padding) request.headers.set(padding, oversized);
+    return request.keepalive ? call(request, { keepalive: false }) : call(request);
   });
   wrap(Navigator.prototype, 'sendBeacon', (call, given) => {
     if (!isRefresh(given[0])) return call(...given);
@@ -38,11 +46,20 @@ const GUARD = `(sources) => {
     call(...given);
   });
   wrap(XMLHttpRequest.prototype, 'send', (call, given, self) => {
-    if (!isLeaving || !isRefresh(targets.get(self))) call(...given);
+    if (!isRefresh(targets.get(self))) return call(...given);
+    if (padding) self.setRequestHeader(padding, oversized);
+    if (!isLeaving) call(...given);
   });
   delete window.SharedWorker;
 }`;
 
-export function guardScript(patterns: string[]): string {
-  return `(${GUARD})(${JSON.stringify(patterns.flatMap((pattern) => compile(pattern)?.source ?? []))})`;
+/** With `pads`, a route must remove the padding from each request that matches. */
+export function guardScript(patterns: string[], { pads = false } = {}): string {
+  const sources = patterns.flatMap((pattern) => compile(pattern)?.source ?? []);
+  return `(${GUARD})(...${JSON.stringify([sources, pads && PADDING_HEADER])})`;
+}
+
+/** The headers as the page has meant them. */
+export function unpadded(headers: Record<string, string>): Record<string, string> {
+  return Object.fromEntries(Object.entries(headers).filter(([name]) => name !== PADDING_HEADER));
 }

@@ -8,7 +8,7 @@ import { endpointOf, matches } from '../patterns.js';
 import { redacted } from '../reasons.js';
 import { hostOf } from '../states.js';
 import { send, unshared } from './exchanges.js';
-import { guardScript } from './guard.js';
+import { guardScript, unpadded } from './guard.js';
 import { HeldRoutes, bounded, ignore, unload } from './routes.js';
 import { frameOf, pageHostOf } from './traffic.js';
 
@@ -59,7 +59,7 @@ export class Requests {
       await bounded(routing);
     }
     if (added.length === 0) return;
-    const script = guardScript(added);
+    const script = guardScript(added, { pads: this.#isChromium });
     await bounded(this.#context.addInitScript(script));
     // A frame may be waiting for the request that has led here.
     for (const frame of this.#context.pages().flatMap((page) => page.frames())) frame.evaluate(script).catch(ignore);
@@ -87,6 +87,10 @@ export class Requests {
     }
   }
 
+  get #isChromium(): boolean {
+    return this.#context.browser()?.browserType().name() === 'chromium';
+  }
+
   async #learn(request: Request): Promise<void> {
     if (this.#asked.has(request)) return;
     this.#asked.add(request);
@@ -112,7 +116,7 @@ export class Requests {
   }
 
   #isRefresh(url: string): boolean {
-    return this.#interceptor.patterns().some((pattern) => matches(pattern, url));
+    return [...this.#guarded, ...this.#interceptor.patterns()].some((pattern) => matches(pattern, url));
   }
 
   #follow(page: Page): void {
@@ -160,7 +164,7 @@ export class Requests {
     }
     this.#seen.add(request);
     this.#held?.add(route);
-    Object.assign(held.headers, await bounded(this.#headersOf(request)));
+    Object.assign(held.headers, unpadded(await bounded(this.#headersOf(request))));
     await this.#interceptor.handle(held);
   }
 
@@ -188,7 +192,7 @@ export class Requests {
         headers: headersFor(answer, isOwnSite ? headers.origin : undefined),
         body: Buffer.from(answer.body, 'base64'),
       })).catch(ignore),
-      pass: () => route.fallback().catch(ignore),
+      pass: () => route.fallback({ headers: unpadded(request.headers()) }).catch(ignore),
       abort: () => bounded(route.abort()).catch(ignore),
       reload: () => this.reload(frame ? [frame.page()] : [], () => Promise.resolve()),
     };
@@ -199,9 +203,7 @@ export class Requests {
    * in which it sends, whatever SameSite says. Only Chromium shows which cookies it would have sent.
    */
   async #headersOf(request: Request): Promise<Record<string, string>> {
-    if (this.#context.browser()?.browserType().name() === 'chromium') {
-      return { cookie: '', ...(await request.allHeaders()) };
-    }
+    if (this.#isChromium) return { cookie: '', ...(await request.allHeaders()) };
     const cookies = await this.#context.cookies(request.url());
     return { cookie: cookies.map(({ name, value }) => `${name}=${value}`).join('; '), ...request.headers() };
   }

@@ -8,7 +8,11 @@ import json
 
 from ..patterns import compile_glob
 
-_GUARD = """(sources) => {
+_PADDING_HEADER = "psp-held"
+"""Chromium also sends a held request when the agent's process dies. So each has this header of 64 KiB, for which web
+servers refuse it. The package removes the header from what it sends."""
+
+_GUARD = """(sources, padding) => {
   const patterns = sources.map((source) => new RegExp('^(?:' + source + ')$'));
   const isRefresh = (target) => {
     try {
@@ -18,6 +22,7 @@ _GUARD = """(sources) => {
       return false;
     }
   };
+  const oversized = 'x'.repeat(65536);
   let isLeaving = false;
   addEventListener('pagehide', (event) => (isLeaving ||= event.isTrusted), true);
   addEventListener('pageshow', () => (isLeaving = false), true);
@@ -27,8 +32,9 @@ _GUARD = """(sources) => {
   const send = wrap(window, 'fetch', (call, given) => {
     if (!isRefresh(given[0])) return call(...given);
     if (isLeaving) return new Promise(() => {});
-    if (!(given[1]?.keepalive ?? given[0].keepalive)) return call(...given);
-    return call(new Request(...given), { keepalive: false });
+    const request = new Request(...given);
+    if (padding) request.headers.set(padding, oversized);
+    return request.keepalive ? call(request, { keepalive: false }) : call(request);
   });
   wrap(Navigator.prototype, 'sendBeacon', (call, given) => {
     if (!isRefresh(given[0])) return call(...given);
@@ -41,11 +47,20 @@ _GUARD = """(sources) => {
     call(...given);
   });
   wrap(XMLHttpRequest.prototype, 'send', (call, given, self) => {
-    if (!isLeaving || !isRefresh(targets.get(self))) call(...given);
+    if (!isRefresh(targets.get(self))) return call(...given);
+    if (padding) self.setRequestHeader(padding, oversized);
+    if (!isLeaving) call(...given);
   });
   delete window.SharedWorker;
 }"""
 
 
-def guard_script(patterns: list[str]) -> str:
-    return f"({_GUARD})({json.dumps([it.pattern for it in map(compile_glob, patterns) if it])})"
+def guard_script(patterns: list[str], *, pads: bool = False) -> str:
+    """With `pads`, a route must remove the padding from each request that matches."""
+    sources = [it.pattern for it in map(compile_glob, patterns) if it]
+    return f"({_GUARD})(...{json.dumps([sources, pads and _PADDING_HEADER])})"
+
+
+def unpadded(headers: dict[str, str]) -> dict[str, str]:
+    """The headers as the page has meant them."""
+    return {name: value for name, value in headers.items() if name != _PADDING_HEADER}

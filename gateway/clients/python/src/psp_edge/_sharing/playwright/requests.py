@@ -16,7 +16,7 @@ from ..reasons import redacted
 from ..runtime import POLL, Runtime
 from ..states import host_of
 from .exchanges import Unshared, content_of, send
-from .guard import guard_script
+from .guard import guard_script, unpadded
 from .routes import HeldRoutes, attempt, unload
 from .traffic import frame_of, page_host_of
 
@@ -50,7 +50,7 @@ class _Held:
         await attempt(self._runtime.bounded, fulfill)
 
     async def pass_on(self) -> None:
-        await attempt(self._route.fallback)
+        await attempt(self._route.fallback, headers=unpadded(self._route.request.headers))
 
     async def abort(self) -> None:
         await attempt(self._runtime.bounded, self._route.abort)
@@ -66,6 +66,7 @@ class Requests:
         """How often tabs were loaded again."""
         self.held: HeldRoutes | None = None
         self._runtime, self._context, self._interceptor = runtime, context, interceptor
+        self._is_chromium = bool(context.browser and context.browser.browser_type.name == "chromium")
         self._base_url = base_url or "http://base.invalid"
         self._documents: WeakKeyDictionary[Any, Generations] = WeakKeyDictionary()
         """The generations of each frame's document. A new document has a new dict."""
@@ -97,7 +98,7 @@ class Requests:
             self.held = HeldRoutes(runtime, context, self._is_refresh)
             await runtime.bounded(add_route)
         if added:
-            script = guard_script(added)
+            script = guard_script(added, pads=self._is_chromium)
             await runtime.bounded(partial(context.add_init_script, script))
             # A frame may be waiting for the request that has led here.
             for frame in [frame for page in context.pages for frame in page.frames]:
@@ -133,7 +134,7 @@ class Requests:
         return request.url if request and not request.failure else None
 
     def _is_refresh(self, url: str) -> bool:
-        return any(matches(pattern, url) for pattern in self._interceptor.patterns())
+        return any(matches(pattern, url) for pattern in self._guarded.union(self._interceptor.patterns()))
 
     def _is_held(self, url: str) -> bool:
         return self._is_expecting or self._is_paused or self._is_refresh(url)
@@ -207,7 +208,7 @@ class Requests:
             self._seen.add(request)
             if self.held:
                 self.held.add(route)
-            held.content.headers = await self._runtime.bounded(partial(self._headers_of, request))
+            held.content.headers = unpadded(await self._runtime.bounded(partial(self._headers_of, request)))
             await self._interceptor.handle(held)
         except Exception:
             await attempt(route.abort)
@@ -218,7 +219,7 @@ class Requests:
         Without a Cookie header, `route.fetch` would add those of the moment in which it sends, whatever SameSite says.
         Only Chromium shows which cookies it would have sent.
         """
-        if self._context.browser and self._context.browser.browser_type.name == "chromium":
+        if self._is_chromium:
             return {"cookie": "", **await done(request.all_headers())}
         cookies = await done(self._context.cookies(request.url))
         return {"cookie": "; ".join(f"{it['name']}={it['value']}" for it in cookies), **request.headers}
