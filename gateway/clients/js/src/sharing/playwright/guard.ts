@@ -6,7 +6,7 @@
 import { compile } from '../patterns.js';
 
 /**
- * Chromium also sends a held request when the agent's process dies. So each has this header of 64 KiB, for which web
+ * Chromium outlives its agent for a moment, without routes. So each refresh has this header of 64 KiB, for which web
  * servers refuse it. The package removes the header from what it sends.
  */
 const PADDING_HEADER = 'psp-held';

@@ -9,7 +9,7 @@ import json
 from ..patterns import compile_glob
 
 _PADDING_HEADER = "psp-held"
-"""Chromium also sends a held request when the agent's process dies. So each has this header of 64 KiB, for which web
+"""Chromium outlives its agent for a moment, without routes. So each refresh has this header of 64 KiB, for which web
 servers refuse it. The package removes the header from what it sends."""
 
 _GUARD = """(sources, padding) => {
