@@ -29,7 +29,7 @@ test('a check that returns a locator or a method is refused', async () => {
 
 test('both packages give documents the same script', () => {
   const [js, python] = ['js/src/sharing/playwright/guard.ts', 'python/src/psp_edge/_sharing/playwright/guard.py']
-    .map((path) => /\(sources, padding\) =>.*?\n\}/s.exec(readFileSync(new URL(`../${path}`, import.meta.url), 'utf8'))[0]);
+    .map((path) => /\(sources,.*?\n\}/s.exec(readFileSync(new URL(`../${path}`, import.meta.url), 'utf8'))[0]);
   assert.equal(js, python);
 });
 
