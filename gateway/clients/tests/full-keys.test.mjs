@@ -43,12 +43,14 @@ test('locks, refreshes and saves by site lose nothing when the idempotency keys 
     const { cookies } = await psp.load('shop');
     assert.deepEqual(Object.fromEntries(cookies.map(({ domain, value }) => [domain[0], value])), values);
   };
-  const spendKey = async () => {
+  const spendKey = async (key = randomUUID()) => {
     const headers = {
-      Authorization: `Bearer ${env.PSP_API_KEY}`, 'Content-Type': 'application/json', 'Idempotency-Key': randomUUID(),
+      Authorization: `Bearer ${env.PSP_API_KEY}`, 'Content-Type': 'application/json', 'Idempotency-Key': key,
     };
     const answer = await fetch(`${env.PSP_ENDPOINT}/api/v2/sessions/@shop`, { method: 'PATCH', headers, body: '{}' });
     const text = await answer.text();
+    // Only a repetition tells whether a write with an unknown outcome has used its key.
+    if (answer.status === 504 && !t.signal.aborted) return spendKey(key);
     assert.ok(answer.ok || [429, 503].includes(answer.status), text);
     return answer.ok;
   };

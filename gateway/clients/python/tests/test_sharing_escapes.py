@@ -80,9 +80,8 @@ class TestSynchronous:
             assert page.evaluate("api()")
         shop.expect(logins=1, rotations=1)
 
-    @pytest.mark.filterwarnings("ignore::psp_edge.PSPWarning")
     def test_a_refresh_after_the_end_of_the_route_spends_no_token(self, browser: Browser, shop: Shop) -> None:
-        with PSP().use(shop.name, browser, refresh=REFRESH) as context:
+        with PSP(on_warning=print).use(shop.name, browser, refresh=REFRESH) as context:
             page = shop.open(context)
             # So it is when the agent's process dies.
             type(context).unroute_all(context, behavior="wait")
