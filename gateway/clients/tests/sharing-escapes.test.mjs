@@ -1,4 +1,4 @@
-// Refresh requests that a route alone would not hold. The tests with a browser are rare: `.ci/clients sharing`.
+// Refresh requests that a route alone would not hold. The tests with a browser are rare: `.ci/clients rare`.
 
 import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
@@ -151,7 +151,11 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
         for (const script of [send, `onpagehide = document.onvisibilitychange = () => { ${send} };`]) {
           const [popup] = await Promise.all([page.waitForEvent('popup'), page.evaluate('void open("/")')]);
           await popup.getByText('Sign out').waitFor();
-          await Promise.all([popup.waitForEvent('close'), popup.evaluate(`${script} setTimeout(close, 200)`)]);
+          let requests = 0;
+          popup.on('request', () => requests++);
+          await popup.evaluate(`${script} undefined`);
+          if (script === send) await until('all three requests are held', () => requests >= 3);
+          await Promise.all([popup.waitForEvent('close'), popup.evaluate('setTimeout(close)').catch(() => undefined)]);
         }
       });
       site.expire();

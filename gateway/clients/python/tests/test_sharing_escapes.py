@@ -69,13 +69,13 @@ class TestSynchronous:
         with PSP().use(shop.name, browser, **shop.options(check=None)) as context:
             page = shop.open(context)
             with page.expect_popup() as popup:
-                page.evaluate('void open("/")')
+                page.evaluate('void (window.popup = open("/"))')
             popup.value.get_by_text("Sign out").wait_for()
             # As the lock of another agent, it keeps the package from sending the request.
             with patch.object(Lock, "borrow_from"), PSP().lock(shop.name), popup.value.expect_event("close"):
-                popup.value.evaluate(
-                    "(onpagehide = () => fetch('/api/refresh', { keepalive: true }))(); setTimeout(close, 200)"
-                )
+                with popup.value.expect_request(REFRESH):
+                    popup.value.evaluate("void (onpagehide = () => fetch('/api/refresh', { keepalive: true }))()")
+                page.evaluate("popup.close()")
             shop.control("expire")
             assert page.evaluate("api()")
         shop.expect(logins=1, rotations=1)
