@@ -6,6 +6,7 @@ use primitives::sharing::SharingRefusal;
 
 use super::entry::{Details, Entry, Login, SOON};
 use super::types::{Circumstances, SaveBySite};
+use crate::site::SiteDigest;
 
 /// Most spent logins that a site remembers.
 const MAX_SPENT: usize = 16;
@@ -21,6 +22,8 @@ pub(super) struct Member<'a> {
 struct Side {
     content: Option<u64>,
     credentials: Option<u64>,
+    /// Known only for sites with details. For the stored side, a site must also be in a refresh.
+    refresh_tokens: Option<u64>,
 }
 
 impl Side {
@@ -63,6 +66,12 @@ impl Difference {
         difference
     }
 
+    /// Whether the save has the stored refresh token, whatever else has changed beside it.
+    fn keeps_refresh_token(&self) -> bool {
+        self.stored.refresh_tokens.is_some()
+            && self.stored.refresh_tokens == self.offered.refresh_tokens
+    }
+
     fn changes_login(&self) -> bool {
         self.stored.identity() != self.offered.identity()
     }
@@ -103,13 +112,23 @@ pub(super) struct Merge<'a> {
     /// The version that the save makes.
     pub(super) version: Version,
     pub(super) forgotten_generation: u64,
+    /// The sites of the stored document, if one of them is in a refresh.
+    pub(super) stored: Vec<SiteDigest>,
     pub(super) outcome: Outcome,
 }
 
 impl Merge<'_> {
     /// Decides for a site or a whole group, and changes the entries.
-    pub(super) fn settle(&mut self, members: &mut [Member<'_>]) -> Result<(), SharingRefusal> {
-        let difference = Difference::of(members);
+    pub(super) fn settle(
+        &mut self,
+        members: &mut [Member<'_>],
+        offered: &[SiteDigest],
+    ) -> Result<(), SharingRefusal> {
+        let mut difference = Difference::of(members);
+        if members.iter().any(|member| member.entry.details.is_some()) {
+            difference.stored.refresh_tokens = refresh_tokens(members, &self.stored);
+            difference.offered.refresh_tokens = refresh_tokens(members, offered);
+        }
         let verdict = self.decide(members, &difference)?;
         for member in members {
             if matches!(verdict, Verdict::Stay | Verdict::Spent) {
@@ -187,6 +206,14 @@ impl Merge<'_> {
         };
         if verdict != Verdict::Stay && self.is_spent(members, difference) {
             return Ok(Verdict::Spent);
+        }
+        // The stored token may be spent. Only the holder that is refreshing can know that the site has left it valid.
+        if verdict == Verdict::Replace
+            && difference.keeps_refresh_token()
+            && members.iter().any(|member| member.entry.is_rotating())
+            && (self.at.lock.is_none() || (self.is_interrupted(members) && !self.is_new_login()))
+        {
+            return Ok(Verdict::Continue);
         }
         // A replacement would drop answers that the client has not seen, and with them the only valid token.
         let is_outdated = verdict == Verdict::Replace
@@ -304,7 +331,8 @@ impl Merge<'_> {
         // Mere content may return to an earlier value, and a base has already shown that the client is up to date.
         members
             .iter()
-            .any(|member| member.entry.details().spent.contains(&identity))
+            .flat_map(|member| &member.entry.details().spent)
+            .any(|spent| *spent == identity || Some(*spent) == difference.offered.refresh_tokens)
             && difference.changes_login()
             && (difference.offered.credentials.is_some() || self.base().is_none())
     }
@@ -403,6 +431,21 @@ fn note_spent(details: &mut Details, difference: &Difference, lacks_answer: bool
         if details.spent.len() >= MAX_SPENT {
             details.spent.remove(0);
         }
-        details.spent.push(identity);
+        let rotated = stored
+            .refresh_tokens
+            .filter(|_hash| !difference.keeps_refresh_token());
+        details.spent.push(rotated.unwrap_or(identity));
     }
+}
+
+/// The hash of the members' refresh tokens in a document, whose digests are sorted.
+fn refresh_tokens(members: &[Member<'_>], digests: &[SiteDigest]) -> Option<u64> {
+    let of_member = |member: &Member<'_>| {
+        let found = digests.binary_search_by(|digest| digest.site.cmp(&member.entry.site));
+        digests.get(found.ok()?)?.refresh_tokens
+    };
+    members
+        .iter()
+        .filter_map(of_member)
+        .reduce(u64::wrapping_add)
 }

@@ -44,6 +44,11 @@ impl SiteTable {
                 at.version.next()
             },
             forgotten_generation: self.forgotten_generation,
+            stored: if self.entries.iter().any(Entry::is_rotating) {
+                site::digests(stored)?
+            } else {
+                Vec::new()
+            },
             outcome: Outcome::default(),
         };
         let mut warnings = Vec::new();
@@ -63,6 +68,9 @@ impl SiteTable {
                 self.note_unseen_change(coverage, &mut merge);
             }
             self.settle(&digests, &mut merge)?;
+            if !is_clean && !merge.stored.is_empty() {
+                warnings.extend(self.interruption_warning(&SaveBySite::default(), &at));
+            }
             let stay = &merge.outcome.stay;
             if !stay.is_empty() {
                 let takes = |site: &str| !has(stay, site);
@@ -216,14 +224,14 @@ impl SiteTable {
             if entry.details().group.is_some() {
                 grouped.push(Member { entry, offered });
             } else {
-                merge.settle(&mut [Member { entry, offered }])?;
+                merge.settle(&mut [Member { entry, offered }], digests)?;
             }
         }
         if !grouped.is_empty() {
             let group = |member: &Member<'_>| member.entry.details().group;
             grouped.sort_by_key(group);
             for members in grouped.chunk_by_mut(|left, right| group(left) == group(right)) {
-                merge.settle(members)?;
+                merge.settle(members, digests)?;
             }
             merge.outcome.kept.sort_unstable();
         }
@@ -276,7 +284,7 @@ impl SiteTable {
         }
     }
 
-    /// The holder's save without a base is meant as a new login. Tells the holder if it was none.
+    /// A save without a base may be meant as a new login. Tells the client if it was none.
     fn interruption_warning(&self, by_site: &SaveBySite, at: &Circumstances) -> Option<String> {
         let is_left = |entry: &&Entry| entry.is_interrupted(at) && by_site.covers(&entry.site);
         let sites: Vec<_> = self
@@ -285,7 +293,7 @@ impl SiteTable {
             .filter(is_left)
             .map(|entry| &entry.site)
             .collect();
-        (at.lock.is_some() && by_site.base.is_none() && !sites.is_empty()).then(|| {
+        (by_site.base.is_none() && !sites.is_empty()).then(|| {
             format!(
                 "the body has no new login of {}, so the refresh stays interrupted: log in again, or remove the site first",
                 list(&sites)

@@ -197,7 +197,11 @@ impl Entry<'_> {
             Some(end) => end,
             None => return,
         };
-        tally.add_credential(content, end);
+        if !is_of_infrastructure(name) {
+            let mut credential = Tally::default();
+            credential.add_credential(content, end);
+            tally.add(credential.named(name));
+        }
     }
 
     fn path_hash(&self) -> u64 {
@@ -213,4 +217,25 @@ impl Entry<'_> {
         let start = self.name.trim_ascii_start().get(..prefix.len());
         start.is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
     }
+}
+
+/// Whether a CDN, a bot filter or a load balancer sets the cookie. It can change on any page, logged in or not.
+const fn is_of_infrastructure(name: &[u8]) -> bool {
+    matches!(
+        name,
+        b"__cf_bm"
+            | b"_cfuvid"
+            | b"__cflb"
+            | b"__cfruid"
+            | b"ak_bmsc"
+            | b"bm_sv"
+            | b"bm_mi"
+            | b"bm_s"
+            | b"AWSALB"
+            | b"AWSALBCORS"
+            | b"ARRAffinity"
+            | b"ARRAffinitySameSite"
+            | b"GCLB"
+            | b"INGRESSCOOKIE"
+    )
 }

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::SiteDigest;
 use super::host::{origin_hash, site_of};
+use super::tokens::has_word;
 use crate::field::Field;
 
 /// Most tallies of one field that a document keeps in memory. A field with more is read again.
@@ -51,6 +52,8 @@ pub(super) struct Tally {
     has_content: bool,
     content: u64,
     credentials: u64,
+    /// The part of `credentials` that is named like a refresh token.
+    refresh_tokens: u64,
     /// The latest end of the credentials; `None` without credentials.
     pub(super) end: Option<End>,
 }
@@ -66,7 +69,16 @@ impl Tally {
         self.end = self.end.max(Some(end));
     }
 
+    /// These credentials as those that are stored under this name.
+    pub(super) fn named(mut self, name: &[u8]) -> Self {
+        if self.end.is_some() && has_word(name, "refresh") {
+            self.refresh_tokens = self.credentials;
+        }
+        self
+    }
+
     pub(super) fn add(&mut self, other: Self) {
+        self.refresh_tokens = self.refresh_tokens.wrapping_add(other.refresh_tokens);
         self.has_content |= other.has_content;
         self.content = self.content.wrapping_add(other.content);
         if let Some(end) = other.end {
@@ -125,6 +137,7 @@ impl Tallies {
             site,
             content: tally.content,
             credentials: tally.end.map(|_end| tally.credentials),
+            refresh_tokens: (tally.refresh_tokens != 0).then_some(tally.refresh_tokens),
             ends: match tally.end {
                 Some(End::At(time)) => Some(time),
                 Some(End::Unknown) | None => None,

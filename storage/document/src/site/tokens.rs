@@ -75,7 +75,7 @@ pub(super) fn in_value(name: &[u8], json: &[u8]) -> Result<Tally, DocumentError>
             &mut found,
         )?;
     }
-    Ok(found)
+    Ok(found.named(name))
 }
 
 /// The recursion is limited by the depth of documents, times `nesting`.
@@ -90,7 +90,14 @@ fn search(
             reader.enter_object()?;
             while let Some(key) = reader.next_key()? {
                 let inherits = is_named && TOKEN_MEMBERS.iter().any(|name| key.is(name));
-                search(reader, inherits || is_token_name(key.raw()), nesting, found)?;
+                let mut member = Tally::default();
+                search(
+                    reader,
+                    inherits || is_token_name(key.raw()),
+                    nesting,
+                    &mut member,
+                )?;
+                found.add(member.named(key.raw()));
             }
         }
         Kind::Array => {

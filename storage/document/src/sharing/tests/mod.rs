@@ -4,6 +4,7 @@ mod bounds;
 mod health;
 mod merges;
 mod random;
+mod refresh_tokens;
 mod refreshes;
 
 use primitives::codec::Blob;
