@@ -45,7 +45,7 @@ def unexplained_keys(audit: list[Json], invoices: list[Json]) -> list[str]:
     revoked: dict[str, int] = {}
     for record in audit:
         key, *rest = record["on"].split(", ")
-        if record["what"] == "key.make" and rest[0] != '"reader"':
+        if record["what"] == "key.make" and not rest[0].startswith('"reader"'):
             made[key] = record["at"]
         elif record["what"] == "key.rotate" and key in made:
             made[rest[0].split()[-1]] = record["at"]

@@ -66,6 +66,7 @@ impl Address {
         let session = match self {
             Self::Id(session) => *session,
             Self::Name(name) => {
+                check_name(caller, name)?;
                 by_name(sessions)?
                     .resolve(caller.tenant, name, timeout)
                     .await?
@@ -73,6 +74,16 @@ impl Address {
         };
         visible(caller, session)
     }
+}
+
+/// Refuses a name outside the prefix of the caller's key. Nothing is looked up, so the key does not learn whether the name
+/// is taken.
+pub(crate) fn check_name(caller: &Identity, name: &SessionName) -> Result<(), ApiError> {
+    if caller.access.scope.iter().any(|scope| scope.excludes(name)) {
+        let text = "The name does not begin with the API key's prefix";
+        return Err(ApiError::new(Code::OutOfScope, text));
+    }
+    Ok(())
 }
 
 /// The session, unless the caller's key is for another one.

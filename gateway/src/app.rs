@@ -113,17 +113,17 @@ impl App {
         }
     }
 
-    /// Adds facts to an error that its source does not have: the end of the month, the tag of the caller's key, and
+    /// Adds facts to an error that its source does not have: the end of the month, the scope of the caller's key, and
     /// those of the tenant's regions that are away.
     pub(crate) fn explain(&self, caller: &Identity, error: ApiError) -> ApiError {
         let access = &caller.access;
-        match (error.code(), &access.tag) {
+        match (error.code(), &access.scope) {
             // A key for a single session is given to others, and must not show what the tenant owes.
             (Code::SpendingCap, _) if access.session.is_some() => {
                 ApiError::from(Code::SpendingCap).until_end_of_month(self.clock.now())
             }
             (Code::SpendingCap, _) => error.until_end_of_month(self.clock.now()),
-            (Code::OutOfScope, Some(tag)) => error.with_key_tag(tag),
+            (Code::OutOfScope, Some(scope)) => error.with_key_scope(scope),
             (Code::Unavailable | Code::RegionLease, _) => {
                 let residency = access.residency.as_ref();
                 let has_data = |region| residency.is_none_or(|it| it.may_have_data(region));

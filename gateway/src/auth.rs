@@ -22,7 +22,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use model::id::{RegionId, TenantId};
 use model::tenant::service::{Access as KeyAccess, KeyLookup, Tenancy};
-use model::tenant::{KeyHash, KeyId, Retention, Role};
+use model::tenant::{Actor, KeyHash, KeyId, Retention, Role};
 use parking_lot::RwLock;
 use secrecy::{ExposeSecret, SecretString};
 use zeroize::Zeroizing;
@@ -43,6 +43,8 @@ pub enum Permission {
     Read,
     /// To change sessions.
     Write,
+    /// To destroy a session, or one side of its conflict. A key with `noDelete` lacks it.
+    Delete,
     /// To manage the tenant: its keys, its members, its spending cap.
     Manage,
 }
@@ -135,6 +137,12 @@ pub struct Identity {
 }
 
 impl Identity {
+    /// The caller, as a session's history names it.
+    #[must_use]
+    pub fn actor(&self) -> Arc<Actor> {
+        Arc::clone(&self.access.actor)
+    }
+
     /// Refuses a key for a single session if the key that created it is no longer valid.
     ///
     /// # Errors
@@ -156,21 +164,24 @@ impl Identity {
         end.map_or_else(|| code.into(), ApiError::key_ended)
     }
 
-    /// Checks that the caller's role grants a permission.
+    /// Checks that the caller's key has a permission.
     ///
     /// # Errors
     /// [`Code::Forbidden`].
     pub fn permits(&self, access: Permission) -> Result<(), ApiError> {
         let least = match access {
             Permission::Read => Role::Reader,
-            Permission::Write => Role::Member,
+            Permission::Write | Permission::Delete => Role::Member,
             Permission::Manage => Role::Owner,
         };
-        if self.access.role >= least {
-            Ok(())
-        } else {
-            Err(ApiError::missing_role(&self.access, least))
+        if self.access.role < least {
+            return Err(ApiError::missing_role(&self.access, least));
         }
+        if access == Permission::Delete && self.access.no_delete {
+            let text = "This request deletes a session, or a version of it";
+            return Err(ApiError::no_delete(text.to_owned()));
+        }
+        Ok(())
     }
 }
 

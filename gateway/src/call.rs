@@ -14,6 +14,7 @@ use interface::{Consistency, LOCAL_WORK_TIME, RunPermit, release_after};
 use model::id::{RequestId, SessionId, Version};
 use model::limits::MAX_DOCUMENT_BYTES;
 use model::name::SessionName;
+use model::scope::KeyScope;
 use model::shard::IdempotencyTag;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -332,6 +333,10 @@ impl Call {
         let mut key = blake3::Hasher::new_derive_key("psp-edge gateway 2026 idempotency key");
         key.update(&self.caller.tenant.0.to_be_bytes());
         key.update(text);
+        // Each prefix has its own idempotency keys, so a repetition never finds a session outside it.
+        if let Some(KeyScope::Prefix(prefix)) = &self.caller.access.scope {
+            key.update(&[0]).update(prefix.as_str().as_bytes());
+        }
         let mut asked = blake3::Hasher::new_derive_key("psp-edge gateway 2026 idempotent request");
         let uri = &self.parts.uri;
         for part in [

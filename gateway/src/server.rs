@@ -25,6 +25,7 @@ use http::{Method, Request, StatusCode, Version};
 use secrecy::SecretString;
 use tokio::time::Instant;
 
+use crate::address::check_name;
 use crate::admit::{Admitted, RateLimitStatus};
 use crate::app::App;
 use crate::auth::{Identity, explain_ended_key};
@@ -158,6 +159,9 @@ impl Server {
                 routes::check_honored(&route.operation, &parts)?;
             }
             let call = Call::new(&self.app, caller, parts, body, matched.parameters, permit);
+            if let Some(name) = call.name() {
+                check_name(&call.caller, name)?;
+            }
             if !route.waits {
                 // Pinned for the same reason as in `answer`: awaiting it by value would copy it.
                 return pin!(handler.run(call)).await;

@@ -8,7 +8,8 @@
 //! - Only tokens from a gateway of this cluster, for this tenant, are accepted.
 //! - Verifying an invalid token always takes the same time.
 //!
-//! Tokens are not encrypted: they contain ids and versions that the client knows.
+//! Tokens are not encrypted: they contain ids and versions that the client knows. The exception is
+//! [`Tokens::seal_hidden_cursor`].
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -74,6 +75,8 @@ pub struct Tokens {
 enum Purpose {
     Seen = 1,
     Cursor = 2,
+    CursorNonce = 3,
+    CursorMask = 4,
 }
 
 impl Tokens {
@@ -131,6 +134,24 @@ impl Tokens {
         self.sign(tenant, Purpose::Cursor, bytes)
     }
 
+    /// The text of a cursor whose session the client may not know. The id is encrypted, with its own MAC as the nonce.
+    #[must_use]
+    pub fn seal_hidden_cursor(&self, tenant: TenantId, after: Cursor) -> String {
+        let id = *after.session.as_bytes();
+        let nonce = self.mac(tenant, Purpose::CursorNonce, &id);
+        let mut bytes = vec![FORMAT];
+        bytes.extend_from_slice(&after.region.get().to_be_bytes());
+        bytes.extend_from_slice(&self.mask(tenant, id, &nonce));
+        bytes.extend_from_slice(&nonce);
+        self.sign(tenant, Purpose::Cursor, bytes)
+    }
+
+    /// Encrypts or decrypts an id.
+    fn mask(&self, tenant: TenantId, id: [u8; 16], nonce: &[u8]) -> [u8; 16] {
+        let mask = self.mac(tenant, Purpose::CursorMask, nonce);
+        (u128::from_be_bytes(id) ^ u128::from_be_bytes(mask)).to_be_bytes()
+    }
+
     /// Verifies a cursor and returns the position after which the list continues.
     ///
     /// # Errors
@@ -139,7 +160,11 @@ impl Tokens {
         let bytes = self.verify(tenant, Purpose::Cursor, text)?;
         let (region, id) = bytes.split_first_chunk::<2>().ok_or(BadToken)?;
         let region = RegionId::new(u16::from_be_bytes(*region));
-        let id = <[u8; 16]>::try_from(id).map_err(|_length| BadToken)?;
+        let id = match id.as_chunks::<16>() {
+            ([id], []) => *id,
+            ([id, nonce], []) => self.mask(tenant, *id, nonce),
+            _ => return Err(BadToken),
+        };
         Ok(Cursor {
             region: region.ok_or(BadToken)?,
             session: SessionId::from_bytes(id),
@@ -229,6 +254,18 @@ mod tests {
         let text = tokens(1).seal_cursor(TenantId::DEFAULT, after);
         assert_eq!(tokens(1).open_cursor(TenantId::DEFAULT, &text), Ok(after));
         assert_eq!(tokens(1).open(TenantId::DEFAULT, &text), Err(BadToken));
+    }
+
+    #[test]
+    fn a_hidden_cursor_does_not_show_its_session() {
+        let after = Cursor {
+            region: RegionId::new(3).expect("in range"),
+            session: session(7),
+        };
+        let text = tokens(1).seal_hidden_cursor(TenantId::DEFAULT, after);
+        assert_eq!(tokens(1).open_cursor(TenantId::DEFAULT, &text), Ok(after));
+        let bytes = URL_SAFE_NO_PAD.decode(text).expect("base64");
+        assert!(bytes.windows(4).all(|part| part != [7; 4]));
     }
 
     #[test]

@@ -153,7 +153,7 @@ impl Client {
             want_document: self.dice.random_ratio(1, 2),
             policy: self.policy(),
             options: Default::default(),
-            tag: None,
+            scope: None,
         };
         let budget = Duration::from_millis(self.dice.random_range(300..=4000));
         request.not_after = endpoint.clock.now().plus(budget);

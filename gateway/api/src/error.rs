@@ -70,7 +70,7 @@ codes! {
     /// The key's role (`requiredRole`) or scope (`requiredScope`) does not permit this. Use another key.
     Forbidden 403 "forbidden" "The API key does not permit this"
     /// The session would lack the tag to which the key is limited (`tag`). Keep the tag in `tags`.
-    OutOfScope 403 "out_of_scope" "The session would be outside the API key's scope: keep the key's tag in `tags`"
+    OutOfScope 403 "out_of_scope" "The session would be outside the API key's scope"
     /// There is no such route. Correct the path.
     RouteNotFound 404 "route_not_found" "No such route"
     /// The session does not exist, was deleted, or is hidden from this key. Stop using the id, or undelete it.
@@ -240,18 +240,20 @@ optional_members! {
         /// The request, command or configuration key that removes the cause.
         change_with: String,
         /// With `unauthorized`, for a key that exists: `key_expired`, `key_rotated`, `key_revoked`, `member_removed`,
-        /// `tenant_suspended` or `creator_ended`.
+        /// `tenant_suspended` or `creator_ended`. With `forbidden`: `no_delete`.
         reason: String,
         /// With `forbidden`: the key's role, if it is too low.
         role: String,
         /// With `forbidden`: the lowest role that may make the request.
         required_role: String,
-        /// With `forbidden`: the key's scope, if it is too narrow: `session` or `tag`.
+        /// With `forbidden`: the key's scope, if it is too narrow: `session`, `tag` or `prefix`.
         scope: String,
         /// With `forbidden`: the narrowest scope that may make the request: `tag` or `tenant`.
         required_scope: String,
         /// With `out_of_scope`: the tag to which the key is limited.
         tag: String,
+        /// With `out_of_scope`: the names to which the key is limited, as in `ci.*`.
+        prefix: String,
         /// With `unavailable` and `region_lease`: the tenant's regions that are declared lost.
         lost_regions: Vec<String>,
         /// With `unavailable` and `region_lease`: the tenant's other regions that this node does not reach.

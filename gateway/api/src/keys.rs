@@ -23,6 +23,11 @@ pub struct Key {
     /// The tag of the sessions that it is limited to.
     #[schema(required)]
     pub tag: Option<String>,
+    /// The names that it is limited to, as in `ci.*`.
+    pub prefix: Option<String>,
+    /// Whether it cannot delete or erase sessions.
+    #[serde(default)]
+    pub no_delete: bool,
     /// The id of the session that it is limited to.
     #[schema(required)]
     pub session: Option<String>,
@@ -124,6 +129,12 @@ pub struct KeyInput {
     pub member: Option<String>,
     /// Limits it to sessions with this tag.
     pub tag: Option<String>,
+    /// Limits it to sessions whose name begins with this, as in `ci.*`. Not together with `tag` or `session`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+    /// With true, it cannot delete or erase a session, shorten its life, or resolve its conflicts. Not for an `owner`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_delete: bool,
     /// Limits it to this session.
     pub session: Option<String>,
     /// Its limit of calls a second on one node, which is also its burst. With null, only the tenant's limit applies.
@@ -145,6 +156,8 @@ impl KeyInput {
             role,
             member: None,
             tag: None,
+            prefix: None,
+            no_delete: false,
             session: None,
             calls_per_second: None,
             expires_in_seconds: None,

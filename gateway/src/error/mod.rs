@@ -167,6 +167,7 @@ impl From<Refused> for ApiError {
             Refused::SessionLimit { cap } => Self::session_limit(cap),
             Refused::StorageLimit { bytes } => Self::storage_limit(bytes),
             Refused::OutOfScope => Code::OutOfScope.into(),
+            Refused::NoDelete(text) => Self::no_delete(text),
             Refused::Residency => Code::Residency.into(),
             Refused::Erased => Code::TenantNotFound.into(),
             Refused::Invalid(why) => Self::new(Code::InvalidRequest, why),

@@ -8,6 +8,7 @@
 use interface::RegionOutages;
 use model::calendar::Month;
 use model::date::format_date;
+use model::scope::KeyScope;
 use model::tenant::service::Access;
 use model::tenant::{KeyEnd, Limits, Role};
 use model::time::UnixMillis;
@@ -194,9 +195,10 @@ impl ApiError {
     /// The API key is for fewer sessions than the request concerns. `needed` describes the key that would do.
     /// `role_error` is the result of the role check, if that failed too: the caller then learns both at once.
     pub(crate) fn missing_scope(access: &Access, needed: &str, role_error: Option<Self>) -> Self {
-        let limited_to = match access.session {
-            Some(_) => "one session",
-            None => "the sessions with one tag",
+        let limited_to = match (access.session, &access.scope) {
+            (Some(_), _) => "one session",
+            (None, Some(KeyScope::Prefix(_))) => "the names with one prefix",
+            (None, _) => "the sessions with one tag",
         };
         let text =
             format!("The API key is limited to {limited_to}, and this request needs {needed}");
@@ -208,13 +210,35 @@ impl ApiError {
         }
     }
 
-    /// Adds the tag to which the API key is limited. The tag comes from the key's record, not from a document.
-    pub(crate) fn with_key_tag(self, tag: &str) -> Self {
-        let sentence = format!(
-            "The key is limited to the tag `{tag}`; an owner creates a key without `tag` with {CREATE_KEY}"
-        );
+    /// Adds the scope of the API key. It comes from the key's record, not from a document.
+    pub(crate) fn with_key_scope(self, scope: &KeyScope) -> Self {
+        let sentence = match scope {
+            KeyScope::Tag(tag) => format!(
+                "The key is limited to the tag `{tag}`, which must stay in `tags`; an owner creates a key without `tag` \
+                 with {CREATE_KEY}"
+            ),
+            KeyScope::Prefix(prefix) => format!(
+                "The key is limited to the names `{prefix}`, as in PUT /api/v2/sessions/@{}example; an owner creates a \
+                 key without `prefix` with {CREATE_KEY}",
+                prefix.as_str()
+            ),
+        };
         self.with_sentence(&sentence)
-            .with(|details| details.tag = Some(tag.into()))
+            .with(|details| {
+                details.tag = scope.tag().cloned();
+                details.prefix = scope.prefix().map(ToString::to_string);
+            })
+            .changed_by_owner(CREATE_KEY)
+    }
+
+    /// The API key has `noDelete`. `text` says what the request would destroy.
+    pub(crate) fn no_delete(text: String) -> Self {
+        let sentence = format!(
+            "The API key has `noDelete`; an owner creates a key without it with {CREATE_KEY}"
+        );
+        Self::new(Code::Forbidden, text)
+            .with_sentence(&sentence)
+            .with(|details| details.reason = Some("no_delete".into()))
             .changed_by_owner(CREATE_KEY)
     }
 

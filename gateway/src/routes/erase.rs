@@ -47,7 +47,7 @@ async fn check_condition(
 ) -> Result<(), ApiError> {
     let removed = sessions::remove(call, may_be_locked(call)).await.map(drop);
     let is_gone = matches!(&removed, Err(error) if error.code() == Code::SessionNotFound);
-    if !is_gone || call.caller.access.tag.is_some() {
+    if !is_gone || call.caller.access.scope.is_some() {
         return removed;
     }
     check_deleted(call, session, versions).await
@@ -63,7 +63,7 @@ async fn probe_condition(
     let not_after = call.app.clock.now().plus(call.deadline(0).time);
     let mut request = WriteRequest {
         if_match: Some(Vec::new()),
-        tag: call.caller.access.tag.clone(),
+        scope: call.caller.access.scope.clone(),
         ..WriteRequest::new(key, new_request_id(), not_after, WriteOp::Delete)
     };
     request.options.0.ignores_lock = may_be_locked(call);
@@ -73,7 +73,7 @@ async fn probe_condition(
         {
             Ok(())
         }
-        Err(Failure::Refused(Refused::NotFound)) if call.caller.access.tag.is_none() => {
+        Err(Failure::Refused(Refused::NotFound)) if call.caller.access.scope.is_none() => {
             check_deleted(call, key.session, versions).await
         }
         end => end.map(drop).map_err(ApiError::from),
@@ -118,9 +118,9 @@ async fn answer(call: &Call, receipt: &Receipt) -> Result<Response, ApiError> {
         .await
 }
 
-/// A key for a tag may only erase sessions that it sees, so no deleted ones.
+/// A key with a scope may only erase sessions that it sees, so no deleted ones.
 async fn check_visible(call: &Call) -> Result<(), ApiError> {
-    match call.caller.access.tag {
+    match call.caller.access.scope {
         Some(_) => check_exists(&call.app, &call.caller, call.session()?).await,
         None => Ok(()),
     }
@@ -175,8 +175,8 @@ pub(super) async fn show(call: Call) -> Result<Response, ApiError> {
 pub(super) async fn undelete(call: Call) -> Result<Response, ApiError> {
     resolve_last(&call, None).await?;
     let session = call.session()?;
-    if call.caller.access.tag.is_some() {
-        let why = "A key for a tag cannot restore deleted sessions";
+    if call.caller.access.scope.is_some() {
+        let why = "A key for a tag or a prefix cannot restore deleted sessions";
         return Err(ApiError::new(Code::OutOfScope, why));
     }
     let (tenant, timeout) = (call.caller.tenant, call.deadline(0).time);

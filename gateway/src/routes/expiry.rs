@@ -7,6 +7,7 @@ use http::HeaderMap;
 use interface::{Failure, ReadRequest, Refused};
 use model::date::format_date;
 use model::id::SessionId;
+use model::scope::KeyScope;
 use tokio::time::timeout;
 
 use crate::call::Call;
@@ -14,14 +15,12 @@ use crate::respond::append_warning;
 
 /// Longest wait for the session's state. The change is done, so a failure only costs the warning.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// A tag of this length, in bytes, is too long to put a session into a scope.
-const IMPOSSIBLE_TAG_BYTES: usize = 257;
 
 /// Adds `PSP-Warning` if the session is expired.
 pub(super) async fn warn_if_expired(call: &Call, session: SessionId, headers: &mut HeaderMap) {
     // With a scope that no session is in, the read is always refused: it carries no document, and bills nothing.
     let request = ReadRequest {
-        tag: Some("-".repeat(IMPOSSIBLE_TAG_BYTES)),
+        scope: Some(KeyScope::expiry_probe()),
         ..ReadRequest::new(call.caller.tenant, session, READ_TIMEOUT)
     };
     let read = timeout(READ_TIMEOUT, call.app.sessions.read(request, call.permit())).await;

@@ -6,6 +6,7 @@ use document::site::site_of;
 use http::StatusCode;
 use interface::ListRequest;
 use model::limits::MAX_LIST;
+use model::scope::KeyScope;
 use tokio::time::timeout_at;
 
 use super::reads::timeout_error;
@@ -59,13 +60,16 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
         site: text("site").as_deref().map(parse_site).transpose()?,
         health: text("health").as_deref().map(parse_health).transpose()?,
         timeout: deadline.time,
-        scope: call.caller.access.tag.clone(),
+        scope: call.caller.access.scope.clone(),
     };
     let reply = timeout_at(deadline.at, call.app.sessions.list(request, call.permit())).await;
     let reply = reply.map_err(|_late| timeout_error())??;
-    let next = reply
-        .next
-        .map(|after| call.app.tokens.seal_cursor(call.caller.tenant, after));
+    let (tokens, tenant) = (&call.app.tokens, call.caller.tenant);
+    let next = reply.next.map(|after| match call.caller.access.scope {
+        // Prefixes have no index, so a page can end at any session of the tenant.
+        Some(KeyScope::Prefix(_)) => tokens.seal_hidden_cursor(tenant, after),
+        Some(KeyScope::Tag(_)) | None => tokens.seal_cursor(tenant, after),
+    });
     let body = answers::list_reply(&reply, Page { limit, offset }, next);
     let mut answer = Answer::json(StatusCode::OK, vec![body]);
     for filter in ["tag", "name", "site", "health"] {

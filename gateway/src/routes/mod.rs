@@ -83,7 +83,7 @@ async fn check_exists(app: &App, caller: &Identity, session: SessionId) -> Resul
 /// Reads a session, which makes it active in this month.
 async fn read_latest(app: &App, caller: &Identity, session: SessionId) -> Result<(), ApiError> {
     let request = ReadRequest {
-        tag: caller.access.tag.clone(),
+        scope: caller.access.scope.clone(),
         ..ReadRequest::new(caller.tenant, session, app.limits.request_timeout)
     };
     app.sessions.read(request, &NoPermit).await?;

@@ -19,13 +19,13 @@ pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     let request: NameInput = tenancy::parse_json(&body.bytes)?;
     let text = request.name.strip_prefix('@').unwrap_or(&request.name);
     let name: SessionName = text.parse().map_err(|_invalid| Code::InvalidName)?;
-    if call.caller.access.tag.is_some() {
+    if call.caller.access.scope.is_some() {
         check_exists(&call.app, &call.caller, session).await?;
     }
     let key = SessionKey::new(call.caller.tenant, session);
     let (policy, timeout) = (call.caller.access.policy(), call.deadline(0).time);
-    let tag = call.caller.access.tag.as_deref();
-    let given = by_name(&*call.app.sessions)?.give_name(key, &name, tag, policy, timeout);
+    let scope = call.caller.access.scope.as_ref();
+    let given = by_name(&*call.app.sessions)?.give_name(key, &name, scope, policy, timeout);
     given.await?;
     let mut answer = Answer::ok(&Named {
         outcome: outcome(session, Status::Named),

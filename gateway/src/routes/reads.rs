@@ -112,7 +112,7 @@ pub(super) async fn fetch(call: &Call, address: Address, known: &[Tag]) -> Resul
     let mut request = ReadRequest {
         consistency: call.consistency()?,
         known_versions: own.map(|tag| tag.version).collect(),
-        tag: call.caller.access.tag.clone(),
+        scope: call.caller.access.scope.clone(),
         ..ReadRequest::new(call.caller.tenant, SessionId::FIRST, deadline.time)
     };
     let (session, reply) = match address {

@@ -47,7 +47,7 @@ pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     };
     let deadline = call.deadline(0);
     let request = ReadRequest {
-        tag: call.caller.access.tag.clone(),
+        scope: call.caller.access.scope.clone(),
         revision: Some(version),
         ..ReadRequest::new(call.caller.tenant, session, deadline.time)
     };

@@ -1,6 +1,7 @@
 //! A row of the client listener's table, and the permissions that it can require.
 
 use http::Method;
+use model::scope::KeyScope;
 
 use super::handler::Handler;
 use super::operation::Operation;
@@ -10,11 +11,11 @@ use crate::error::ApiError;
 /// The scope that a key must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
-    /// One session. Every key has this scope, also one for a single session or for a tag.
+    /// One session. Every key has this scope, also one for a single session, a tag or a prefix.
     Session,
     /// Several sessions. A key for a single session does not have this scope.
     Sessions,
-    /// The whole tenant. A key for a tag does not have this scope either.
+    /// The whole tenant. A key for a tag or a prefix does not have this scope either.
     Tenant,
 }
 
@@ -48,7 +49,7 @@ impl RequiredPermissions {
             return Ok(());
         };
         let role = caller.permits(access);
-        let reaches = match (&caller.access.session, &caller.access.tag) {
+        let reaches = match (&caller.access.session, &caller.access.scope) {
             (Some(_), _) => Scope::Session,
             (None, Some(_)) => Scope::Sessions,
             (None, None) => Scope::Tenant,
@@ -56,13 +57,16 @@ impl RequiredPermissions {
         if reaches >= reach {
             return role;
         }
+        let has_prefix = matches!(caller.access.scope, Some(KeyScope::Prefix(_)));
+        let own = if has_prefix { "prefix" } else { reaches.name() };
         let needed = match reach {
+            Scope::Tenant if has_prefix => "a key without `prefix`",
             Scope::Tenant => "a key without `session` and `tag`",
             Scope::Session | Scope::Sessions => "a key without `session`",
         };
         let error = ApiError::missing_scope(&caller.access, needed, role.err());
         Err(error.with(|details| {
-            details.scope = Some(reaches.name().into());
+            details.scope = Some(own.into());
             details.required_scope = Some(reach.name().into());
         }))
     }

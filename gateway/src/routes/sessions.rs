@@ -334,12 +334,14 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
             wants_report: has_body,
             replaces_login: write.replaces_login,
             predecessor: None,
+            by: Some(call.caller.actor()),
             skip_unchanged: has_body && prefers(call, SKIP_UNCHANGED)? && !prefers(call, STRICT)?,
             lock: lock_token(call)?,
             ignores_lock: write.ignores_lock,
+            no_delete: call.caller.access.no_delete,
             by_site: write.sites.as_ref().map(|sites| sites.by_site.clone()),
         }),
-        tag: call.caller.access.tag.clone(),
+        scope: call.caller.access.scope.clone(),
     };
     let end = if creates {
         deadline.at

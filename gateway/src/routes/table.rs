@@ -52,6 +52,10 @@ const WRITE_SESSIONS: RequiredPermissions =
     RequiredPermissions::Key(Permission::Write, Scope::Sessions);
 const WRITE_TENANT: RequiredPermissions =
     RequiredPermissions::Key(Permission::Write, Scope::Tenant);
+const DELETE_SESSION: RequiredPermissions =
+    RequiredPermissions::Key(Permission::Delete, Scope::Session);
+const DELETE_IN_TENANT: RequiredPermissions =
+    RequiredPermissions::Key(Permission::Delete, Scope::Tenant);
 const MANAGE_TENANT: RequiredPermissions =
     RequiredPermissions::Key(Permission::Manage, Scope::Tenant);
 
@@ -142,7 +146,7 @@ pub const ROUTES: &[Route] = rows! {
         patchSession "Applies a JSON merge patch (RFC 7396). Null removes a field."
         .parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK]).body(merge_patch).errors(&[423])
         .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER]);
-    DELETE "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Delete,
+    DELETE "/api/v2/sessions/{id}" DELETE_SESSION Direct Handler::Delete,
         deleteSession "Deletes a session.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK]).errors(&[423])
         .answer(200, outcome!(Outcome, Deleted), &[TOKEN, LEADER]).answer(204, nothing, &[]);
     GET "/api/v2/sessions/{id}/stats" READ_SESSION Direct by_id!(reads::stats),
@@ -155,7 +159,7 @@ pub const ROUTES: &[Route] = rows! {
         .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, URL]).answer(200, output_forms, &[ETAG, WARNING]);
     GET "/api/v2/sessions/{id}/conflicts" READ_TENANT Waiting by_id!(conflicts::list),
         listConflicts "Lists a session's conflicts: versions that only a lost region had.".ok(json::<Conflicts>);
-    POST "/api/v2/sessions/{id}/conflicts/{version}" WRITE_TENANT Waiting by_id!(conflicts::choose),
+    POST "/api/v2/sessions/{id}/conflicts/{version}" DELETE_IN_TENANT Waiting by_id!(conflicts::choose),
         chooseConflict "Resolves a conflict: keeps the current version, or restores the lost one."
         .parameters(&[IF_MATCH]).body(json::<ConflictInput>).ok(outcome!(Outcome, Chosen)).errors(&[451]);
     PUT "/api/v2/sessions/{id}/name" WRITE_SESSIONS Waiting by_id!(names::give),
@@ -164,13 +168,13 @@ pub const ROUTES: &[Route] = rows! {
     POST "/api/v2/sessions/{id}/move" WRITE_SESSION Waiting by_id!(home::relocate),
         moveSession "Moves a session to another region."
         .body(json::<MoveInput>).answer(200, outcome!(Moved, Moved), &[ETAG]).errors(&[451]);
-    POST "/api/v2/sessions/{id}/erase" WRITE_SESSION Control plain!(erase::erase),
+    POST "/api/v2/sessions/{id}/erase" DELETE_SESSION Control plain!(erase::erase),
         eraseSession "Destroys a live or deleted session and its encryption key. This cannot be undone."
         .parameters(&[IF_MATCH, IDEMPOTENCY]).ok(json::<SessionReceipt>);
     GET "/api/v2/sessions/{id}/erase" READ_SESSION Control by_id!(erase::show),
         showErasure "Returns the receipt of a session's erasure.".ok(json::<SessionReceipt>);
     POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting plain!(erase::undelete),
-        undeleteSession "Restores a session that was deleted in the last 7 days. Keys limited to a tag cannot use it."
+        undeleteSession "Restores a session that was deleted in the last 7 days. Keys limited to a tag or a prefix cannot use it."
         .answer(200, outcome!(Outcome, Undeleted), &[ETAG, WARNING]).errors(&[412]);
     // The name is not resolved first: a repeated request must find the session of its first try.
     POST "/api/v2/sessions/{id}/clean" WRITE_SESSION Direct plain!(sessions::clean),

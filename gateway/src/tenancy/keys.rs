@@ -6,9 +6,11 @@ use api::keys::{
     AddedKey, Key, KeyInput, Keys, MadeKey, RevokedKey, RevokedStatus, RotateInput, SessionKeyInput,
 };
 use api::to_json;
+use interface::Failure;
 use model::date::format_date;
 use model::format::Format;
 use model::id::{NodeId, SessionId, TenantId};
+use model::scope::{KeyScope, NamePrefix};
 use model::tenant::key::MAX_SESSION_KEYS;
 use model::tenant::service::{Access, NewKey, Propagation, Tenancy};
 use model::tenant::{ApiKey, KeyHash, KeyId, Tenant, is_sealed};
@@ -46,7 +48,7 @@ pub(crate) async fn make_key(
     request: KeyInput,
     may_bring: bool,
 ) -> Result<AddedKey, ApiError> {
-    let tenant = of.id;
+    let (tenant, scope) = (of.id, scope_of(&request)?);
     let bad = |text: &'static str| ApiError::new(Code::InvalidRequest, text);
     let brought = match request.hash {
         None => None,
@@ -88,7 +90,8 @@ pub(crate) async fn make_key(
             of.member_like(&name)
                 .map_or(name, |known| known.name.clone())
         }),
-        tag: request.tag,
+        scope,
+        no_delete: request.no_delete,
         session,
         calls_per_second: request.calls_per_second,
         lifetime: lifetime.transpose()?,
@@ -102,13 +105,43 @@ pub(crate) async fn make_key(
 }
 
 async fn make(admin: &AuditedAdmin<'_>, new: NewKey) -> Result<(ApiKey, Propagation), ApiError> {
-    let (tenant, role) = (new.tenant, to_json(&new.role));
-    let on = format!("{}, {role}, {}", new.id, new.name);
     // The check does not use the time.
-    let checked = new.clone().record(UnixMillis(0)).check(Format::OLDEST);
+    let key = new.clone().record(UnixMillis(0));
+    let checked = key.check(Format::OLDEST);
     checked.map_err(|why| ApiError::new(Code::InvalidRequest, why))?;
-    let made = admin.tenancy.make_key(new);
-    admin.grant(tenant, "key.make", &on, made).await
+    if key.needs_key_limits() && admin.tenancy.format() < Format::KEY_LIMITS {
+        return Err(Failure::Upgrading.into());
+    }
+    let (on, made) = (audit_target(&key), admin.tenancy.make_key(new));
+    admin.grant(key.tenant, "key.make", &on, made).await
+}
+
+/// The scope that a request asks for.
+fn scope_of(request: &KeyInput) -> Result<Option<KeyScope>, ApiError> {
+    let Some(prefix) = &request.prefix else {
+        return Ok(request.tag.clone().map(KeyScope::Tag));
+    };
+    if request.tag.is_some() || request.session.is_some() {
+        let text = "`prefix` excludes `tag` and `session`: give one of them";
+        return Err(ApiError::new(Code::InvalidRequest, text));
+    }
+    let prefix = prefix.parse::<NamePrefix>().map_err(|why| {
+        let text = format!("`prefix` must be the beginning of a name, as in `ci.*`: {why}");
+        ApiError::new(Code::InvalidRequest, text)
+    })?;
+    Ok(Some(KeyScope::Prefix(Box::new(prefix))))
+}
+
+fn prefix_of(key: &ApiKey) -> Option<String> {
+    Some(key.scope.as_ref()?.prefix()?.to_string())
+}
+
+/// A new key in the audit log. The limits stand with the role, so that a name can neither imitate them nor cut them off.
+fn audit_target(key: &ApiKey) -> String {
+    let role = to_json(&key.role);
+    let names = prefix_of(key).map_or_else(String::new, |prefix| format!(" for {prefix}"));
+    let no_delete = if key.no_delete.0 { " noDelete" } else { "" };
+    format!("{}, {role}{names}{no_delete}, {}", key.id, key.name)
 }
 
 /// Creates a key for a single session. It permits no more than the key that creates it, belongs to the same member, and
@@ -135,7 +168,8 @@ pub(crate) async fn make_session_key(
         name: format!("session {session}"),
         role: request.role.min(maker.role),
         member: maker.member.clone(),
-        tag: None,
+        scope: maker.scope.clone(),
+        no_delete: maker.no_delete,
         session: Some(session),
         calls_per_second: maker.calls_per_second,
         lifetime: Some(lifetime.min(left)),
@@ -245,7 +279,9 @@ fn shown(key: &ApiKey) -> Key {
         name: key.name.clone(),
         role: key.role.into(),
         member: key.member.clone(),
-        tag: key.tag.clone(),
+        tag: key.scope.as_ref().and_then(KeyScope::tag).cloned(),
+        prefix: prefix_of(key),
+        no_delete: key.no_delete.0,
         session: key.session.map(|session| session.to_string()),
         calls_per_second: key.calls_per_second,
         created: format_date(key.created),

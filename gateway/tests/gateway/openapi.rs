@@ -123,13 +123,14 @@ fn route_line(route: &Route) -> String {
             match permission {
                 Permission::Read => "reader",
                 Permission::Write => "member",
+                Permission::Delete => "member without `noDelete`",
                 Permission::Manage => "owner",
             },
             match scope {
-                // Its handler refuses keys for a tag.
+                // Its handler refuses keys for a tag or a prefix.
                 Scope::Session if route.operation.id == "undeleteSession" => "session",
-                Scope::Session => "tag, session",
-                Scope::Sessions => "tag",
+                Scope::Session => "tag, prefix, session",
+                Scope::Sessions => "tag, prefix",
                 Scope::Tenant => "none",
             },
         ),

@@ -73,6 +73,7 @@ pspd tenant erase acme --wait
 pspd key ls
 pspd key ls acme -o json
 pspd key make --name ci --role reader
+pspd key make --name agents --prefix 'ci.*' --no-delete
 pspd key make acme --name admin --role owner
 pspd key rotate 5f0c2b7a9d3e41c8 --grace-seconds 600
 pspd key rotate-sealing acme

@@ -159,6 +159,7 @@ const fn is_lasting(refused: &Refused) -> bool {
         | Refused::StorageLimit { .. }
         | Refused::SpendingCap { .. }
         | Refused::OutOfScope
+        | Refused::NoDelete(_)
         | Refused::NoRevision
         | Refused::Residency
         | Refused::Erased

@@ -10,6 +10,7 @@ use super::serve::DEFAULT_SOURCE;
 use super::sharing::Health;
 use super::text::push_json;
 use primitives::date::format_date;
+use primitives::scope::KeyScope;
 
 /// Maximum length of a name or a description in a list, in bytes.
 const MAX_TEXT_BYTES: usize = 1024;
@@ -212,6 +213,12 @@ pub(crate) fn push_number(out: &mut Vec<u8>, name: &str, number: u64) {
 }
 
 impl Summary {
+    /// Whether the session exists for an API key with this scope.
+    #[must_use]
+    pub fn is_in(&self, scope: Option<&KeyScope>) -> bool {
+        scope.is_none_or(|scope| scope.contains(self.unique_name.as_ref(), &self.tags))
+    }
+
     pub(crate) fn set_name(&mut self, name: &str) {
         self.name = cut(name, MAX_TEXT_BYTES);
     }

@@ -10,6 +10,7 @@
     clippy::wildcard_enum_match_arm
 )]
 
+mod history;
 mod list;
 mod names;
 mod permit;
@@ -17,6 +18,7 @@ mod sharing;
 mod write_op;
 mod write_options;
 
+pub use history::{History, HistoryEntry, MAX_NOTED_SITES, Rollback, RollbackTarget, VersionNote};
 pub use list::{Cursor, ListReply, ListRequest, ListedSession};
 pub use model::service::{ExpiredSession, Failure, GatewayInfo, NameState, Receipt, Refused};
 pub use names::{LastSession, NamedRead, NamedSessions, NamedWrite};
@@ -33,6 +35,7 @@ use bincode::{Decode, Encode};
 use document::{CleanReport, Sections};
 use futures::Stream;
 use model::id::{RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
+use model::scope::KeyScope;
 use model::shard::{IdempotencyTag, Revision};
 use model::tagged::Added;
 use model::tenant::Policy;
@@ -61,8 +64,8 @@ pub struct WriteRequest {
     pub policy: Policy,
     /// What a leader of release 0.9.0 or earlier does not know. It gets the request without them.
     pub options: Added<WriteOptions>,
-    /// If set, the caller can only see sessions with this tag.
-    pub tag: Option<String>,
+    /// If set, the caller can only see these sessions.
+    pub scope: Option<KeyScope>,
 }
 
 impl WriteRequest {
@@ -80,7 +83,7 @@ impl WriteRequest {
             want_document: false,
             policy: Policy::default(),
             options: Added::default(),
-            tag: None,
+            scope: None,
         }
     }
 }
@@ -145,8 +148,8 @@ pub struct ReadRequest {
     pub known_versions: Vec<Version>,
     /// The time limit.
     pub timeout: Duration,
-    /// If set, the caller can only see sessions with this tag.
-    pub tag: Option<String>,
+    /// If set, the caller can only see these sessions.
+    pub scope: Option<KeyScope>,
     /// The older version to read instead of the current one.
     pub revision: Option<Version>,
 }
@@ -162,7 +165,7 @@ impl ReadRequest {
             at_least: None,
             known_versions: Vec::new(),
             timeout,
-            tag: None,
+            scope: None,
             revision: None,
         }
     }
@@ -345,6 +348,14 @@ pub trait Sessions: Send + Sync + 'static {
         _timeout: Duration,
     ) -> Result<Vec<(Version, Revision)>, Failure> {
         Ok(Vec::new())
+    }
+
+    /// The current and the older versions with their notes. The caller checks as for [`Self::revisions`].
+    ///
+    /// # Errors
+    /// See [`Failure`]; [`Failure::Upgrading`] before format 15.
+    async fn history(&self, _key: SessionKey, _timeout: Duration) -> Result<History, Failure> {
+        Err(Failure::Upgrading)
     }
 
     /// Moves a session to another region. Its content stays the same, in a new epoch.

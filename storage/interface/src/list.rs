@@ -6,6 +6,7 @@ use bincode::{Decode, Encode};
 use document::Summary;
 use document::sharing::Health;
 use model::id::{RegionId, SessionId, TenantId, Version};
+use model::scope::KeyScope;
 use model::time::UnixMillis;
 
 /// The end of a page of a list.
@@ -36,8 +37,8 @@ pub struct ListRequest {
     pub site: Option<String>,
     /// Lists only sessions in which a site has this health; with `site`, that site. Needs format 15.
     pub health: Option<Health>,
-    /// If set, the caller can only see sessions with this tag.
-    pub scope: Option<String>,
+    /// If set, the caller can only see these sessions.
+    pub scope: Option<KeyScope>,
     /// The time limit.
     pub timeout: Duration,
 }

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use super::{Failure, ReadReply, ReadRequest, RunPermit, WriteReply, WriteRequest};
 use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::name::SessionName;
+use model::scope::KeyScope;
 use model::shard::IdempotencyTag;
 use model::tenant::Policy;
 
@@ -117,7 +118,7 @@ pub trait NamedSessions: Send + Sync {
     ) -> Result<SessionId, Failure>;
 
     /// Gives a name to a session that has none. The call can be repeated. The caller must have checked that the client
-    /// may change the session. `tag`: the tag to which the client's API key is limited.
+    /// may change the session. `scope`: the sessions to which the client's API key is limited.
     ///
     /// # Errors
     /// See [`Failure`]; [`Refused::NameTaken`](super::Refused::NameTaken) and
@@ -126,7 +127,7 @@ pub trait NamedSessions: Send + Sync {
         &self,
         key: SessionKey,
         name: &SessionName,
-        tag: Option<&str>,
+        scope: Option<&KeyScope>,
         policy: Policy,
         timeout: Duration,
     ) -> Result<(), Failure>;

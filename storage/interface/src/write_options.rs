@@ -1,10 +1,13 @@
 //! The options of a write, and the leader's report of it. Both are new in release 0.10.0. Only the fields of
 //! sharing need a format, which is 15.
 
-use document::sharing::SaveBySite;
+use std::sync::Arc;
+
+use document::sharing::{RollbackReport, SaveBySite};
 use model::service::ExpiredSession;
 use model::sharing::LockToken;
 use model::tagged_fields;
+use model::tenant::Actor;
 
 use crate::sharing::SharingReport;
 
@@ -26,10 +29,15 @@ pub struct WriteOptions {
     pub by_site: Option<Box<SaveBySite>>,
     /// For the `Delete` that checks the condition of an erasure: whether it needs no token.
     pub ignores_lock: bool,
+    /// The caller. `None` for a write of the system. Before format 15, the store removes it.
+    pub by: Option<Arc<Actor>>,
+    /// Whether the caller's key may not destroy the session. Needs format 15.
+    pub no_delete: bool,
 }
 
 tagged_fields!(WriteOptions {} optional {
-    1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged, 5: lock, 6: by_site, 7: ignores_lock
+    1: wants_report, 2: replaces_login, 3: predecessor, 4: skip_unchanged, 5: lock, 6: by_site, 7: ignores_lock,
+    8: by, 9: no_delete
 });
 
 /// What the leader has noticed in a write.
@@ -43,6 +51,8 @@ pub struct WriteReport {
     pub kept: Vec<String>,
     /// The answer to a [`ShareOp`](crate::ShareOp).
     pub sharing: Option<Box<SharingReport>>,
+    /// What a [`Rollback`](crate::Rollback) has done.
+    pub rollback: Option<Box<RollbackReport>>,
 }
 
-tagged_fields!(WriteReport {} optional { 1: warnings, 2: is_skipped, 3: kept, 4: sharing });
+tagged_fields!(WriteReport {} optional { 1: warnings, 2: is_skipped, 3: kept, 4: sharing, 5: rollback });

@@ -12,7 +12,7 @@
 //! | 12 | pspd 0.7.0 | targets of groups, draining nodes, join tokens for several nodes |
 //! | 13 | pspd 0.8.0 | periods of plans, stored invoices, exact spending caps |
 //! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
-//! | 15 | pspd 0.10.0, not released | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables |
+//! | 15 | pspd 0.10.0, not released | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -33,7 +33,7 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 const BEFORE_ENTRIES: u16 = 5;
 
 /// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
-pub const DRAFT: Option<u16> = Some(3);
+pub const DRAFT: Option<u16> = Some(4);
 
 /// The number of a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,9 +95,16 @@ impl Format {
     pub const EQUAL_VERSIONS: Self = Self(15);
     /// The first format in which a session's summary says that an API key for a tag has created it.
     pub const CREATOR_TAGS: Self = Self(15);
+    /// The first format in which an API key can be limited to a prefix of names, or be unable to delete.
+    pub const KEY_LIMITS: Self = Self(15);
     /// The first format in which sessions have locks, site tables and answers
     /// ([`SharingState`](crate::shard::SharingState)).
     pub const SHARING: Self = Self(15);
+    /// The first format in which a record lists its older versions, bodies are in slots ([`Key::BodySlot`]), versions
+    /// have notes, and good and daily versions are kept.
+    pub const VERSION_LISTS: Self = Self(15);
+    /// The first format with [`SessionEvent`](crate::shard::SessionEvent)s and alerts.
+    pub const SESSION_EVENTS: Self = Self(15);
 
     /// The draft of this format that this program writes; `None` if the format is released.
     #[must_use]

@@ -61,5 +61,6 @@ pub mod tenant;
 pub mod testing;
 
 pub use primitives::{
-    calendar, codec, date, id, limits, lru, name, sharing, tagged, tagged_fields, time, units,
+    calendar, codec, date, id, limits, lru, name, scope, sharing, tagged, tagged_fields, time,
+    units,
 };

@@ -61,7 +61,7 @@ pub enum Refused {
         /// The limit.
         cap: u32,
     },
-    /// The caller may only create sessions with its tag.
+    /// The caller may only use sessions in its scope.
     #[error("the session would be out of the key's scope")]
     OutOfScope,
     /// The tenant's sessions may not be in that region.
@@ -99,6 +99,9 @@ pub enum Refused {
     /// A lock, a refresh or a save by site is refused. Since format 15.
     #[error(transparent)]
     Sharing(#[from] SharingRefusal),
+    /// The write would destroy the session, which the caller's key may not. The text says how. Since format 15.
+    #[error("{0}")]
+    NoDelete(String),
 }
 
 /// Why a call has no result.

@@ -15,6 +15,7 @@ pub mod id;
 pub mod limits;
 pub mod lru;
 pub mod name;
+pub mod scope;
 pub mod sharing;
 pub mod tagged;
 pub mod time;

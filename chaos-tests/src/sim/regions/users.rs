@@ -118,7 +118,7 @@ pub(super) const fn read_request(
         at_least: None,
         known_versions: Vec::new(),
         timeout,
-        tag: None,
+        scope: None,
         revision: None,
     }
 }
@@ -190,7 +190,7 @@ impl User {
             want_document: self.dice.random_ratio(1, 2),
             policy: Policy::default(),
             options: Default::default(),
-            tag: None,
+            scope: None,
         }
     }
 

@@ -72,9 +72,10 @@ pub(super) fn request(
     let (not_after, op) = (app.clock.now().plus(time), WriteOp::Share(Box::new(op)));
     let request = WriteRequest {
         policy: caller.access.policy(),
-        tag: caller.access.tag.clone(),
+        scope: caller.access.scope.clone(),
         options: Added(WriteOptions {
             wants_report: true,
+            by: Some(caller.actor()),
             ..WriteOptions::default()
         }),
         ..WriteRequest::new(key, new_request_id(), not_after, op)

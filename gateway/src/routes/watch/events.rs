@@ -87,7 +87,7 @@ async fn last_version(call: &Call, session: SessionId) -> Result<Option<Version>
 /// Whether a session is known to have a later version, so that a watch after `version` begins with an event.
 async fn is_past(call: &Call, session: SessionId, version: Version) -> bool {
     let request = ReadRequest {
-        tag: call.caller.access.tag.clone(),
+        scope: call.caller.access.scope.clone(),
         ..ReadRequest::new(call.caller.tenant, session, call.app.limits.request_timeout)
     };
     let read = call.app.sessions.read(request, &NoPermit).await;

@@ -5,8 +5,8 @@
 //! - Watches, subscriptions and messages are limited, and memory for a message is reserved before it is created.
 //! - A client that does not accept a message in time is disconnected. So is one that does not answer pings.
 //! - When the node drains, its watches end. Clients resume at another node from the last version.
-//! - A watch ends within a second after its key becomes invalid, and says so. With a key for a tag, it ends when the
-//!   session loses that tag.
+//! - A watch ends within a second after its key becomes invalid, and says so. It also ends when the session leaves the
+//!   key's scope.
 //! - Each session that is delivered counts, and is billed, as a read.
 
 mod events;
@@ -123,8 +123,8 @@ async fn changes(
     if only.is_some_and(|only| only != session) {
         return Err(Code::SessionNotFound.into());
     }
-    let tag = caller.access.tag.clone();
-    if tag.is_some() {
+    let scope = caller.access.scope.clone();
+    if scope.is_some() {
         check_exists(app, caller, session).await?;
     }
     let asked = timeout(
@@ -133,11 +133,11 @@ async fn changes(
     );
     let late = |_late| ApiError::retry(Code::Unavailable, Duration::from_secs(1));
     let watch = asked.await.map_err(late)??;
-    let Some(tag) = tag else {
+    let Some(scope) = scope else {
         return Ok(watch);
     };
     let is_in_scope = move |change: &WatchEvent| match change {
-        WatchEvent::Updated { stored, .. } => stored.sections.summary().tags.contains(&tag),
+        WatchEvent::Updated { stored, .. } => stored.sections.summary().is_in(Some(&scope)),
         WatchEvent::Deleted { .. } | WatchEvent::Expired { .. } => true,
     };
     let changes = watch.changes;

@@ -3,6 +3,7 @@
 //! | file | what |
 //! |---|---|
 //! | `keys.rs` | roles, scopes and expiry of keys; the operator's key |
+//! | `limited_keys.rs` | how keys with `prefix` or `noDelete` are made, rotated and audited |
 //! | `limits.rs` | limits of sessions, calls and spending |
 //! | `refusals.rs` | refusals say which limit, key, role or region is the cause, and what to do |
 //! | `usage.rs` | exports and invoices |
@@ -16,6 +17,7 @@
 mod audit;
 mod isolation;
 mod keys;
+mod limited_keys;
 mod limits;
 mod oracle;
 mod refusals;

@@ -18,15 +18,15 @@ POST /api/v2/sessions write sessions
 GET /api/v2/sessions/{id} read session
 PUT /api/v2/sessions/{id} write session
 PATCH /api/v2/sessions/{id} write session
-DELETE /api/v2/sessions/{id} write session
+DELETE /api/v2/sessions/{id} delete session
 GET /api/v2/sessions/{id}/stats read session
 GET /api/v2/sessions/{id}/revisions read session
 GET /api/v2/sessions/{id}/revisions/{version} read session
 GET /api/v2/sessions/{id}/conflicts read tenant
-POST /api/v2/sessions/{id}/conflicts/{version} write tenant
+POST /api/v2/sessions/{id}/conflicts/{version} delete tenant
 PUT /api/v2/sessions/{id}/name write sessions
 POST /api/v2/sessions/{id}/move write session
-POST /api/v2/sessions/{id}/erase write session
+POST /api/v2/sessions/{id}/erase delete session
 GET /api/v2/sessions/{id}/erase read session
 POST /api/v2/sessions/{id}/undelete write session
 POST /api/v2/sessions/{id}/clean write session
@@ -75,6 +75,7 @@ fn shown(route: &Route) -> String {
             let access = match access {
                 Permission::Read => "read",
                 Permission::Write => "write",
+                Permission::Delete => "delete",
                 Permission::Manage => "own",
             };
             let reach = match reach {
@@ -116,11 +117,15 @@ async fn no_route_accepts_a_key_without_the_needed_permission() {
     let member = of(json!({"name": "m"})).await;
     let tagged = of(json!({"name": "t", "role": "owner", "tag": "t"})).await;
     let single = of(json!({"name": "s", "role": "owner", "session": session})).await;
+    let saver = of(json!({"name": "n", "noDelete": true})).await;
+    let prefixed = of(json!({"name": "p", "role": "owner", "prefix": "ci.*"})).await;
     let keys = [
         (reader, 0, Scope::Tenant),
-        (member, 1, Scope::Tenant),
-        (tagged, 2, Scope::Sessions),
-        (single, 2, Scope::Session),
+        (saver, 1, Scope::Tenant),
+        (member, 2, Scope::Tenant),
+        (prefixed, 3, Scope::Sessions),
+        (tagged, 3, Scope::Sessions),
+        (single, 3, Scope::Session),
     ];
     for route in ROUTES {
         let path = route.path.replace("{id}", &session);

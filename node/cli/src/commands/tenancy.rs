@@ -136,7 +136,16 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
                 return pretty(&listed, None);
             }
             let heads = [
-                "ID", "NAME", "ROLE", "TAG", "MEMBER", "CREATED", "EXPIRES", "REVOKED",
+                "ID",
+                "NAME",
+                "ROLE",
+                "TAG",
+                "MEMBER",
+                "CREATED",
+                "EXPIRES",
+                "REVOKED",
+                "PREFIX",
+                "NO-DELETE",
             ];
             let rows = typed::<Keys>(&listed)?.keys.into_iter().map(|key| {
                 cells![
@@ -147,7 +156,9 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
                     key.member,
                     key.created,
                     key.expires,
-                    key.revoked
+                    key.revoked,
+                    key.prefix,
+                    key.no_delete
                 ]
             });
             return table(heads, rows);
@@ -157,12 +168,16 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
             name,
             role,
             tag,
+            prefix,
+            no_delete,
             member,
             calls_per_second,
             expires_in_seconds,
         } => {
             let settings = KeyInput {
                 tag,
+                prefix,
+                no_delete,
                 member,
                 calls_per_second,
                 expires_in_seconds,

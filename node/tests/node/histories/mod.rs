@@ -9,6 +9,7 @@
 
 mod expected;
 mod hooks;
+mod limited_keys;
 mod name_cases;
 mod names;
 mod player;

@@ -7,17 +7,17 @@ use serde_json::{Value, json};
 
 use super::served::{Answer, Served};
 
-const HOUR: Duration = Duration::from_hours(1);
-const PAST: &str = "2020-01-01T00:00:00Z";
+pub(super) const HOUR: Duration = Duration::from_hours(1);
+pub(super) const PAST: &str = "2020-01-01T00:00:00Z";
 
 /// A tenant of a cluster in memory, with an owner's key.
-struct Tenant {
-    served: Served,
-    owner: String,
+pub(super) struct Tenant {
+    pub(super) served: Served,
+    pub(super) owner: String,
 }
 
 impl Tenant {
-    async fn with_retention(retention: Value) -> Self {
+    pub(super) async fn with_retention(retention: Value) -> Self {
         let served = Served::start().await;
         let tenant = json!({"name": "acme", "plan": "payg"});
         served.operate(Method::POST, "tenants", &tenant).await;
@@ -29,13 +29,19 @@ impl Tenant {
         tenant
     }
 
-    async fn key(&self, key: Value) -> String {
+    pub(super) async fn key(&self, key: Value) -> String {
         let made = self.served.operate(Method::POST, "tenants/acme/keys", &key);
         made.await["key"].as_str().unwrap().to_owned()
     }
 
     /// Sends a request such as `PUT /@shop`, for a path under `/api/v2/sessions`.
-    async fn send(&self, key: &str, line: &str, headers: &[(&str, &str)], body: &Value) -> Answer {
+    pub(super) async fn send(
+        &self,
+        key: &str,
+        line: &str,
+        headers: &[(&str, &str)],
+        body: &Value,
+    ) -> Answer {
         let (method, path) = line.split_once(' ').unwrap();
         let (method, path) = (method.parse().unwrap(), format!("sessions{path}"));
         let headers = headers.iter().map(|(name, it)| (*name, (*it).to_owned()));
@@ -43,11 +49,11 @@ impl Tenant {
         self.served.ask(key, method, &path, &headers, body).await
     }
 
-    async fn ask(&self, line: &str, body: &Value) -> Answer {
+    pub(super) async fn ask(&self, line: &str, body: &Value) -> Answer {
         self.send(&self.owner, line, &[], body).await
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    pub(super) async fn get(&self, path: &str) -> Answer {
         self.ask(&format!("GET {path}"), &Value::Null).await
     }
 
@@ -84,7 +90,7 @@ impl Tenant {
     }
 
     /// The value of the first cookie at this path.
-    async fn cookie(&self, path: &str) -> Value {
+    pub(super) async fn cookie(&self, path: &str) -> Value {
         let loaded = self.get(path).await;
         assert_eq!(loaded.status, 200, "{path}: {loaded:?}");
         loaded.json()["cookies"][0]["value"].clone()
@@ -96,7 +102,7 @@ fn cookie(value: &str, domain: &str) -> Value {
 }
 
 /// A storage state, which is also a PSP document.
-fn login(value: &str) -> Value {
+pub(super) fn login(value: &str) -> Value {
     json!({"cookies": [cookie(value, "shop.test")], "origins": []})
 }
 

@@ -266,6 +266,12 @@ impl ApiKeys {
         command: &Command,
         deadline: Instant,
     ) -> Result<(), TryError> {
+        if let Command::ApiKey(KeyCommand::Make { key, .. } | KeyCommand::Restore { key, .. }) =
+            command
+            && key.needs_key_limits()
+        {
+            self.node.needs_format(Format::KEY_LIMITS)?;
+        }
         let group = placement::directory_group(region);
         match self
             .proposer

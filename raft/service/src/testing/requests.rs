@@ -53,7 +53,7 @@ pub(crate) fn read_current(
         at_least: None,
         known_versions: Vec::new(),
         timeout: Duration::from_secs(5),
-        tag: None,
+        scope: None,
         revision: None,
     }
 }
@@ -83,7 +83,8 @@ pub(crate) fn new_key(tenant: TenantId) -> NewKey {
         name: "a key".to_owned(),
         role: Role::Member,
         member: None,
-        tag: None,
+        scope: None,
+        no_delete: false,
         session: None,
         calls_per_second: None,
         lifetime: None,

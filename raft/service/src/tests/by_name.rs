@@ -9,6 +9,7 @@ use model::id::{NodeId, SessionKey};
 use model::limits::{NAME_CLAIM_TTL, TOMBSTONE_TTL};
 use model::name::SessionName;
 use model::placement;
+use model::scope::KeyScope;
 use model::shard::{Command, FormerSession, IdempotencyTag, NameToken, name_bindings};
 use model::state::{Key, StateWrite};
 
@@ -265,6 +266,7 @@ async fn a_session_that_comes_back_unnoticed_gives_way_to_the_one_that_has_its_n
     let new = save(&region, 2, "new").await;
     // As after a takeover, or after the death of the node that undeleted it.
     region.group(old).commit(Command::Undelete {
+        by: model::tagged::Added::default(),
         tenant: TENANT,
         session: old,
         policy: Policy::default(),
@@ -336,7 +338,8 @@ async fn a_restricted_key_reaches_no_other_session_by_name() {
         let mut write = by_name(&region, WriteOp::Put(blob(r#"{"tags":["own"]}"#)));
         let mut read = named_read();
         (write.only, read.only) = (only, only);
-        (write.request.tag, read.request.tag) = (tag.clone(), tag);
+        let scope = tag.map(KeyScope::Tag);
+        (write.request.scope, read.request.scope) = (scope.clone(), scope);
         assert_eq!(region.write_named(1, write).await.unwrap_err(), not_found);
         assert_eq!(region.read_named(1, read).await.unwrap_err(), not_found);
     }

@@ -2,6 +2,7 @@
 
 use interface::{NoPermit, Refused};
 use model::id::NodeId;
+use model::scope::KeyScope;
 use model::state::{Key, StateWrite};
 
 use super::*;
@@ -267,7 +268,7 @@ async fn older_versions_are_read_as_they_were_where_the_plan_keeps_them() {
         let name = async |number, tag: Option<&str>| {
             let mut request = read_request(session);
             request.revision = Some(version(number));
-            request.tag = tag.map(str::to_owned);
+            request.scope = tag.map(str::to_owned).map(KeyScope::Tag);
             match service.read(request, &NoPermit).await? {
                 ReadReply::Found { stored, .. } => Ok(stored.sections.summary().name.clone()),
                 ReadReply::Unchanged { .. } => panic!("it was not known"),

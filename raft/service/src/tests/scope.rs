@@ -1,6 +1,7 @@
 //! API keys for a tag: sessions without the tag do not exist for them.
 
 use interface::Refused;
+use model::scope::KeyScope;
 use model::shard::IdempotencyTag;
 
 use super::*;
@@ -10,7 +11,7 @@ async fn a_key_for_a_tag_learns_nothing_of_a_session_that_has_left_it() {
     let region = region(1, 1);
     let session = create_session(&region, r#"{"tags":["mine"]}"#).await;
     let scoped = |op| WriteRequest {
-        tag: Some("mine".to_owned()),
+        scope: Some(KeyScope::Tag("mine".to_owned())),
         ..write(&region, session, op)
     };
     let mut first = scoped(WriteOp::Put(blob(r#"{"name":"seen"}"#)));

@@ -1,9 +1,13 @@
 //! What an API key permits.
 
+use std::sync::Arc;
+
 use super::{
-    ApiKey, KeyId, Limits, Plans, Policy, ReplicationKind, Residency, Retention, Role, Tenant,
+    Actor, ApiKey, KeyId, Limits, Plans, Policy, ReplicationKind, Residency, Retention, Role,
+    Tenant,
 };
 use crate::id::{SessionId, TenantId};
+use crate::scope::KeyScope;
 use crate::time::UnixMillis;
 
 /// What an API key permits now, by its own record, its member, its tenant and the tenant's plan.
@@ -13,12 +17,16 @@ pub struct Access {
     pub tenant: TenantId,
     /// The key's id.
     pub key: KeyId,
+    /// The key, as a session's history names it.
+    pub actor: Arc<Actor>,
     /// The key's role, limited by that of its member.
     pub role: Role,
     /// The member to whom the key belongs. The name is as in the tenant's record, so it may be sealed.
     pub member: Option<String>,
-    /// If set, the key can only see sessions with this tag.
-    pub tag: Option<String>,
+    /// If set, the key can only see these sessions.
+    pub scope: Option<KeyScope>,
+    /// Whether the key is refused what would destroy a session.
+    pub no_delete: bool,
     /// If set, the key can only see this session.
     pub session: Option<SessionId>,
     /// Maximum number of calls in a second with the key on one node.
@@ -49,9 +57,15 @@ impl Access {
         Some(Self {
             tenant: key.tenant,
             key: key.id,
+            actor: Arc::new(Actor {
+                key: Some(key.id),
+                name: key.name,
+                member: key.member.clone(),
+            }),
             role,
             member: key.member,
-            tag: key.tag,
+            scope: key.scope,
+            no_delete: key.no_delete.0,
             session: key.session,
             calls_per_second: key.calls_per_second,
             expires: key.expires,
@@ -65,13 +79,15 @@ impl Access {
 
     /// The access of a role to all of a tenant's sessions, without limits.
     #[must_use]
-    pub const fn unlimited(tenant: TenantId, key: KeyId, role: Role) -> Self {
+    pub fn unlimited(tenant: TenantId, key: KeyId, role: Role) -> Self {
         Self {
             tenant,
             key,
+            actor: Arc::default(),
             role,
             member: None,
-            tag: None,
+            scope: None,
+            no_delete: false,
             session: None,
             calls_per_second: None,
             expires: None,

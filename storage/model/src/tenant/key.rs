@@ -12,7 +12,9 @@ use utoipa::ToSchema;
 use crate::codec;
 use crate::format::Format;
 use crate::id::{InvalidId, SessionId, TenantId};
+use crate::scope::KeyScope;
 use crate::state::{self, Key, StateError, StateRead};
+use crate::tagged::Added;
 use crate::tenant::{Tenant, is_title, is_title_in};
 use crate::time::UnixMillis;
 
@@ -110,8 +112,10 @@ pub struct ApiKey {
     pub role: Role,
     /// The member to whom the key belongs, if any. The member's role limits the key, too.
     pub member: Option<String>,
-    /// If set, the key can only see sessions with this tag.
-    pub tag: Option<String>,
+    /// If set, the key can only see these sessions.
+    pub scope: Option<KeyScope>,
+    /// Whether the key is refused what would destroy a session.
+    pub no_delete: Added<bool>,
     /// If set, the key can only see this session.
     pub session: Option<SessionId>,
     /// Maximum number of calls in a second with this key on one node, also as a burst. `None`: only the tenant's limit
@@ -184,20 +188,31 @@ impl ApiKey {
             .collect()
     }
 
-    /// Checks the key's name, tag and limit in this format. A tag is never sealed, because it is compared with each
+    /// Checks the key's name, tag and limits in this format. A scope is never sealed, because it is compared with each
     /// request.
     ///
     /// # Errors
     /// The reason why the key is invalid.
     pub fn check(&self, format: Format) -> Result<(), &'static str> {
-        let tag = self.tag.as_ref().is_none_or(|tag| is_title(tag));
-        if !is_title_in(&self.name, format) || !tag {
+        let tag = self.scope.as_ref().and_then(KeyScope::tag);
+        if !is_title_in(&self.name, format) || tag.is_some_and(|tag| !is_title(tag)) {
             return Err("a key's name or tag has 1 to 200 bytes and no control characters");
         }
         if self.calls_per_second == Some(0) {
             return Err("callsPerSecond must be at least 1");
         }
+        if self.no_delete.0 && self.role == Role::Owner {
+            return Err(
+                "a key with `noDelete` cannot be an `owner`, which could create a key that deletes: use the role `member`",
+            );
+        }
         Ok(())
+    }
+
+    /// Whether the key has a limit that needs [`Format::KEY_LIMITS`].
+    #[must_use]
+    pub const fn needs_key_limits(&self) -> bool {
+        self.no_delete.0 || matches!(self.scope, Some(KeyScope::Prefix(_)))
     }
 
     /// Whether a plan can charge for the key: it has no member, may write, and is not for a single session.
@@ -255,5 +270,37 @@ impl KeyEnd {
             return Some(Self::MemberRemoved);
         }
         tenant.suspended.then_some(Self::TenantSuspended)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limits_of_a_key_have_fixed_bytes_that_an_older_program_refuses() {
+        let prefix = KeyScope::Prefix(Box::new("c*".parse().unwrap()));
+        for (scope, no_delete, limits) in [
+            (None, false, &[0_u8][..]),
+            (Some(KeyScope::Tag("c".to_owned())), false, &[1, 1, b'c']),
+            (Some(prefix), false, &[1, 0xFF, 1, 1, b'c']),
+            (None, true, &[0, 0xFF, 1]),
+        ] {
+            let key = ApiKey {
+                id: KeyId([7; 8]),
+                name: "k".to_owned(),
+                scope,
+                no_delete: Added(no_delete),
+                created: UnixMillis(0),
+                ..crate::testing::api_key(TenantId(2))
+            };
+            let bytes = [&[6_u8][..], &[7; 8], &[2, 1, b'k', 1, 0], limits, &[0; 6]].concat();
+            assert_eq!(codec::encode(&key), bytes);
+            assert_eq!(codec::decode::<ApiKey>(&bytes).unwrap(), key);
+            // Releases have the optional tag and the optional session in this place.
+            let older =
+                codec::decode::<([u8; 13], Option<String>, Option<SessionId>, [u8; 5])>(&bytes);
+            assert_eq!(older.is_err(), key.needs_key_limits());
+        }
     }
 }

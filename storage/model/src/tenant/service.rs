@@ -14,11 +14,13 @@ use crate::calendar::{Day, Month};
 use crate::format::Format;
 use crate::id::{NodeId, RegionId, SessionId, TenantId};
 use crate::meta::{TenantChange, TenantCommand};
+use crate::scope::KeyScope;
 use crate::service::{Failure, Receipt};
 use crate::shard::{
     AuditEvent, AuditRecord, CallCounts, CallsByRegion, LedgerHead, LedgerRecord, MissedCalls,
     MonthTotal, RecordSources, RefusedAction, RefusedEvent, Report,
 };
+use crate::tagged::Added;
 use crate::tenant::analytics::SessionAnalytics;
 use crate::tenant::invoice::Invoice;
 use crate::tenant::{
@@ -54,8 +56,10 @@ pub struct NewKey {
     pub role: Role,
     /// The member to whom the key belongs, if any.
     pub member: Option<String>,
-    /// If set, the key can only see sessions with this tag.
-    pub tag: Option<String>,
+    /// If set, the key can only see these sessions.
+    pub scope: Option<KeyScope>,
+    /// Whether the key is refused what would destroy a session.
+    pub no_delete: bool,
     /// If set, the key can only see this session.
     pub session: Option<SessionId>,
     /// Maximum number of calls in a second with the key on one node.
@@ -74,7 +78,8 @@ impl NewKey {
             name: self.name,
             role: self.role,
             member: self.member,
-            tag: self.tag,
+            scope: self.scope,
+            no_delete: Added(self.no_delete),
             session: self.session,
             calls_per_second: self.calls_per_second,
             created: now,

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use crate::id::TenantId;
 use crate::state::{Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::tenant::{ApiKey, KeyId, Role};
 use crate::time::UnixMillis;
 
@@ -24,7 +25,8 @@ pub fn api_key(tenant: TenantId) -> ApiKey {
         name: "deploy".to_owned(),
         role: Role::Member,
         member: None,
-        tag: None,
+        scope: None,
+        no_delete: Added(false),
         session: None,
         calls_per_second: None,
         created: UnixMillis(0),

@@ -211,6 +211,12 @@ pub(crate) enum KeyCommand {
         /// Limit the key to sessions with this tag.
         #[arg(long)]
         tag: Option<String>,
+        /// Limit the key to sessions whose name begins with this, as in 'ci.*'.
+        #[arg(long, conflicts_with = "tag")]
+        prefix: Option<String>,
+        /// The key may load and save, but not delete or erase a session, nor shorten its life.
+        #[arg(long)]
+        no_delete: bool,
         /// Member of the tenant to whom the key belongs.
         #[arg(long)]
         member: Option<String>,

@@ -8,6 +8,7 @@ use document::sharing::Health;
 use interface::WriteOp;
 use model::id::{RegionId, SessionId, TenantId, Version};
 use model::name::SessionName;
+use model::scope::KeyScope;
 use model::shard::{FormerSession, NameBinding};
 use model::tagged::Added;
 use model::time::UnixMillis;
@@ -27,7 +28,7 @@ pub(crate) struct PartRequest {
     pub(crate) tag: Option<String>,
     pub(crate) name: Option<String>,
     /// The requester can see only sessions with this tag.
-    pub(crate) scope: Option<String>,
+    pub(crate) scope: Option<KeyScope>,
     /// Most records to read.
     pub(crate) scan: usize,
     pub(crate) timeout: Duration,

@@ -27,6 +27,7 @@ pub(crate) fn share_op(request: &WriteRequest) -> Option<&ShareOp> {
 pub(crate) fn uses_sharing(request: &WriteRequest) -> bool {
     share_op(request).is_some()
         || request.options.lock.is_some()
+        || request.options.no_delete
         || request.options.by_site.is_some()
 }
 

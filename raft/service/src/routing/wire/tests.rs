@@ -25,7 +25,7 @@ fn write() -> Request {
         want_document: true,
         policy: Policy::default(),
         options: Added::default(),
-        tag: None,
+        scope: None,
     };
     Request::Write(request, Duration::from_secs(2))
 }
@@ -90,7 +90,7 @@ fn requests() -> Vec<Request> {
             at_least: None,
             known_versions: vec![Version::FIRST],
             timeout: Duration::from_secs(1),
-            tag: None,
+            scope: None,
             revision: None,
         }),
         Request::Count(TenantId(1), Duration::from_secs(1)),

@@ -25,6 +25,7 @@ use interface::{Cursor, Failure, ListReply, ListRequest, ListedSession, RunPermi
 use model::format::Format;
 use model::id::{GroupId, SessionId, TenantId};
 use model::limits::MAX_LIST;
+use model::scope::KeyScope;
 use model::shard::{self, IndexToken, ShardHead};
 use tokio::time::Instant;
 
@@ -56,7 +57,8 @@ impl PartRequest {
     /// The index token of a name or tag that all requested sessions have.
     fn index_token(&self, tokenizer: &IndexTokenizer) -> Option<IndexToken> {
         let name = self.name.iter().map(|name| tokenizer.of_name(name));
-        let tags = self.tag.iter().chain(&self.scope);
+        let of_scope = self.scope.as_ref().and_then(KeyScope::tag);
+        let tags = self.tag.iter().chain(of_scope);
         name.chain(tags.map(|tag| tokenizer.of_tag(tag))).next()
     }
 }

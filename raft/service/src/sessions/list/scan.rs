@@ -275,8 +275,8 @@ impl<V: StateRead> Reader<'_, V> {
         let session_key = SessionKey::new(request.tenant, session);
         let key = content::load_key(self.view, self.keys, session_key)?;
         let summary = content::open_summary(&key, session_key, &live.summary)?;
-        let tags = request.tag.iter().chain(&request.scope);
-        let matches = tags.into_iter().all(|tag| summary.tags.contains(tag))
+        let matches = summary.is_in(request.scope.as_ref())
+            && request.tag.iter().all(|tag| summary.tags.contains(tag))
             && request
                 .name
                 .as_ref()

@@ -42,6 +42,7 @@ use interface::{
 };
 use model::id::{SessionId, SessionKey, TenantId};
 use model::name::SessionName;
+use model::scope::KeyScope;
 use model::shard::IdempotencyTag;
 use model::tenant::Policy;
 
@@ -157,14 +158,14 @@ impl NamedSessions for Service {
         &self,
         key: SessionKey,
         name: &SessionName,
-        tag: Option<&str>,
+        scope: Option<&KeyScope>,
         policy: Policy,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let deadline = deadline_in(timeout);
         self.parts
             .names
-            .give_name(key, name, tag, policy, deadline)
+            .give_name(key, name, scope, policy, deadline)
             .await
     }
 }

@@ -8,6 +8,7 @@ use interface::{Failure, NameState, NoPermit, Refused, WriteRequest};
 use model::format::Format;
 use model::id::{SessionId, SessionKey, Version};
 use model::name::SessionName;
+use model::scope::KeyScope;
 use model::shard::{BindingBasis, NameBinding};
 use model::tenant::Policy;
 use tokio::time::Instant;
@@ -27,8 +28,8 @@ struct Naming<'a> {
     key: SessionKey,
     name: &'a SessionName,
     action: NameAction,
-    /// The tag to which the client's API key is limited.
-    tag: Option<&'a str>,
+    /// The sessions to which the client's API key is limited.
+    scope: Option<&'a KeyScope>,
     policy: Policy,
     deadline: Instant,
     /// The binding that it has stored for a session without a name.
@@ -41,12 +42,12 @@ impl Names {
         &self,
         key: SessionKey,
         name: &SessionName,
-        tag: Option<&str>,
+        scope: Option<&KeyScope>,
         policy: Policy,
         deadline: Instant,
     ) -> Result<(), Failure> {
         let mut naming = Naming::new(self, key, name, policy, deadline);
-        naming.tag = tag;
+        naming.scope = scope;
         naming.run().await
     }
 
@@ -83,7 +84,7 @@ impl<'a> Naming<'a> {
             key,
             name,
             action: NameAction::Give(name.clone()),
-            tag: None,
+            scope: None,
             policy,
             deadline,
             claim: None,
@@ -123,7 +124,7 @@ impl<'a> Naming<'a> {
         loop {
             let request = WriteRequest {
                 policy: self.policy,
-                tag: self.tag.map(str::to_owned),
+                scope: self.scope.cloned(),
                 ..names.empty_write(key, deadline)
             };
             let is_named = match state {

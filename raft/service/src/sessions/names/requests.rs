@@ -42,6 +42,10 @@ impl Names {
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
         let NamedWrite { name, request, .. } = &write;
+        // A claim or a placeholder has no summary by which its leader could check this.
+        if request.scope.iter().any(|scope| scope.excludes(name)) {
+            return Err(Refused::OutOfScope.into());
+        }
         let may_create = write.may_create && write.only.is_none() && can_create(request);
         let (action, birth) = if may_create {
             // A token belongs to the session or the placeholder that has the name already.

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use crate::billing::activations::Activations;
 use crate::core_parts::Core;
+use crate::encryption::content;
 use crate::error::{NotReadyReason, TryError, from_tick_error};
 use crate::node::local_node::LocalNode;
 use crate::node::permits::{release_if_far, release_when_slow};
@@ -363,6 +364,14 @@ impl Reads {
         if let Some(at) = live.expires
             && at <= ShardHead::load(view)?.log_time
         {
+            let scope = request.scope.as_ref();
+            if scope.is_some_and(|scope| !scope.is_expiry_probe()) {
+                let key = SessionKey::new(request.tenant, request.session);
+                let sealing_key = content::load_key(view, &self.node.keys, key)?;
+                if !content::open_summary(&sealing_key, key, &live.summary)?.is_in(scope) {
+                    return Err(Refused::NotFound.into());
+                }
+            }
             return Err(Refused::Expired { at }.into());
         }
         if let Some(old) = request.revision.filter(|old| *old != live.version) {
@@ -370,13 +379,12 @@ impl Reads {
         }
         let version = live.version;
         let knows = request.known_versions.contains(&version);
-        if knows && request.tag.is_none() {
+        if knows && request.scope.is_none() {
             return Ok(ReadReply::Unchanged { version, staleness });
         }
         let key = SessionKey::new(request.tenant, request.session);
         let plain = self.documents.open(view, key, live).await?;
-        let tags = &plain.sections.summary().tags;
-        if request.tag.as_ref().is_some_and(|tag| !tags.contains(tag)) {
+        if !plain.sections.summary().is_in(request.scope.as_ref()) {
             return Err(Refused::NotFound.into());
         }
         if knows {
@@ -390,7 +398,7 @@ impl Reads {
 }
 
 impl Reads {
-    /// Reads an older version. A key with a scope sees it if the session has the tag now and had it then.
+    /// Reads an older version. A key with a scope sees it if the session is in that scope now and was then.
     async fn read_old_version(
         &self,
         view: &View,
@@ -399,11 +407,8 @@ impl Reads {
         version: Version,
     ) -> Result<ReadReply, TryError> {
         let key = SessionKey::new(request.tenant, request.session);
-        let has = |sections: &Sections| {
-            let tag = request.tag.as_ref();
-            tag.is_none_or(|tag| sections.summary().tags.contains(tag))
-        };
-        if request.tag.is_some() && !has(&self.documents.open(view, key, live).await?.sections) {
+        let has = |sections: &Sections| sections.summary().is_in(request.scope.as_ref());
+        if request.scope.is_some() && !has(&self.documents.open(view, key, live).await?.sections) {
             return Err(Refused::NotFound.into());
         }
         let old = self.documents.open_revision(view, key, version).await?;

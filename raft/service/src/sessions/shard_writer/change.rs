@@ -87,8 +87,12 @@ impl ShardWriter {
         if let Some(Record::Live(live)) = &record {
             sites.check_base(live);
         }
+        let no_delete = job.request.options.no_delete;
         let work = move || {
             let merged = merge.change(&plain.sections, Expiry::default()).ok()?;
+            if no_delete && merged.document.sections.expires() != plain.sections.expires() {
+                return None;
+            }
             let merged = sites
                 .save(&node, &plain.key, &plain.sections, merged)
                 .ok()?;
@@ -195,6 +199,7 @@ impl ShardWriter {
         let merge = Merge::of(job, &self.node, now)?;
         let expiry = Expiry::of(live, job.request.policy.retention, now);
         let version = live.version;
+        let (no_delete, end) = (job.request.options.no_delete, live.expires);
         let may_skip = self.may_skip(job, live, &plain.sections, now)?;
         let node = Arc::clone(&self.node);
         let sharing = SharingBase::of(live.sharing(), &live.index_tokens);
@@ -205,6 +210,9 @@ impl ShardWriter {
             let merged = merged.map_err(|error| from_document_error(&error))?;
             if !merge.is_in_scope(&merged.document) {
                 return Err(Refused::OutOfScope.into());
+            }
+            if no_delete {
+                super::no_delete::check(&plain.sections, &merged, end, expiry, now)?;
             }
             if merged.needs_new_session {
                 let expired = Box::new(ExpiredSession {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use interface::{LockStatus, Refused, ShareOp, SharingReport, WriteOp};
 use model::id::{SessionKey, Version};
+use model::scope::KeyScope;
 use model::shard::{Live, Lock, LockUpdate, Record, ShardHead, Share, SharingState};
 use model::sharing::{LockToken, MAX_HOLDER_BYTES, MAX_LOCK_TTL, SharingRefusal};
 use model::time::UnixMillis;
@@ -51,7 +52,7 @@ pub(super) const fn check_not_moving(live: &Live) -> Result<(), TryError> {
     Ok(())
 }
 
-/// The refusal that names a holder. A placeholder has no tags, so a key for a tag does not get the name there.
+/// The refusal that names a holder. A key that does not see a placeholder does not get the name there.
 fn locked(
     job: &WriteJob<'_>,
     view: &View,
@@ -59,13 +60,22 @@ fn locked(
     until: UnixMillis,
 ) -> Result<SharingRefusal, TryError> {
     let SessionKey { tenant, session } = job.session_key();
-    if job.request.tag.is_some() && Record::load(view, tenant, session)?.is_none() {
+    if !job.sees_placeholder() && Record::load(view, tenant, session)?.is_none() {
         holder.clear();
     }
     Ok(SharingRefusal::Locked { holder, until })
 }
 
 impl WriteJob<'_> {
+    /// Whether a placeholder is in the scope of the client's key. It has no tags, and only a request by name knows its name.
+    pub(super) const fn sees_placeholder(&self) -> bool {
+        match self.request.scope {
+            None => true,
+            Some(KeyScope::Tag(_)) => false,
+            Some(KeyScope::Prefix(_)) => self.name.is_some(),
+        }
+    }
+
     /// Whether the write has the token of the live lock, has none while no lock lives, or needs none.
     pub(super) fn fits_lock(&self, state: &SharingState, now: UnixMillis) -> bool {
         state.live_lock(now).map(|lock| lock.token) == self.request.options.lock

@@ -10,6 +10,7 @@ use document::{CleanReport, DocumentError, LoginRule, PreparedDocument, Save, Sa
 use interface::{WriteOp, WriteOptions};
 use model::date::format_date;
 use model::format::Format;
+use model::scope::KeyScope;
 use model::shard::Live;
 use model::tenant::Retention;
 use model::time::UnixMillis;
@@ -125,9 +126,9 @@ pub(super) struct Merge {
     op: WriteOp,
     options: WriteOptions,
     name: Option<NameCheck>,
-    /// The tag to which the client's API key is limited.
-    tag: Option<String>,
-    /// Whether the cluster's format has a place for that tag, if the write creates or names the session.
+    /// The sessions to which the client's API key is limited.
+    scope: Option<KeyScope>,
+    /// Whether the cluster's format has a place for the key's tag, if the write creates or names the session.
     notes_creator: bool,
     /// See [`WriteJob::only_creates`].
     only_creates: bool,
@@ -147,8 +148,9 @@ impl Merge {
             op: job.request.op.clone(),
             options,
             name: job.name.cloned(),
-            tag: job.request.tag.clone(),
-            notes_creator: job.request.tag.is_some() && node.writes_format(Format::CREATOR_TAGS)?,
+            scope: job.request.scope.clone(),
+            notes_creator: job.request.scope.is_some()
+                && node.writes_format(Format::CREATOR_TAGS)?,
             only_creates: job.only_creates(),
             now,
         })
@@ -173,7 +175,7 @@ impl Merge {
         } else if has_only_expired_cookies(sections, self.now) {
             merged.warnings.push(ALL_EXPIRED.to_owned());
         }
-        if let Some(tag) = &self.tag {
+        if let Some(tag) = self.tag() {
             merged.document = merged.document.or_tagged(tag)?;
             if self.notes_creator {
                 merged.document.note_creator(tag);
@@ -207,8 +209,12 @@ impl Merge {
 
     /// Whether the client's API key may see a document.
     pub(super) fn is_in_scope(&self, document: &PreparedDocument) -> bool {
-        let tag = self.tag.as_ref();
-        tag.is_none_or(|tag| document.summary.tags.contains(tag))
+        document.summary.is_in(self.scope.as_ref())
+    }
+
+    /// The tag to which the client's API key is limited.
+    fn tag(&self) -> Option<&String> {
+        self.scope.as_ref().and_then(KeyScope::tag)
     }
 
     fn is_by_name(&self) -> bool {
@@ -217,7 +223,7 @@ impl Merge {
 
     /// Whether a key for a tag saves an empty list of tags by name. Exports have one, and it would lock the key out.
     fn ignores_tags_of(&self, document: &PreparedDocument) -> Result<bool, DocumentError> {
-        match &self.tag {
+        match self.tag() {
             // An empty summary is no proof, because it leaves out long tags.
             Some(tag) if self.is_by_name() && document.summary.tags.is_empty() => {
                 Ok(self.is_in_scope(&document.clone().or_tagged(tag)?))
@@ -302,7 +308,7 @@ impl Merge {
         let summary = &merged.document.summary;
         if let Some(tag) = &summary.creator_tag
             && self.is_by_name()
-            && self.tag.as_ref() != Some(tag)
+            && self.tag() != Some(tag)
             && summary.tags.contains(tag)
         {
             merged.warnings.push(format!(
@@ -312,7 +318,7 @@ impl Merge {
         }
         if let Some(name) = &self.name {
             name.set_name(&mut merged.document);
-            if let (NameAction::Give(_), Some(tag)) = (&name.action, &self.tag)
+            if let (NameAction::Give(_), Some(tag)) = (&name.action, self.tag())
                 && self.notes_creator
             {
                 merged.document.note_creator(tag);

@@ -22,6 +22,7 @@ mod kept_report;
 mod locks;
 pub(crate) mod merge;
 pub(crate) mod name_check;
+mod no_delete;
 pub(crate) mod propose;
 mod share;
 mod sites;
@@ -100,7 +101,7 @@ impl WriteJob<'_> {
     /// Whether this write may build on a version that is not applied yet: the session's state cannot refuse it.
     const fn can_pipeline(&self) -> bool {
         let merges = matches!(self.request.op, WriteOp::Put(_) | WriteOp::Patch(_));
-        merges && self.request.if_match.is_none() && self.request.tag.is_none()
+        merges && self.request.if_match.is_none() && self.request.scope.is_none()
     }
 
     /// Whether the client prefers that equal content is not written. A skipped write leaves its idempotency key unused.
@@ -116,8 +117,7 @@ impl WriteJob<'_> {
 
     /// Whether a document is in the scope of the client's key.
     pub(crate) fn is_in_scope(&self, sections: &Sections) -> bool {
-        let tag = self.request.tag.as_ref();
-        tag.is_none_or(|tag| sections.summary().tags.contains(tag))
+        sections.summary().is_in(self.request.scope.as_ref())
     }
 
     /// Whether the client's condition permits this version.
@@ -393,7 +393,7 @@ impl ShardWriter {
         };
         self.leases.may_serve(job.group.id(), live.feed_position)?;
         // Check the scope first: a key must not learn the version of a session that it cannot see.
-        if job.request.tag.is_some()
+        if job.request.scope.is_some()
             && !job.is_in_scope(
                 &self
                     .documents

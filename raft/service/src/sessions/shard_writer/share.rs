@@ -169,8 +169,7 @@ impl ShardWriter {
                 }
                 self.is_in_scope(&round, live)?
             }
-            // A placeholder has no tags, so its lock may be that of any key.
-            None if *op == ShareOp::Break && job.request.tag.is_some() => false,
+            None if *op == ShareOp::Break && !job.sees_placeholder() => false,
             None => is_for_placeholder || job.name.is_some_and(NameCheck::may_create),
         };
         match (op, &live) {
@@ -185,13 +184,11 @@ impl ShardWriter {
 
     /// Whether the client's key may see the session. It opens the summary only.
     fn is_in_scope(&self, round: &ShareRound<'_>, live: &Live) -> Result<bool, TryError> {
-        let (Some(tag), key) = (&round.job.request.tag, round.job.session_key()) else {
+        let (Some(scope), key) = (&round.job.request.scope, round.job.session_key()) else {
             return Ok(true);
         };
         let sealing_key = content::load_key(round.view, &self.node.keys, key)?;
-        Ok(content::open_summary(&sealing_key, key, &live.summary)?
-            .tags
-            .contains(tag))
+        Ok(content::open_summary(&sealing_key, key, &live.summary)?.is_in(Some(scope)))
     }
 
     /// A session's site table. If none is stored, it is made from the document.

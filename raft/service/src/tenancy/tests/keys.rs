@@ -1,5 +1,10 @@
 //! API keys are known everywhere at once, and are revoked without a leader.
 
+use model::backup::Frame;
+use model::format::Format;
+use model::tenant::service::NewKey;
+use model::time::UnixMillis;
+
 use super::*;
 
 #[tokio::test]
@@ -91,4 +96,33 @@ async fn what_a_key_permits_follows_its_tenant_and_its_member() {
     assert_eq!(access(1).policy().session_limit, None);
     change(TenantChange::Suspended(true)).await.unwrap();
     assert_eq!(known(&region, &new.hash), [false; 3]);
+}
+
+#[tokio::test]
+async fn a_limited_key_is_made_or_restored_only_in_a_format_that_has_its_limits() {
+    let prefix = KeyScope::Prefix(Box::new("ci.*".parse().unwrap()));
+    for (scope, no_delete) in [(Some(prefix), false), (None, true)] {
+        let region = region();
+        region.write_format(Format::LEDGER_EVENTS);
+        let new = NewKey {
+            scope,
+            no_delete,
+            ..new_key(tenant(&region, "acme", "payg").await)
+        };
+        let frames = || vec![Frame::ApiKey(new.hash, new.clone().record(UnixMillis(0)))];
+        let made = region.tenancy(1).make_key(new.clone()).await;
+        assert_eq!(made.err(), Some(Failure::Upgrading));
+        assert_eq!(
+            region.service(1).restore(frames()).await,
+            Err(Failure::Upgrading)
+        );
+        assert_eq!(known(&region, &new.hash), [false; 3]);
+        region.write_format(Format::KEY_LIMITS);
+        region.service(1).restore(frames()).await.unwrap();
+        let keys = region.tenancy(1).keys(new.tenant).await.unwrap();
+        assert_eq!(
+            (&keys[0].scope, keys[0].no_delete.0),
+            (&new.scope, no_delete)
+        );
+    }
 }

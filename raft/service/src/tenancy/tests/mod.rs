@@ -11,6 +11,7 @@ use model::calendar::Month;
 use model::id::{NodeId, SessionId, Slot, TenantId};
 use model::meta::TenantChange;
 use model::placement;
+use model::scope::KeyScope;
 use model::shard::{AuditEvent, Record};
 use model::tenant::service::{HeldCalls, KeyLookup, Tenancy as _};
 use model::tenant::{KeyHash, KeyId, Policy, Retention, Role, slot_of};
@@ -227,7 +228,7 @@ async fn a_tagged_key_sees_and_makes_only_what_has_its_tag() {
     let blob = |text: &'static str| model::codec::Blob(bytes::Bytes::from_static(text.as_bytes()));
     let session = || SessionId::new(region.region(), Slot::wrapping(5), secret::random());
     let scoped = |session, op| WriteRequest {
-        tag: Some("prod".to_owned()),
+        scope: Some(KeyScope::Tag("prod".to_owned())),
         ..write(&region, tenant, session, op)
     };
     let plain = session();
@@ -262,7 +263,7 @@ async fn a_tagged_key_sees_and_makes_only_what_has_its_tag() {
     for consistency in [Consistency::Linearizable, Consistency::Local] {
         for (session, there) in [(own, true), (plain, false)] {
             let request = ReadRequest {
-                tag: Some("prod".to_owned()),
+                scope: Some(KeyScope::Tag("prod".to_owned())),
                 known_versions: vec![model::id::Version::FIRST],
                 ..read_current(tenant, session, consistency)
             };

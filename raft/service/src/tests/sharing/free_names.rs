@@ -1,5 +1,7 @@
 //! Locks on names that are free, or whose session has expired.
 
+use model::scope::KeyScope;
+
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -140,7 +142,7 @@ async fn a_key_for_a_tag_neither_sees_the_holder_of_a_free_name_nor_breaks_its_l
         shop.share(ShareOp::Break),
     ];
     for call in &mut calls {
-        call.request.tag = Some("team".to_owned());
+        call.request.scope = Some(KeyScope::Tag("team".to_owned()));
     }
     let [acquire, save, force] = calls;
     assert_eq!(acquire.clone().locked_by().await, "");

@@ -1,6 +1,7 @@
 //! Fencing, repeated requests, and what a lock must not change or show.
 
 use model::format::Format;
+use model::scope::KeyScope;
 use model::shard::{Record, TenantCounters};
 
 use super::*;
@@ -99,7 +100,7 @@ async fn a_key_for_another_tag_learns_nothing_and_a_read_changes_nothing() {
         shop.share(ShareOp::Inspect { as_of: None }),
         shop.save(&[]),
     ] {
-        call.request.tag = Some("other".to_owned());
+        call.request.scope = Some(KeyScope::Tag("other".to_owned()));
         assert_eq!(call.refused().await, Refused::NotFound);
     }
     shop.inspect().await;

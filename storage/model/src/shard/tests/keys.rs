@@ -3,6 +3,7 @@
 use super::*;
 use crate::format::Format;
 use crate::limits::KEY_RETENTION;
+use crate::scope::KeyScope;
 use crate::tenant::key::{MAX_KEYS, MAX_SESSION_KEYS};
 use crate::tenant::{ApiKey, KeyHash, KeyId};
 
@@ -13,7 +14,7 @@ fn hash(byte: u8) -> KeyHash {
 fn key(id: u8) -> ApiKey {
     ApiKey {
         id: KeyId([id; 8]),
-        tag: Some("prod".to_owned()),
+        scope: Some(KeyScope::Tag("prod".to_owned())),
         ..crate::testing::api_key(TENANT)
     }
 }
@@ -141,7 +142,7 @@ fn a_replaced_key_is_valid_until_its_grace_is_over() {
     shard.now = until;
     assert!(!shard.valid(1) && shard.valid(2));
     let new = ApiKey::load(&shard.state, hash(2)).expect("memory does not fail");
-    assert_eq!(new.and_then(|key| key.tag), Some("prod".to_owned()));
+    assert_eq!(new.and_then(|key| key.scope), key(1).scope);
     shard.forget();
     assert_eq!(shard.listed(TENANT), 1, "only the old key is removed");
     assert!(shard.valid(2));
