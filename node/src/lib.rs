@@ -8,7 +8,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | commands | `start`, `recover`, `check`, `serve` |
-//! | parts of a node | `host_admin`, `admin`, `scale`, `usage_sink`, `certificates`, `tasks`, `metrics`, `telemetry` |
+//! | parts of a node | `host_admin`, `admin`, `scale`, `usage_sink`, `webhooks`, `event_client`, `certificates`, `tasks`, `metrics`, `telemetry` |
 //! | a node's identity and folder | `rebuild`, `retained`, `join`, `cluster_id`, `lease_clock` |
 
 use std::process::ExitCode;
@@ -19,6 +19,7 @@ mod admin;
 mod certificates;
 mod check;
 mod cluster_id;
+mod event_client;
 mod host_admin;
 mod join;
 mod lease_clock;
@@ -32,6 +33,7 @@ mod start;
 mod tasks;
 mod telemetry;
 mod usage_sink;
+mod webhooks;
 
 /// Runs the command that the process's arguments name, and returns the exit code.
 #[must_use]

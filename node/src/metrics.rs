@@ -31,6 +31,9 @@ pub const SINK_NAMES: [&str; 5] = [
     "psp_usage_sink_refused_events_total",
 ];
 
+/// Metric for the requests to the webhooks of tenants. Its label says whether the event was delivered.
+pub const WEBHOOK_ATTEMPTS: &str = "psp_webhook_attempts_total";
+
 /// Names of the autoscaler's metrics: the wanted nodes and edges. They are 0 on nodes that do not decide.
 pub const SCALE_NAMES: [&str; 2] = ["psp_scale_desired_nodes", "psp_scale_desired_edges"];
 

@@ -39,6 +39,7 @@ use crate::host_admin::HostAdmin;
 use crate::metrics::Registry;
 use crate::tasks::{self, Tasks};
 use crate::usage_sink::UsageSink;
+use crate::webhooks::{AddressGuard, WebhookSender};
 use crate::{certificates, cluster_id, join, rebuild, retained};
 
 mod groups;
@@ -111,6 +112,8 @@ impl Node {
         )
         .await
         .map_err(gateway_problem)?;
+        let guard = AddressGuard::new(&config.webhooks.allow);
+        gateway.set_address_check(Arc::new(guard.clone()));
         service.set_allowances(gateway.allowances());
         let addresses = gateway.addresses();
         tracing::info!(http = %addresses.http, admin = %addresses.admin, "gateway listens");
@@ -143,6 +146,8 @@ impl Node {
         tasks.start("deliver", async move {
             Box::pin(delivering.run_background()).await;
         });
+        let webhooks = WebhookSender::new(Arc::clone(service.webhook_queue()), guard)?;
+        tasks.start("webhooks", webhooks.run());
         if let Some(sink) = UsageSink::from_config(config, &service)? {
             tasks.start("sink", sink.run());
         }

@@ -8,15 +8,12 @@ use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::secrets::{read_api_key, read_token};
 use gateway::WebhookSigner;
 use http::StatusCode;
-use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::header::RETRY_AFTER;
 use model::time::Clock as _;
-use reqwest::{Client, Response, redirect};
+use reqwest::{Client, Response};
 use secrecy::{ExposeSecret as _, SecretString};
 
-/// Time limit for sending one batch.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for connecting.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+use crate::event_client;
 
 /// Why the sink did not accept a batch.
 #[derive(Debug, PartialEq, Eq)]
@@ -62,12 +59,7 @@ pub(super) struct Webhook {
 
 impl Webhook {
     pub(super) fn new(url: String, credentials: Credentials) -> Result<Self, Problem> {
-        let client = client::builder()
-            .timeout(REQUEST_TIMEOUT)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .redirect(redirect::Policy::none())
-            .build()
-            .or_problem(Exit::Failed, || "cannot make an HTTP client")?;
+        let client = event_client::build(client::builder())?;
         Ok(Self {
             client,
             url,
@@ -82,27 +74,20 @@ impl Webhook {
         events: Vec<api::records::Event>,
     ) -> Result<(), SendError> {
         let batch = api::to_json(&events).to_string();
-        let mut request = self
-            .client
-            .post(&self.url)
-            .header(CONTENT_TYPE, "application/cloudevents-batch+json");
+        let mut request = self.client.post(&self.url);
         if let Some(token) = &self.credentials.token {
             request = request.bearer_auth(token.expose_secret());
         }
-        if let Some(signer) = &self.credentials.signer {
-            for (name, value) in signer.headers(&batch, SystemClock.now()) {
-                request = request.header(name, value);
-            }
-        }
-        match request.body(batch).send().await {
+        let signer = self.credentials.signer.as_ref();
+        let signature = signer.map(|signer| signer.headers(&batch, SystemClock.now()));
+        let content_type = "application/cloudevents-batch+json";
+        match event_client::send(request, content_type, signature, batch).await {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => {
                 tracing::warn!(status = %answer.status(), tenant, "the usage sink refused a batch");
                 Err(send_error(&answer))
             }
             Err(error) => {
-                // The URL may contain a secret.
-                let error = error.without_url();
                 tracing::warn!(%error, "the usage sink did not answer");
                 Err(SendError::Sink(None))
             }

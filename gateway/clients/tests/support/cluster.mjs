@@ -29,26 +29,44 @@ function freePort() {
   });
 }
 
-/** Starts so many nodes. `env` has what a client needs; `stop` ends the nodes and removes their data. */
-export async function startCluster(count) {
+/** Runs `pspd dev` until `end` is called. */
+async function launch(options, folder, { args = [], env = {} }) {
+  const stdio = ['ignore', 'ignore', 'inherit'];
+  const dev = spawn(process.env.PSPD, [...options, ...args], { stdio, env: { ...process.env, ...env } });
+  const ended = once(dev, 'exit');
+  const end = async () => {
+    dev.kill('SIGTERM');
+    await ended;
+  };
+  try {
+    const read = async () => JSON.parse(await readFile(join(folder, 'dev.json'), 'utf8'));
+    return { ...(await until('the cluster is ready', read)), end };
+  } catch (error) {
+    await end();
+    await rm(folder, { recursive: true, force: true });
+    throw error;
+  }
+}
+
+/**
+ * Starts so many nodes, with the `args` and `env` of `settings`. `env` has what a client needs; `restart` takes other
+ * settings; `stop` ends the nodes and removes their data.
+ */
+export async function startCluster(count, settings = {}) {
   assert.ok(process.env.PSPD, 'PSPD must name the program of the nodes');
   const folder = await mkdtemp(join(tmpdir(), 'clients-cluster-'));
   const port = process.env.FIRST_PORT ?? (await freePort());
   const options = ['dev', '--nodes', count, '--data', folder, '--port', port].map(String);
-  const dev = spawn(process.env.PSPD, options, { stdio: ['ignore', 'ignore', 'inherit'] });
-  const ended = once(dev, 'exit');
+  let dev = await launch(options, folder, settings);
+  const restart = async (next = {}) => {
+    await dev.end();
+    dev = await launch(options, folder, next);
+  };
   const stop = async () => {
-    dev.kill('SIGTERM');
-    await ended;
+    await dev.end();
     await rm(folder, { recursive: true, force: true });
   };
-  try {
-    const read = async () => JSON.parse(await readFile(join(folder, 'dev.json'), 'utf8'));
-    const { nodes, keys } = await until('the cluster is ready', read);
-    const env = { PSP_ENDPOINT: nodes.map((node) => node.http).join(','), PSP_API_KEY: keys.enterprise };
-    return { nodes, env, folder, stop };
-  } catch (error) {
-    await stop();
-    throw error;
-  }
+  const { nodes, keys } = dev;
+  const env = { PSP_ENDPOINT: nodes.map((node) => node.http).join(','), PSP_API_KEY: keys.enterprise };
+  return { nodes, keys, env, folder, restart, stop };
 }

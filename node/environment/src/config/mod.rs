@@ -23,10 +23,12 @@ mod page;
 mod scale;
 #[cfg(test)]
 mod tests;
+mod webhooks;
 
 pub use cluster::{ClusterConfig, Join, Member, OtherRegion, Rebuild, Role};
 pub use overlay::Source;
 pub use scale::{KubernetesConfig, ProviderKind, ScaleConfig, Thousandths};
+pub use webhooks::{AddressRange, WebhooksConfig};
 
 /// Upper bound of `gateway.large_request_timeout`. It keeps `not_after` within the model's bound.
 const MAX_REQUEST: Duration = Duration::from_secs(60);
@@ -62,6 +64,9 @@ pub struct Config {
     /// Export of usage records.
     #[serde(default)]
     pub usage: UsageConfig,
+    /// The [webhooks](webhooks.md) of tenants. Set the same values on all nodes.
+    #[serde(default)]
+    pub webhooks: WebhooksConfig,
     /// The autoscaler: see [Scaling](scaling.md). Set the same values on all nodes of a region.
     #[serde(default)]
     pub scale: ScaleConfig,

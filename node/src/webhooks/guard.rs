@@ -1,0 +1,119 @@
+//! Keeps the URLs of tenants out of the operator's network.
+//!
+//! The guard is the HTTP client's only resolver, so each connection goes to an address that it has just checked. The
+//! client does not resolve a literal address: its caller checks that with [`AddressGuard::check_literal`].
+
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use environment::config::AddressRange;
+use gateway::webhooks::AddressCheck;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use tokio::sync::{Semaphore, oneshot};
+use url::{Host, Url};
+
+use super::public::is_public;
+
+/// Most lookups at once, with those that have timed out: the system's resolver cannot be cancelled.
+const MAX_LOOKUPS: usize = 1024;
+/// Time limit for a lookup.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// Why a URL is not called. The texts name no address, because a tenant reads them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error(
+        "The host of `url` has a private, loopback or link-local address: use a public one, or ask the operator to add \
+         its range to `webhooks.allow`"
+    )]
+    NotPublic,
+    #[error("The host of `url` was not found in the DNS: check its spelling")]
+    NotResolved,
+}
+
+/// Resolves names, and refuses addresses that are neither public nor allowed.
+#[derive(Clone, Debug)]
+pub(crate) struct AddressGuard {
+    allowed: Arc<[AddressRange]>,
+    lookups: Arc<Semaphore>,
+}
+
+impl AddressGuard {
+    pub(crate) fn new(allowed: &[AddressRange]) -> Self {
+        Self {
+            allowed: allowed.into(),
+            lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)),
+        }
+    }
+
+    fn permits(&self, address: IpAddr) -> bool {
+        is_public(address)
+            || self
+                .allowed
+                .iter()
+                .any(|range| range.contains(address.to_canonical()))
+    }
+
+    /// Refuses a URL whose host is an address that may not be called. A name passes.
+    pub(super) fn check_literal(&self, url: &Url) -> Result<(), Refusal> {
+        let address = match url.host().ok_or(Refusal::NotResolved)? {
+            Host::Domain(_) => return Ok(()),
+            Host::Ipv4(address) => address.into(),
+            Host::Ipv6(address) => address.into(),
+        };
+        self.permits(address)
+            .then_some(())
+            .ok_or(Refusal::NotPublic)
+    }
+
+    /// The addresses of a name that may be called; at least one.
+    async fn addresses(&self, name: String) -> Result<Vec<SocketAddr>, Refusal> {
+        let found = tokio::time::timeout(LOOKUP_TIMEOUT, self.look_up(name)).await;
+        let mut addresses = found.ok().flatten().ok_or(Refusal::NotResolved)?;
+        addresses.retain(|address| self.permits(address.ip()));
+        if addresses.is_empty() {
+            return Err(Refusal::NotPublic);
+        }
+        Ok(addresses)
+    }
+
+    /// Asks on a thread of its own. On the runtime's blocking threads, a slow name server would hold up the storage.
+    async fn look_up(&self, name: String) -> Option<Vec<SocketAddr>> {
+        let permit = Arc::clone(&self.lookups).acquire_owned().await.ok()?;
+        let (sender, receiver) = oneshot::channel();
+        let ask = move || {
+            drop(sender.send((name, 0).to_socket_addrs()));
+            drop(permit);
+        };
+        std::thread::Builder::new()
+            .name("webhook-dns".to_owned())
+            .spawn(ask)
+            .ok()?;
+        Some(receiver.await.ok()?.ok()?.collect())
+    }
+}
+
+impl Resolve for AddressGuard {
+    fn resolve(&self, name: Name) -> Resolving {
+        let guard = self.clone();
+        Box::pin(async move {
+            let addresses: Addrs =
+                Box::new(guard.addresses(name.as_str().to_owned()).await?.into_iter());
+            Ok(addresses)
+        })
+    }
+}
+
+#[async_trait]
+impl AddressCheck for AddressGuard {
+    async fn check(&self, url: &str) -> Result<(), String> {
+        let url = Url::parse(url).map_err(|error| format!("`url` is invalid: {error}"))?;
+        let checked = match url.domain() {
+            Some(name) => self.addresses(name.to_owned()).await.map(drop),
+            None => self.check_literal(&url),
+        };
+        checked.map_err(|refusal| refusal.to_string())
+    }
+}

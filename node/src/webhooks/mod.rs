@@ -1,0 +1,110 @@
+//! Sends the events that are due to the webhooks of tenants whose ledgers this node leads.
+//!
+//! Each endpoint has a turn of its own, so a slow one holds up no other. An event stays in the ledger's queue until its
+//! result is in the log, and `apply` sets the time of the next try. So each event is sent at least once.
+
+mod guard;
+mod post;
+mod public;
+
+pub(crate) use guard::AddressGuard;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use environment::exit::Problem;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use gateway::WebhookSigner;
+use model::shard::webhooks::{Attempt, AttemptResult};
+use service::{DueEndpoint, EndpointKey, WebhookQueue};
+use tokio::time::{Instant, sleep};
+
+use crate::metrics::WEBHOOK_ATTEMPTS;
+use post::GuardedClient;
+
+/// How often the queue is asked while no turn ends.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Most endpoints that are called at once.
+const MAX_TURNS: usize = 512;
+/// A turn begins no further request after this time.
+const TURN_TIME: Duration = Duration::from_secs(2);
+/// Pause of an endpoint whose results could not be written to the log.
+const UNRECORDED_PAUSE: Duration = Duration::from_secs(1);
+
+/// Calls the endpoints of tenants.
+pub(crate) struct WebhookSender {
+    queue: Arc<WebhookQueue>,
+    client: GuardedClient,
+}
+
+impl WebhookSender {
+    pub(crate) fn new(queue: Arc<WebhookQueue>, guard: AddressGuard) -> Result<Self, Problem> {
+        let client = GuardedClient::new(guard)?;
+        Ok(Self { queue, client })
+    }
+
+    /// Sends events until it is dropped.
+    pub(crate) async fn run(self) {
+        let (mut busy, mut turns) = (HashSet::new(), FuturesUnordered::new());
+        loop {
+            // A node that is starting or cut off leads no ledger.
+            for endpoint in self
+                .queue
+                .due(&busy, MAX_TURNS.saturating_sub(busy.len()))
+                .unwrap_or_default()
+            {
+                busy.insert(endpoint.key);
+                turns.push(self.turn(endpoint));
+            }
+            tokio::select! {
+                Some(key) = turns.next() => { busy.remove(&key); }
+                () = sleep(POLL_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Sends events to one endpoint, and records the results.
+    async fn turn(&self, endpoint: DueEndpoint) -> EndpointKey {
+        let attempts = self.send(&endpoint).await;
+        if attempts.is_empty() || self.queue.record(endpoint.key, attempts).await.is_err() {
+            sleep(UNRECORDED_PAUSE).await;
+        }
+        endpoint.key
+    }
+
+    /// Stops early at an endpoint that is slow, unreachable or overloaded. Its other events stay due.
+    async fn send(&self, endpoint: &DueEndpoint) -> Vec<Attempt> {
+        let (began, mut attempts) = (Instant::now(), Vec::new());
+        let Ok(signer) = WebhookSigner::new(&endpoint.target.secret) else {
+            return attempts;
+        };
+        for delivery in &endpoint.deliveries {
+            let message = gateway::webhooks::message(
+                &endpoint.tenant_name,
+                &delivery.event,
+                &delivery.details,
+            );
+            let result = self
+                .client
+                .post(&endpoint.target.url, &signer, message)
+                .await;
+            let outcome = if result.is_success() {
+                "delivered"
+            } else {
+                "failed"
+            };
+            metrics::counter!(WEBHOOK_ATTEMPTS, "outcome" => outcome).increment(1);
+            attempts.push(Attempt {
+                place: delivery.place,
+                result,
+            });
+            let takes_more = matches!(result, AttemptResult::Status(status) if !matches!(status, 429 | 502..=504));
+            if !takes_more || began.elapsed() > TURN_TIME {
+                break;
+            }
+        }
+        attempts
+    }
+}
