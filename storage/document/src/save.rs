@@ -269,6 +269,38 @@ impl PreparedDocument {
         labels.into()
     }
 
+    /// An older document with this one's labels, expiry, unique name and creator. A label that a client has encrypted
+    /// belongs to its `encryption`, so it comes from `old`.
+    pub(crate) fn with_content_of(&self, old: &Sections) -> Result<Self, DocumentError> {
+        let (mut body, mut replaced) = (Vec::new(), Vec::new());
+        for field in LABELS {
+            let text = self.sections.text(field);
+            let is_plain =
+                |sections: &Sections| !is_encrypted(sections.text(Field::Encryption), field);
+            if text != old.text(field) && is_plain(old) && is_plain(&self.sections) {
+                replaced.push(field);
+                begin_member(&mut body);
+                push_json(&mut body, field.name());
+                body.push(b':');
+                body.extend_from_slice(text.unwrap_or(b"null"));
+            }
+        }
+        let mut restored = old.clone();
+        restored.expires = self.sections.expires;
+        let summary = restored.summary_mut();
+        summary.unique_name.clone_from(&self.summary.unique_name);
+        summary.creator_tag.clone_from(&self.summary.creator_tag);
+        if replaced.is_empty() {
+            return Ok(restored.into());
+        }
+        end_object(&mut body);
+        remove_and_replace(
+            restored,
+            &replaced,
+            Parsed::read(&body.into(), BodyOrigin::Made)?,
+        )
+    }
+
     /// The document with those of the [`labels`](Self::labels) of another one that it lacks.
     ///
     /// # Errors

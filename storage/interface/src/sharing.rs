@@ -91,7 +91,7 @@ pub struct SharingReport {
     pub sites: Vec<SiteStatus>,
     /// For [`ShareOp::Answers`]: the answers, the oldest first.
     pub answers: Vec<StoredAnswer>,
-    /// Whether a report of health was for an outdated version, and has changed nothing.
+    /// Whether a report of health was for an outdated version, and has left the health as it is.
     pub is_ignored: bool,
 }
 

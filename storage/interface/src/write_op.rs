@@ -3,6 +3,7 @@
 use bincode::{Decode, Encode};
 use model::codec::Blob;
 
+use crate::history::Rollback;
 use crate::sharing::ShareOp;
 
 /// The kind of a write. The body has the client's bytes without their content coding, not yet parsed.
@@ -22,4 +23,6 @@ pub enum WriteOp {
     Delete,
     /// Reads or changes the session's lock or sites. Since format 15.
     Share(Box<ShareOp>),
+    /// Restores an earlier login, as a new version. Since format 15.
+    Rollback(Box<Rollback>),
 }

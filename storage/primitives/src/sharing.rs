@@ -35,6 +35,8 @@ pub const MAX_PATTERNS: usize = 8;
 pub const MAX_PATTERN_BYTES: usize = 512;
 /// Most sites in one group.
 pub const MAX_GROUP_SITES: usize = 16;
+/// Most older versions that a session keeps as the last good ones of its sites.
+pub const MAX_GOOD_VERSIONS: usize = 16;
 
 const _: () = assert!(MAX_LOCK_WAIT.as_secs() < crate::limits::MAX_NOT_AFTER.as_secs());
 
@@ -72,7 +74,7 @@ impl FromStr for LockToken {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Ticket(pub [u8; 16]);
 
-/// Why a lock, a refresh or a save by site is refused. Nothing was changed.
+/// Why a lock, a refresh, a save by site or a rollback is refused. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, thiserror::Error)]
 pub enum SharingRefusal {
     /// A lock lives, and the request has no token.
@@ -110,6 +112,22 @@ pub enum SharingRefusal {
     /// The request is invalid. The text gives the reason and has no secret.
     #[error("{0}")]
     Invalid(String),
+    /// A rollback would go back across a refresh.
+    #[error(
+        "a refresh of `{}` may have spent the token of that version, and a site can end the login when it sees a token \
+         again: choose a later version or other `sites`, log in again, or use `force`",
+        .sites.join("`, `")
+    )]
+    SpentToken {
+        /// The sites, sorted.
+        sites: Vec<String>,
+    },
+    /// No site of a rollback has a stored good version. The text is for the client.
+    #[error("{0}")]
+    NoGoodVersion(String),
+    /// The version of a rollback is not stored. The text is for the client.
+    #[error("{0}")]
+    VersionNotKept(String),
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Seals and opens the parts of a session's sharing state that `apply` does not read: the site table, the answers to
-//! refresh requests, and the name of a lock's holder.
+//! refresh requests, and the name of a lock's holder. The notes of versions are sealed in the same way.
 
 use document::sharing::{Answers, Circumstances, SiteTable};
-use model::codec::Blob;
+use interface::VersionNote;
+use model::codec::{self, Blob};
 use model::id::SessionKey;
 use model::shard::{AnswersUpdate, Live, SharingState, SitesUpdate};
 use model::time::UnixMillis;
@@ -69,6 +70,8 @@ pub(crate) fn seal_sites(
             }
         },
         lacks_answer: table.lacks_answer(),
+        good_versions: table.good_versions(),
+        alert_due: table.alert_due(),
     }
 }
 
@@ -80,6 +83,24 @@ pub(crate) fn seal_holder(key: &SealingKey, session: SessionKey, holder: &str) -
 /// The name of a lock's holder. `None` if another key has sealed it.
 pub(crate) fn open_holder(key: &SealingKey, session: SessionKey, sealed: &Blob) -> Option<String> {
     String::from_utf8(open_part(key, session, Kind::Holder, sealed).ok()?).ok()
+}
+
+/// Seals the note of a version.
+pub(crate) fn seal_note(key: &SealingKey, session: SessionKey, note: &VersionNote) -> Blob {
+    seal_part(key, session, Kind::Note, &codec::encode(note))
+}
+
+/// The note of a version, if it has one.
+pub(crate) fn open_note(
+    key: &SealingKey,
+    session: SessionKey,
+    sealed: Option<&Blob>,
+) -> Result<Option<VersionNote>, ContentError> {
+    let Some(sealed) = sealed else {
+        return Ok(None);
+    };
+    let note = codec::decode(&open_part(key, session, Kind::Note, sealed)?);
+    note.map(Some).map_err(|_damaged| ContentError::Unreadable)
 }
 
 /// What the rules of a site table need to know of a session's record.

@@ -5,19 +5,21 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use interface::{
-    ConflictChoice, ConflictSummary, Failure, GatewayInfo, ListReply, ListRequest, NamedSessions,
-    ReadReply, ReadRequest, Receipt, RegionOutages, RunPermit, Sessions, Undeleted, Watch,
-    WriteReply, WriteRequest,
+    ActivityLog, ConflictChoice, ConflictSummary, Failure, GatewayInfo, History, ListReply,
+    ListRequest, NamedSessions, ReadReply, ReadRequest, Receipt, RegionOutages, RunPermit,
+    Sessions, Undeleted, Watch, WriteReply, WriteRequest,
 };
 use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::placement;
 use model::shard::Revision;
-use model::tenant::Policy;
+use model::tenant::{Actor, Policy};
 
 use crate::Service;
 use crate::routing::deadline::deadline_in;
 use crate::routing::wire::payloads::MoveRequest;
 use crate::routing::wire::sharing::share_op;
+use crate::sessions::activity::ActivityRequest;
+use crate::sessions::reads::history::names_in;
 
 #[async_trait]
 impl Sessions for Service {
@@ -58,6 +60,10 @@ impl Sessions for Service {
         Some(self)
     }
 
+    fn activity(&self) -> Option<&dyn ActivityLog> {
+        Some(&self.parts.activity)
+    }
+
     async fn write(
         &self,
         request: WriteRequest,
@@ -85,6 +91,14 @@ impl Sessions for Service {
     ) -> Result<Vec<(Version, Revision)>, Failure> {
         let key = SessionKey { tenant, session };
         self.parts.reads.revisions(key, timeout).await
+    }
+
+    async fn history(&self, key: SessionKey, timeout: Duration) -> Result<History, Failure> {
+        let history = self.parts.reads.history(key, timeout).await;
+        let mut history = history.map_err(|error| error.into_failure(false))?;
+        let names = names_in(&mut history);
+        self.parts.sealed_names.open_names(key.tenant, names).await;
+        Ok(history)
     }
 
     async fn relocate(
@@ -117,7 +131,10 @@ impl Sessions for Service {
     ) -> Result<Receipt, Failure> {
         let key = SessionKey { tenant, session };
         let erased = self.parts.erasures.erase(key, deadline_in(timeout));
-        erased.await.map_err(|error| error.into_failure(false))
+        let receipt = erased.await.map_err(|error| error.into_failure(false))?;
+        let forget = ActivityRequest::Forget(key);
+        self.parts.activity.tell_all(forget).await;
+        Ok(receipt)
     }
 
     async fn check_deleted(&self, key: SessionKey, versions: &[Version]) -> Result<(), Failure> {
@@ -139,11 +156,16 @@ impl Sessions for Service {
         tenant: TenantId,
         session: SessionId,
         policy: Policy,
+        by: Option<&Actor>,
         timeout: Duration,
     ) -> Result<Undeleted, Failure> {
         let deadline = deadline_in(timeout);
         let key = SessionKey { tenant, session };
-        let undeleted = self.parts.erasures.undelete(key, policy, deadline).await;
+        let undeleted = self
+            .parts
+            .erasures
+            .undelete(key, policy, by, deadline)
+            .await;
         let (version, was_back) = undeleted.map_err(|error| error.into_failure(false))?;
         // The session is back, so a failure from here on is an unknown outcome. A repeated request decides on the name.
         let renamed = if was_back {

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use interface::{WriteOp, WriteReply, WriteRequest};
 use model::id::{SessionId, SessionKey};
+use model::limits::MAX_DOCUMENT_BYTES;
 use model::lru::Lru;
-use model::shard::Record;
+use model::shard::{Record, stored_versions};
 use model::time::UnixMillis;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -133,6 +134,12 @@ impl SessionSizes {
         if !depends_on_size(&request.op) {
             return 0;
         }
+        if matches!(request.op, WriteOp::Rollback(_)) {
+            let largest = self
+                .largest_version(request)
+                .and_then(|bytes| bytes.try_into().ok());
+            return largest.unwrap_or(MAX_DOCUMENT_BYTES);
+        }
         // A cached document need not be read.
         let key = SessionKey::new(request.tenant, request.session);
         if let Some(bytes) = self.documents.cache.bytes_of(&key) {
@@ -142,6 +149,23 @@ impl SessionSizes {
             Ok(Some(bytes)) => usize::try_from(bytes).unwrap_or(usize::MAX),
             _ => self.large_sessions.bytes_of(request.session),
         }
+    }
+
+    /// Bytes of the session's largest stored version, if this node has it. A rollback may write that one.
+    fn largest_version(&self, request: &WriteRequest) -> Option<u64> {
+        let (links, key) = (
+            self.node.links().ok()?,
+            SessionKey::new(request.tenant, request.session),
+        );
+        let local = links
+            .directory
+            .local_replica(self.homes.group_of(&links, key.session).ok()?)?;
+        let view = View::of(&local).ok()?;
+        let Record::Live(live) = Record::load(&view, key.tenant, key.session).ok()?? else {
+            return None;
+        };
+        let versions = stored_versions(&view, key, &live, local.log_time()).ok()?;
+        versions.iter().map(|stored| stored.plain_bytes).max()
     }
 
     fn size_here(&self, request: &WriteRequest) -> Result<Option<u64>, TryError> {

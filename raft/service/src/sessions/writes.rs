@@ -8,6 +8,7 @@
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use interface::{
@@ -80,6 +81,8 @@ pub(crate) struct Writes {
     pub(super) shard_writer: Arc<ShardWriter>,
     /// The gateway limits the number of requests, and their bodies as they arrive. A converted body can be much larger.
     bodies: ByteLimit,
+    /// Whether the cluster is known to write format 15. A format never goes back.
+    sends_actors: AtomicBool,
 }
 
 impl Writes {
@@ -93,6 +96,7 @@ impl Writes {
             access_log: Arc::clone(&core.access_log),
             shard_writer: Arc::clone(shard_writer),
             bodies: ByteLimit::new(core.node.config.max_request_bytes),
+            sends_actors: AtomicBool::new(false),
         }
     }
 
@@ -113,6 +117,13 @@ impl Writes {
         if uses_sharing(&request) {
             let format = self.node.needs_format(Format::SHARING);
             format.map_err(|error| error.into_failure(false))?;
+        }
+        if request.options.by.is_some() && !self.sends_actors.load(Ordering::Relaxed) {
+            if self.node.writes_format(Format::VERSION_LISTS) == Ok(true) {
+                self.sends_actors.store(true, Ordering::Relaxed);
+            } else {
+                request.options.by = None;
+            }
         }
         let is_read = share_op(&request).is_some_and(ShareOp::is_read);
         let now = self.node.clock.now();

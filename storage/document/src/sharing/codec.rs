@@ -26,6 +26,7 @@ impl SiteTable {
         out.extend_from_slice(&[LAYOUT, self.coverage as u8, self.is_shared.into()]);
         push_version(&mut out, self.horizon);
         push_number(&mut out, self.forgotten_generation);
+        push_version(&mut out, self.forgotten_refresh);
         push_number(&mut out, self.entries.len() as u64);
         for entry in &self.entries {
             write_entry(&mut out, entry);
@@ -46,6 +47,7 @@ impl SiteTable {
         let is_shared = input.flag()?;
         let horizon = input.version()?;
         let forgotten_generation = input.number()?;
+        let forgotten_refresh = input.version()?;
         let count = input.count()?;
         let mut entries = Vec::with_capacity(count.min(MAX_SITES));
         while entries.len() < count {
@@ -57,6 +59,7 @@ impl SiteTable {
             is_shared,
             horizon,
             forgotten_generation,
+            forgotten_refresh,
         })
     }
 }

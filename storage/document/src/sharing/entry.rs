@@ -8,6 +8,7 @@ use primitives::sharing::{LockToken, MAX_SITE_ANSWERS};
 use primitives::tagged_fields;
 use primitives::time::UnixMillis;
 
+use super::alerts::Alert;
 use super::history::{History, State};
 use super::types::Circumstances;
 use crate::site::SiteDigest;
@@ -39,6 +40,23 @@ pub(super) struct Report {
     pub(super) time: UnixMillis,
 }
 
+/// Where the last state of a site is that an agent has reported as `ok`. The later one is the greater.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub(super) enum Good {
+    Older(Version),
+    /// The document still has it, so it needs no older version, however much other sites change.
+    Current,
+}
+
+impl Good {
+    pub(super) const fn version(self, current: Version) -> Version {
+        match self {
+            Self::Older(version) => version,
+            Self::Current => current,
+        }
+    }
+}
+
 /// What agents have told about a site. Most sites have none of it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Details {
@@ -56,10 +74,16 @@ pub(super) struct Details {
     pub(super) renews: bool,
     /// The bytes of the last answers, oldest first. Only the last `answered` are still stored.
     pub(super) answer_sizes: Vec<usize>,
+    pub(super) good: Option<Good>,
+    /// The last version whose token a refresh may have spent.
+    pub(super) spent_until: Option<Version>,
+    /// The alert of the site's present episode.
+    pub(super) alert: Option<Alert>,
 }
 
 tagged_fields!(Details {} optional {
-    1: patterns, 2: group, 3: report, 4: note, 5: answered, 6: spent, 7: renews, 8: answer_sizes
+    1: patterns, 2: group, 3: report, 4: note, 5: answered, 6: spent, 7: renews, 8: answer_sizes, 9: good,
+    10: spent_until, 11: alert
 });
 
 static NO_DETAILS: Details = Details {
@@ -71,6 +95,9 @@ static NO_DETAILS: Details = Details {
     spent: Vec::new(),
     renews: false,
     answer_sizes: Vec::new(),
+    alert: None,
+    good: None,
+    spent_until: None,
 };
 
 #[derive(Clone, PartialEq, Eq)]
@@ -110,6 +137,22 @@ impl Entry {
 
     pub(super) fn details_mut(&mut self) -> &mut Details {
         self.details.get_or_insert_default()
+    }
+
+    /// Whether the site has other details than its marks.
+    pub(super) fn has_settings(&self) -> bool {
+        self.details.as_deref().is_some_and(|details| {
+            *details
+                != Details {
+                    good: details.good,
+                    spent_until: details.spent_until,
+                    ..Details::default()
+                }
+        })
+    }
+
+    pub(super) fn is_spent_at(&self, version: Version) -> bool {
+        Some(version) <= self.details().spent_until
     }
 
     pub(super) const fn is_stored(&self) -> bool {

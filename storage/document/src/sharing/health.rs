@@ -4,7 +4,7 @@ use primitives::id::Version;
 use primitives::sharing::SharingRefusal;
 use primitives::time::UnixMillis;
 
-use super::entry::{Entry, Login, SOON};
+use super::entry::{Entry, Good, Login, SOON};
 use super::table::SiteTable;
 use super::types::{Circumstances, Health, HealthReason, RefreshState, SiteStatus};
 use crate::error::DocumentError;
@@ -43,6 +43,7 @@ impl SiteTable {
                 generation: entry.generation,
                 saved_generation: state.saved_generation,
                 refresh_state: self.refresh_state(entry, &at),
+                is_last_good: self.good_of(entry) == Some(Good::Current),
                 health,
                 reason,
                 ends: self.end_of(entry),
@@ -128,7 +129,7 @@ impl SiteTable {
             .min()
     }
 
-    fn listed(&self) -> impl Iterator<Item = &Entry> {
+    pub(super) fn listed(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(|entry| {
             entry.is_stored()
                 || entry.details().report.is_some()
@@ -149,7 +150,7 @@ impl SiteTable {
     }
 
     /// The end of the credentials, unless the login is known to outlive them.
-    fn end_of(&self, entry: &Entry) -> Option<UnixMillis> {
+    pub(super) fn end_of(&self, entry: &Entry) -> Option<UnixMillis> {
         let end = entry.login.ends?;
         let Some(details) = &entry.details else {
             return Some(end);
@@ -162,7 +163,7 @@ impl SiteTable {
         (!is_outlived).then_some(end)
     }
 
-    fn health_of(&self, entry: &Entry, at: &Circumstances) -> (Health, HealthReason) {
+    pub(super) fn health_of(&self, entry: &Entry, at: &Circumstances) -> (Health, HealthReason) {
         let is_interrupted = self.refresh_state(entry, at) == RefreshState::Interrupted;
         match (entry.details().report, self.end_of(entry)) {
             (Some(report), _) if !report.is_ok => (Health::NeedsLogin, HealthReason::Reported),

@@ -4,81 +4,18 @@
 use primitives::id::Version;
 use primitives::sharing::SharingRefusal;
 
-use super::entry::{Details, Entry, Login, SOON};
+use super::difference::{Difference, Member};
+use super::entry::{Details, Entry, SOON};
+use super::restoration::Restoration;
+use super::table::SiteTable;
 use super::types::{Circumstances, SaveBySite};
 use crate::site::SiteDigest;
 
 /// Most spent logins that a site remembers.
 const MAX_SPENT: usize = 16;
 
-/// A site, and what the save has of it.
-pub(super) struct Member<'a> {
-    pub(super) entry: &'a mut Entry,
-    pub(super) offered: Login,
-}
-
-/// The hashes of all members on one side of a save.
-#[derive(Clone, Copy, Default)]
-struct Side {
-    content: Option<u64>,
-    credentials: Option<u64>,
-    /// Known only for sites with details. For the stored side, a site must also be in a refresh.
-    refresh_tokens: Option<u64>,
-}
-
-impl Side {
-    fn add(&mut self, login: &Login) {
-        // The rotation keeps apart two members that exchange their values.
-        let combine = |sum: Option<u64>, hash: Option<u64>| match (sum, hash) {
-            (Some(sum), Some(hash)) => Some(sum.rotate_left(7).wrapping_add(hash)),
-            _ => sum.or(hash),
-        };
-        self.content = combine(self.content, login.content);
-        self.credentials = combine(self.credentials, login.credentials);
-    }
-
-    /// Identifies the login: by its credentials, or by all content if it has none.
-    fn identity(self) -> Option<u64> {
-        self.credentials.or(self.content)
-    }
-}
-
-/// How a save differs from the stored members.
-#[derive(Default)]
-struct Difference {
-    stored: Side,
-    offered: Side,
-    changes_content: bool,
-    /// Whether a member, or its credentials, would be removed.
-    removes: bool,
-}
-
-impl Difference {
-    fn of(members: &[Member<'_>]) -> Self {
-        let mut difference = Self::default();
-        for Member { entry, offered } in members {
-            difference.stored.add(&entry.login);
-            difference.offered.add(offered);
-            difference.changes_content |= entry.login.content != offered.content;
-            difference.removes |= (entry.is_stored() && offered.content.is_none())
-                || (entry.login.credentials.is_some() && offered.credentials.is_none());
-        }
-        difference
-    }
-
-    /// Whether the save has the stored refresh token, whatever else has changed beside it.
-    fn keeps_refresh_token(&self) -> bool {
-        self.stored.refresh_tokens.is_some()
-            && self.stored.refresh_tokens == self.offered.refresh_tokens
-    }
-
-    fn changes_login(&self) -> bool {
-        self.stored.identity() != self.offered.identity()
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+pub(super) enum Verdict {
     /// The stored members stay.
     Stay,
     /// They stay, because the save has spent credentials.
@@ -98,6 +35,8 @@ pub(super) struct Outcome {
     pub(super) kept: Vec<String>,
     /// Those of them whose credentials in the save are spent.
     pub(super) spent: Vec<String>,
+    /// The sites whose content has changed.
+    pub(super) changed: Vec<String>,
     pub(super) drops_answers: bool,
     pub(super) changes_table: bool,
 }
@@ -105,6 +44,8 @@ pub(super) struct Outcome {
 /// One save.
 pub(super) struct Merge<'a> {
     pub(super) by_site: Option<&'a SaveBySite>,
+    /// Set for a rollback.
+    pub(super) restoration: Option<&'a Restoration>,
     pub(super) is_clean: bool,
     /// For a save by site: whether the session's unsaved answers leave no room.
     pub(super) is_full: bool,
@@ -112,12 +53,29 @@ pub(super) struct Merge<'a> {
     /// The version that the save makes.
     pub(super) version: Version,
     pub(super) forgotten_generation: u64,
+    pub(super) forgotten_refresh: Version,
     /// The sites of the stored document, if one of them is in a refresh.
     pub(super) stored: Vec<SiteDigest>,
     pub(super) outcome: Outcome,
 }
 
 impl Merge<'_> {
+    /// A plain save.
+    pub(super) fn new(table: &SiteTable, at: Circumstances) -> Self {
+        Self {
+            by_site: None,
+            restoration: None,
+            is_clean: false,
+            is_full: false,
+            at,
+            version: at.next_version(),
+            forgotten_generation: table.forgotten_generation,
+            forgotten_refresh: table.forgotten_refresh,
+            stored: Vec::new(),
+            outcome: Outcome::default(),
+        }
+    }
+
     /// Decides for a site or a whole group, and changes the entries.
     pub(super) fn settle(
         &mut self,
@@ -129,7 +87,13 @@ impl Merge<'_> {
             difference.stored.refresh_tokens = refresh_tokens(members, &self.stored);
             difference.offered.refresh_tokens = refresh_tokens(members, offered);
         }
-        let verdict = self.decide(members, &difference)?;
+        let verdict = match self.restoration {
+            Some(restoration) => self.decide_rollback(restoration, members, &difference),
+            None => self.decide(members, &difference)?,
+        };
+        if matches!(verdict, Verdict::Continue | Verdict::Replace) {
+            self.move_marks(members, &difference, verdict);
+        }
         for member in members {
             if matches!(verdict, Verdict::Stay | Verdict::Spent) {
                 self.leave(member, verdict);
@@ -149,7 +113,7 @@ impl Merge<'_> {
     }
 
     /// Whether the client says that it has logged in to the named sites. A restored state can look just the same.
-    fn is_new_login(&self) -> bool {
+    pub(super) fn is_new_login(&self) -> bool {
         self.by_site.is_some_and(|save| {
             save.is_new_login && save.sites.is_some() && !save.keeps_on_conflict
         })
@@ -161,7 +125,11 @@ impl Merge<'_> {
         named.or_else(|| Some(entry.state_at(self.base()?)?.saved_generation))
     }
 
-    fn any_generation(&self, members: &[Member<'_>], test: fn(u64, &Entry) -> bool) -> bool {
+    pub(super) fn any_generation(
+        &self,
+        members: &[Member<'_>],
+        test: fn(u64, &Entry) -> bool,
+    ) -> bool {
         self.by_site.is_some()
             && members.iter().any(|Member { entry, .. }| {
                 self.generation(entry)
@@ -169,7 +137,7 @@ impl Merge<'_> {
             })
     }
 
-    fn is_interrupted(&self, members: &[Member<'_>]) -> bool {
+    pub(super) fn is_interrupted(&self, members: &[Member<'_>]) -> bool {
         members
             .iter()
             .any(|member| member.entry.is_interrupted(&self.at))
@@ -324,7 +292,7 @@ impl Merge<'_> {
         Ok(self.at.lock.is_some() && !self.keeps_on_conflict())
     }
 
-    fn is_spent(&self, members: &[Member<'_>], difference: &Difference) -> bool {
+    pub(super) fn is_spent(&self, members: &[Member<'_>], difference: &Difference) -> bool {
         let Some(identity) = difference.offered.identity() else {
             return false;
         };
@@ -384,6 +352,9 @@ impl Merge<'_> {
             }
             entry.since = self.version;
             self.outcome.changes_table = true;
+        }
+        if login.content != before.content {
+            self.outcome.changed.push(entry.site.clone());
         }
         if login.ends != entry.login.ends {
             entry.is_short_lived = login

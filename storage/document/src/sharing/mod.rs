@@ -5,20 +5,27 @@
 //! | `types` | what callers ask, and what they learn |
 //! | `table`, `entry`, `history` | the site table and its bounds, one site, the earlier states of a site |
 //! | `codec`, `varint` | the stored bytes of the table |
-//! | `save`, `merge` | a write of the document; the decision for one site or group |
+//! | `save`, `difference`, `merge` | a write of the document; the comparison and the decision for one site or group |
 //! | `change`, `settings` | reports and the steps of a refresh; patterns and groups |
 //! | `answers` | the stored answers to refresh requests |
-//! | `health` | the status of each site |
+//! | `marks` | the last good state of each site, and its last refresh |
+//! | `restoration`, `rollback` | the document of a rollback; its rules and its report |
+//! | `health`, `alerts` | the status of each site; its episodes of bad health |
 //!
 //! The leader applies these rules and seals the result. They do not check locks. `docs/design/sharing.md` has the reasons.
 
+mod alerts;
 mod answers;
 mod change;
 mod codec;
+mod difference;
 mod entry;
 mod health;
 mod history;
+mod marks;
 mod merge;
+mod restoration;
+mod rollback;
 mod save;
 mod settings;
 mod table;
@@ -27,7 +34,10 @@ mod tests;
 mod types;
 mod varint;
 
+pub use alerts::{CheckedAlerts, FiredAlert};
 pub use answers::Answers;
+pub use restoration::Restoration;
+pub use rollback::{RestoredSite, RollbackReport};
 pub use table::{MAX_ABSENT_SITES, MAX_SITES, SiteTable};
 pub use types::{
     Answer, Circumstances, Health, HealthReason, InvalidHealth, RefreshState, SaveBySite,

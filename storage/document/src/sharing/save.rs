@@ -1,11 +1,11 @@
 //! A write of the document: pairs its sites with the table, has `merge` decide for each, and splices the result.
 //! The rules never refuse a plain write.
 
-use primitives::id::Version;
 use primitives::sharing::SharingRefusal;
 
-use super::entry::{Entry, Login};
-use super::merge::{Member, Merge, Outcome};
+use super::difference::Member;
+use super::entry::{Entry, Good, Login};
+use super::merge::{Merge, Outcome};
 use super::table::{Coverage, MAX_SITES, SiteTable};
 use super::types::{Circumstances, SaveBySite, SaveError, SiteSave};
 use crate::change::PreparedDocument;
@@ -37,19 +37,12 @@ impl SiteTable {
             by_site,
             is_clean,
             is_full: by_site.is_some() && self.is_full(),
-            at,
-            version: if at.version == Version::ZERO {
-                Version::FIRST
-            } else {
-                at.version.next()
-            },
-            forgotten_generation: self.forgotten_generation,
             stored: if self.entries.iter().any(Entry::is_rotating) {
                 site::digests(stored)?
             } else {
                 Vec::new()
             },
-            outcome: Outcome::default(),
+            ..Merge::new(self, at)
         };
         let mut warnings = Vec::new();
         self.note_lost_answers(&at);
@@ -79,11 +72,13 @@ impl SiteTable {
         }
         let Outcome {
             kept,
+            changed,
             spent,
             mut drops_answers,
             changes_table,
             ..
         } = merge.outcome;
+        self.resolve_alerts(&at);
         drops_answers |= self.trim();
         if !spent.is_empty() {
             warnings.push(format!(
@@ -95,6 +90,7 @@ impl SiteTable {
         Ok(SiteSave {
             document: saved,
             kept,
+            changed,
             warnings,
             drops_answers,
             changes_table,
@@ -195,7 +191,7 @@ impl SiteTable {
     }
 
     /// Decides for each site that the save covers. `digests` is sorted like the entries.
-    fn settle(
+    pub(super) fn settle(
         &mut self,
         digests: &[SiteDigest],
         merge: &mut Merge<'_>,
@@ -234,12 +230,13 @@ impl SiteTable {
                 merge.settle(members, digests)?;
             }
             merge.outcome.kept.sort_unstable();
+            merge.outcome.changed.sort_unstable();
         }
         Ok(())
     }
 
     /// Notes a write that may change sites which the table cannot see. Any change of an encrypted login ends the reports.
-    fn note_unseen_change(&mut self, coverage: Coverage, merge: &mut Merge<'_>) {
+    pub(super) fn note_unseen_change(&mut self, coverage: Coverage, merge: &mut Merge<'_>) {
         if self.is_encrypted() && !merge.is_clean {
             for details in self
                 .entries
@@ -247,6 +244,7 @@ impl SiteTable {
                 .filter_map(|entry| entry.details.as_mut())
             {
                 details.report = None;
+                details.good = details.good.min(Some(Good::Older(merge.at.version)));
             }
         }
         self.coverage = coverage;
@@ -313,7 +311,7 @@ fn has(sites: &[String], site: &str) -> bool {
 }
 
 /// The first sites, each in backticks.
-fn list(sites: &[impl AsRef<str>]) -> String {
+pub(super) fn list(sites: &[impl AsRef<str>]) -> String {
     let named: Vec<&str> = sites
         .iter()
         .take(MAX_NAMED_SITES)

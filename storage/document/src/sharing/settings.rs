@@ -2,7 +2,7 @@
 
 use primitives::sharing::{MAX_GROUP_SITES, MAX_PATTERN_BYTES, MAX_PATTERNS, SharingRefusal};
 
-use super::entry::{Details, Entry};
+use super::entry::Entry;
 use super::table::{MAX_ABSENT_SITES, SiteTable};
 
 /// Largest size of the patterns of all sites, in bytes.
@@ -112,7 +112,7 @@ impl SiteTable {
         }
         let needs_room = |entry: &&Entry| {
             !entry.is_stored()
-                && *entry.details() != Details::default()
+                && entry.has_settings()
                 && !before.get(&entry.site).is_some_and(Entry::is_stored)
         };
         if self.entries.iter().filter(needs_room).count() > MAX_ABSENT_SITES {

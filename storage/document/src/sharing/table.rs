@@ -44,6 +44,8 @@ pub struct SiteTable {
     pub(super) horizon: Version,
     /// The highest generation of a forgotten site. New sites begin above it, so no site repeats a generation.
     pub(super) forgotten_generation: u64,
+    /// The last version in which a forgotten site may have a spent token.
+    pub(super) forgotten_refresh: Version,
 }
 
 impl Default for SiteTable {
@@ -54,6 +56,7 @@ impl Default for SiteTable {
             is_shared: false,
             horizon: Version::ZERO,
             forgotten_generation: 0,
+            forgotten_refresh: Version::ZERO,
         }
     }
 }
@@ -221,7 +224,8 @@ impl SiteTable {
         for (index, entry) in self.entries.iter().enumerate() {
             if !entry.is_stored() {
                 let is_in_use = entry.is_rotating() || entry.details().group.is_some();
-                absent.push(((is_in_use, entry.details.is_some(), entry.since), index));
+                let worth = (is_in_use, entry.has_settings(), entry.details.is_some());
+                absent.push(((worth, entry.since), index));
             }
         }
         if absent.len() <= MAX_ABSENT_SITES {
@@ -235,6 +239,8 @@ impl SiteTable {
             let entry = self.entries.remove(index);
             self.horizon = self.horizon.max(entry.since);
             self.forgotten_generation = self.forgotten_generation.max(entry.generation);
+            let spent_until = entry.details().spent_until.unwrap_or(Version::ZERO);
+            self.forgotten_refresh = self.forgotten_refresh.max(spent_until);
             had_answers |= entry.details().answered > 0;
         }
         had_answers

@@ -108,11 +108,13 @@ pub struct SiteStatus {
     pub refresh: Vec<String>,
     /// All sites of its group, or none.
     pub group: Vec<String>,
+    /// Whether the stored state is the last good one, so that another report of `ok` adds nothing to the history.
+    pub is_last_good: bool,
 }
 
 tagged_fields!(SiteStatus {
     1: site, 2: is_stored, 3: generation, 4: saved_generation, 5: refresh_state, 6: health, 7: reason
-} optional { 8: ends, 9: reported, 10: refresh, 11: group });
+} optional { 8: ends, 9: reported, 10: refresh, 11: group, 12: is_last_good });
 
 /// A site's answer to a refresh request. `Debug` shows only its status.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -233,6 +235,18 @@ pub struct Circumstances {
     pub has_answers: bool,
 }
 
+impl Circumstances {
+    /// The version that the next write makes.
+    #[must_use]
+    pub fn next_version(&self) -> Version {
+        if self.version == Version::ZERO {
+            Version::FIRST
+        } else {
+            self.version.next()
+        }
+    }
+}
+
 /// The result of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SiteSave {
@@ -240,6 +254,8 @@ pub struct SiteSave {
     pub document: PreparedDocument,
     /// The sites whose change was not taken, sorted.
     pub kept: Vec<String>,
+    /// The sites of the table whose content has changed, sorted.
+    pub changed: Vec<String>,
     /// What the client may not have meant.
     pub warnings: Vec<String>,
     /// Whether the answers of some site are obsolete. [`retain_current`](super::Answers::retain_current) removes them;

@@ -182,7 +182,7 @@ const fn body_of(op: &mut WriteOp) -> Option<&mut Blob> {
         | WriteOp::CreateV1(body)
         | WriteOp::Put(body)
         | WriteOp::Patch(body) => Some(body),
-        WriteOp::Clean | WriteOp::Delete | WriteOp::Share(_) => None,
+        WriteOp::Clean | WriteOp::Delete | WriteOp::Share(_) | WriteOp::Rollback(_) => None,
     }
 }
 

@@ -65,6 +65,8 @@ pub(crate) struct Row {
     /// Empty before format 15, because no session has a site table until then.
     pub(crate) health: Added<Vec<(String, Health)>>,
     pub(crate) expires: Option<UnixMillis>,
+    /// Never set before format 15.
+    pub(crate) last_used: Added<Option<UnixMillis>>,
     pub(crate) expired: bool,
     /// Length of the document before compression.
     pub(crate) bytes: u64,
@@ -109,6 +111,6 @@ pub(crate) const fn body_bytes(op: &WriteOp) -> usize {
         | WriteOp::CreateV1(body)
         | WriteOp::Put(body)
         | WriteOp::Patch(body) => body.0.len(),
-        WriteOp::Clean | WriteOp::Delete | WriteOp::Share(_) => 0,
+        WriteOp::Clean | WriteOp::Delete | WriteOp::Share(_) | WriteOp::Rollback(_) => 0,
     }
 }

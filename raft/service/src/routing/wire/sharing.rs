@@ -25,7 +25,7 @@ pub(crate) fn share_op(request: &WriteRequest) -> Option<&ShareOp> {
 
 /// Whether a write needs format 15.
 pub(crate) fn uses_sharing(request: &WriteRequest) -> bool {
-    share_op(request).is_some()
+    matches!(request.op, WriteOp::Share(_) | WriteOp::Rollback(_))
         || request.options.lock.is_some()
         || request.options.no_delete
         || request.options.by_site.is_some()

@@ -265,8 +265,8 @@ impl<'a> Repeat<'a> {
     /// The answer that a session's leader remembers for the key. Nothing is written.
     async fn reply_of_leader(&self, session: SessionId) -> Result<Option<WriteReply>, Failure> {
         let op = match self.write.request.op {
-            // Its answer has a report.
-            WriteOp::Clean => WriteOp::Clean,
+            // Their answers have a report.
+            WriteOp::Clean | WriteOp::Rollback(_) => self.write.request.op.clone(),
             _ => WriteOp::Patch(Blob::default()),
         };
         let request = WriteRequest {

@@ -186,6 +186,12 @@ impl ShardWriter {
         live: &Live,
         now: UnixMillis,
     ) -> Result<Result<Change, Refused>, TryError> {
+        if let WriteOp::Rollback(rollback) = &job.request.op {
+            return match Box::pin(self.roll_back(job, rollback, view, live, now)).await {
+                Err(TryError::Refused(refused)) => Ok(Err(refused)),
+                end => end.map(Ok),
+            };
+        }
         if let Some(at) = live.expires.filter(|at| *at <= now)
             && job.request.op == WriteOp::Clean
         {
@@ -263,7 +269,12 @@ fn can_touch(node: &LocalNode) -> bool {
 }
 
 /// A change that stores no document.
-fn unsealed(merged: Merged, sites: Box<SiteWrite>, key: SealingKey, base: ChangeBase) -> Change {
+pub(super) fn unsealed(
+    merged: Merged,
+    sites: Box<SiteWrite>,
+    key: SealingKey,
+    base: ChangeBase,
+) -> Change {
     let sections = merged.document.sections;
     Change {
         plain: Arc::new(DecryptedDocument { key, sections }),
@@ -280,14 +291,15 @@ fn unsealed(merged: Merged, sites: Box<SiteWrite>, key: SealingKey, base: Change
 }
 
 /// A change with its compressed and encrypted document.
-fn seal(
+pub(super) fn seal(
     merged: Merged,
-    sites: Box<SiteWrite>,
+    mut sites: Box<SiteWrite>,
     key: SealingKey,
     session_key: SessionKey,
     base: ChangeBase,
 ) -> Change {
-    let sealed = content::seal_document(&key, session_key, merged.document);
+    let mut sealed = content::seal_document(&key, session_key, merged.document);
+    *sealed.content.note = sites.take_note(&key);
     let sections = sealed.sections;
     Change {
         plain: Arc::new(DecryptedDocument { key, sections }),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use document::site::digests;
 use document::{DocumentError, Sections};
-use interface::WriteOp;
+use interface::{WriteOp, WriteReport};
 use model::id::{SessionKey, Version};
 use model::shard::Record;
 
@@ -35,8 +35,23 @@ fn differing(one: &Sections, other: &Sections) -> Result<BTreeSet<String>, Docum
 }
 
 impl ShardWriter {
+    /// Completes the report of a repeated write.
+    pub(super) async fn repeat_report(
+        &self,
+        job: &WriteJob<'_>,
+        key: SessionKey,
+        made: Version,
+        report: &mut WriteReport,
+    ) -> Result<(), TryError> {
+        if matches!(job.request.op, WriteOp::Rollback(_)) {
+            return self.repeat_rollback_report(job, key, made, report);
+        }
+        report.kept = self.kept_report(job, key, made).await?;
+        Ok(())
+    }
+
     /// The sites whose change the save that made a version has not stored.
-    pub(super) async fn kept_report(
+    async fn kept_report(
         &self,
         job: &WriteJob<'_>,
         key: SessionKey,

@@ -103,7 +103,7 @@ pub(super) struct Merged {
 }
 
 impl Merged {
-    const fn of(document: PreparedDocument) -> Self {
+    pub(super) const fn of(document: PreparedDocument) -> Self {
         Self {
             document,
             clean: None,
@@ -161,7 +161,11 @@ impl Merge {
         let mut document = match &self.op {
             WriteOp::CreateV1(body) => document::create_v1(&body.0)?,
             WriteOp::Create(body) | WriteOp::Put(body) => document::create(&body.0)?,
-            WriteOp::Patch(_) | WriteOp::Clean | WriteOp::Delete | WriteOp::Share(_) => {
+            WriteOp::Patch(_)
+            | WriteOp::Clean
+            | WriteOp::Delete
+            | WriteOp::Share(_)
+            | WriteOp::Rollback(_) => {
                 unreachable!("only a creation and a save by name make a session")
             }
         };
@@ -200,7 +204,11 @@ impl Merge {
                     ..Merged::of(document)
                 }
             }
-            WriteOp::Create(_) | WriteOp::CreateV1(_) | WriteOp::Delete | WriteOp::Share(_) => {
+            WriteOp::Create(_)
+            | WriteOp::CreateV1(_)
+            | WriteOp::Delete
+            | WriteOp::Share(_)
+            | WriteOp::Rollback(_) => {
                 unreachable!("only operations that change a document are merged")
             }
         };

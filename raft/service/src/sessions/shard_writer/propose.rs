@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use document::CleanReport;
+use document::sharing::RollbackReport;
 use futures::future::FutureExt as _;
 use interface::{Refused, StoredSession, WriteOp, WriteReply, WriteReport, wait_released};
 use model::codec::Blob;
@@ -21,7 +22,7 @@ use model::tenant::Policy;
 use model::time::UnixMillis;
 
 use super::merge::expiry_warning;
-use super::sites::{SiteWrite, guard};
+use super::sites::{SiteWrite, audited, guard};
 use super::{
     Change, ChangeBase, RoundResult, ShardWriter, WriteJob, lock_error, too_many_requests,
 };
@@ -40,6 +41,7 @@ pub(super) struct Made {
     clean: Option<CleanReport>,
     warnings: Vec<String>,
     kept: Vec<String>,
+    rollback: Option<Box<RollbackReport>>,
 }
 
 impl ShardWriter {
@@ -109,7 +111,10 @@ impl ShardWriter {
         if let Some(content) = &mut content {
             content.index_tokens = self.index_tokens(job, &plain, &mut sites)?;
         }
-        let (idempotency, guard) = (job.request.idempotency, Added(sites.take_guard()));
+        let (idempotency, guard) = (
+            job.request.idempotency,
+            Added(audited(job, sites.take_guard())),
+        );
         let policy = Policy {
             replication_kind: self.replication.replication_kind(tenant)?,
             ..job.request.policy
@@ -171,6 +176,7 @@ impl ShardWriter {
             clean: change.clean,
             warnings: change.warnings,
             kept: sites.kept,
+            rollback: sites.rollback,
         });
         if let Some(pipelined) = next.filter(|_| chunks.is_empty()) {
             let outcome = self.propose_and_release(job, command, write_lock, pipelined);
@@ -253,7 +259,7 @@ impl ShardWriter {
             idempotency: job.request.idempotency,
             expected: (job.request.if_match.is_some() || job.name.is_some())
                 .then_some(live.version),
-            guard: Added(guard(0, token, None)),
+            guard: Added(audited(job, guard(0, token, None))),
         };
         let outcome = job.group.propose(command, job.deadline).await?;
         self.finish_write(job, outcome, None).await
@@ -307,8 +313,9 @@ impl ShardWriter {
                     && job.request.options.wants_report
                     && let Ok(report) = &mut report
                 {
-                    let kept = self.kept_report(job, SessionKey { tenant, session }, version);
-                    report.kept = Box::pin(kept).await.or(Err(TryError::Unknown))?;
+                    let key = SessionKey { tenant, session };
+                    let repeated = self.repeat_report(job, key, version, report);
+                    Box::pin(repeated).await.or(Err(TryError::Unknown))?;
                 }
                 Ok(RoundResult::Done(Box::new(WriteReply {
                     session,
@@ -377,8 +384,8 @@ fn report(
     let retention = job.request.policy.retention;
     let has_expiry = |made: &Made| made.plain.sections.expires().is_some();
     let may_be_expired = retention.days.is_some() || made.as_ref().is_none_or(has_expiry);
-    let (mut warnings, kept) = made
-        .map(|made| (made.warnings, made.kept))
+    let (mut warnings, kept, rollback) = made
+        .map(|made| (made.warnings, made.kept, made.rollback))
         .unwrap_or_default();
     if may_be_expired
         && let Some(Record::Live(live)) =
@@ -393,6 +400,7 @@ fn report(
         is_skipped: false,
         kept,
         sharing: None,
+        rollback,
     })
 }
 

@@ -16,6 +16,7 @@ use model::time::UnixMillis;
 use super::change::from_document_error;
 use super::locks::check_not_moving;
 use super::propose::rejected;
+use super::rollback::find;
 use super::sites::is_lost;
 use super::{RoundResult, ShardWriter, WriteJob, lock_error};
 use crate::encryption::content;
@@ -69,7 +70,30 @@ impl ShareRound<'_> {
             lock: LockUpdate::Keep,
             update: None,
             index_tokens: None,
+            broken_by: None,
+            alerts: None,
         }
+    }
+
+    /// Marks the version of an `ok` report, even if it is too old for the site's health. Returns whether the table has changed.
+    fn mark_good(&self, live: &Live, table: &mut SiteTable) -> Result<bool, TryError> {
+        let ShareOp::Change {
+            site,
+            change:
+                SiteChange::Report {
+                    is_ok: true,
+                    version,
+                },
+        } = self.op
+        else {
+            return Ok(false);
+        };
+        let version = version.unwrap_or(live.version);
+        let versions = shard::stored_versions(self.view, self.job.session_key(), live, self.now)?;
+        // The table may know this content only by a later one of its versions.
+        let kept = find(&versions, live, version).map(|stored| stored.version);
+        Ok(!is_lost(live, version)
+            && table.mark_good(site, kept.unwrap_or(version), kept.is_some()))
     }
 
     pub(super) fn reply(&self, report: SharingReport) -> RoundResult {
@@ -261,7 +285,7 @@ impl ShardWriter {
                 report.is_ignored = !table
                     .change(site, change, &mut answers, at)
                     .map_err(Refused::Sharing)?;
-                if !report.is_ignored {
+                if round.mark_good(live, &mut table)? || !report.is_ignored {
                     at.has_answers = !answers.is_empty();
                     report.sites = table
                         .statuses(at, None, Some(site))

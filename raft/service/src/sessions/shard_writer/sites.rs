@@ -3,23 +3,27 @@
 //!
 //! A document without sites gets no table, and neither does any document before format 15.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use document::Sections;
-use document::sharing::{Circumstances, SaveBySite, SaveError, SiteTable};
-use interface::{Refused, WriteOp};
+use document::sharing::{
+    Circumstances, Restoration, RollbackReport, SaveBySite, SaveError, SiteTable,
+};
+use interface::{Refused, VersionNote, WriteOp};
+use model::codec::Blob;
 use model::format::Format;
 use model::id::{SessionKey, Version};
 use model::shard::{Live, SITES_INDEXED, SitesUpdate, WriteGuard};
 use model::sharing::{LockToken, SharingRefusal};
+use model::tenant::Actor;
 use model::time::UnixMillis;
 
 use super::WriteJob;
 use super::change::from_document_error;
 use super::merge::Merged;
 use crate::encryption::keys::SealingKey;
-use crate::encryption::sharing::{open_answers, open_sites, seal_sites};
+use crate::encryption::sharing::{open_answers, open_sites, seal_note, seal_sites};
 use crate::error::TryError;
 use crate::node::local_node::LocalNode;
 use crate::routing::wire::name_check::NameCheck;
@@ -45,6 +49,11 @@ pub(crate) struct SiteWrite {
     pub(super) table: Option<SiteTable>,
     update: Option<SitesUpdate>,
     pub(super) kept: Vec<String>,
+    pub(super) rollback: Option<Box<RollbackReport>>,
+    /// Whether the shard's format has notes.
+    has_note: bool,
+    by: Option<Arc<Actor>>,
+    changed: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -96,8 +105,22 @@ pub(super) fn guard(
             sequence,
             lock,
             update,
+            audited: None,
         })
     })
+}
+
+/// Adds the client of a deletion or a rollback to its guard, for the audit log.
+pub(super) fn audited(
+    job: &WriteJob<'_>,
+    mut guard: Option<Box<WriteGuard>>,
+) -> Option<Box<WriteGuard>> {
+    if matches!(job.request.op, WriteOp::Delete | WriteOp::Rollback(_))
+        && let Some(by) = &job.request.options.by
+    {
+        guard.get_or_insert_default().audited = Some(by.for_audit());
+    }
+    guard
 }
 
 impl SiteWrite {
@@ -130,6 +153,10 @@ impl SiteWrite {
             table: None,
             update: None,
             kept: Vec::new(),
+            rollback: None,
+            has_note: false,
+            by: job.request.options.by.clone(),
+            changed: Vec::new(),
         })
     }
 
@@ -159,6 +186,9 @@ impl SiteWrite {
         if self.has_lost_base {
             return Err(Refused::Sharing(SharingRefusal::BaseTooOld).into());
         }
+        self.has_note = self.base.state.sites.is_some()
+            || self.base.index_tokens.contains(&SITES_INDEXED)
+            || node.writes_format(Format::VERSION_LISTS) == Ok(true);
         let (old, new) = (stored.summary(), &merged.document.summary);
         if old.name != new.name || old.tags != new.tags {
             self.base.index_tokens.clear();
@@ -192,7 +222,7 @@ impl SiteWrite {
         )?;
         merged.document = saved.document;
         merged.warnings.extend(saved.warnings);
-        self.kept = saved.kept;
+        (self.kept, self.changed) = (saved.kept, saved.changed);
         // A shard that has a sharing state or indexed sites writes format 15, whatever this node has heard.
         if was_indexed.is_none()
             && (table.is_empty()
@@ -217,6 +247,42 @@ impl SiteWrite {
         }
         self.table = Some(table);
         Ok(merged)
+    }
+
+    /// Returns the document of a rollback, unless the session's table refuses it.
+    pub(super) fn roll_back(
+        &mut self,
+        key: &SealingKey,
+        stored: &Sections,
+        mut table: SiteTable,
+        restoration: Restoration,
+    ) -> Result<Merged, TryError> {
+        let (saved, report) = table.roll_back(stored, restoration, self.at)?;
+        if saved.changes_table || (self.base.state.sites.is_none() && !table.is_empty()) {
+            self.seal(key, &table, saved.drops_answers)?;
+        }
+        (self.has_note, self.changed) = (true, saved.changed);
+        (self.table, self.rollback) = (Some(table), Some(Box::new(report)));
+        Ok(Merged {
+            warnings: saved.warnings,
+            ..Merged::of(saved.document)
+        })
+    }
+
+    /// The sealed note of the version that the write makes.
+    pub(super) fn take_note(&mut self, key: &SealingKey) -> Option<Blob> {
+        if !self.has_note {
+            return None;
+        }
+        let mut note = VersionNote {
+            version: self.at.next_version(),
+            by: self.by.take(),
+            sites_changed: std::mem::take(&mut self.changed),
+            more_sites: 0,
+            rollback: self.rollback.clone(),
+        };
+        note.shorten();
+        Some(seal_note(key, self.session, &note))
     }
 
     /// Selects the sites as for a free name. The result then replaces the whole login.

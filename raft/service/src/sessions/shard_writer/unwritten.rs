@@ -38,7 +38,7 @@ impl ShardWriter {
         let retention = job.request.policy.retention;
         let kept = retention.end(live.created, live.updated);
         let follows_retention = live.expires == sections.expires().into_iter().chain(kept).min()
-            && live.revisions <= retention.revisions_kept()
+            && live.keeps_no_surplus(retention, now)?
             && (retention.unwritten_days.is_none() || now.since(live.updated) < REFRESH_INTERVAL);
         let leased = live.feed_position.map(|position| position.leased);
         let is_copied = match self.replication.replication_kind(job.request.tenant)? {
@@ -80,7 +80,7 @@ impl ShardWriter {
                 warnings: change.warnings,
                 is_skipped: change.is_skipped,
                 kept: change.sites.kept,
-                sharing: None,
+                ..WriteReport::default()
             },
         })))
     }

@@ -284,7 +284,7 @@ impl SealedNames {
     }
 
     /// Opens those of a tenant's names that are sealed. They stay sealed if the ledger region does not answer.
-    async fn open_names(&self, tenant: TenantId, names: Vec<&mut String>) {
+    pub(crate) async fn open_names(&self, tenant: TenantId, names: Vec<&mut String>) {
         let names = names.into_iter();
         let mut sealed: Vec<&mut String> = names.filter(|name| is_sealed(name)).collect();
         if sealed.is_empty() {
@@ -422,7 +422,7 @@ impl GroupQuery for NamesQuery {
 
 /// Makes a tenant's name key. This node must lead the directory. If another request has made one meanwhile, that
 /// one counts.
-async fn make_name_key(
+pub(crate) async fn make_name_key(
     node: &LocalNode,
     directory: &Arc<dyn ShardGroup>,
     tenant: TenantId,

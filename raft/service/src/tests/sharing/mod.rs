@@ -2,6 +2,7 @@
 
 mod free_names;
 mod locks;
+mod rollbacks;
 mod sites;
 mod waiters;
 

@@ -109,6 +109,7 @@ fn the_stored_bytes_stay_and_damaged_ones_are_refused() {
     session.refresh(A, 1);
     session.save("a=2@60", &claim(1, 2));
     session.report(A, true, 2).unwrap();
+    session.table.mark_good(A, session.version, true);
     session.begin(A, 2).unwrap();
     // Fixed hashes keep these bytes apart from the way in which sites are hashed.
     let entry = session.table.entry(A);
@@ -124,9 +125,9 @@ fn the_stored_bytes_stay_and_damaged_ones_are_refused() {
     );
     assert_eq!(
         hex::encode(&table),
-        "0100010000000209612e6578616d706c6501c00000000000000001c10000000000000001603a5d18a301000001ac0202\
-         01020102010c010201c00000000000000002310601010170020100030101fd00505c18a3010000040101010101010101\
-         01010101010101010105010601c207010801060009622e6578616d706c65000000000000000001020000050602010000"
+        "01000100000000000209612e6578616d706c6501c00000000000000001c10000000000000001603a5d18a301000001ac0202\
+         01020102010c010201c00000000000000002380601010170020100030101fd00505c18a3010000040101010101010101\
+         01010101010101010105010601c207010801060901010a0101010009622e6578616d706c6500000000000000000102000009060201000a01010100"
     );
     for length in 0..table.len() {
         assert_eq!(SiteTable::decode(table.split_at(length).0), None);

@@ -6,6 +6,7 @@ mod merges;
 mod random;
 mod refresh_tokens;
 mod refreshes;
+mod rollbacks;
 
 use primitives::codec::Blob;
 use primitives::id::Version;

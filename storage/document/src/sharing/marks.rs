@@ -1,0 +1,157 @@
+//! The two marks of a site that a rollback needs: its last good state, and the last version whose token a refresh may
+//! have spent. Both outlive the site's removal and any number of saves. A group has the latest marks of its sites.
+
+use primitives::id::Version;
+use primitives::sharing::MAX_GOOD_VERSIONS;
+
+use super::difference::{Difference, Member};
+use super::entry::{Entry, Good};
+use super::merge::{Merge, Verdict};
+use super::table::SiteTable;
+
+impl SiteTable {
+    /// Notes that a site worked in a version, unless a later one is marked. `is_kept`: whether that version's content is
+    /// still stored. Returns whether the table has changed.
+    pub fn mark_good(&mut self, site: &str, version: Version, is_kept: bool) -> bool {
+        let unknown = Entry::absent(site.to_owned(), self.horizon);
+        let entry = self.get(site).unwrap_or(&unknown);
+        let may_have_been_stored = |entry: &Entry| {
+            entry.generation > 0
+                && entry
+                    .state_at(version)
+                    .is_none_or(|state| state.content.is_some())
+        };
+        let has_changed = if self.is_encrypted() {
+            version < self.horizon
+        } else if self.any_in_group(entry, may_have_been_stored) {
+            self.any_in_group(entry, |entry| entry.generation > 0 && version < entry.since)
+        } else {
+            return false;
+        };
+        let good = if has_changed {
+            is_kept.then_some(Good::Older(version))
+        } else {
+            Some(Good::Current)
+        };
+        if good <= self.good_of(entry) {
+            return false;
+        }
+        self.entry(site).details_mut().good = good;
+        self.trim();
+        true
+    }
+
+    /// The older versions that must be kept as good ones, newest first.
+    #[must_use]
+    pub fn good_versions(&self) -> Vec<Version> {
+        let older = self
+            .entries
+            .iter()
+            .filter_map(|entry| match self.good_of(entry)? {
+                Good::Older(version) => Some(version),
+                Good::Current => None,
+            });
+        let mut versions: Vec<Version> = older.collect();
+        versions.sort_unstable_by(|left, right| right.cmp(left));
+        versions.dedup();
+        versions.truncate(MAX_GOOD_VERSIONS);
+        versions
+    }
+
+    /// Each site that has a last good version, with that version. It need not be stored any more.
+    pub fn last_good(&self, current: Version) -> impl Iterator<Item = (&str, Version)> {
+        self.entries.iter().filter_map(move |entry| {
+            Some((entry.site.as_str(), self.good_of(entry)?.version(current)))
+        })
+    }
+
+    pub(super) fn good_of(&self, entry: &Entry) -> Option<Good> {
+        let of_group = self
+            .group_of(entry)
+            .filter_map(|other| other.details().good);
+        of_group.max().max(entry.details().good)
+    }
+}
+
+fn any(members: &[Member<'_>], test: impl Fn(&Entry) -> bool) -> bool {
+    members.iter().any(|member| test(member.entry))
+}
+
+/// Whether the stored login descends from the good one, and no agent has seen it fail.
+fn continues_good(entry: &Entry) -> bool {
+    let details = entry.details();
+    match (details.good, details.report) {
+        (None, _) => false,
+        (Some(_), Some(report)) => report.is_ok,
+        (Some(good), None) => good >= Good::Older(entry.credentials_since),
+    }
+}
+
+impl Merge<'_> {
+    /// Moves the marks for a save that is taken. The entries still have the state before it.
+    pub(super) fn move_marks(
+        &mut self,
+        members: &mut [Member<'_>],
+        difference: &Difference,
+        verdict: Verdict,
+    ) {
+        let is_exclusive = self.may_rotate_unnoted(difference);
+        if !is_exclusive && !any(members, |entry| entry.details.is_some()) {
+            return;
+        }
+        let catches_up = self.any_generation(members, |generation, entry| {
+            generation > entry.saved_generation
+        });
+        let is_interrupted = self.is_interrupted(members);
+        let was_noted = !self.is_clean
+            && difference.changes_login()
+            && any(members, |entry| entry.details().note.is_some());
+        let abandons = verdict == Verdict::Replace
+            && (is_interrupted || any(members, |entry| entry.unsaved() > 0));
+        let spends = catches_up || was_noted || abandons || is_exclusive;
+        // Without an answer, only a refresh token tells the result of a refresh from the cookies of a logged-out page.
+        let has_result = catches_up
+            || (was_noted
+                && !is_interrupted
+                && !self.is_new_login()
+                && difference.offered.refresh_tokens.is_some());
+        let loses_token = difference.stored.refresh_tokens.is_some()
+            && difference.offered.refresh_tokens.is_none();
+        let follows = has_result
+            && self.restoration.is_none()
+            && !difference.removes
+            && !loses_token
+            && any(members, continues_good);
+        // Hashes leave out expiry times.
+        let shortens = |member: &Member<'_>| {
+            member.offered.ends.is_some() && member.offered.ends < member.entry.login.ends
+        };
+        let changes = difference.changes_content || members.iter().any(shortens);
+        for Member { entry, .. } in members {
+            let before = entry.details().good;
+            let good = match before {
+                Some(_) if follows => Some(Good::Current),
+                Some(Good::Current) if changes => Some(Good::Older(self.at.version)),
+                Some(_) | None => before,
+            };
+            if spends {
+                entry.details_mut().spent_until = Some(self.at.version);
+            }
+            if good != before {
+                entry.details_mut().good = good;
+            }
+            self.outcome.changes_table |= spends || good != before;
+        }
+    }
+
+    /// Whether this is the save of `exclusive` work that has exchanged credentials. Such work may note no refresh.
+    fn may_rotate_unnoted(&self, difference: &Difference) -> bool {
+        self.at.lock.is_some()
+            && self.by_site.is_some_and(|save| {
+                save.sites.is_some() && save.base.is_none() && !save.is_new_login
+            })
+            && difference.stored.credentials.is_some()
+            && difference.offered.credentials.is_some()
+            && difference.changes_login()
+    }
+}
