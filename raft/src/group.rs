@@ -107,6 +107,7 @@ impl ShardGroup for ShardReplica {
             | Command::TenantKey(..)
             | Command::Undelete { .. }
             | Command::Restore(..)
+            | Command::StoreActivity(_)
             | Command::ReportCalls(_) => false,
             // A lock would prevent the deletion of its session.
             Command::Share(share) => share.lock == model::shard::LockUpdate::End,
@@ -127,6 +128,7 @@ impl ShardGroup for ShardReplica {
             | Command::DropBooked(_)
             | Command::Correct { .. }
             | Command::GrantCalls(_)
+            | Command::Relay(..)
             | Command::Audit(..)
             | Command::Erase(..)
             | Command::TrimRetained { .. }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use api::sessions::{SessionReceipt, Status};
 use axum::response::Response;
 use http::HeaderValue;
-use interface::{Failure, Receipt, Refused, WriteOp, WriteRequest};
+use interface::{Failure, Receipt, Refused, UseKind, WriteOp, WriteRequest};
 use model::id::{SessionId, SessionKey, Version};
 use model::name::SessionName;
 use model::shard::IdempotencyTag;
@@ -181,12 +181,15 @@ pub(super) async fn undelete(call: Call) -> Result<Response, ApiError> {
     }
     let (tenant, timeout) = (call.caller.tenant, call.deadline(0).time);
     let policy = call.caller.access.policy();
-    let back = call.app.sessions.undelete(tenant, session, policy, timeout);
+    let (store, by) = (&call.app.sessions, call.caller.actor());
+    let back = store.undelete(tenant, session, policy, Some(&by), timeout);
     let undeleted = back.await?;
     let mut answer = Answer::ok(&outcome(session, Status::Undeleted));
     if undeleted.was_live {
         let text = "the session is not deleted, so nothing was restored; its older versions are at its /revisions";
         append_warning(&mut answer.headers, text);
+    } else {
+        call.note_use(session, UseKind::Write);
     }
     if undeleted.has_lost_name {
         let text = "the session is back without its name, which is not free; use its id, or give it a name at its /name (`pspd session name`)";

@@ -17,7 +17,7 @@ const CRATES: &[(&str, &str)] = &[
     ("node/environment/src", ""),
     (
         "raft/service/src",
-        "billing encryption node regions routing sessions tenancy",
+        "billing encryption events node regions routing sessions tenancy",
     ),
 ];
 

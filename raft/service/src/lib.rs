@@ -14,6 +14,8 @@
 //! | `regions/` | moves, copies, the loss of a region |
 //! | `tenancy/` | tenants, API keys, usage, limits |
 //! | `billing/` | ledgers, invoices, spending caps, the usage sink |
+//! | `events/` | alerts, and the events of sessions on their way to audit logs and webhooks |
+//! | `webhooks/` | tenants' endpoints, and the deliveries that are due |
 //! | `backup/` | exports a group, and restores it |
 //!
 //! Calls come in through `sessions/calls.rs` and `tenancy/tenant_store.rs` from the gateway, and through `inbound/`
@@ -27,6 +29,7 @@ mod config;
 mod core_parts;
 mod encryption;
 mod error;
+mod events;
 mod inbound;
 mod metrics;
 mod node;
@@ -39,6 +42,7 @@ mod tenancy;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod webhooks;
 
 pub use backup::Export;
 pub use billing::sink::{SinkBatch, SinkQueue, UnsentLedger};
@@ -46,8 +50,10 @@ pub use config::ServiceConfig;
 pub use encryption::keys::{KeyRing, MasterKey};
 pub use encryption::secret::KEY_BYTES;
 pub use tenancy::tenant_store::TenantStore;
+pub use webhooks::queue::{DueDelivery, DueEndpoint, EndpointKey, WebhookQueue};
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -62,6 +68,7 @@ use model::time::Clock;
 use crate::node::local_node::LocalNode;
 use crate::parts::Parts;
 use crate::routing::links::Links;
+use crate::sessions::activity::ActivityRequest;
 use raft_api::shard::{EventSink, Peers, ServiceHandler, Topology};
 
 /// The session service of one node. It is created before the groups are opened, because they report their commits to it
@@ -127,7 +134,11 @@ impl Service {
                 self.parts.key_rotation.maintain_keys(),
                 self.parts.core.storage_limits.maintain_stored_bytes(),
                 self.parts.names.remove_unused_bindings(),
+                self.parts.activity.hand_over_uses(),
+                self.parts.activity.key_uses.store_key_uses(),
                 self.parts.site_indexer.index_sites(),
+                self.parts.alerter.fire_alerts(),
+                self.parts.event_relay.relay_events(),
                 self.parts.shard_writer.drop_failed_chunks()
             );
         })
@@ -137,6 +148,12 @@ impl Service {
     #[must_use]
     pub fn sink(&self) -> &Arc<SinkQueue> {
         &self.parts.sink
+    }
+
+    /// The events that are due for the webhook endpoints of tenants.
+    #[must_use]
+    pub fn webhook_queue(&self) -> &Arc<WebhookQueue> {
+        &self.parts.webhook_queue
     }
 
     /// The state of all regions, and where sessions of this node's shards live. Reads each session's record.
@@ -183,6 +200,18 @@ impl Service {
         })
     }
 
+    /// Stores the uses that this node has counted, for at most this time. All other nodes store theirs, too, because the
+    /// quorum may end with this node. Call it after the last request and before [`Service::close`].
+    pub fn store_activity(&self, time: Duration) -> BoxFuture<'_, ()> {
+        let activity = &self.parts.activity;
+        Box::pin(async move {
+            tokio::join!(
+                activity.flush(time),
+                activity.tell_all(ActivityRequest::Flush)
+            );
+        })
+    }
+
     /// Ends all watches, clears the cache of decrypted documents, detaches from the groups, and refuses further
     /// requests. Requests in progress end by themselves.
     pub fn close(&self) {
@@ -215,10 +244,12 @@ impl EventSink for Service {
 
     fn ledgers_changed(&self, group: GroupId, tenants: &[TenantId]) {
         self.parts.sink.changed.note(group, tenants);
+        self.parts.webhook_queue.changed.add_unsent(group, tenants);
     }
 
     fn snapshot_installed(&self, group: GroupId) {
         self.parts.sink.changed.scan_again(group);
+        self.parts.webhook_queue.changed.scan_again(group);
         // No event says which of the group's sessions are deleted.
         self.parts.core.documents.cache.clear();
         self.parts.watches.hub.replaced(group);

@@ -10,6 +10,8 @@ use crate::billing::sink::SinkQueue;
 use crate::billing::sink::notices::Notices;
 use crate::core_parts::Core;
 use crate::encryption::key_rotation::KeyRotation;
+use crate::events::alerter::Alerter;
+use crate::events::relay::EventRelay;
 use crate::node::local_node::LocalNode;
 use crate::regions::backfill::Backfill;
 use crate::regions::failover::Failover;
@@ -17,6 +19,7 @@ use crate::regions::failover::conflicts::Conflicts;
 use crate::regions::feed::Feed;
 use crate::regions::moves::Moves;
 use crate::regions::residency::ResidencyEnforcer;
+use crate::sessions::activity::Activity;
 use crate::sessions::admission::Admission;
 use crate::sessions::erase::Erasures;
 use crate::sessions::list::Lists;
@@ -31,6 +34,8 @@ use crate::tenancy::identify::Authenticator;
 use crate::tenancy::keys::ApiKeys;
 use crate::tenancy::names::SealedNames;
 use crate::tenancy::usage::Usage;
+use crate::webhooks::endpoints::Endpoints;
+use crate::webhooks::queue::WebhookQueue;
 
 /// All parts of a node's service.
 pub(crate) struct Parts {
@@ -39,7 +44,10 @@ pub(crate) struct Parts {
     pub(crate) writes: Arc<Writes>,
     pub(crate) reads: Arc<Reads>,
     pub(crate) lists: Arc<Lists>,
+    pub(crate) activity: Activity,
     pub(crate) site_indexer: SiteIndexer,
+    pub(crate) alerter: Alerter,
+    pub(crate) event_relay: EventRelay,
     pub(crate) watches: Arc<Watches>,
     pub(crate) names: Arc<Names>,
     pub(crate) erasures: Arc<Erasures>,
@@ -56,6 +64,8 @@ pub(crate) struct Parts {
     pub(crate) api_keys: Arc<ApiKeys>,
     pub(crate) usage: Arc<Usage>,
     pub(crate) sink: Arc<SinkQueue>,
+    pub(crate) endpoints: Arc<Endpoints>,
+    pub(crate) webhook_queue: Arc<WebhookQueue>,
     pub(crate) notices: Notices,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) backups: Arc<Backups>,
@@ -90,12 +100,18 @@ impl Parts {
         let tenants = Arc::new(Tenants::new(&core, &authenticator, &sealed_names));
         let api_keys = Arc::new(ApiKeys::new(&core, &authenticator, &sealed_names, &tenants));
         let usage = Arc::new(Usage::new(&core, &authenticator));
-        let backups = Arc::new(Backups::new(&core, &names, &api_keys));
+        let endpoints = Arc::new(Endpoints::new(&core, &tenants));
+        let backups = Arc::new(Backups::new(&core, &names, &api_keys, &endpoints));
         let sink = Arc::new(SinkQueue::new(&core));
         Self {
-            notices: Notices::new(&core, &sink),
+            notices: Notices::new(&core, &sink, &endpoints),
+            webhook_queue: Arc::new(WebhookQueue::new(&core, &endpoints)),
+            endpoints,
             heartbeats: Heartbeats::new(&core),
+            activity: Activity::new(&core, &sealed_names),
             site_indexer: SiteIndexer::new(&core),
+            alerter: Alerter::new(&core),
+            event_relay: EventRelay::new(&core, &sealed_names),
             sink,
             core,
             shard_writer,

@@ -10,6 +10,7 @@
     clippy::wildcard_enum_match_arm
 )]
 
+mod activity;
 mod history;
 mod list;
 mod names;
@@ -18,6 +19,7 @@ mod sharing;
 mod write_op;
 mod write_options;
 
+pub use activity::{ActivityLog, KeyActivity, UseKind};
 pub use history::{History, HistoryEntry, MAX_NOTED_SITES, Rollback, RollbackTarget, VersionNote};
 pub use list::{Cursor, ListReply, ListRequest, ListedSession};
 pub use model::service::{ExpiredSession, Failure, GatewayInfo, NameState, Receipt, Refused};
@@ -38,7 +40,7 @@ use model::id::{RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
 use model::scope::KeyScope;
 use model::shard::{IdempotencyTag, Revision};
 use model::tagged::Added;
-use model::tenant::Policy;
+use model::tenant::{Actor, Policy};
 use model::time::UnixMillis;
 
 /// A write, as the gateway passes it to the store and as the store sends it to the leader's node.
@@ -315,6 +317,11 @@ pub trait Sessions: Send + Sync + 'static {
         None
     }
 
+    /// The uses of sessions and API keys. `None` if the store does not count them.
+    fn activity(&self) -> Option<&dyn ActivityLog> {
+        None
+    }
+
     /// Applies a write once, and answers when a quorum has it on disk. It retries with the same request id until
     /// `not_after`.
     ///
@@ -425,6 +432,7 @@ pub trait Sessions: Send + Sync + 'static {
         _tenant: TenantId,
         _session: SessionId,
         _policy: Policy,
+        _by: Option<&Actor>,
         _timeout: Duration,
     ) -> Result<Undeleted, Failure> {
         Err(Refused::NotFound.into())

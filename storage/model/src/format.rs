@@ -97,9 +97,13 @@ impl Format {
     pub const CREATOR_TAGS: Self = Self(15);
     /// The first format in which an API key can be limited to a prefix of names, or be unable to delete.
     pub const KEY_LIMITS: Self = Self(15);
+    /// The first format that stores which API keys have used a session, and when each key was used last.
+    pub const ACTIVITY: Self = Self(15);
     /// The first format in which sessions have locks, site tables and answers
     /// ([`SharingState`](crate::shard::SharingState)).
     pub const SHARING: Self = Self(15);
+    /// The first format in which tenants have webhook endpoints ([`Key::Webhooks`]).
+    pub const WEBHOOKS: Self = Self(15);
     /// The first format in which a record lists its older versions, bodies are in slots ([`Key::BodySlot`]), versions
     /// have notes, and good and daily versions are kept.
     pub const VERSION_LISTS: Self = Self(15);

@@ -26,7 +26,8 @@ pub enum Key {
     Meta,
     /// What the shard knows of a session (`shard::Record`).
     Session(TenantId, SessionId),
-    /// A session's encrypted body or list of chunks (`shard::Body`).
+    /// A session's encrypted body or list of chunks (`shard::Body`). Since format 15 it is slot 0, and may belong to an
+    /// older version.
     Body(TenantId, SessionId),
     /// A session's key, wrapped by its tenant's key. Staged sessions and deleted ones that can be restored have one,
     /// too.
@@ -78,7 +79,7 @@ pub enum Key {
     DailyCalls(TenantId, Day),
     /// The last record of a tenant's ledger that the usage sink has confirmed (a `u64`).
     SinkPosition(TenantId),
-    /// An older version of a session (`shard::Revision`).
+    /// An older version of a session (`shard::Revision`), as formats before 15 store it.
     Revision(TenantId, SessionId, Version),
     /// The encrypted body of an older version, or its list of chunks (`shard::Body`).
     RevisionBody(TenantId, SessionId, Version),
@@ -116,7 +117,7 @@ pub enum Key {
     /// Bytes of a tenant's older versions and deleted sessions (a `u64`).
     RetainedBytes(TenantId),
     /// The bytes of an older version, or of a deleted session that can be restored, by the time of its replacement or
-    /// deletion (a `u64`).
+    /// deletion (a `u64`). With `Version::ZERO` it stands for all versions in the session's record, and is empty.
     Retained(TenantId, UnixMillis, SessionId, Version),
     /// The number of a tenant's API keys in a region's directory (`shard::KeyCounts`).
     ApiKeyCounts(TenantId),
@@ -177,6 +178,26 @@ pub enum Key {
     PlaceholderCount(TenantId),
     /// The number of a tenant's live sessions with `shard::SITES_INDEXED` (a `u64`).
     SitesIndexed(TenantId),
+    /// A session whose health a leader must check, by queue and time (`shard::AlertSchedule`); the value is empty.
+    AlertDue(TenantId, u8, UnixMillis, SessionId),
+    /// An event that the tenant's ledger may lack, by its number (`shard::SessionEvent`).
+    SessionEvent(TenantId, u64),
+    /// The last number and the count of these events.
+    SessionOutbox(TenantId),
+    /// The number of the last session event of each shard that a ledger has taken (a `BTreeMap<GroupId, u64>`).
+    SessionInbox(TenantId),
+    /// The day's audit records of actions on sessions, and the actions that are only counted.
+    AuditQuota(TenantId),
+    /// The body in a slot of a session, from slot 1 on (`shard::Body`). The record says which version it belongs to.
+    BodySlot(TenantId, SessionId, u8),
+    /// The kinds of events that a tenant's endpoints want (`meta::subscriptions::Subscription`), in the meta group.
+    Subscription(TenantId),
+    /// A tenant's webhook endpoints (`shard::webhooks::TenantWebhooks`).
+    Webhooks(TenantId),
+    /// An event that waits for an endpoint: the queue, the due time, the number (`shard::webhooks::Delivery`).
+    WebhookDelivery(TenantId, u64, UnixMillis, u64),
+    /// The last ended deliveries of a queue (a `Vec<shard::webhooks::DeliveryReport>`).
+    WebhookResults(TenantId, u64),
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.
@@ -194,7 +215,7 @@ pub enum Due {
     Chunk(ChunkId),
     /// An API key that was revoked or has expired.
     Credential(KeyHash),
-    /// An older version of a session at the end of its retention.
+    /// An older version of a session at the end of its retention; with `Version::ZERO`, any in the session's record.
     Revision(TenantId, SessionId, Version),
     /// A prepared move that may still be undecided.
     AbortMove(TenantId, SessionId),
@@ -202,6 +223,8 @@ pub enum Due {
     FormerSession(TenantId, [u8; 2]),
     /// A placeholder whose lock has ended.
     Placeholder(TenantId, SessionId),
+    /// Counted actions on sessions that get their audit record.
+    AuditCounts(TenantId),
 }
 
 /// The state cannot be read: the disk failed, or a checksum is wrong. A client's request never causes it.

@@ -105,6 +105,16 @@ mod kind {
     pub(super) const PLACEHOLDER: u8 = 0x47;
     pub(super) const PLACEHOLDER_COUNT: u8 = 0x48;
     pub(super) const SITES_INDEXED: u8 = 0x49;
+    pub(super) const ALERT_DUE: u8 = 0x4A;
+    pub(super) const SESSION_EVENT: u8 = 0x4B;
+    pub(super) const SESSION_OUTBOX: u8 = 0x4C;
+    pub(super) const SESSION_INBOX: u8 = 0x4D;
+    pub(super) const AUDIT_QUOTA: u8 = 0x4E;
+    pub(super) const BODY_SLOT: u8 = 0x4F;
+    pub(super) const SUBSCRIPTION: u8 = 0x50;
+    pub(super) const WEBHOOKS: u8 = 0x51;
+    pub(super) const WEBHOOK_DELIVERY: u8 = 0x52;
+    pub(super) const WEBHOOK_RESULTS: u8 = 0x53;
 
     pub(super) const DUE_EXPIRE: u8 = 0x01;
     pub(super) const DUE_PURGE: u8 = 0x02;
@@ -116,6 +126,7 @@ mod kind {
     pub(super) const DUE_ABORT_MOVE: u8 = 0x08;
     pub(super) const DUE_FORMER_SESSION: u8 = 0x09;
     pub(super) const DUE_PLACEHOLDER: u8 = 0x0A;
+    pub(super) const DUE_AUDIT_COUNTS: u8 = 0x0B;
 }
 
 /// Bytes that are no valid key, because they are damaged.
@@ -180,6 +191,7 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::Meta => KeyBytes::new(kind::META),
         Key::Session(tenant, id) => of_session(kind::SESSION, *tenant, id),
         Key::Body(tenant, id) => of_session(kind::BODY, *tenant, id),
+        Key::BodySlot(tenant, id, slot) => of_session(kind::BODY_SLOT, *tenant, id).and(&[*slot]),
         Key::WrappedKey(tenant, id) => of_session(kind::WRAPPED_KEY, *tenant, id),
         Key::ChunkInfo(chunk) => KeyBytes::new(kind::CHUNK_INFO).and(&chunk.0),
         Key::Chunk(chunk) => KeyBytes::new(kind::CHUNK).and(&chunk.0),
@@ -268,6 +280,22 @@ pub fn encode(key: &Key) -> KeyBytes {
         Key::Placeholder(tenant, id) => of_session(kind::PLACEHOLDER, *tenant, id),
         Key::PlaceholderCount(tenant) => of_tenant(kind::PLACEHOLDER_COUNT, *tenant),
         Key::SitesIndexed(tenant) => of_tenant(kind::SITES_INDEXED, *tenant),
+        Key::AlertDue(tenant, queue, time, id) => of_tenant(kind::ALERT_DUE, *tenant)
+            .and(&[*queue])
+            .and(&time.0.to_be_bytes())
+            .and(id.as_bytes()),
+        Key::SessionEvent(tenant, number) => numbered(kind::SESSION_EVENT, *tenant, *number),
+        Key::SessionOutbox(tenant) => of_tenant(kind::SESSION_OUTBOX, *tenant),
+        Key::SessionInbox(tenant) => of_tenant(kind::SESSION_INBOX, *tenant),
+        Key::AuditQuota(tenant) => of_tenant(kind::AUDIT_QUOTA, *tenant),
+        Key::Subscription(tenant) => of_tenant(kind::SUBSCRIPTION, *tenant),
+        Key::Webhooks(tenant) => of_tenant(kind::WEBHOOKS, *tenant),
+        Key::WebhookDelivery(tenant, queue, due, number) => {
+            numbered(kind::WEBHOOK_DELIVERY, *tenant, *queue)
+                .and(&due.0.to_be_bytes())
+                .and(&number.to_be_bytes())
+        }
+        Key::WebhookResults(tenant, queue) => numbered(kind::WEBHOOK_RESULTS, *tenant, *queue),
         Key::Target(group) => KeyBytes::new(kind::TARGET).and(&group.to_raw().to_be_bytes()),
         Key::TokenUses(hash) => KeyBytes::new(kind::TOKEN_USES).and(hash),
         Key::Revision(tenant, id, at) => versioned(KeyBytes::new(kind::REVISION), *tenant, id, *at),
@@ -297,6 +325,9 @@ fn due(out: KeyBytes, due: &Due) -> KeyBytes {
         Due::Credential(hash) => out.and(&[kind::DUE_API_KEY]).and(&hash.0),
         Due::AbortMove(tenant, id) => session(out.and(&[kind::DUE_ABORT_MOVE]), *tenant, id),
         Due::Placeholder(tenant, id) => session(out.and(&[kind::DUE_PLACEHOLDER]), *tenant, id),
+        Due::AuditCounts(tenant) => out
+            .and(&[kind::DUE_AUDIT_COUNTS])
+            .and(&tenant.0.to_be_bytes()),
         Due::FormerSession(tenant, prefix) => out
             .and(&[kind::DUE_FORMER_SESSION])
             .and(&tenant.0.to_be_bytes())
@@ -349,7 +380,7 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
-pub fn first_of_kinds() -> [Key; 73] {
+pub fn first_of_kinds() -> [Key; 83] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version::ZERO;
@@ -428,6 +459,16 @@ pub fn first_of_kinds() -> [Key; 73] {
         Key::Placeholder(tenant, id),
         Key::PlaceholderCount(tenant),
         Key::SitesIndexed(tenant),
+        Key::AlertDue(tenant, 0, UnixMillis(0), id),
+        Key::SessionEvent(tenant, 0),
+        Key::SessionOutbox(tenant),
+        Key::SessionInbox(tenant),
+        Key::AuditQuota(tenant),
+        Key::BodySlot(tenant, id, 0),
+        Key::Subscription(tenant),
+        Key::Webhooks(tenant),
+        Key::WebhookDelivery(tenant, 0, UnixMillis(0), 0),
+        Key::WebhookResults(tenant, 0),
     ]
 }
 

@@ -139,8 +139,21 @@ impl Reader<'_> {
                 let (tenant, since) = (self.tenant()?, self.time()?);
                 Key::Retained(tenant, since, self.session()?, self.version()?)
             }
+            kind::BODY_SLOT => Key::BodySlot(
+                self.tenant()?,
+                self.session()?,
+                u8::from_be_bytes(self.take()?),
+            ),
             kind::API_KEY_COUNTS => Key::ApiKeyCounts(self.tenant()?),
             kind::AUDIT_TRUNCATED => Key::AuditTruncated(self.tenant()?),
+            kind::ALERT_DUE => {
+                let (tenant, [queue]) = (self.tenant()?, self.take()?);
+                Key::AlertDue(tenant, queue, self.time()?, self.session()?)
+            }
+            kind::SESSION_EVENT => Key::SessionEvent(self.tenant()?, self.number()?),
+            kind::SESSION_OUTBOX => Key::SessionOutbox(self.tenant()?),
+            kind::SESSION_INBOX => Key::SessionInbox(self.tenant()?),
+            kind::AUDIT_QUOTA => Key::AuditQuota(self.tenant()?),
             kind => return self.name_key(kind),
         })
     }
@@ -177,6 +190,12 @@ impl Reader<'_> {
             kind::RECORD_SOURCES => Key::RecordSources(self.tenant()?),
             kind::SESSIONS_ELSEWHERE => Key::SessionsElsewhere(self.tenant()?),
             kind::KEY_SEAT => Key::KeySeat(self.tenant()?, self.time()?, KeyId(self.take()?)),
+            kind::SUBSCRIPTION => Key::Subscription(self.tenant()?),
+            kind::WEBHOOKS => Key::Webhooks(self.tenant()?),
+            kind::WEBHOOK_DELIVERY => {
+                Key::WebhookDelivery(self.tenant()?, self.number()?, self.time()?, self.number()?)
+            }
+            kind::WEBHOOK_RESULTS => Key::WebhookResults(self.tenant()?, self.number()?),
             kind::HEARTBEAT => Key::Heartbeat,
             kind::OUTAGE => Key::Outage(self.time()?),
             kind::REGION_CALLS => Key::RegionCalls(self.tenant()?, self.day()?),
@@ -216,6 +235,7 @@ impl Reader<'_> {
             kind::DUE_API_KEY => Due::Credential(KeyHash(self.take()?)),
             kind::DUE_ABORT_MOVE => self.of_session(Due::AbortMove)?,
             kind::DUE_FORMER_SESSION => Due::FormerSession(self.tenant()?, self.take()?),
+            kind::DUE_AUDIT_COUNTS => Due::AuditCounts(self.tenant()?),
             kind::DUE_PLACEHOLDER => self.of_session(Due::Placeholder)?,
             kind::DUE_REVISION => self.of_version(Due::Revision)?,
             _ => return None,

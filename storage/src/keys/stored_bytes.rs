@@ -206,8 +206,27 @@ fn the_bytes_of_the_keys_of_names_stay() {
         ),
         (Key::NameErasure(tenant, id), format!("3201020304{id_hex}")),
         (Key::Placeholder(tenant, id), format!("4701020304{id_hex}")),
+        (
+            Key::BodySlot(tenant, id, 5),
+            format!("4f01020304{id_hex}05"),
+        ),
         (Key::PlaceholderCount(tenant), "4801020304".to_owned()),
         (Key::SitesIndexed(tenant), "4901020304".to_owned()),
+        (
+            Key::AlertDue(tenant, 2, UnixMillis(258), id),
+            format!("4a01020304020000000000000102{id_hex}"),
+        ),
+        (
+            Key::SessionEvent(tenant, 258),
+            "4b010203040000000000000102".to_owned(),
+        ),
+        (
+            Key::Due(UnixMillis(258), Due::AuditCounts(tenant)),
+            "0c00000000000001020b01020304".to_owned(),
+        ),
+        (Key::SessionOutbox(tenant), "4c01020304".to_owned()),
+        (Key::SessionInbox(tenant), "4d01020304".to_owned()),
+        (Key::AuditQuota(tenant), "4e01020304".to_owned()),
         (
             Key::Due(UnixMillis(258), Due::Placeholder(tenant, id)),
             format!("0c00000000000001020a01020304{id_hex}"),
@@ -273,6 +292,23 @@ fn the_bytes_of_the_keys_of_outboxes_and_outages_stay() {
         (
             Key::RegionCalls(tenant, Day(7)),
             "440102030400000007".to_owned(),
+        ),
+    ]);
+}
+
+#[test]
+fn the_bytes_of_the_keys_of_webhooks_stay() {
+    let tenant = TenantId(0x0102_0304);
+    assert_encoded_as(&[
+        (Key::Subscription(tenant), "5001020304".to_owned()),
+        (Key::Webhooks(tenant), "5101020304".to_owned()),
+        (
+            Key::WebhookDelivery(tenant, 7, UnixMillis(8), 9),
+            "5201020304000000000000000700000000000000080000000000000009".to_owned(),
+        ),
+        (
+            Key::WebhookResults(tenant, 7),
+            "53010203040000000000000007".to_owned(),
         ),
     ]);
 }

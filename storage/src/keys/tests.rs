@@ -31,6 +31,7 @@ fn any_due() -> impl Strategy<Value = Due> {
         versioned().prop_map(|(t, id, at)| Due::Revision(t, id, at)),
         session_key().prop_map(|(t, id)| Due::AbortMove(t, id)),
         session_key().prop_map(|(t, id)| Due::Placeholder(t, id)),
+        tenant().prop_map(Due::AuditCounts),
         any::<(u32, [u8; 2])>().prop_map(|(t, prefix)| Due::FormerSession(TenantId(t), prefix)),
     ]
 }
@@ -58,6 +59,7 @@ fn any_tenant_key() -> impl Strategy<Value = Key> {
         tenant().prop_map(Key::SinkPosition),
         versioned().prop_map(|(t, id, at)| Key::Revision(t, id, at)),
         versioned().prop_map(|(t, id, at)| Key::RevisionBody(t, id, at)),
+        (session_key(), any::<u8>()).prop_map(|((t, id), slot)| Key::BodySlot(t, id, slot)),
         session_key().prop_map(|(t, id)| Key::StagedSession(t, id)),
         session_key().prop_map(|(t, id)| Key::PendingRedirect(t, id)),
         (tenant(), any::<u64>()).prop_map(|(t, number)| Key::Audit(t, number)),
@@ -103,6 +105,16 @@ fn any_counter_key() -> impl Strategy<Value = Key> {
         session_key().prop_map(|(t, id)| Key::Placeholder(t, id)),
         tenant().prop_map(Key::PlaceholderCount),
         tenant().prop_map(Key::SitesIndexed),
+        (session_key(), any::<(u8, u64)>()).prop_map(|((t, id), (queue, at))| Key::AlertDue(
+            t,
+            queue,
+            UnixMillis(at),
+            id
+        )),
+        (tenant(), any::<u64>()).prop_map(|(t, number)| Key::SessionEvent(t, number)),
+        tenant().prop_map(Key::SessionOutbox),
+        tenant().prop_map(Key::SessionInbox),
+        tenant().prop_map(Key::AuditQuota),
         any::<(u32, [u8; 2])>().prop_map(|(t, prefix)| Key::FormerSessions(TenantId(t), prefix)),
         any::<u32>().prop_map(|raw| Key::Target(GroupId::from_raw(raw).unwrap_or(GroupId::Meta))),
         any::<[u8; 32]>().prop_map(Key::TokenUses),
@@ -129,6 +141,12 @@ fn any_billing_key() -> impl Strategy<Value = Key> {
             UnixMillis(end),
             KeyId(key)
         )),
+        tenant().prop_map(Key::Subscription),
+        tenant().prop_map(Key::Webhooks),
+        (tenant(), any::<[u64; 3]>()).prop_map(|(tenant, [queue, due, number])| {
+            Key::WebhookDelivery(tenant, queue, UnixMillis(due), number)
+        }),
+        (tenant(), any::<u64>()).prop_map(|(tenant, queue)| Key::WebhookResults(tenant, queue)),
         Just(Key::Heartbeat),
         any::<u64>().prop_map(|end| Key::Outage(UnixMillis(end))),
         (tenant(), any::<u32>()).prop_map(|(tenant, day)| Key::RegionCalls(tenant, Day(day))),

@@ -3,7 +3,6 @@
 //! A request that waits for a lock holds no run permit. Such requests get only a part of the node's request places, so
 //! that they cannot keep out the release for which they wait.
 
-use std::future::ready;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use model::date::format_date;
 use model::sharing::{DEFAULT_LOCK_TTL, MAX_HOLDER_BYTES, MAX_LOCK_TTL, MAX_LOCK_WAIT};
 use tokio::time::sleep;
 
-use super::{ask_store, carry_out, input, report_of};
+use super::{carry_out, input, report_of};
 use crate::auth::Permission;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
@@ -81,10 +80,7 @@ pub(in crate::routes) async fn renew(mut call: Call) -> Result<Response, ApiErro
 
 pub(in crate::routes) async fn release(call: Call) -> Result<Response, ApiError> {
     if input::flag(&call, "force")? {
-        // In a task of its own, the change is audited even if the client disconnects.
-        let tasks = call.app.tasks.clone();
-        let task = tasks.spawn(break_lock(call));
-        return task.await.map_err(|_panic| Code::Internal)?;
+        return Box::pin(break_lock(call)).await;
     }
     input::require_token(&call)?;
     let reply = carry_out(&call, ShareOp::Release).await?;
@@ -97,14 +93,7 @@ async fn break_lock(call: Call) -> Result<Response, ApiError> {
         let text = "`force=true` ends the lock of any holder: send either it or PSP-Lock";
         return Err(ApiError::new(Code::InvalidHeader, text));
     }
-    let admin = call.audited_admin()?;
-    let result = ask_store(&call, ShareOp::Break).await?;
-    // A name must not reach the audit log, which outlives an erasure.
-    let session = result.as_ref().map(|reply| reply.session);
-    let session = session.or_else(|_failure| call.session());
-    let target = session.map_or_else(|_name| "a named session".to_owned(), |id| id.to_string());
-    let recorded = admin.revoke(call.caller.tenant, "lock.break", &target, ready(result));
-    let reply = call.wait_for_regions(Box::pin(recorded)).await?;
+    let reply = carry_out(&call, ShareOp::Break).await?;
     Ok(released(&call, &reply))
 }
 

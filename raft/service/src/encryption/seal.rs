@@ -68,6 +68,14 @@ pub(crate) enum Kind {
     Answers = 9,
     /// The name of a lock's holder.
     Holder = 10,
+    /// The note of a version.
+    Note = 11,
+    /// The API keys that have used a session.
+    Activity = 12,
+    /// The name and the site in a session's event.
+    EventDetails = 30,
+    /// The URL and secret of a webhook endpoint.
+    WebhookTarget = 20,
 }
 
 /// What an envelope belongs to. The owner is authenticated.

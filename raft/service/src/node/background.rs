@@ -58,6 +58,14 @@ pub(crate) enum Job {
     DropFailedChunks,
     /// Gives sessions of earlier formats their site tables and index tokens.
     IndexSites,
+    /// Brings the uses of sessions to their leaders.
+    HandOverUses,
+    /// Brings the last uses of API keys to the directories.
+    StoreKeyUses,
+    /// Checks the health of the sessions that are due.
+    FireAlerts,
+    /// Brings session events to the ledgers.
+    RelayEvents,
 }
 
 /// Which rounds of a job take place.
@@ -91,6 +99,9 @@ impl Job {
             Self::DeliverConflicts => (1000, 1000, Runs::WithOtherRegions),
             Self::MaintainKeys => (100, 1000, Runs::Always),
             Self::RemoveUnusedBindings => (HOUR, 24 * HOUR, Runs::Always),
+            Self::FireAlerts => (1000, 1000, Runs::Always),
+            Self::RelayEvents => (500, 500, Runs::Always),
+            Self::HandOverUses | Self::StoreKeyUses => (10_000, 10_000, Runs::Always),
             Self::IndexSites => (10_000, MINUTE, Runs::Always),
             Self::MaintainStoredBytes | Self::DropFailedChunks => (0, 0, Runs::OnEvents),
         }

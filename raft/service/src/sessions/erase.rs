@@ -19,7 +19,8 @@ use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::placement;
 use model::shard::{self, Command, Erase, Location, MoveStep, Outcome, Rejection};
-use model::tenant::Policy;
+use model::tagged::Added;
+use model::tenant::{Actor, Policy};
 use tokio::time::Instant;
 
 use crate::core_parts::Core;
@@ -220,6 +221,7 @@ impl Erasures {
         &self,
         key: SessionKey,
         policy: Policy,
+        by: Option<&Actor>,
         deadline: Instant,
     ) -> Result<(Version, bool), TryError> {
         let mut slot_shard = None;
@@ -233,7 +235,7 @@ impl Erasures {
         for group in self.regions.groups_for_session(&self.node.links()?, key)? {
             let until = deadline.min(Instant::now() + REGION_TIMEOUT);
             match self
-                .undelete_in(group, key, policy, slot_shard, until)
+                .undelete_in(group, key, policy, by, slot_shard, until)
                 .await
             {
                 Ok(Outcome::Written {
@@ -290,12 +292,15 @@ impl Erasures {
         group: GroupId,
         key: SessionKey,
         policy: Policy,
+        by: Option<&Actor>,
         slot_shard: Option<GroupId>,
         deadline: Instant,
     ) -> Result<Outcome, TryError> {
+        let is_audited = by.is_some() && self.node.writes_format(Format::SESSION_EVENTS)?;
         let with_limit = |session_limit| Command::Undelete {
             tenant: key.tenant,
             session: key.session,
+            by: Added(by.filter(|_| is_audited).map(Actor::for_audit)),
             policy: Policy {
                 session_limit,
                 ..policy

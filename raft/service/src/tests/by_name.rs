@@ -66,7 +66,7 @@ async fn unique_name(region: &FakeRegion, session: SessionId) -> Option<SessionN
 
 async fn undelete(region: &FakeRegion, session: SessionId) -> Version {
     let service = region.service(1);
-    let undeleted = service.undelete(TENANT, session, Policy::default(), LIMIT);
+    let undeleted = service.undelete(TENANT, session, Policy::default(), None, LIMIT);
     undeleted.await.unwrap().version
 }
 

@@ -43,7 +43,7 @@ async fn an_erased_session_is_gone_with_its_key_and_its_id_is_refused() {
     let again = write(&region, session, WriteOp::Create(blob("{}")));
     assert!(region.write(1, again).await.is_err());
     let back = region.service(1);
-    let back = back.undelete(TENANT, session, Policy::default(), limit);
+    let back = back.undelete(TENANT, session, Policy::default(), None, limit);
     assert_eq!(back.await, Err(Refused::NotFound.into()));
     let receipt = region.service(3).erasure(TENANT, session).await.unwrap();
     assert!(receipt.is_some_and(|it| it.is_complete()));
@@ -76,7 +76,7 @@ async fn a_deleted_session_comes_back_as_it_was() {
     assert!(is_not_found(&read(&region, 2, session).await));
     let limit = Duration::from_secs(5);
     let back = region.service(2);
-    let version = back.undelete(TENANT, session, Policy::default(), limit);
+    let version = back.undelete(TENANT, session, Policy::default(), None, limit);
     let version = version.await.unwrap().version;
     let stored = read(&region, 1, session).await.unwrap();
     assert_eq!(stored.sections.summary().name, "kept");
@@ -150,7 +150,7 @@ async fn an_erased_tenant_has_no_key_and_nothing_under_one() {
         let mut groups = region.groups().map(|group| group.stored(NodeId(2)));
         groups.all(|state| {
             let own = |key: &Key| {
-                matches!(key, Key::WrappedKey(of, _) | Key::Session(of, _) | Key::Body(of, _) if *of == tenant)
+                matches!(key, Key::WrappedKey(of, _) | Key::Session(of, _) | Key::Body(of, _) | Key::BodySlot(of, ..) if *of == tenant)
             };
             !state.0.keys().any(own)
         })

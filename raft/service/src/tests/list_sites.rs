@@ -165,6 +165,7 @@ async fn older_sessions_are_found_at_once_and_indexed_without_a_version_or_a_bil
     assert_eq!((found.len(), pages), (1, 1));
 
     region.group(deleted).commit(Command::Undelete {
+        by: model::tagged::Added::default(),
         tenant: TENANT,
         session: deleted,
         policy: Policy::default(),

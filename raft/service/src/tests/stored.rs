@@ -75,7 +75,9 @@ async fn past_their_budget_the_oldest_of_the_deleted_sessions_cannot_come_back()
     let back = async |session: SessionId| {
         let (policy, timeout) = (Policy::default(), Duration::from_secs(5));
         let undelete = region.service(2);
-        undelete.undelete(TENANT, session, policy, timeout).await
+        undelete
+            .undelete(TENANT, session, policy, None, timeout)
+            .await
     };
     assert_eq!(back(deleted[0]).await, Err(Refused::NotFound.into()));
     assert!(back(deleted[11]).await.is_ok());

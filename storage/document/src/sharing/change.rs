@@ -65,6 +65,7 @@ impl SiteTable {
             }
         }
         table.check_settings(self)?;
+        table.resolve_alerts(&at);
         table.trim();
         *self = table;
         if let Some(new_answers) = new_answers {

@@ -95,6 +95,7 @@ impl SiteTable {
                 self.entry(site).details_mut().good = Some(Good::Current);
             }
         }
+        self.resolve_alerts(&at);
         let drops_answers = self.trim() || outcome.drops_answers;
         let pairs = pair(&replaced, &all);
         let mut report = report(&restoration, &pairs);

@@ -150,10 +150,22 @@ pub(super) fn apply(
     if known.iter().any(|record| record.act.id == act.id) {
         return Ok(Outcome::Done { changed: 0 });
     }
+    append(state, tenant, act.clone(), now)?;
+    Ok(Outcome::Done { changed: 1 })
+}
+
+/// Adds the record of an event that is valid and new.
+pub(super) fn append(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    act: AuditEvent,
+    now: UnixMillis,
+) -> Result<(), StateError> {
+    let head = audit_head(state, tenant)?;
     let mut record = AuditRecord {
         number: head.records.saturating_add(1),
         at: now,
-        act: act.clone(),
+        act,
         hash: [0; 32],
     };
     record.hash = record.hash_after(&head.hash);
@@ -170,5 +182,5 @@ pub(super) fn apply(
             record.number.saturating_sub(MAX_AUDIT_RECORDS),
         )?;
     }
-    Ok(Outcome::Done { changed: 1 })
+    Ok(())
 }

@@ -23,13 +23,14 @@ use crate::shard::encryption_keys::{self, TenantKeys};
 use crate::shard::moves::install;
 use crate::shard::record::{Live, Record};
 use crate::shard::retained::Retained;
+use crate::shard::session_events::outbox::record_removal;
 use crate::shard::sharing::placeholder;
 use crate::shard::transfer::SessionTransfer;
 use crate::shard::{
-    Event, EventKind, INDEX_KEY_ID, Outcome, Rejection, TenantCounters, blind_index, chunk,
+    Event, EventKind, INDEX_KEY_ID, Outcome, Rejection, TenantCounters, alerts, blind_index, chunk,
     is_at_limit, names, redirects, replication, sweep, write,
 };
-use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::state::{Key, StateError, StateRead, StateWrite};
 use crate::tenant::Policy;
 use crate::time::UnixMillis;
 
@@ -91,6 +92,7 @@ pub fn has_remains(state: &impl StateRead, tenant: TenantId) -> Result<bool, Sta
     if state.get(&Key::WrappedKey(tenant, INDEX_KEY_ID))?.is_some()
         || !names::first_of_tenant(state, tenant)?.is_empty()
         || placeholder::count(state, tenant)? > 0
+        || state.get(&Key::Webhooks(tenant))?.is_some()
     {
         return Ok(true);
     }
@@ -133,6 +135,9 @@ fn erase_session(
     if matches!(record, Some(Record::Erased(_))) {
         return Ok(0);
     }
+    if matches!(record, Some(Record::Live(_))) {
+        record_removal(state, key, now)?;
+    }
     placeholder::remove(state, key)?;
     destroy(state, key, record, now, events)?;
     let number = encryption_keys::count_erasure(state)?;
@@ -174,6 +179,7 @@ fn destroy(
             replication::update_counts(state, tenant, live.feed_position, None)?;
             write::remove_content(state, key, &live)?;
             blind_index::update_tokens(state, key, &live.index_tokens, &[])?;
+            alerts::leave(state, key, &live);
             let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
             counters.deleted(live.plain_bytes);
             counters.put(state, tenant);
@@ -218,6 +224,7 @@ fn remove_rest(
     state.delete(Key::WrappedKey(tenant, INDEX_KEY_ID));
     names::remove_first_of_tenant(state, tenant)?;
     placeholder::remove_first_of_tenant(state, tenant)?;
+    super::webhooks::remove_first_of_tenant(state, tenant)?;
     let first = Key::Session(tenant, SessionId::from_bytes([0; 16]));
     let mut changed: u32 = 0;
     for (key, value) in state.scan(&first, MAX_SESSIONS_PER_COMMAND)? {
@@ -258,7 +265,7 @@ pub(super) fn undelete(
         Some(Record::Erased(_)) | None => return Ok(Outcome::Rejected(Rejection::NotFound)),
     };
     let retained = Retained::of_deleted(key, &tombstone);
-    let (Some(retained), Some(kept)) = (retained, tombstone.restorable) else {
+    let (Some(retained), Some(mut kept)) = (retained, tombstone.restorable) else {
         return Ok(Outcome::Rejected(Rejection::NotFound));
     };
     if let Some(cap) = policy.session_limit
@@ -267,11 +274,12 @@ pub(super) fn undelete(
         return Ok(Outcome::Rejected(Rejection::SessionLimit { cap }));
     }
     retained.remove(state)?;
+    kept.remember_first_write(state.format());
     let epoch = kept
         .highest_epoch
         .max(tombstone.version.epoch)
         .saturating_add(1);
-    let live = Live {
+    let mut live = Live {
         version: Version::new(epoch, tombstone.version.revision.saturating_add(1)),
         updated: now,
         expires: sweep::renewable_expiry(kept.expires, now),
@@ -288,6 +296,7 @@ pub(super) fn undelete(
     replication::update_counts(state, tenant, None, live.feed_position)?;
     write::schedule_expiry(state, key, live.expires);
     blind_index::update_tokens(state, key, &[], &live.index_tokens)?;
+    alerts::enter(state, key, &mut live, now);
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.add_session(live.plain_bytes);
     counters.put(state, tenant);
@@ -295,13 +304,8 @@ pub(super) fn undelete(
         // The birth region has learned of the deletion, and must learn that the session lives again.
         redirects::schedule(state, key, live.home);
     }
-    let record = Record::Live(live);
-    record.put(state, key);
-    let body = state::load(state, &Key::Body(tenant, session))?;
-    let (Record::Live(live), Some(body)) = (record, body) else {
-        let what = "a deleted session has no body".to_owned();
-        return Err(StateError::Damaged(what));
-    };
+    let body = live.body_place(key).load(state)?;
+    Record::Live(live.clone()).put(state, key);
     let version = live.version;
     let kind = EventKind::Updated(Box::new(live), body);
     events.push(Event::new(tenant, session, version, kind));

@@ -8,6 +8,7 @@
 //! | `write.rs`, `rename.rs` | `Create`, `Update`, `Touch`, `Rename`, `Delete` |
 //! | `equal_versions.rs` | the versions that have one content |
 //! | `sharing/` | `Share`: locks, site tables, answers and placeholders; the guards of writes |
+//! | `activity.rs` | `StoreActivity`: which API keys have used a session |
 //! | `tombstone.rs` | tombstones, and the removal of a session's content |
 //! | `outcome.rs` | the outcomes of commands, and the events for watches |
 //! | `weight.rs` | the sizes of commands |
@@ -17,7 +18,8 @@
 //! | `record.rs` | the stored record and body of a session |
 //! | `moves.rs`, `transfer.rs` | `Move`: moves a session to another region |
 //! | `redirects.rs` | pointers to sessions that have moved to another region |
-//! | `revision.rs` | older versions of a session |
+//! | `versions/`, `revision.rs` | bodies and older versions of a session; their rows before format 15 |
+//! | `write_totals.rs` | counters that the writes of one entry change together |
 //! | `retained.rs` | `TrimRetained`: keeps older versions and deleted sessions within their budget |
 //! | `remembered_requests.rs` | the request ids that a session remembers |
 //! | `activations.rs` | `Activate`, `DropBooked`: the months in which a session was active |
@@ -26,11 +28,13 @@
 //! | `outbox.rs`, `ledger_backup.rs` | `Billing`: events for the usage sink; ledgers in backups |
 //! | `sessions_elsewhere.rs`, `key_seats.rs` | `Billing`: a limit of live sessions over all shards; API keys as seats |
 //! | `outages.rs`, `missed_calls.rs` | `Billing`: a region's outages, and the calls that they cost a tenant |
+//! | `webhooks/` | `Billing`: a tenant's webhook endpoints and their queues |
 //! | `call_grants.rs` | `GrantCalls`: shares of a tenant's daily calls |
 //! | `call_reports.rs` | `ReportCalls`: calls that gateways counted |
 //! | `tenant_counters.rs` | session counts and daily figures of a tenant |
 //! | `api_keys.rs` | `ApiKey`: API keys, in a region's directory |
 //! | `audit.rs` | `Audit`: a tenant's audit log |
+//! | `session_events/`, `alerts.rs` | `Relay`: events for the audit log and webhooks; when a session's health is checked |
 //! | `blind_index.rs` | the blind index, which finds sessions by name and tag |
 //! | `names.rs`, `former_sessions.rs` | `Name`: the bindings of names to sessions, and the sessions that names have lost |
 //! | `encryption_keys.rs` | `TenantKey`, `RewrapKeys`: encryption keys of tenants and sessions |
@@ -41,6 +45,8 @@
 
 mod activation_rights;
 mod activations;
+mod activity;
+mod alerts;
 mod api_keys;
 mod audit;
 mod billing;
@@ -72,6 +78,7 @@ mod rename;
 mod replication;
 mod retained;
 mod revision;
+mod session_events;
 mod sessions_elsewhere;
 mod sharing;
 mod stored_counter;
@@ -81,11 +88,16 @@ mod tenant_counters;
 mod tests;
 mod tombstone;
 mod transfer;
+mod versions;
+pub mod webhooks;
 mod weight;
 mod write;
+mod write_totals;
 
 pub use activation_rights::{ActivationRights, GrantedRights, RightsRequest, RightsStep};
 pub use activations::{Activation, unbooked_activations};
+pub use activity::ActivityUpdate;
+pub use alerts::{AlertCheck, AlertKind, AlertSchedule, due_alerts};
 pub use api_keys::{KeyCommand, KeyCounts, expiring_keys, session_key_count};
 pub use audit::{
     AuditEvent, AuditRecord, MAX_AUDIT_RECORDS, audit_head, audit_records, removed_audit_records,
@@ -136,7 +148,8 @@ pub use replication::{
     feed_entries, feed_update, followed_shards, sessions_with_conflicts, withheld_update,
 };
 pub use retained::retained_bytes;
-pub use revision::{Revision, revisions};
+pub use revision::Revision;
+pub use session_events::{RelayStep, SessionAction, SessionEvent, SessionEventKind};
 pub use sessions_elsewhere::{ElsewhereCount, ElsewhereStep, SessionsElsewhere};
 pub use sharing::{
     AnswersUpdate, ChangeStamp, Lock, LockUpdate, PLACEHOLDER_GRACE, Share, SharingState,
@@ -145,6 +158,10 @@ pub use sharing::{
 pub use sweep::next_due;
 pub use tenant_counters::{DailyFigures, TenantCounters, daily_figures, live_sessions};
 pub use transfer::{SessionTransfer, backup_transfer, prepared_transfer, staged_sessions};
+pub use versions::{
+    BodyPlace, KEPT_DAYS, MAX_GOOD_VERSIONS, MAX_OLDER_VERSIONS, StoredVersion, Versions,
+    current_body, revisions, stored_versions,
+};
 pub use write::earlier_outcome;
 
 use std::collections::BTreeSet;
@@ -157,7 +174,7 @@ use crate::format::Format;
 use crate::id::{ChunkId, RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
 use crate::state::{self, Key, StateError, StateRead, StateWithFormat, StateWrite};
 use crate::tagged::Added;
-use crate::tenant::Policy;
+use crate::tenant::{Actor, Policy};
 use crate::time::UnixMillis;
 use sessions_elsewhere::is_at_limit;
 use stored_counter::{counter, set_counter};
@@ -303,6 +320,8 @@ pub enum Command {
         tenant: TenantId,
         /// The session.
         session: SessionId,
+        /// The client, for the audit log. Since format 15.
+        by: Added<Option<Box<Actor>>>,
         /// The settings of the tenant that `apply` needs.
         policy: Policy,
     },
@@ -335,6 +354,10 @@ pub enum Command {
     Rename(Box<Rename>),
     /// Changes a session's lock, site table or answers, and makes no version. Since format 15.
     Share(Box<Share>),
+    /// Brings a tenant's session events to its ledger. Since format 15.
+    Relay(TenantId, RelayStep),
+    /// Replaces the sealed activity of sessions. Since format 15.
+    StoreActivity(Vec<ActivityUpdate>),
 }
 
 impl Command {
@@ -349,6 +372,7 @@ impl Command {
             Self::Billing(step) => step.add_active_tenants(tenants),
             Self::Correct { tenant, .. }
             | Self::Audit(tenant, _)
+            | Self::Relay(tenant, RelayStep::Receive(..))
             | Self::GrantCalls(CallRequest { tenant, .. })
             | Self::ReportCalls(Report { tenant, .. }) => tenants.extend([tenant]),
             _ => {}
@@ -405,19 +429,26 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
         state.put(Key::Head, codec::encode(&head));
     }
     let mut applied = Applied::default();
+    let mut totals = write_totals::WriteTotals::default();
     for command in &entry.commands {
+        if !matches!(command, Command::Update { .. } | Command::Touch(_)) {
+            totals.store(state)?;
+        }
         let outcome = match command {
             Command::Create { .. }
             | Command::Update { .. }
             | Command::Touch(_)
             | Command::Rename(_)
-            | Command::Delete { .. } => write::apply(state, command, now, &mut applied.events)?,
+            | Command::Delete { .. } => {
+                write::apply(state, command, now, &mut totals, &mut applied.events)?
+            }
             Command::PutChunk {
                 tenant,
                 chunk,
                 data,
             } => chunk::put(state, *tenant, *chunk, data, now)?,
             Command::Share(share) => share.apply(state, now)?,
+            Command::StoreActivity(updates) => activity::store(state, updates)?,
             Command::Sweep => sweep::apply(state, now, false, &mut applied.events)?,
             Command::Activate { tenant, session } => {
                 activations::activate(state, SessionKey::new(*tenant, *session), now)?
@@ -452,6 +483,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
                 tenant,
                 session,
                 policy,
+                ..
             } => {
                 let key = SessionKey::new(*tenant, *session);
                 erase::undelete(state, key, *policy, now, &mut applied.events)?
@@ -461,6 +493,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
                 erase::restore(state, key, what.0, what.1, now, &mut applied.events)?
             }
             Command::Replicate(step) => step.apply(state, now, &mut applied.events)?,
+            Command::Relay(tenant, step) => step.apply(state, *tenant, now)?,
             Command::Audit(tenant, act) => audit::apply(state, *tenant, act, now)?,
             Command::TrimRetained { tenant, budget } => retained::trim(state, *tenant, *budget)?,
             Command::Name(tenant, step) => step.apply(state, *tenant, now)?,
@@ -468,8 +501,10 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
                 chunk::remove_unreferenced(state, *tenant, chunks)?
             }
         };
+        session_events::outbox::record(state, command, &outcome, now)?;
         command.add_active_tenants(&mut applied.active_tenants);
         applied.outcomes.push(outcome);
     }
+    totals.store(state)?;
     Ok(applied)
 }

@@ -28,11 +28,10 @@ use crate::shard::erase::count_repeated_erasure;
 use crate::shard::record::Record;
 use crate::shard::transfer::SessionTransfer;
 use crate::shard::{
-    Event, EventKind, FeedPosition, LostBranch, Outcome, Rejection, TenantCounters, blind_index,
-    chunk, encryption_keys, idempotency, redirects, replication, revision, write,
+    Event, EventKind, FeedPosition, LostBranch, Outcome, Rejection, TenantCounters, alerts,
+    blind_index, chunk, encryption_keys, idempotency, redirects, replication, versions, write,
 };
 use crate::state::{Due, Key, StateError, StateRead, StateWrite};
-use crate::tenant::MAX_REVISIONS;
 use crate::time::UnixMillis;
 
 /// A prepared move that is not decided yet.
@@ -256,6 +255,7 @@ fn commit(
     };
     state.delete(Key::Due(moving.until, Due::AbortMove(tenant, session)));
     blind_index::update_tokens(state, key, &live.index_tokens, &[])?;
+    alerts::leave(state, key, &live);
     replication::update_counts(state, tenant, live.feed_position, None)?;
     let version = live.version;
     let bytes = live.plain_bytes;
@@ -394,19 +394,17 @@ pub(super) fn install(
     replication::replace_by_live(state, key, &live.lost_branches, now)?;
     live.feed_position = replication::enter_feed(state, key, live.feed_position)?;
     replication::update_counts(state, tenant, None, live.feed_position)?;
+    live.remember_first_write(state.format());
     live.home = home;
     live.version = version;
     live.moving = None;
-    live.revisions = u32::try_from(revisions.len()).unwrap_or(MAX_REVISIONS);
-    state.put(Key::Body(tenant, session), codec::encode(&body));
-    for (version, revision, body) in revisions {
-        revision::store_revision(state, key, version, &revision, codec::encode(&body))?;
-    }
+    versions::install(state, key, &mut live, &body, revisions)?;
     for (hash, kept) in kept {
         idempotency::import(state, tenant, hash, &kept)?;
     }
     write::schedule_expiry(state, key, live.expires);
     blind_index::update_tokens(state, key, &[], &live.index_tokens)?;
+    alerts::enter(state, key, &mut live, now);
     let mut counters = TenantCounters::today(state, tenant, Day::of(now))?;
     counters.add_session(live.plain_bytes);
     if from != home {

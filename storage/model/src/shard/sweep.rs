@@ -15,10 +15,11 @@ use crate::format::Format;
 use crate::id::{SessionId, SessionKey, TenantId};
 use crate::limits::{MAX_SWEEP_ITEMS, PURGE_AFTER, TOMBSTONE_TTL};
 use crate::shard::record::{Live, Record};
+use crate::shard::session_events::audit_quota;
 use crate::shard::sharing::placeholder;
 use crate::shard::{
     Event, EventKind, Outcome, api_keys, chunk, former_sessions, idempotency, moves, replication,
-    revision, write,
+    revision, versions, write,
 };
 use crate::state::{Due, Key, StateError, StateWrite};
 use crate::time::UnixMillis;
@@ -67,12 +68,16 @@ pub(super) fn apply(
             Due::Placeholder(tenant, session) => {
                 placeholder::remove(state, SessionKey { tenant, session })?;
             }
+            Due::AuditCounts(tenant) => audit_quota::record_counts(state, tenant, now)?,
             Due::Chunk(id) => chunk::remove_if_unreferenced(state, id)?,
             Due::Credential(hash) => api_keys::remove_expired(state, hash, now)?,
             Due::AbortMove(tenant, session) => {
                 moves::abort(state, SessionKey { tenant, session }, |moving| {
                     moving.until <= now
                 })?;
+            }
+            Due::Revision(tenant, session, versions::WHOLE_LIST) => {
+                versions::remove_expired(state, SessionKey { tenant, session }, now)?;
             }
             Due::Revision(tenant, session, version) => {
                 revision::remove_expired(state, SessionKey { tenant, session }, version, now)?;

@@ -10,8 +10,8 @@ use crate::shard::record::{Live, Record, Tombstone};
 use crate::shard::retained::Retained;
 use crate::shard::sharing::placeholder;
 use crate::shard::{
-    Event, EventKind, RememberedRequests, TenantCounters, blind_index, chunk, redirects,
-    replication, revision, write,
+    Event, EventKind, RememberedRequests, TenantCounters, alerts, blind_index, redirects,
+    replication, versions, write,
 };
 use crate::state::{Due, Key, StateError, StateWrite};
 use crate::time::UnixMillis;
@@ -35,6 +35,7 @@ pub(super) fn write_tombstone(
     let change = replication::refresh_position(state, key, live.feed_position)?;
     replication::update_counts(state, tenant, live.feed_position.take(), None)?;
     blind_index::update_tokens(state, key, &live.index_tokens, &[])?;
+    alerts::leave(state, key, &live);
     if live.home != session.birth_region() {
         // The birth region, which requests ask first, must learn of the deletion.
         redirects::schedule(state, key, live.home);
@@ -115,10 +116,8 @@ pub(super) fn remove_content(
     live: &Live,
 ) -> Result<(), StateError> {
     let SessionKey { tenant, session } = key;
-    let mut loose = revision::body_chunks(state, key, live)?;
-    loose.extend(revision::drop_oldest(state, key, live.revisions)?);
-    chunk::remove_references(state, &loose)?;
+    versions::release_body(state, key, live)?;
+    versions::remove_older(state, key, live)?;
     write::cancel_expiry(state, tenant, session, live.expires);
-    state.delete(Key::Body(tenant, session));
     replication::remove_key_unless_pending(state, key)
 }

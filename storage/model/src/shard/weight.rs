@@ -1,7 +1,7 @@
 //! Estimates the size of a command, by which batches and the log's space are limited.
 
 use crate::shard::sharing::guard_of;
-use crate::shard::{Command, MoveStep, WriteGuard};
+use crate::shard::{ActivityUpdate, Command, MoveStep, WriteGuard};
 
 impl Command {
     /// The approximate size of the command in a log entry, in bytes.
@@ -14,12 +14,14 @@ impl Command {
             Self::Update { content, .. } => content.weight(),
             Self::Rename(rename) => rename.content.weight(),
             Self::Share(share) => share.weight(),
+            Self::StoreActivity(updates) => updates.iter().map(ActivityUpdate::weight).sum(),
             Self::PutChunk { data, .. } => data.0.len(),
             Self::Book(rows) => rows.len().saturating_mul(64),
             Self::DropBooked(rows) => rows.len().saturating_mul(24),
             Self::DropChunks { chunks, .. } => chunks.len().saturating_mul(16),
             Self::RewrapKeys(keys) => keys.len().saturating_mul(256),
             Self::Replicate(step) => step.weight(),
+            Self::Relay(_, step) => step.weight(),
             Self::Billing(step) => step.weight(),
             Self::ApiKey(_) | Self::ReportCalls(_) | Self::Audit(..) | Self::TenantKey(..) => 512,
             Self::Move(_, _, MoveStep::Stage(arrival)) | Self::Restore(.., arrival) => {

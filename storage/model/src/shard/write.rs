@@ -8,16 +8,17 @@ pub(super) use crate::shard::expiry::{cancel_expiry, schedule_expiry};
 pub(super) use crate::shard::tombstone::{remove_content, remove_deleted_content, write_tombstone};
 
 use crate::calendar::{Day, MonthSet};
-use crate::codec::{self, Blob};
+use crate::codec::Blob;
 use crate::id::{RequestId, SessionId, SessionKey, TenantId, Version};
-use crate::shard::record::{Body, Content, Live, Record, RequestOutcome};
+use crate::shard::record::{Content, Live, Record, RequestOutcome};
 use crate::shard::sharing::{SharingState, SitesUpdate, UNSHARED, guard_of, placeholder};
+use crate::shard::write_totals::WriteTotals;
 use crate::shard::{
     Command, Event, EventKind, IdempotencyTag, Outcome, Rejection, RememberedRequest,
     RememberedRequests, RequestTag, TenantCounters, Touch, activation_rights, activations,
-    blind_index, chunk, encryption_keys, idempotency, is_at_limit, replication, revision,
+    blind_index, chunk, encryption_keys, expiry, idempotency, is_at_limit, replication, versions,
 };
-use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::state::{Key, StateError, StateRead, StateWrite};
 use crate::tagged::Added;
 use crate::tenant::{Policy, ReplicationKind};
 use crate::time::UnixMillis;
@@ -90,6 +91,13 @@ impl<'a> Target<'a> {
         }
     }
 
+    /// Stores the write's site table. Its good versions must be known before older versions are dropped.
+    fn update_sites(&self, live: &mut Live) {
+        if let Some(update) = self.sites {
+            update.apply_to(live.sharing.get_or_insert_default());
+        }
+    }
+
     /// The request as the session remembers it.
     const fn remembered(&self, ending: RequestOutcome) -> RememberedRequest {
         RememberedRequest {
@@ -104,6 +112,7 @@ pub(super) fn apply(
     state: &mut impl StateWrite,
     command: &Command,
     now: UnixMillis,
+    totals: &mut WriteTotals,
     events: &mut Vec<Event>,
 ) -> Result<Outcome, StateError> {
     let target = Target::of(command, now);
@@ -150,21 +159,22 @@ pub(super) fn apply(
             Some(Record::Live(live)),
         ) => {
             if live.version == *expected && is_made_by(&live, *after) {
-                update(state, &target, live, content, *policy, events)
+                update(state, &target, live, content, *policy, totals, events)
             } else {
                 Ok(mismatch(&live))
             }
         }
         (Command::Touch(command), Some(Record::Live(live))) => {
             if live.version == command.expected && is_made_by(&live, command.predecessor) {
-                touch(state, &target, live, command, events)
+                touch(state, &target, live, command, totals, events)
             } else {
                 Ok(mismatch(&live))
             }
         }
         (Command::Rename(rename), Some(Record::Live(live))) => {
             if live.version == rename.expected {
-                update(state, &target, live, &rename.content, rename.policy, events)
+                let (content, policy) = (&rename.content, rename.policy);
+                update(state, &target, live, content, policy, totals, events)
             } else {
                 Ok(mismatch(&live))
             }
@@ -281,7 +291,7 @@ fn create(
     if inherited.is_some() {
         placeholder::remove(state, SessionKey::new(target.tenant, target.session))?;
     }
-    let live = Live {
+    let mut live = Live {
         home: target.session.birth_region(),
         version: Version::FIRST,
         created: target.now,
@@ -291,6 +301,7 @@ fn create(
         index_tokens: Vec::new(),
         plain_bytes: content.plain_bytes,
         chunks: 0,
+        versions: Added::default(),
         revisions: 0,
         equal_versions: Added::default(),
         moving: None,
@@ -304,7 +315,8 @@ fn create(
     let mut counters = TenantCounters::today(state, target.tenant, Day::of(target.now))?;
     counters.created(content.plain_bytes);
     counters.put(state, target.tenant);
-    store_body(state, target, content)?;
+    target.update_sites(&mut live);
+    store_body(state, target, &mut live, content)?;
     store(state, target, live, content, policy, events)
 }
 
@@ -314,6 +326,7 @@ fn update(
     mut live: Live,
     content: &Content,
     policy: Policy,
+    totals: &mut WriteTotals,
     events: &mut Vec<Event>,
 ) -> Result<Outcome, StateError> {
     let missing = chunk::missing(state, target.tenant, content.body.chunks())?;
@@ -329,14 +342,16 @@ fn update(
         return Ok(Outcome::Rejected(Rejection::NoActivationRight));
     }
     let key = SessionKey::new(target.tenant, target.session);
-    let loose = revision::archive_current(state, key, &mut live, policy.retention, target.now)?;
+    target.update_sites(&mut live);
+    let released = versions::archive_current(state, key, &mut live, policy.retention, target.now)?;
     live.version = live.version.next();
-    let mut counters = TenantCounters::today(state, target.tenant, Day::of(target.now))?;
-    counters.written(live.plain_bytes, content.plain_bytes);
-    counters.put(state, target.tenant);
+    let total = totals.of(state, target.tenant, target.now)?;
+    total
+        .counters
+        .written(live.plain_bytes, content.plain_bytes);
     // The new references come first, so that a chunk that both bodies share is not removed.
-    store_body(state, target, content)?;
-    chunk::remove_references(state, &loose)?;
+    store_body(state, target, &mut live, content)?;
+    total.release(state, &released)?;
     store(state, target, live, content, policy, events)
 }
 
@@ -345,6 +360,7 @@ fn touch(
     target: &Target<'_>,
     mut live: Live,
     command: &Touch,
+    totals: &mut WriteTotals,
     events: &mut Vec<Event>,
 ) -> Result<Outcome, StateError> {
     if live.remembered.is_full(target.now) {
@@ -353,39 +369,40 @@ fn touch(
     if !activation_rights::spend(state, target.tenant, Some(&live.active_months), target.now)? {
         return Ok(Outcome::Rejected(Rejection::NoActivationRight));
     }
-    // Watches get the body with each version.
-    let body: Option<Body> = state::load(state, &Key::Body(target.tenant, target.session))?;
+    let key = SessionKey::new(target.tenant, target.session);
     let content = Content {
         summary: live.summary.clone(),
         index_tokens: live.index_tokens.clone(),
-        body: body.ok_or_else(|| StateError::Damaged("a session has no body".to_owned()))?,
+        // Watches get the body with each version.
+        body: live.body_place(key).load(state)?,
         plain_bytes: live.plain_bytes,
+        note: Added::default(),
         expires: command.expires,
     };
+    target.update_sites(&mut live);
     // A retention that keeps fewer versions holds from the next write on.
-    let key = SessionKey::new(target.tenant, target.session);
-    let kept = command.policy.retention.revisions_kept();
-    let loose = revision::drop_oldest(state, key, live.revisions.saturating_sub(kept))?;
-    chunk::remove_references(state, &loose)?;
-    live.revisions = live.revisions.min(kept);
+    let retention = command.policy.retention;
+    let released = versions::drop_surplus(state, key, &mut live, retention, target.now)?;
+    live.remember_first_write(state.format());
     live.equal_versions.repeat(live.version);
     live.version = live.version.next();
-    let mut counters = TenantCounters::today(state, target.tenant, Day::of(target.now))?;
-    counters.written(live.plain_bytes, live.plain_bytes);
-    counters.put(state, target.tenant);
+    let total = totals.of(state, target.tenant, target.now)?;
+    total.counters.written(live.plain_bytes, live.plain_bytes);
+    total.release(state, &released)?;
     store(state, target, live, &content, command.policy, events)
 }
 
-/// Stores a session's body, with its references to chunks.
+/// Stores a session's body, with its note and its references to chunks.
 fn store_body(
     state: &mut impl StateWrite,
     target: &Target<'_>,
+    live: &mut Live,
     content: &Content,
 ) -> Result<(), StateError> {
-    chunk::add_references(state, content.body.chunks())?;
-    let body = codec::encode_with_capacity(&content.body, content.weight().saturating_add(64));
-    state.put(Key::Body(target.tenant, target.session), body);
-    Ok(())
+    live.set_note(content.note.as_ref());
+    let key = SessionKey::new(target.tenant, target.session);
+    versions::put_body(state, key, live, &content.body);
+    chunk::add_references(state, content.body.chunks())
 }
 
 /// Stores the record and the due times of a session whose new version is `live.version`.
@@ -404,8 +421,7 @@ fn store(
         ..
     } = *target;
     let key = SessionKey::new(tenant, session);
-    let version = live.version;
-    cancel_expiry(state, tenant, session, live.expires);
+    let (version, scheduled) = (live.version, live.expires);
     if target.is_use {
         activations::record_activity(state, key, &mut live.active_months, now);
     }
@@ -426,10 +442,10 @@ fn store(
     live.index_tokens.clone_from(&content.index_tokens);
     live.plain_bytes = content.plain_bytes;
     live.chunks = u32::try_from(content.body.chunks().len()).unwrap_or(u32::MAX);
-    if let Some(update) = target.sites {
-        update.apply_to(live.sharing.get_or_insert_default());
+    if let (Some(update), Some(sharing)) = (target.sites, live.sharing.as_deref_mut()) {
+        sharing.alerts.advance(state, key, update.alert_due);
     }
-    schedule_expiry(state, key, live.expires);
+    expiry::reschedule_expiry(state, key, scheduled, live.expires, now);
     let ending = RequestOutcome::Written(version);
     live.remembered.remember(&target.remembered(ending), now);
     if let Some(tag) = target.idempotency {
@@ -437,7 +453,8 @@ fn store(
     }
     let record = Record::Live(live);
     record.put(state, key);
-    if let Record::Live(live) = record {
+    if let Record::Live(mut live) = record {
+        live.forget_slots();
         let kind = EventKind::Updated(Box::new(live), content.body.clone());
         events.push(Event::new(tenant, session, version, kind));
     }

@@ -299,6 +299,7 @@ impl Client {
             self.target.tenant,
             *session,
             Policy::default(),
+            None,
             CALL_TIMEOUT,
         );
         let undeleted = tokio::select! {

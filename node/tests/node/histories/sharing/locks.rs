@@ -117,18 +117,12 @@ async fn a_locked_free_name_is_not_found_until_its_holder_saves() {
 
 #[tokio::test]
 async fn only_an_owner_breaks_a_lock_and_an_erasure_ignores_it() {
-    let (owner, id) = Agent::start().await;
+    let (owner, _) = Agent::start().await;
     let member = owner.with_key("acme", json!({"role": "member"})).await;
     let (holder, force) = (member.lock("@shop").await, "DELETE @shop/lock?force=true");
     member.ask(force).await.assert_error(403, "forbidden");
     owner.ask(force).await.with_status(204);
     assert_writes_refused(&holder, "@shop", 409, "lock_lost").await;
-    let audit = owner
-        .served
-        .ask(&owner.key, Method::GET, "audit", &[], &Value::Null)
-        .await;
-    let mut records = audit.text.lines();
-    assert!(records.any(|record| record.contains("lock.break") && record.contains(&id)));
 
     member.lock("@shop").await;
     owner.ask("POST @shop/erase").await.with_status(200);

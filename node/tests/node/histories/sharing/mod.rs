@@ -1,5 +1,8 @@
 //! The contract of `docs/sharing-api.md`, through the real gateway and service.
 
+mod audit;
+mod history_routes;
+mod last_good;
 mod locks;
 mod sites;
 

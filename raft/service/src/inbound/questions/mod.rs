@@ -13,6 +13,7 @@ use crate::billing::ledgers::queries::{
 };
 use crate::encryption::key_rotation::queries::{HasMasterKey, KeysChanged, TenantKeysQuery};
 use crate::error::TryError;
+use crate::events::details::DetailsQuery;
 use crate::parts::Parts;
 use crate::regions::access_log::LastServed;
 use crate::regions::failover::conflicts::{ConflictingQuery, ConflictsQuery};
@@ -25,10 +26,12 @@ use crate::regions::successors::TakenOverQuery;
 use crate::routing::deadline::deadline_in;
 use crate::routing::router::query::{GroupQuery, NodeRequest};
 use crate::routing::wire::{Encoded, NotUnderstood};
+use crate::sessions::activity::{ActivityQuery, ActivityRequest, HandOver};
 use crate::sessions::erase::{ErasureQuery, PurgedErasures};
 use crate::sessions::list::merge::IdsQuery;
 use crate::sessions::names::cleanup::NameErasureQuery;
 use crate::sessions::names::repeats::IdempotencyQuery;
+use crate::sessions::reads::history::HistoryQuery;
 use crate::sessions::reads::revisions::RevisionsQuery;
 use crate::tenancy::analytics::AnalyticsQuery;
 use crate::tenancy::changes::SyncCopies;
@@ -42,6 +45,8 @@ use crate::tenancy::usage_queries::{
     AuditQuery, AuditRemovedQuery, BadMinutesQuery, CallsQuery, DaysQuery, RecordsQuery,
     RefusedQuery, RegionCallsQuery, SourcesQuery,
 };
+use crate::webhooks::endpoints::{DeliveriesQuery, EndpointsQuery};
+use crate::webhooks::targets::{OpenTargetsQuery, SealTargetQuery};
 use raft_api::shard::ShardGroup;
 
 impl Parts {
@@ -98,6 +103,14 @@ impl Parts {
             CountersQuery: node,
             ElsewhereQuery: node,
             IdempotencyQuery: node,
+            HandOver: &self.activity.leader,
+            ActivityQuery: &self.activity.leader,
+            HistoryQuery: &self.reads,
+            EndpointsQuery: node,
+            DeliveriesQuery: node,
+            SealTargetQuery: node,
+            OpenTargetsQuery: node,
+            DetailsQuery: node,
         };
         answer.await
     }
@@ -138,6 +151,7 @@ impl Parts {
             HasMasterKey: node,
             PurgedErasures: node,
             KeysChanged: node,
+            ActivityRequest: &self.activity,
             KnowsRegionState: &core.leases,
         }
     }

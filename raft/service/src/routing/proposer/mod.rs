@@ -61,6 +61,7 @@ pub(crate) const fn is_idempotent(command: &Command) -> bool {
         | Command::TrimRetained { .. }
         | Command::DropChunks { .. }
         | Command::Name(..)
+        | Command::Relay(..)
         | Command::Audit(..) => true,
         // A second one would name another epoch.
         Command::Move(_, _, step) => !matches!(step, MoveStep::Prepare(_)),
@@ -70,6 +71,7 @@ pub(crate) const fn is_idempotent(command: &Command) -> bool {
         | Command::Touch(_)
         | Command::Share(_)
         | Command::Delete { .. }
+        | Command::StoreActivity(_)
         | Command::Sweep => false,
     }
 }

@@ -219,5 +219,7 @@ fn index_command(
         lock: LockUpdate::Keep,
         update,
         index_tokens: Some(tokenizer.of(&summary, Some(&table))),
+        broken_by: None,
+        alerts: None,
     })))
 }

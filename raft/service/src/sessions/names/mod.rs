@@ -97,7 +97,7 @@ impl NamedSessions for Service {
         }
         if let Some(session) = succession.deleted.filter(|_| is_refused)
             && let Err(error) = self
-                .undelete(tenant, session, policy, UNDELETE_TIMEOUT)
+                .undelete(tenant, session, policy, None, UNDELETE_TIMEOUT)
                 .await
         {
             tracing::info!(%error, "an expired session stays deleted after a refused save");

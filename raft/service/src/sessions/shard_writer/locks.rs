@@ -203,10 +203,13 @@ impl ShardWriter {
         if round.version == Version::ZERO && round.state.live_lock(round.now).is_none() {
             return Ok(RoundResult::Refuse(Refused::NotFound));
         }
+        let breaks = *round.op == ShareOp::Break && round.state.live_lock(round.now).is_some();
+        let by = round.job.request.options.by.as_ref().filter(|_| breaks);
         // A break is proposed also without a lock: its ticket keeps a repetition from ending the next one.
         let share = Share {
             held,
             lock: LockUpdate::End,
+            broken_by: by.map(|by| by.for_audit()),
             ..round.command()
         };
         self.propose_share(round, share, SharingReport::default())

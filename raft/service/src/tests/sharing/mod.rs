@@ -1,5 +1,6 @@
 //! Locks, waiters, placeholders and saves by site, in one region and in virtual time.
 
+mod events;
 mod free_names;
 mod locks;
 mod rollbacks;

@@ -1,5 +1,6 @@
 //! Tests the rules on real documents. A session here stores its table as the leader does: encoded, and only if it changed.
 
+mod alerts;
 mod bounds;
 mod health;
 mod merges;

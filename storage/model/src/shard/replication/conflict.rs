@@ -13,6 +13,7 @@ use crate::id::{RegionId, SessionId, SessionKey, TenantId, Version};
 use crate::limits::TOMBSTONE_TTL;
 use crate::shard::erase::count_repeated_erasure;
 use crate::shard::record::{Body, Live, Record, Tombstone};
+use crate::shard::session_events::outbox::record_removal;
 use crate::shard::{
     Event, Moved, Outcome, Rejection, RememberedRequests, SessionTransfer, TenantCounters, chunk,
     encryption_keys, write,
@@ -50,7 +51,9 @@ impl Conflict {
     pub(super) fn weight(&self) -> usize {
         self.content.as_ref().map_or(0, |(live, body)| {
             let sealed = live.summary.0.len().saturating_add(live.sharing_weight());
-            sealed.saturating_add(body.weight())
+            sealed
+                .saturating_add(live.versions_weight())
+                .saturating_add(body.weight())
         })
     }
 
@@ -197,8 +200,7 @@ pub(super) fn keep_as_conflict(
     live: &Live,
     now: UnixMillis,
 ) -> Result<(), StateError> {
-    let body: Option<Body> = state::load(state, &Key::Body(key.tenant, key.session))?;
-    let body = body.ok_or_else(|| StateError::Damaged("a session has no body".to_owned()))?;
+    let body = live.body_place(key).load(state)?;
     keep_as(state, key, live, body, now)
 }
 
@@ -221,6 +223,7 @@ fn keep_as(
         remembered: RememberedRequests::default(),
         ..live.clone()
     };
+    live.forget_slots();
     live.end_lock_and_drop_answers();
     let conflict = Conflict {
         found: now,
@@ -408,6 +411,7 @@ pub(super) fn resolve_conflict(
         }
         (Some(Record::Live(live)), None, Some(_)) => {
             write::write_tombstone(state, key, live, true, now, events)?;
+            record_removal(state, key, now)?;
         }
         (Some(Record::Tombstone(ended)), Some((other, body)), Some(home)) => {
             let lost = LostContent { live: other, body };

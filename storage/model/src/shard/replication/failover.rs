@@ -17,10 +17,10 @@ use crate::codec::{self, Blob};
 use crate::format::Format;
 use crate::id::{RegionId, SessionKey, Version};
 use crate::shard::moves::{self, PendingMove};
-use crate::shard::record::{Body, Record};
+use crate::shard::record::Record;
 use crate::shard::{
-    Event, EventKind, Moved, Outcome, Rejection, SessionTransfer, TenantCounters, blind_index,
-    chunk, redirects, write,
+    Event, EventKind, Moved, Outcome, Rejection, SessionTransfer, TenantCounters, alerts,
+    blind_index, chunk, redirects, write,
 };
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::Policy;
@@ -161,6 +161,7 @@ pub(super) fn replace_by_remote(
             }
             write::remove_content(state, key, live)?;
             blind_index::update_tokens(state, key, &live.index_tokens, &[])?;
+            alerts::leave(state, key, live);
             leave_feed(state, live.feed_position);
             update_counts(state, key.tenant, live.feed_position, None)?;
             let mut counters = TenantCounters::today(state, key.tenant, Day::of(now))?;
@@ -460,9 +461,7 @@ fn of_copy(
     session_key: SessionKey,
     copied: &SessionReplica,
 ) -> Result<SessionTransfer, StateError> {
-    let body: Option<Body> =
-        state::load(state, &Key::Body(session_key.tenant, session_key.session))?;
-    let body = body.ok_or_else(|| StateError::Damaged("a copy has no body".to_owned()))?;
+    let body = copied.live.body_place(session_key).load(state)?;
     chunk::add_references(state, body.chunks())?;
     Ok(SessionTransfer {
         from: copied.pointer.home,

@@ -3,16 +3,16 @@
 
 use super::refresh_position;
 use crate::calendar::Day;
-use crate::codec::{self, Blob};
+use crate::codec::Blob;
 use crate::format::Format;
 use crate::id::{RegionId, SessionKey, Version};
 use crate::shard::moves::{self, PendingMove};
 use crate::shard::record::{Body, Live, Record, Tombstone};
 use crate::shard::{
-    Event, EventKind, SessionTransfer, TenantCounters, blind_index, chunk, redirects, revision,
-    sweep, write,
+    Event, EventKind, SessionTransfer, TenantCounters, alerts, blind_index, chunk, redirects,
+    sweep, versions, write,
 };
-use crate::state::{Key, StateError, StateWrite};
+use crate::state::{StateError, StateWrite};
 use crate::tenant::Policy;
 use crate::time::UnixMillis;
 
@@ -33,20 +33,24 @@ pub(super) fn take_lost_content(
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<(), StateError> {
-    let loose = revision::archive_current(state, key, &mut live, policy.retention, now)?;
+    let released = versions::archive_current(state, key, &mut live, policy.retention, now)?;
     chunk::add_references(state, body.chunks())?;
-    chunk::remove_references(state, &loose)?;
+    released.apply(state, key.tenant)?;
     write::cancel_expiry(state, key.tenant, key.session, live.expires);
     let mut counters = TenantCounters::today(state, key.tenant, Day::of(now))?;
     counters.written(live.plain_bytes, other.plain_bytes);
     counters.put(state, key.tenant);
     blind_index::update_tokens(state, key, &live.index_tokens, &other.index_tokens)?;
+    alerts::leave(state, key, &live);
     let epoch = live
         .highest_epoch
         .max(other.highest_epoch)
         .max(live.version.epoch);
     let epoch = epoch.saturating_add(1);
     live.take_table_of(other, epoch);
+    live.set_note(other.note());
+    versions::note_good_versions(state, key, &mut live)?;
+    alerts::enter(state, key, &mut live, now);
     let live = Live {
         version: Version::new(epoch, live.version.revision.saturating_add(1)),
         highest_epoch: epoch,
@@ -60,7 +64,7 @@ pub(super) fn take_lost_content(
         ..live
     };
     write::schedule_expiry(state, key, live.expires);
-    state.put(Key::Body(key.tenant, key.session), codec::encode(body));
+    versions::put_body(state, key, &live, body);
     Record::Live(live.clone()).put(state, key);
     let version = live.version;
     let kind = EventKind::Updated(Box::new(live), body.clone());
@@ -87,12 +91,20 @@ pub(super) fn restore_lost_content(
     let epoch = named.max(ended.version.epoch).saturating_add(1);
     let mut live = other.clone();
     live.take_table_of(other, epoch);
+    if let Some(activity) = kept.and_then(|kept| kept.sharing().activity.clone()) {
+        live.sharing.get_or_insert_default().activity = Some(activity);
+    }
     live.version.revision = ended.version.revision.max(other.version.revision);
     (live.highest_epoch, live.lost_branches) = (epoch, ended.lost.clone());
     live.feed_position = ended.change;
     live.expires = sweep::renewable_expiry(live.expires, now);
     if state.format() >= Format::RENEWAL_AFTER_WRITE {
         live.updated = now;
+    }
+    if state.format() >= Format::VERSION_LISTS {
+        // The versions between the lost one and the new one had other contents.
+        let version = Version::new(epoch, live.version.revision);
+        live.equal_versions.begin_at(version, now);
     }
     if home != session_key.session.birth_region() {
         // The birth region has learned of the deletion, and must learn that the session lives again.

@@ -5,9 +5,11 @@ use bincode::{Decode, Encode};
 
 use super::{FIELDS_BYTES, SharingState, length};
 use crate::codec::Blob;
+use crate::id::Version;
 use crate::shard::{Command, Touch};
 use crate::sharing::LockToken;
 use crate::tagged_fields;
+use crate::tenant::Actor;
 use crate::time::UnixMillis;
 
 /// What a write expects of the sharing state, and what it changes there. A write without a guard has the default one.
@@ -19,9 +21,11 @@ pub struct WriteGuard {
     pub lock: Option<LockToken>,
     /// `None` if the table and the answers stay.
     pub update: Option<SitesUpdate>,
+    /// The client of a deletion or a rollback, for the audit log. No other write has one.
+    pub audited: Option<Box<Actor>>,
 }
 
-tagged_fields!(WriteGuard { 1: sequence } optional { 2: lock, 3: update });
+tagged_fields!(WriteGuard { 1: sequence } optional { 2: lock, 3: update, 4: audited });
 
 /// A new site table, and what becomes of the answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,9 +36,13 @@ pub struct SitesUpdate {
     pub answers: AnswersUpdate,
     /// Replaces [`SharingState::lacks_answer`].
     pub lacks_answer: bool,
+    /// Replaces [`SharingState::good_versions`].
+    pub good_versions: Vec<Version>,
+    /// When the table can first cause an alert.
+    pub alert_due: Option<UnixMillis>,
 }
 
-tagged_fields!(SitesUpdate { 1: sites, 2: answers, 3: lacks_answer } optional {});
+tagged_fields!(SitesUpdate { 1: sites, 2: answers, 3: lacks_answer } optional { 4: alert_due, 5: good_versions });
 
 /// A change of a session's answers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -84,6 +92,7 @@ impl SitesUpdate {
     pub fn apply_to(&self, sharing: &mut SharingState) {
         sharing.sites.clone_from(&self.sites);
         sharing.lacks_answer = self.lacks_answer;
+        sharing.good_versions.clone_from(&self.good_versions);
         match &self.answers {
             AnswersUpdate::Keep => {}
             AnswersUpdate::Drop => sharing.answers = None,
@@ -96,6 +105,8 @@ impl SitesUpdate {
             AnswersUpdate::Keep | AnswersUpdate::Drop => 0,
             AnswersUpdate::Replace(answers) => answers.0.len(),
         };
-        length(self.sites.as_ref()).saturating_add(answers)
+        length(self.sites.as_ref())
+            .saturating_add(answers)
+            .saturating_add(size_of_val(self.good_versions.as_slice()))
     }
 }

@@ -25,7 +25,7 @@ pub use share::{LockUpdate, Share};
 
 use crate::codec::Blob;
 use crate::id::Version;
-use crate::shard::Live;
+use crate::shard::{AlertSchedule, Live};
 use crate::sharing::{LockToken, Ticket};
 use crate::tagged_fields;
 use crate::time::UnixMillis;
@@ -64,10 +64,18 @@ pub struct SharingState {
     pub chosen_epoch: u32,
     /// Log time of the last [`Share`] that changed the table, for incremental backups.
     pub table_changed: UnixMillis,
+    /// The versions whose content stays stored because a site last worked with it; at most `MAX_GOOD_VERSIONS`.
+    pub good_versions: Vec<Version>,
+    /// When a leader checks the session's health next.
+    pub alerts: AlertSchedule,
+    /// The sealed list of the API keys that have used the session. It changes without `sequence`.
+    pub activity: Option<Blob>,
 }
 
 tagged_fields!(SharingState { 1: sequence } optional {
-    2: lock, 3: tickets, 4: sites, 5: answers, 6: lacks_answer, 7: chosen_epoch, 8: table_changed
+    2: lock, 3: tickets, 4: sites, 5: answers, 6: lacks_answer, 7: chosen_epoch, 8: table_changed,
+    9: alerts, 10: good_versions,
+    12: activity
 });
 
 /// The state of a session that stores none.
@@ -80,6 +88,9 @@ pub(super) static UNSHARED: SharingState = SharingState {
     lacks_answer: false,
     chosen_epoch: 0,
     table_changed: UnixMillis(0),
+    good_versions: Vec::new(),
+    alerts: AlertSchedule::NEVER,
+    activity: None,
 };
 
 /// The encoded size of a state or a guard without its blobs and tickets, in bytes.
@@ -107,9 +118,11 @@ impl SharingState {
         let holder = self.lock.as_ref().map(|lock| &lock.holder);
         FIELDS_BYTES
             .saturating_add(size_of_val(self.tickets.as_slice()))
+            .saturating_add(size_of_val(self.good_versions.as_slice()))
             .saturating_add(length(holder))
             .saturating_add(length(self.sites.as_ref()))
             .saturating_add(length(self.answers.as_ref()))
+            .saturating_add(length(self.activity.as_ref()))
     }
 }
 
@@ -185,7 +198,11 @@ impl Live {
 
     /// Takes the table of a lost version whose content the session gets in this epoch.
     pub(super) fn take_table_of(&mut self, lost: &Self, epoch: u32) {
+        let activity = self.sharing().activity.clone();
         self.sharing.clone_from(&lost.sharing);
+        if activity.is_some() {
+            self.sharing.get_or_insert_default().activity = activity;
+        }
         self.end_lock_and_drop_answers();
         if let Some(sharing) = self.sharing.as_deref_mut() {
             sharing.chosen_epoch = epoch;

@@ -7,12 +7,14 @@ use bincode::{Decode, Encode};
 
 use super::{Lock, SharingState, SitesUpdate, placeholder};
 use crate::id::{SessionKey, Version};
+use crate::shard::alerts::{self, AlertCheck};
 use crate::shard::{
-    IndexToken, Live, Outcome, Record, Rejection, TenantKeys, blind_index, replication,
+    IndexToken, Live, Outcome, Record, Rejection, TenantKeys, blind_index, replication, versions,
 };
 use crate::sharing::{LockToken, MAX_TICKETS, Ticket};
 use crate::state::{StateError, StateWrite};
 use crate::tagged_fields;
+use crate::tenant::Actor;
 use crate::time::UnixMillis;
 
 /// A change of a session's sharing state.
@@ -36,11 +38,15 @@ pub struct Share {
     pub update: Option<SitesUpdate>,
     /// All index tokens of the session, without duplicates; `None` if they stay.
     pub index_tokens: Option<Vec<IndexToken>>,
+    /// The client that breaks a live lock, for the audit log.
+    pub broken_by: Option<Box<Actor>>,
+    /// The result of a check of the session's health.
+    pub alerts: Option<AlertCheck>,
 }
 
 tagged_fields!(Share {
     1: key, 2: not_after, 3: expected, 4: sequence
-} optional { 5: ticket, 6: held, 7: lock, 8: update, 9: index_tokens });
+} optional { 5: ticket, 6: held, 7: lock, 8: update, 9: index_tokens, 10: broken_by, 11: alerts });
 
 /// A change of a session's lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -63,6 +69,7 @@ impl Share {
             LockUpdate::Keep | LockUpdate::End => 0,
         };
         holder
+            .saturating_add(self.alerts.as_ref().map_or(0, AlertCheck::weight))
             .saturating_add(self.update.as_ref().map_or(0, SitesUpdate::weight))
             .saturating_add(self.index_tokens.as_deref().map_or(0, size_of_val))
     }
@@ -104,7 +111,13 @@ impl Share {
         if !self.fits(live.sharing(), now) {
             return Ok(Outcome::Rejected(Rejection::SharingChanged));
         }
+        alerts::reschedule(state, self, live.sharing.get_or_insert_default(), now);
+        let good = self.update.as_ref().map(|update| &update.good_versions);
+        let has_other_good = good.is_some_and(|good| *good != live.sharing().good_versions);
         self.change(live.sharing.get_or_insert_default(), now);
+        if has_other_good {
+            versions::note_good_versions(state, self.key, &mut live)?;
+        }
         if let Some(tokens) = &self.index_tokens {
             blind_index::update_tokens(state, self.key, &live.index_tokens, tokens)?;
             live.index_tokens.clone_from(tokens);

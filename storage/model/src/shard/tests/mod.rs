@@ -19,9 +19,11 @@ mod pipelined;
 mod replication;
 mod retained_bytes;
 mod revisions;
+mod session_events;
 mod sessions_elsewhere;
 mod sharing;
 mod three_regions;
+mod versions;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -95,6 +97,7 @@ fn content(text: &'static str) -> Content {
         index_tokens: vec![index_token(text)],
         body: Body::Inline(Blob(Bytes::from_static(text.as_bytes()))),
         plain_bytes: 1,
+        note: Added::default(),
         expires: None,
     }
 }
@@ -120,6 +123,7 @@ impl Shard {
         let mut applied = apply(&mut self.state, &entry).expect("memory does not fail");
         self.events.append(&mut applied.events);
         blind_index::assert_consistent(&self.state);
+        session_events::assert_consistent(&self.state);
         replication::assert_consistent(&self.state);
         retained::assert_consistent(&self.state);
         applied.outcomes.pop().expect("one outcome for one command")
@@ -199,6 +203,7 @@ impl Shard {
 
     fn undelete(&mut self, session: SessionId) -> Outcome {
         self.apply(Command::Undelete {
+            by: Added::default(),
             tenant: TENANT,
             session,
             policy: Policy::default(),

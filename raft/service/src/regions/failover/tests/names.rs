@@ -102,7 +102,7 @@ async fn a_session_that_is_undeleted_while_the_ledger_region_is_lost_has_no_name
     users.regions.kill(EU);
     until_passed(Duration::from_secs(30)).await;
     let service = users.regions.service(AP);
-    let undeleted = service.undelete(users.tenant, old, Policy::default(), REQUEST);
+    let undeleted = service.undelete(users.tenant, old, Policy::default(), None, REQUEST);
     undeleted.await.unwrap();
     // This node remembers the old session.
     assert!(is_server_error(&users.save(AP, "github").await));
@@ -149,7 +149,7 @@ async fn a_name_is_free_after_its_moved_session_is_deleted_undeleted_and_deleted
         let session = deleted_after_a_move(&users).await;
         until_passed(pause).await;
         let service = users.regions.service(US);
-        let undeleted = service.undelete(users.tenant, session, Policy::default(), REQUEST);
+        let undeleted = service.undelete(users.tenant, session, Policy::default(), None, REQUEST);
         undeleted.await.unwrap();
         users.delete(US, session).await;
         assert_ne!(users.save(AP, "github").await.unwrap().session, session);
@@ -165,7 +165,7 @@ async fn a_session_that_is_undeleted_outside_its_birth_region_is_found_everywher
         users.delete(US, session).await;
         until_passed(Duration::from_millis(2100)).await;
         let service = users.regions.service(US);
-        let undeleted = service.undelete(users.tenant, session, Policy::default(), REQUEST);
+        let undeleted = service.undelete(users.tenant, session, Policy::default(), None, REQUEST);
         undeleted.await.unwrap();
         assert!(users.name(EU, session).await.is_some());
     }
@@ -188,7 +188,7 @@ async fn a_birth_region_that_was_cut_off_learns_of_the_last_of_two_deletions() {
             until_passed(Duration::from_secs(1)).await;
         }
         let service = users.regions.service(US);
-        let undeleted = service.undelete(users.tenant, session, Policy::default(), REQUEST);
+        let undeleted = service.undelete(users.tenant, session, Policy::default(), None, REQUEST);
         undeleted.await.unwrap();
         users.delete(US, session).await;
         users.reconnect(AP);

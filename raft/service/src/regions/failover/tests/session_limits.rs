@@ -52,7 +52,7 @@ impl Clients {
 
     async fn undelete_limited(&self, from: RegionId, session: SessionId) -> Result<(), Failure> {
         let service = self.regions.service(from);
-        let undeleted = service.undelete(self.tenant, session, limited(), REQUEST);
+        let undeleted = service.undelete(self.tenant, session, limited(), None, REQUEST);
         undeleted.await.map(drop)
     }
 

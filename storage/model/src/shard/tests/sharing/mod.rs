@@ -22,6 +22,8 @@ fn table(text: &'static str) -> SitesUpdate {
         sites: Some(blob(text)),
         answers: AnswersUpdate::Replace(blob(text)),
         lacks_answer: true,
+        good_versions: Vec::new(),
+        alert_due: None,
     }
 }
 
@@ -29,6 +31,7 @@ fn guard(sequence: u64, lock: Option<u8>) -> WriteGuard {
     WriteGuard {
         sequence,
         lock: lock.map(token),
+        audited: None,
         update: None,
     }
 }
@@ -44,7 +47,7 @@ impl Shard {
     }
 
     /// A command that is made from the present state and changes only the sequence.
-    fn share_command(&self, id: SessionId) -> Share {
+    pub(super) fn share_command(&self, id: SessionId) -> Share {
         let (expected, sequence) = if let Some(Record::Live(live)) = self.record(id) {
             (live.version, live.sharing().sequence)
         } else {
@@ -63,6 +66,8 @@ impl Shard {
             lock: LockUpdate::Keep,
             update: None,
             index_tokens: None,
+            broken_by: None,
+            alerts: None,
         }
     }
 
@@ -275,6 +280,8 @@ fn weights_count_the_table_and_the_answers() {
         sites: Some(large.clone()),
         answers: AnswersUpdate::Replace(large),
         lacks_answer: false,
+        good_versions: Vec::new(),
+        alert_due: None,
     });
     let share = Command::Share(Box::new(Share {
         update: update.clone(),
