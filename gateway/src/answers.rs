@@ -103,6 +103,7 @@ const fn line(listed: &ListedSession) -> ListEntry<'_> {
         created: listed.created,
         updated: listed.updated,
         expires: listed.expires,
+        last_used: listed.last_used,
         expired: listed.expired,
         size: listed.bytes,
         summary: &listed.summary,

@@ -8,10 +8,10 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use http::HeaderValue;
-use interface::Sessions;
-use model::id::SessionId;
+use interface::{Sessions, UseKind};
+use model::id::{SessionId, SessionKey};
 use model::tenant::service::Tenancy;
-use model::time::Clock;
+use model::time::{Clock, UnixMillis};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -32,6 +32,7 @@ use crate::metrics::Metrics;
 use crate::streams::Streams;
 use crate::tenancy::{AuditedAdmin, Denials};
 use crate::token::Tokens;
+use crate::webhooks::AddressCheck;
 
 /// The state that all requests share.
 pub(crate) struct App {
@@ -68,6 +69,7 @@ pub(crate) struct App {
     pub(crate) connections: Arc<ConnectionLimit>,
     /// The value of `Alt-Svc` (RFC 7838), which tells clients on TCP that HTTP/3 is available.
     pub(crate) alt_svc: OnceLock<HeaderValue>,
+    pub(crate) address_check: OnceLock<Arc<dyn AddressCheck>>,
 }
 
 impl App {
@@ -107,6 +109,7 @@ impl App {
             tasks,
             connections: ConnectionLimit::new(&limits),
             alt_svc: OnceLock::new(),
+            address_check: OnceLock::new(),
             sessions,
             clock,
             limits,
@@ -141,6 +144,23 @@ impl App {
     ) -> Result<SessionId, ApiError> {
         let timeout = self.limits.request_timeout;
         address.resolve(&*self.sessions, caller, timeout).await
+    }
+
+    /// Counts a call that has got or changed a session's stored values, for the session's activity.
+    pub(crate) fn note_use(&self, caller: &Identity, session: SessionId, kind: UseKind) {
+        if let Some(log) = self.sessions.activity() {
+            let key = SessionKey::new(caller.tenant, session);
+            log.note_use(key, &caller.access.actor, kind);
+        }
+    }
+
+    /// Notes a successful call, for `lastUsed` of the caller's key.
+    pub(crate) fn note_key_use(&self, caller: &Identity, now: UnixMillis) {
+        if let Some(key) = caller.access.actor.key
+            && let Some(log) = self.sessions.activity()
+        {
+            log.note_key_use(caller.tenant, key, now);
+        }
     }
 
     /// Carries out and audits changes by the operator.

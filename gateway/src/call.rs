@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::body::Body;
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
-use interface::{Consistency, LOCAL_WORK_TIME, RunPermit, release_after};
+use interface::{Consistency, LOCAL_WORK_TIME, RunPermit, UseKind, release_after};
 use model::id::{RequestId, SessionId, Version};
 use model::limits::MAX_DOCUMENT_BYTES;
 use model::name::SessionName;
@@ -50,7 +50,7 @@ const HASH_INLINE: usize = 256 * 1024;
 pub(crate) struct PathParameters<'a> {
     /// `{id}`, if the route has one.
     pub(crate) id: Option<&'a str>,
-    /// `{version}`, `{key}` or `{month}`. Empty if the route has none of them.
+    /// `{version}`, `{key}`, `{webhook}` or `{month}`. Empty if the route has none of them.
     pub(crate) item: &'a str,
 }
 
@@ -101,6 +101,13 @@ impl Call {
     /// Waits for something that may be in another region: see [`wait_for_regions`].
     pub(crate) async fn wait_for_regions<T>(&self, wait: impl Future<Output = T>) -> T {
         wait_for_regions(&self.app, self.permit(), wait).await
+    }
+
+    /// See [`App::note_use`]. `HEAD` gets no value, so it is no use.
+    pub(crate) fn note_use(&self, session: SessionId, kind: UseKind) {
+        if self.parts.method != http::Method::HEAD {
+            self.app.note_use(&self.caller, session, kind);
+        }
     }
 
     /// The version, key or month in the path.

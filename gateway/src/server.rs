@@ -189,8 +189,9 @@ impl Server {
         self.app
             .call_counts
             .record(&identity, &method, !failed, now);
-        if let Err(error) = &outcome {
-            self.app.denials.note(&identity, error.code());
+        match &outcome {
+            Ok(_) => self.app.note_key_use(&identity, now),
+            Err(error) => self.app.denials.note(&identity, error.code()),
         }
         let taken = admitted.daily_call.as_mut();
         let rate = taken.map(|taken| {

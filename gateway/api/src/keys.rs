@@ -37,6 +37,9 @@ pub struct Key {
     /// When it was created.
     #[schema(format = DateTime)]
     pub created: String,
+    /// Its last successful call, to about a minute. Null if none is known: calls before format 15 are not.
+    #[schema(format = DateTime)]
+    pub last_used: Option<String>,
     /// When it expires.
     #[schema(required, format = DateTime)]
     pub expires: Option<String>,

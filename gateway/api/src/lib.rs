@@ -3,10 +3,12 @@
 //! The OpenAPI document is generated from these types: their doc comments are its descriptions, and their names are the
 //! names of its schemas, which must not change.
 
+pub mod activity;
 pub mod admin;
 pub mod document;
 pub mod error;
 pub mod export;
+pub mod history;
 pub mod invoices;
 mod json;
 pub mod keys;
@@ -20,5 +22,6 @@ pub mod sharing;
 pub mod tenants;
 pub mod usage;
 pub mod watch;
+pub mod webhooks;
 
 pub use json::{Open, to_json, to_text};

@@ -1,4 +1,4 @@
-//! The requests and answers of the routes for sessions, their older versions and their conflicts.
+//! The requests and answers of the routes for sessions and their conflicts.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +24,8 @@ pub enum Status {
     Moved,
     Chosen,
     Closed,
+    #[serde(rename = "rolled_back")]
+    RolledBack,
 }
 
 /// The result of a change.
@@ -168,6 +170,10 @@ pub struct Summary {
     /// For at most 64 sites: `ok`, `ends_soon`, `needs_login` or `unknown`. It is missing if no site is known.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub health: BTreeMap<String, String>,
+    /// When it was last read or written. A read shows after about a minute. It is missing before format 15.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, format = DateTime)]
+    pub last_used: Option<String>,
     /// Its counts and sizes.
     #[serde(flatten)]
     pub facts: Facts,
@@ -259,34 +265,6 @@ pub struct StorageStats {
     pub total_entries: u64,
     /// The length of all keys and values, in UTF-16 units.
     pub total_size: u64,
-}
-
-/// The older versions of a session.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct Revisions {
-    /// Their number.
-    pub count: usize,
-    /// The versions, the newest first.
-    pub revisions: Vec<Revision>,
-}
-
-/// An older version of a session.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Revision {
-    /// The version, as in `1.7`.
-    pub version: String,
-    /// When it was written.
-    #[schema(format = DateTime)]
-    pub written: String,
-    /// When the next version replaced it.
-    #[schema(format = DateTime)]
-    pub replaced: String,
-    /// When it will be removed. Null if no time is set.
-    #[schema(required, format = DateTime)]
-    pub kept_until: Option<String>,
-    /// The size of its document before compression.
-    pub bytes: u64,
 }
 
 /// The unresolved conflicts of a session.

@@ -5,7 +5,7 @@ use api::sessions::{
     Conflict, ConflictInput, ConflictingSession, ConflictingSessions, Conflicts, Keep, Status,
 };
 use axum::response::Response;
-use interface::{ConflictChoice, ConflictSummary, Failure, Refused};
+use interface::{ConflictChoice, ConflictSummary, Failure, Refused, UseKind};
 use model::date::format_date;
 use model::id::{SessionKey, Version};
 
@@ -71,6 +71,7 @@ pub(super) async fn choose(mut call: Call) -> Result<Response, ApiError> {
         Failure::Refused(Refused::NoRevision) => Code::ConflictNotFound.into(),
         failure => ApiError::from(failure),
     })?;
+    call.note_use(session, UseKind::Write);
     let mut answer = Answer::ok(&outcome(session, Status::Chosen));
     super::expiry::warn_if_expired(&call, session, &mut answer.headers).await;
     answer.send(&call).await

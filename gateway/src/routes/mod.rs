@@ -9,7 +9,8 @@
 //! | `sharing` | locks, sites, refreshes and reports of health |
 //! | `names` | gives a session a name |
 //! | `expiry` | warns that a restored or named session is expired |
-//! | `revisions` | older versions of a session |
+//! | `revisions`, `changes`, `rollback` | the versions of a session, their differences, and the way back |
+//! | `activity` | the API keys that have used a session |
 //! | `erase` | erases a session; restores a deleted one |
 //! | `home` | moves a session to another region |
 //! | `conflicts` | versions that were lost with a region |
@@ -19,6 +20,7 @@
 //! | `browsers` | browsers, of which this server has none |
 //! | `edges` | all gateways, the nearest first |
 //! | `tenants` | the key's tenant: settings, keys, members, usage and invoices |
+//! | `webhooks` | the tenant's webhook endpoints and their deliveries |
 //! | `health` | `GET /`, `GET /health`, `GET /openapi.json`, without credentials |
 //! | `table`, `admin` | the tables of the client listener and of the admin listener |
 //! | `route`, `operation` | no route: the parts of a row |
@@ -29,9 +31,11 @@
 //! A new route needs a row, a handler, and its types in [`api`]. If it needs a new format, its row says so with
 //! [`Operation::since`].
 
+mod activity;
 mod admin;
 mod birth;
 mod browsers;
+mod changes;
 mod conflicts;
 mod edges;
 mod erase;
@@ -48,6 +52,7 @@ pub mod openapi;
 mod operation;
 mod reads;
 mod revisions;
+mod rollback;
 mod route;
 mod sessions;
 mod sharing;
@@ -55,6 +60,7 @@ mod table;
 mod tenants;
 mod v1;
 mod watch;
+mod webhooks;
 
 use interface::{NoPermit, ReadRequest};
 use model::id::SessionId;

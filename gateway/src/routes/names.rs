@@ -2,6 +2,7 @@
 
 use api::sessions::{NameInput, Named, Status};
 use axum::response::Response;
+use interface::UseKind;
 use model::id::SessionKey;
 use model::name::SessionName;
 
@@ -27,6 +28,7 @@ pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     let scope = call.caller.access.scope.as_ref();
     let given = by_name(&*call.app.sessions)?.give_name(key, &name, scope, policy, timeout);
     given.await?;
+    call.note_use(session, UseKind::Write);
     let mut answer = Answer::ok(&Named {
         outcome: outcome(session, Status::Named),
         psp_name: name.as_str().into(),

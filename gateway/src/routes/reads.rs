@@ -3,7 +3,7 @@
 use axum::response::Response;
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use interface::{NamedRead, ReadReply, ReadRequest, StoredSession};
+use interface::{NamedRead, ReadReply, ReadRequest, StoredSession, UseKind};
 use model::id::SessionId;
 use tokio::time::timeout_at;
 
@@ -61,6 +61,7 @@ pub(super) async fn read_as(call: &Call, view: View) -> Result<Response, ApiErro
             *headers = found.headers;
             headers.insert(header::ETAG, Tag { weak: false, ..tag }.value());
             headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+            call.note_use(call.session()?, UseKind::Read);
             return Ok(response);
         }
     };
@@ -68,6 +69,7 @@ pub(super) async fn read_as(call: &Call, view: View) -> Result<Response, ApiErro
         append_warning(&mut found.headers, LACKS_ANSWER);
     }
     let answer = view.answer(call, *stored, found.headers).await?;
+    call.note_use(call.session()?, UseKind::Read);
     answer.send(call).await
 }
 

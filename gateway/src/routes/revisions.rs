@@ -1,39 +1,111 @@
-//! Older versions of a session, if its tenant's retention keeps them: lists them, and reads one.
+//! The stored versions of a session: lists them with their writers, and reads one.
 
-use api::sessions::{Revision, Revisions};
+use api::history::{By, Revision, Revisions, StoredVersion};
 use axum::response::Response;
 use http::HeaderMap;
-use interface::{ReadReply, ReadRequest};
+use interface::{History, HistoryEntry, ReadReply, ReadRequest, StoredSession, UseKind};
 use model::date::format_date;
+use model::id::{SessionKey, Version};
 use tokio::time::timeout_at;
 
 use super::check_exists;
 use super::forms::View;
 use super::reads::timeout_error;
+use super::rollback::LAST_GOOD;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::respond::Answer;
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
-    let session = call.session()?;
-    check_exists(&call.app, &call.caller, session).await?;
-    let timeout = call.deadline(0).time;
+    let (current, revisions) = match fetch_history(&call).await {
+        Ok(History { current, older }) => {
+            let newest_first = older.into_iter().rev().map(|entry| Revision {
+                replaced: format_date(entry.replaced.unwrap_or(entry.written)),
+                kept_until: entry.until.map(format_date),
+                stored: shown(entry),
+            });
+            (Some(shown(current)), newest_first.collect())
+        }
+        Err(error) if error.code() == Code::Upgrading => (None, without_notes(&call).await?),
+        Err(error) => return Err(error),
+    };
+    let count = Vec::len(&revisions);
+    Answer::ok(&Revisions {
+        count,
+        current,
+        revisions,
+    })
+    .send(&call)
+    .await
+}
+
+/// The versions of the session in the path, if the caller may see it.
+pub(super) async fn fetch_history(call: &Call) -> Result<History, ApiError> {
+    let key = SessionKey::new(call.caller.tenant, call.session()?);
+    check_exists(&call.app, &call.caller, key.session).await?;
+    Ok(call
+        .app
+        .sessions
+        .history(key, call.deadline(0).time)
+        .await?)
+}
+
+/// The list of a cluster that writes a format before 15.
+async fn without_notes(call: &Call) -> Result<Vec<Revision>, ApiError> {
+    let (tenant, timeout) = (call.caller.tenant, call.deadline(0).time);
     let revisions = call
         .app
         .sessions
-        .revisions(call.caller.tenant, session, timeout);
+        .revisions(tenant, call.session()?, timeout);
     let newest_first = revisions.await?.into_iter().rev();
     let rows = newest_first.map(|(version, revision)| Revision {
-        version: version.to_string(),
-        written: format_date(revision.written),
+        stored: StoredVersion {
+            version: version.to_string(),
+            written: format_date(revision.written),
+            bytes: revision.plain_bytes,
+            ..StoredVersion::default()
+        },
         replaced: format_date(revision.replaced),
         kept_until: revision.until.map(format_date),
-        bytes: revision.plain_bytes,
     });
-    let (count, revisions) = (rows.len(), rows.collect());
-    Answer::ok(&Revisions { count, revisions })
-        .send(&call)
-        .await
+    Ok(rows.collect())
+}
+
+fn shown(entry: HistoryEntry) -> StoredVersion {
+    let note = entry.note.as_ref();
+    let rollback = note.and_then(|note| note.rollback.as_ref());
+    StoredVersion {
+        version: entry.version.to_string(),
+        written: format_date(entry.written),
+        bytes: entry.bytes,
+        changed: Some(format_date(entry.since)),
+        by: note.and_then(|note| note.by.as_deref()).map(By::from),
+        more_sites_changed: note.map(|note| note.more_sites).filter(|count| *count > 0),
+        rolled_back_to: rollback.map(|report| {
+            report
+                .to
+                .map_or_else(|| LAST_GOOD.to_owned(), |to| to.to_string())
+        }),
+        sites_changed: entry.note.map(|note| note.sites_changed),
+        good_for: entry.good_for,
+        daily: entry.is_daily,
+    }
+}
+
+/// Reads one version of the session in the path.
+pub(super) async fn fetch(call: &Call, version: Version) -> Result<StoredSession, ApiError> {
+    let session = call.session()?;
+    let deadline = call.deadline(0);
+    let request = ReadRequest {
+        scope: call.caller.access.scope.clone(),
+        revision: Some(version),
+        ..ReadRequest::new(call.caller.tenant, session, deadline.time)
+    };
+    let reply = timeout_at(deadline.at, call.app.sessions.read(request, call.permit())).await;
+    match reply.map_err(|_late| timeout_error())?? {
+        ReadReply::Found { stored, .. } => Ok(*stored),
+        ReadReply::Unchanged { .. } => Err(Code::Internal.into()),
+    }
 }
 
 pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
@@ -45,21 +117,12 @@ pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
             .await?;
         return Err(Code::RevisionNotFound.into());
     };
-    let deadline = call.deadline(0);
-    let request = ReadRequest {
-        scope: call.caller.access.scope.clone(),
-        revision: Some(version),
-        ..ReadRequest::new(call.caller.tenant, session, deadline.time)
-    };
-    let reply = timeout_at(deadline.at, call.app.sessions.read(request, call.permit())).await;
-    let ReadReply::Found { stored, .. } = reply.map_err(|_late| timeout_error())?? else {
-        return Err(Code::Internal.into());
-    };
-    let mut stored = *stored;
+    let mut stored = fetch(&call, version).await?;
     // The expiry of that version: the session may have another one today.
     let retention = call.caller.access.policy().retention;
     let kept = retention.end(stored.created, stored.updated);
     stored.expires = stored.expires.into_iter().chain(kept).min();
     let answer = view.answer(&call, stored, HeaderMap::new()).await?;
+    call.note_use(call.session()?, UseKind::Read);
     answer.send(&call).await
 }

@@ -10,7 +10,7 @@ use axum::response::Response;
 use document::forms::{Form, Imported};
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use interface::{WriteOp, WriteOptions, WriteReply, WriteRequest};
+use interface::{UseKind, WriteOp, WriteOptions, WriteReply, WriteRequest};
 use model::codec::Blob;
 use model::format::Format as DataFormat;
 use model::id::Version;
@@ -209,7 +209,7 @@ pub(super) async fn clean(call: Call) -> Result<Response, ApiError> {
         .await
 }
 
-struct Write {
+pub(super) struct Write {
     /// `None` for a new session.
     session: Option<Address>,
     op: WriteOp,
@@ -222,7 +222,7 @@ struct Write {
 }
 
 impl Write {
-    const fn new(session: Option<Address>, op: WriteOp, body: ReceivedBody) -> Self {
+    pub(super) const fn new(session: Option<Address>, op: WriteOp, body: ReceivedBody) -> Self {
         Self {
             session,
             op,
@@ -236,8 +236,8 @@ impl Write {
 
 /// An applied write, with the headers for its answer.
 pub(super) struct AppliedWrite {
-    reply: WriteReply,
-    headers: HeaderMap,
+    pub(super) reply: WriteReply,
+    pub(super) headers: HeaderMap,
     /// Whether the client wants no document back.
     minimal: bool,
     is_by_site: bool,
@@ -295,7 +295,7 @@ impl AppliedWrite {
     }
 }
 
-async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> {
+pub(super) async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> {
     let only_creates = only_creates(call)?;
     let minimal = call.prefers_minimal()?;
     let seen = call.seen_versions()?;
@@ -315,7 +315,8 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
     let share = call.app.admission.for_tenant(call.caller.tenant);
     share.grow(&mut write.body.reservation, bytes)?;
     let deadline = call.deadline(bytes.max(write.body.bytes.len()));
-    let has_body = !matches!(write.op, WriteOp::Delete | WriteOp::Clean);
+    let wants_report = !matches!(write.op, WriteOp::Delete | WriteOp::Clean);
+    let has_body = wants_report && !matches!(write.op, WriteOp::Rollback(_));
     let request = WriteRequest {
         tenant: call.caller.tenant,
         session,
@@ -331,7 +332,7 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
         op: write.op,
         policy: call.caller.access.policy(),
         options: Added(WriteOptions {
-            wants_report: has_body,
+            wants_report,
             replaces_login: write.replaces_login,
             predecessor: None,
             by: Some(call.caller.actor()),
@@ -362,6 +363,7 @@ async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite, ApiError> 
     let reply = timeout_at(end + RESULT_GRACE, pin!(applied)).await;
     let mut reply = reply.map_err(|_late| ApiError::from(Code::OutcomeUnknown))??;
     drop(write.body);
+    call.note_use(reply.session, UseKind::Write);
     if creates && reply.replayed && reply.stored.is_none() && !minimal {
         // The session has moved or ended since the first attempt. Read it from where it lives now.
         let found = timeout_at(

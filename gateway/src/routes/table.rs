@@ -2,19 +2,24 @@
 //!
 //! The path is also the route's label in metrics and logs. `lookup` finds the row of a request.
 
+use api::activity::Activity;
 use api::document::{SessionInputV1, SessionV1};
+use api::history::{Changes, Revisions, RollbackInput, RolledBack};
 use api::invoices::{Invoice, Sla};
 use api::keys::{KeyInput, Keys, MadeKey, RevokedKey, RotateInput, SessionKeyInput};
 use api::server::{Browsers, Edges, Health, Root};
 use api::sessions::{
     Cleaned, ConflictInput, ConflictingSessions, Conflicts, List, MoveInput, Moved, NameInput,
-    Named, Outcome, Revisions, SessionReceipt, Stats, Status, Written, WrittenV1,
+    Named, Outcome, SessionReceipt, Stats, Status, Written, WrittenV1,
 };
 use api::sharing::{
     AnswerInput, HeldLock, LockInput, RefreshInput, RenewalInput, ReportInput, SiteInput, Sites,
 };
 use api::tenants::{MemberInput, Tenant, TenantInput};
 use api::usage::{Analytics, Usage};
+use api::webhooks::{
+    Deliveries, MadeWebhook, RemovedWebhook, Webhook, WebhookInput, WebhookTest, Webhooks,
+};
 use http::Method;
 use model::format::Format;
 
@@ -24,8 +29,8 @@ use super::openapi::parts::{
     EXPORT_FORMAT, FIRST_DAY, FROM_VERSION, GENERATIONS, HEALTH_FILTER, IDEMPOTENCY, IF_MATCH,
     IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, KEPT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER, LIMIT,
     LOCATION, LOCK, MEMBER, NAME, OF_MONTH, OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT,
-    PLAYWRIGHT, PREFER, REFRESH, REPLACE, SEEN, SHARING, SITE_FILTER, SITE_GROUP, SITES, STALENESS,
-    TAG, TICKET, TOKEN, URL, WARNING, WITH_HEALTH,
+    PLAYWRIGHT, PREFER, REFRESH, REPLACE, SEEN, SHARING, SINCE, SITE_FILTER, SITE_GROUP, SITES,
+    STALENESS, TAG, TICKET, TOKEN, URL, WARNING, WITH_HEALTH,
 };
 use super::openapi::schemas::{
     events, input_forms, json, json_lines, ledger, merge_patch, messages, nothing, object,
@@ -35,8 +40,8 @@ use super::operation::{MESSAGES, Operation};
 use super::route::{RequiredPermissions, Route, Scope};
 use super::sharing::{self, locks, sites};
 use super::{
-    browsers, conflicts, edges, erase, health, home, lists, names, reads, revisions, sessions,
-    tenants, v1, watch,
+    activity, browsers, changes, conflicts, edges, erase, health, home, lists, names, reads,
+    revisions, rollback, sessions, tenants, v1, watch, webhooks,
 };
 use crate::auth::Permission;
 
@@ -153,10 +158,19 @@ pub const ROUTES: &[Route] = rows! {
         sessionStats "Counts a session's cookies, storage entries and domains."
         .parameters(&[CONSISTENCY, SEEN]).answer(200, json::<Stats>, &[TOKEN, STALENESS]);
     GET "/api/v2/sessions/{id}/revisions" READ_SESSION Waiting by_id!(revisions::list),
-        listRevisions "Lists the older versions that the tenant's retention keeps.".ok(json::<Revisions>);
+        listRevisions "Lists the stored versions, with their writers and changed sites.".ok(json::<Revisions>);
     GET "/api/v2/sessions/{id}/revisions/{version}" READ_SESSION Direct by_id!(revisions::read),
         readRevision "Returns an older version of a session."
         .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, URL]).answer(200, output_forms, &[ETAG, WARNING]);
+    GET "/api/v2/sessions/{id}/revisions/{version}/changes" READ_SESSION Direct by_id!(changes::show),
+        listChanges "Names the cookies, storage keys and databases that a version changed, without their values."
+        .since(Format::VERSION_LISTS).parameters(&[SINCE]).ok(json::<Changes>);
+    POST "/api/v2/sessions/{id}/rollback" WRITE_SESSION Direct plain!(rollback::roll_back),
+        rollBackSession "Restores the login of a version or a time, or the last good one, as a new version."
+        .since(Format::VERSION_LISTS).parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK]).body(json::<RollbackInput>)
+        .answer(200, outcome!(RolledBack, RolledBack), &[ETAG, TOKEN, NAME, LEADER]).errors(&[423]);
+    GET "/api/v2/sessions/{id}/activity" READ_SESSION Waiting by_id!(activity::show),
+        sessionActivity "Lists the last 32 API keys that have used a session.".since(Format::ACTIVITY).ok(json::<Activity>);
     GET "/api/v2/sessions/{id}/conflicts" READ_TENANT Waiting by_id!(conflicts::list),
         listConflicts "Lists a session's conflicts: versions that only a lost region had.".ok(json::<Conflicts>);
     POST "/api/v2/sessions/{id}/conflicts/{version}" DELETE_IN_TENANT Waiting by_id!(conflicts::choose),
@@ -263,6 +277,24 @@ pub const ROUTES: &[Route] = rows! {
         putMember "Adds a member, or changes a member's role.".body(json::<MemberInput>).ok(json::<Tenant>);
     DELETE "/api/v2/members" MANAGE_TENANT Control plain!(tenants::remove_member),
         removeMember "Removes a member. The member's API keys become invalid.".parameters(&[MEMBER]).ok(json::<Tenant>);
+    GET "/api/v2/webhooks" MANAGE_TENANT Control plain!(webhooks::list),
+        listWebhooks "Lists the tenant's webhook endpoints, without their secrets.".since(Format::WEBHOOKS)
+        .ok(json::<Webhooks>);
+    POST "/api/v2/webhooks" MANAGE_TENANT Control plain!(webhooks::add),
+        addWebhook "Registers a webhook endpoint. Only this answer shows its secret.".since(Format::WEBHOOKS)
+        .parameters(&[IDEMPOTENCY]).body(json::<WebhookInput>).answer(201, json::<MadeWebhook>, &[]);
+    DELETE "/api/v2/webhooks/{webhook}" MANAGE_TENANT Control plain!(webhooks::remove),
+        removeWebhook "Removes a webhook endpoint, and the events that wait for it.".since(Format::WEBHOOKS)
+        .ok(json::<RemovedWebhook>);
+    POST "/api/v2/webhooks/{webhook}/test" MANAGE_TENANT Control plain!(webhooks::send_test),
+        testWebhook "Queues a test event for a webhook endpoint.".since(Format::WEBHOOKS)
+        .answer(202, json::<WebhookTest>, &[]);
+    POST "/api/v2/webhooks/{webhook}/resume" MANAGE_TENANT Control plain!(webhooks::resume),
+        resumeWebhook "Resumes a webhook endpoint that a restore has paused.".since(Format::WEBHOOKS)
+        .ok(json::<Webhook>);
+    GET "/api/v2/webhooks/{webhook}/deliveries" MANAGE_TENANT Control plain!(webhooks::deliveries),
+        listDeliveries "Lists the last and the next deliveries of a webhook endpoint.".since(Format::WEBHOOKS)
+        .ok(json::<Deliveries>);
     GET "/api/v2/usage" READ_TENANT Control plain!(tenants::usage),
         usage "Returns the tenant's usage by month and day.".parameters(&[FIRST_DAY, LAST_DAY]).ok(json::<Usage>);
     GET "/api/v2/usage/export" READ_TENANT Control plain!(tenants::export),

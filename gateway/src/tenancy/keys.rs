@@ -285,6 +285,7 @@ fn shown(key: &ApiKey) -> Key {
         session: key.session.map(|session| session.to_string()),
         calls_per_second: key.calls_per_second,
         created: format_date(key.created),
+        last_used: key.last_used.0.map(format_date),
         expires: key.expires.map(format_date),
         revoked: key.revoked.map(format_date),
         replaced_by: key.replaced_by.map(|key| key.to_string()),

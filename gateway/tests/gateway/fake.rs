@@ -232,6 +232,10 @@ impl State {
 
 #[async_trait]
 impl Sessions for MemoryStore {
+    fn activity(&self) -> Option<&dyn interface::ActivityLog> {
+        Some(self)
+    }
+
     fn own_region(&self) -> RegionId {
         RegionId::new(0).expect("in range")
     }
@@ -269,6 +273,7 @@ impl Sessions for MemoryStore {
                 self.fresh(&request, document::create_v1(&body.0).map_err(|e| bad(&e))?),
                 None,
             ),
+            WriteOp::Rollback(_) => return Err(Refused::NoRevision.into()),
             WriteOp::Share(_) => panic!("it was answered above"),
             WriteOp::Put(_) | WriteOp::Patch(_) | WriteOp::Clean | WriteOp::Delete => {
                 self.change(&state, &request, &mut report.warnings)?
@@ -381,6 +386,7 @@ impl Sessions for MemoryStore {
         let page: Vec<_> = after.clone().take(request.limit).collect();
         let more = after.count() > page.len();
         let sessions = page.iter().map(|stored| ListedSession {
+            last_used: None,
             session: stored.session,
             version: stored.version,
             created: stored.created,

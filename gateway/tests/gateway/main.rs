@@ -7,6 +7,7 @@ mod client;
 mod contract;
 mod corpus;
 mod fake;
+mod fake_activity;
 mod fake_sharing;
 mod floods;
 mod http1;

@@ -15,6 +15,7 @@
 
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::time::Duration;
 
 use environment::clock::SystemClock;
 use environment::config::{Config, SecretFiles};
@@ -43,6 +44,9 @@ use crate::webhooks::{AddressGuard, WebhookSender};
 use crate::{certificates, cluster_id, join, rebuild, retained};
 
 mod groups;
+
+/// How long a node that stops may take to store the last uses of sessions and API keys.
+const LAST_USES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a node until a signal stops it or it cannot continue.
 ///
@@ -223,6 +227,7 @@ impl Node {
     async fn stop(self, config: &Config) {
         let began = Instant::now();
         self.gateway.drain(config.stop.grace.0).await;
+        self.service.store_activity(LAST_USES_TIMEOUT).await;
         self.service.close();
         self.tasks.end().await;
         close_groups(&self.host, config).await;

@@ -101,6 +101,8 @@ pub struct ListEntry<'a> {
     pub updated: UnixMillis,
     /// When it expires, if ever.
     pub expires: Option<UnixMillis>,
+    /// Its last stored use. `None` before format 15.
+    pub last_used: Option<UnixMillis>,
     /// Whether it has expired.
     pub expired: bool,
     /// Bytes of the document's sections.
@@ -166,6 +168,10 @@ pub fn write_list_entry(out: &mut Vec<u8>, line: &ListEntry<'_>) {
     }
     out.extend_from_slice(b"},\"created\":");
     push_json(out, &created);
+    if let Some(last_used) = line.last_used {
+        out.extend_from_slice(b",\"lastUsed\":");
+        push_json(out, &format_date(last_used));
+    }
     out.extend_from_slice(b",\"updated\":");
     push_json(out, &updated);
     out.extend_from_slice(if line.expired {

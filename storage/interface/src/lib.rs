@@ -16,6 +16,7 @@ mod list;
 mod names;
 mod permit;
 mod sharing;
+mod watch;
 mod write_op;
 mod write_options;
 
@@ -26,16 +27,15 @@ pub use model::service::{ExpiredSession, Failure, GatewayInfo, NameState, Receip
 pub use names::{LastSession, NamedRead, NamedSessions, NamedWrite};
 pub use permit::{LOCAL_WORK_TIME, NoPermit, Released, RunPermit, release_after, wait_released};
 pub use sharing::{LockStatus, ShareOp, SharingReport};
+pub use watch::{Watch, WatchEvent, WatchStream};
 pub use write_op::WriteOp;
 pub use write_options::{WriteOptions, WriteReport};
 
-use std::pin::Pin;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bincode::{Decode, Encode};
 use document::{CleanReport, Sections};
-use futures::Stream;
 use model::id::{RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
 use model::scope::KeyScope;
 use model::shard::{IdempotencyTag, Revision};
@@ -190,41 +190,6 @@ pub enum ReadReply {
         /// See [`ReadReply::Found`].
         staleness: Option<Duration>,
     },
-}
-
-/// A change that a watch delivers.
-#[derive(Clone, Debug)]
-pub enum WatchEvent {
-    /// The session was created or changed.
-    Updated {
-        /// The content.
-        stored: Box<StoredSession>,
-        /// Whether versions before this one may be missing, because they are no longer stored or the client was too
-        /// slow.
-        resync: bool,
-    },
-    /// The session was deleted.
-    Deleted {
-        /// The version that the deletion made.
-        version: Version,
-    },
-    /// The session has expired. It can still be renewed.
-    Expired {
-        /// The version that expired.
-        version: Version,
-    },
-}
-
-/// Changes of one session, in the order of their versions.
-pub type WatchStream = Pin<Box<dyn Stream<Item = WatchEvent> + Send>>;
-
-/// A watch of one session.
-pub struct Watch {
-    /// The watch begins after this version. A client that loses the connection before the first change can continue
-    /// from it.
-    pub after: Version,
-    /// The changes.
-    pub changes: WatchStream,
 }
 
 /// A choice that ends a conflict.

@@ -70,6 +70,8 @@ pub struct ListedSession {
     pub updated: UnixMillis,
     /// When it expires, if ever.
     pub expires: Option<UnixMillis>,
+    /// Its last stored use. `None` before format 15.
+    pub last_used: Option<UnixMillis>,
     /// Whether it has expired.
     pub expired: bool,
     /// Length of the document's sections in bytes.

@@ -18,9 +18,11 @@ pub(super) mod sites;
 use std::time::Duration;
 
 use axum::response::Response;
+use document::sharing::SiteChange;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use interface::{
-    Failure, NamedWrite, ShareOp, SharingReport, WriteOp, WriteOptions, WriteReply, WriteRequest,
+    Failure, NamedWrite, ShareOp, SharingReport, UseKind, WriteOp, WriteOptions, WriteReply,
+    WriteRequest,
 };
 use model::format::Format;
 use model::id::{SessionId, SessionKey};
@@ -85,12 +87,26 @@ pub(super) fn request(
 
 /// Carries out an operation on the session in the path.
 async fn carry_out(call: &Call, op: ShareOp) -> Result<WriteReply, ApiError> {
-    match ask_store(call, op).await? {
-        Err(Failure::Unknown) if call.parts.method.is_safe() => {
-            Err(ApiError::retry(Code::Unavailable, Duration::from_secs(1)))
+    let stores_answer = matches!(
+        op,
+        ShareOp::Change {
+            change: SiteChange::StoreAnswer(_),
+            ..
         }
-        result => Ok(result?),
+    );
+    let reply = match ask_store(call, op).await? {
+        Err(Failure::Unknown) if call.parts.method.is_safe() => {
+            return Err(ApiError::retry(Code::Unavailable, Duration::from_secs(1)));
+        }
+        result => result?,
+    };
+    let report = reply.report.sharing.as_ref();
+    if stores_answer {
+        call.note_use(reply.session, UseKind::Write);
+    } else if report.is_some_and(|report| !report.answers.is_empty()) {
+        call.note_use(reply.session, UseKind::Read);
     }
+    Ok(reply)
 }
 
 /// Returns the store's result. Fails without asking the store if the path or a header is not valid.

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use futures::stream::StreamExt;
 use http::Method;
-use interface::{StoredSession, Watch, WatchEvent};
+use interface::{StoredSession, UseKind, Watch, WatchEvent};
 use model::calendar::Month;
 use model::id::{SessionId, Version};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout};
@@ -100,6 +100,8 @@ async fn change_message(
             let share = app.admission.for_tenant(caller.tenant);
             share.grow_when_available(&mut hold, length).await;
             let document = answers::document(&stored, Format::Psp)?;
+            app.note_use(caller, stored.session, UseKind::Read);
+            app.note_key_use(caller, app.clock.now());
             ChangeMessage::Updated {
                 version: stored.version,
                 document,

@@ -22,6 +22,9 @@ DELETE /api/v2/sessions/{id} delete session
 GET /api/v2/sessions/{id}/stats read session
 GET /api/v2/sessions/{id}/revisions read session
 GET /api/v2/sessions/{id}/revisions/{version} read session
+GET /api/v2/sessions/{id}/revisions/{version}/changes read session
+POST /api/v2/sessions/{id}/rollback write session
+GET /api/v2/sessions/{id}/activity read session
 GET /api/v2/sessions/{id}/conflicts read tenant
 POST /api/v2/sessions/{id}/conflicts/{version} delete tenant
 PUT /api/v2/sessions/{id}/name write sessions
@@ -60,6 +63,12 @@ POST /api/v2/keys/{key}/rotate own tenant
 POST /api/v2/sessions/{id}/keys write tenant
 PUT /api/v2/members own tenant
 DELETE /api/v2/members own tenant
+GET /api/v2/webhooks own tenant
+POST /api/v2/webhooks own tenant
+DELETE /api/v2/webhooks/{webhook} own tenant
+POST /api/v2/webhooks/{webhook}/test own tenant
+POST /api/v2/webhooks/{webhook}/resume own tenant
+GET /api/v2/webhooks/{webhook}/deliveries own tenant
 GET /api/v2/usage read tenant
 GET /api/v2/usage/export read tenant
 GET /api/v2/audit own tenant

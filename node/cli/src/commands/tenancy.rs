@@ -146,6 +146,7 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
                 "REVOKED",
                 "PREFIX",
                 "NO-DELETE",
+                "USED",
             ];
             let rows = typed::<Keys>(&listed)?.keys.into_iter().map(|key| {
                 cells![
@@ -158,7 +159,8 @@ pub(crate) async fn key(context: &Context, command: KeyCommand) -> Result<(), Pr
                     key.expires,
                     key.revoked,
                     key.prefix,
-                    key.no_delete
+                    key.no_delete,
+                    key.last_used
                 ]
             });
             return table(heads, rows);

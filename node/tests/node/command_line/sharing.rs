@@ -44,6 +44,10 @@ async fn a_list_shows_and_filters_sites_and_their_health() {
     let by_id = format!("session status {}", status["id"].as_str().unwrap());
     assert_contains(&user.text(&by_id), &["shop.example", "2100-01-01"]);
     user.ends("session status other", 6);
+    assert_contains(&user.text("session activity shop"), &["READS", "REGION"]);
+    let activity = user.json("session activity @shop -o json");
+    assert_eq!(activity["keys"][0]["writes"], 1);
+    assert!(user.json("session ls -o json")["sessions"][0]["lastUsed"].is_string());
     let health = |options: &str| -> Vec<Value> {
         let listed = user.json(&format!("session ls -o json {options}"));
         let sessions = listed["sessions"].as_array().unwrap().iter();

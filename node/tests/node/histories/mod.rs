@@ -7,6 +7,7 @@
 //! Other histories use names in three regions (`names.rs`). `SEED=N` repeats a history, and `HISTORIES=N` plays more of
 //! them.
 
+mod activity;
 mod expected;
 mod hooks;
 mod limited_keys;

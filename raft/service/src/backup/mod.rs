@@ -39,6 +39,7 @@ use crate::routing::links::group_in_region;
 use crate::routing::proposer::Proposer;
 use crate::sessions::names::Names;
 use crate::tenancy::keys::ApiKeys;
+use crate::webhooks::endpoints::Endpoints;
 
 /// Sessions, or chunks of bodies, that are restored at a time.
 const CONCURRENT_COMMANDS: usize = 256;
@@ -84,10 +85,16 @@ pub(crate) struct Backups {
     ledgers: Arc<Ledgers>,
     names: Arc<Names>,
     api_keys: Arc<ApiKeys>,
+    endpoints: Arc<Endpoints>,
 }
 
 impl Backups {
-    pub(crate) fn new(core: &Core, names: &Arc<Names>, api_keys: &Arc<ApiKeys>) -> Self {
+    pub(crate) fn new(
+        core: &Core,
+        names: &Arc<Names>,
+        api_keys: &Arc<ApiKeys>,
+        endpoints: &Arc<Endpoints>,
+    ) -> Self {
         Self {
             node: Arc::clone(&core.node),
             regions: Arc::clone(&core.regions),
@@ -95,6 +102,7 @@ impl Backups {
             ledgers: Arc::clone(&core.ledgers),
             names: Arc::clone(names),
             api_keys: Arc::clone(api_keys),
+            endpoints: Arc::clone(endpoints),
         }
     }
 
@@ -119,6 +127,9 @@ impl Backups {
                     if arrival.has_equal_versions() {
                         self.node.needs_format(Format::EQUAL_VERSIONS)?;
                     }
+                    if arrival.has_notes() {
+                        self.node.needs_format(Format::VERSION_LISTS)?;
+                    }
                     if arrival.has_sharing() {
                         self.node.needs_format(Format::SHARING)?;
                     }
@@ -142,7 +153,10 @@ impl Backups {
                 Frame::RestoreLedger(tenant, part, origin) => {
                     ledgers.entry(tenant).or_default().push((part, origin));
                 }
-                Frame::ApiKey(hash, key) => {
+                Frame::ApiKey(hash, mut key) => {
+                    if !self.node.writes_format(Format::ACTIVITY)? {
+                        key.last_used.0 = None;
+                    }
                     // Older formats do not have `KeyCommand::Restore`.
                     let counts_apart = self.node.writes_format(Format::SESSION_KEY_COUNTS)?;
                     let command = match counts_apart {
@@ -150,6 +164,9 @@ impl Backups {
                         false => KeyCommand::Make { hash, key },
                     };
                     self.restore_api_key(command).await?;
+                }
+                Frame::RestoreWebhooks(tenant, backup) => {
+                    self.endpoints.restore(tenant, backup).await?
                 }
                 Frame::NameKey(tenant, form) => self.restore_name_key(tenant, &form).await?,
                 _ => {

@@ -14,8 +14,10 @@
 //! | `list/` | `Lists`: lists over all shards; `SiteIndexer`: indexes the sites of sessions of earlier formats |
 //! | `watch/` | `Watches`: the changes of a session, in order |
 //! | `names/` | `Names`: sessions by name |
+//! | `activity/` | `Activity`: which API keys have used a session |
 //! | `erase.rs` | `Erasures`: erasures and their receipts; undeletion |
 
+pub(crate) mod activity;
 pub(crate) mod admission;
 pub(crate) mod cache;
 mod calls;

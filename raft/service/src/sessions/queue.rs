@@ -45,6 +45,8 @@ impl SharingBase {
                 tickets: Vec::new(),
                 sites: state.sites.clone(),
                 answers: state.answers.clone(),
+                good_versions: state.good_versions.clone(),
+                activity: None,
                 ..*state
             },
             index_tokens: index_tokens.to_vec(),

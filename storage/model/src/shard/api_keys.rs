@@ -16,6 +16,7 @@ use crate::id::{SessionId, TenantId};
 use crate::limits::KEY_RETENTION;
 use crate::shard::{Outcome, Rejection, key_seats};
 use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::tenant::key::{MAX_ALL_KEYS, MAX_KEYS, MAX_REPLACEMENTS, MAX_SESSION_KEYS};
 use crate::tenant::{ApiKey, KeyHash, KeyId};
 use crate::time::UnixMillis;
@@ -60,6 +61,13 @@ pub enum KeyCommand {
         /// The key's record.
         key: ApiKey,
     },
+    /// Raises the times at which keys were used last. Unknown keys are skipped. Since format 15.
+    Used {
+        /// The tenant.
+        tenant: TenantId,
+        /// The keys, each with the time of a use.
+        uses: Vec<(KeyId, UnixMillis)>,
+    },
 }
 
 impl KeyCommand {
@@ -70,6 +78,7 @@ impl KeyCommand {
             Self::Make { key, .. } | Self::Restore { key, .. } => key.tenant,
             Self::Replace { tenant, .. }
             | Self::Revoke { tenant, .. }
+            | Self::Used { tenant, .. }
             | Self::RemoveAll { tenant } => *tenant,
         }
     }
@@ -185,6 +194,15 @@ pub(super) fn apply(
             }
             Ok(Outcome::Done { changed: 0 })
         }
+        KeyCommand::Used { tenant, uses } => {
+            for (id, at) in uses {
+                if let Some((hash, mut key)) = find(state, *tenant, *id)? {
+                    key.last_used.0 = key.last_used.0.max(Some(now.min(*at)));
+                    state.put(Key::ApiKey(hash), codec::encode(&key));
+                }
+            }
+            Ok(Outcome::Done { changed: 0 })
+        }
         KeyCommand::RemoveAll { tenant } => {
             for (id, hash) in ApiKey::hashes_of(state, *tenant, MAX_KEYS)? {
                 if let Some(key) = ApiKey::load(state, hash)? {
@@ -278,6 +296,7 @@ fn replace(
     }
     let new = ApiKey {
         id,
+        last_used: Added(None),
         ..record.clone()
     };
     let made = make(state, hash, &new, true, now)?;

@@ -45,6 +45,7 @@
 
 mod activation_rights;
 mod activations;
+mod active_tenants;
 mod activity;
 mod alerts;
 mod api_keys;
@@ -358,26 +359,6 @@ pub enum Command {
     Relay(TenantId, RelayStep),
     /// Replaces the sealed activity of sessions. Since format 15.
     StoreActivity(Vec<ActivityUpdate>),
-}
-
-impl Command {
-    /// Adds the tenants that may have new events for the usage sink after this command.
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "the others do not go to a ledger"
-    )]
-    fn add_active_tenants(&self, tenants: &mut BTreeSet<TenantId>) {
-        match self {
-            Self::Book(rows) => tenants.extend(rows.iter().map(|row| row.tenant)),
-            Self::Billing(step) => step.add_active_tenants(tenants),
-            Self::Correct { tenant, .. }
-            | Self::Audit(tenant, _)
-            | Self::Relay(tenant, RelayStep::Receive(..))
-            | Self::GrantCalls(CallRequest { tenant, .. })
-            | Self::ReportCalls(Report { tenant, .. }) => tenants.extend([tenant]),
-            _ => {}
-        }
-    }
 }
 
 /// The results of one log entry.

@@ -127,6 +127,8 @@ pub struct ApiKey {
     pub expires: Option<UnixMillis>,
     /// Log time of its revocation.
     pub revoked: Option<UnixMillis>,
+    /// Its last stored use. Since format 15.
+    pub last_used: Added<Option<UnixMillis>>,
     /// The key that replaces it.
     pub replaced_by: Option<KeyId>,
 }

@@ -85,6 +85,7 @@ impl NewKey {
             created: now,
             expires: self.lifetime.map(|lifetime| now.plus(lifetime)),
             revoked: None,
+            last_used: Added(None),
             replaced_by: None,
         }
     }
@@ -148,6 +149,9 @@ pub trait Tenancy: Send + Sync + 'static {
 
     /// The format that the cluster writes, from this node's copy. It never waits.
     fn format(&self) -> Format;
+
+    /// The webhook endpoints of tenants.
+    fn webhooks(&self) -> &dyn super::WebhookStore;
 
     /// The plans, from this node's copy.
     ///

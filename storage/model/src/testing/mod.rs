@@ -2,6 +2,7 @@
 
 mod groups;
 mod tenancy;
+mod webhooks;
 
 pub use tenancy::MemoryTenancy;
 
@@ -32,6 +33,7 @@ pub fn api_key(tenant: TenantId) -> ApiKey {
         created: UnixMillis(0),
         expires: None,
         revoked: None,
+        last_used: Added(None),
         replaced_by: None,
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::history::{HistoryOptions, RollbackOptions};
 use super::target::Target;
 use crate::commands::output::Output;
 use environment::console;
@@ -193,6 +194,15 @@ pub(crate) enum SessionCommand {
         /// Name of the session, or its id.
         name: String,
     },
+    /// List a session's versions with their writers and changed sites, or the changes of one version.
+    History(HistoryOptions),
+    /// Restore an earlier login as a new version, and print that version.
+    Rollback(RollbackOptions),
+    /// Show the last 32 API keys that have read or written a session.
+    Activity {
+        /// Name of the session, or its id.
+        name: String,
+    },
     /// Print a line for each change of a session, until it is deleted.
     Watch {
         /// Id of the session, or `@NAME`.
@@ -279,7 +289,10 @@ impl SessionCommand {
             Self::Save { .. }
             | Self::Load { .. }
             | Self::Status { .. }
+            | Self::Activity { .. }
             | Self::Unlock { .. }
+            | Self::History(_)
+            | Self::Rollback(_)
             | Self::Ls(_) => &[],
         }
     }

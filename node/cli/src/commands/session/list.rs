@@ -85,7 +85,8 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
         console::note(&format!("{shown} has expired, and cannot be loaded"));
     }
     let heads = [
-        "ID", "@NAME", "NAME", "TAGS", "VERSION", "COOKIES", "ORIGINS", "BYTES", "UPDATED", "SITES",
+        "ID", "@NAME", "NAME", "TAGS", "VERSION", "COOKIES", "ORIGINS", "BYTES", "UPDATED", "USED",
+        "SITES",
     ];
     let rows = sessions.into_iter().map(|(session, _)| {
         let sites = shown_sites(&session);
@@ -101,6 +102,7 @@ pub(super) async fn list(cluster: &Http, options: &ListOptions) -> Result<(), Pr
             facts.origin_count,
             facts.size,
             facts.updated,
+            session.last_used,
             sites
         ]
     });

@@ -1,6 +1,8 @@
 //! `pspd session`: the small commands are here, the others in files of their own.
 
+mod activity;
 mod address;
+mod history;
 mod list;
 mod read;
 mod status;
@@ -94,6 +96,9 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
         SessionCommand::Status { name } => {
             status::status(cluster, &Address::id_or_name(&name)?, output).await
         }
+        SessionCommand::History(options) => history::show(cluster, &options, output).await,
+        SessionCommand::Rollback(options) => history::roll_back(cluster, options, output).await,
+        SessionCommand::Activity { name } => activity::activity(cluster, &name, output).await,
         SessionCommand::Watch { id, from, count } => {
             watch::watch(context, cluster, Address::parse(&id)?, from, count).await
         }

@@ -366,6 +366,7 @@ fn listed(row: Row) -> ListedSession {
         created: row.created,
         updated: row.updated,
         expires: row.expires,
+        last_used: row.last_used.0,
         expired: row.expired,
         bytes: row.bytes,
         summary: row.summary,

@@ -19,6 +19,7 @@ use crate::encryption::sharing::{circumstances, open_sites};
 use crate::node::view::job_size;
 use crate::regions::replication::last_acknowledged::AcknowledgedVersion;
 use crate::routing::wire::payloads::{Part, PartRequest, Row};
+use crate::sessions::activity::last_used;
 
 /// About the most bytes of summaries in one part. One more row may exceed it.
 const MAX_PART_BYTES: usize = 4 * 1024 * 1024;
@@ -300,6 +301,7 @@ impl<V: StateRead> Reader<'_, V> {
             updated: live.updated,
             health: Added(health),
             expires: live.expires,
+            last_used: Added(last_used(self.view, &key, session_key, live)?),
             expired: live.expires.is_some_and(|at| at <= self.now),
             bytes: live.plain_bytes,
             summary,

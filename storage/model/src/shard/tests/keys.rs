@@ -232,3 +232,23 @@ fn keys_for_single_sessions_have_their_own_limit_and_any_key_can_be_replaced() {
         .expect("is there");
     assert_eq!((counts.others, counts.for_sessions), (others, for_sessions));
 }
+
+#[test]
+fn the_last_use_of_a_key_only_rises_and_its_replacement_has_none() {
+    let mut shard = shard();
+    shard.make(1, key(1));
+    let (tenant, old, now) = (TENANT, KeyId([1; 8]), shard.now);
+    for at in [UnixMillis(u64::MAX), UnixMillis(1)] {
+        let uses = vec![(KeyId([9; 8]), at), (old, at)];
+        assert_eq!(shard.key(KeyCommand::Used { tenant, uses }), DONE);
+    }
+    shard.key(KeyCommand::Replace {
+        tenant,
+        old,
+        new: (KeyId([2; 8]), hash(2)),
+        until: now,
+    });
+    let keys = ApiKey::of_tenant(&shard.state, tenant, 9).unwrap();
+    let used: Vec<_> = keys.iter().map(|key| key.last_used.0).collect();
+    assert_eq!(used, [Some(now), None]);
+}

@@ -10,6 +10,7 @@
 //! | `operator.rs` | a region is evacuated, filled again, and declared lost |
 //! | `moves.rs` | sessions with copies move |
 //! | `locks.rs` | locks and their waiters across a move and a takeover |
+//! | `activity.rs` | the uses of sessions across a move and a takeover |
 //! | `names.rs` | sessions by name |
 //! | `permits.rs` | requests release their run permits while they wait for other regions |
 //! | `reads.rs` | old pointers, damaged copies, regions that do not answer |
@@ -25,6 +26,7 @@
 //! | `master_keys.rs` | a region lacks a master key |
 
 mod acknowledged;
+mod activity;
 mod continuity;
 mod cut_off;
 mod expiry;

@@ -1,5 +1,6 @@
 //! Tests locks, guards and `Share` in one shard, and their bytes.
 
+mod activity;
 mod placeholders;
 mod regions;
 
