@@ -95,6 +95,7 @@ impl Shard {
 
     fn content(&mut self) -> Content {
         Content {
+            note: Default::default(),
             summary: self.bytes(SUMMARY),
             index_tokens: vec![[1; 8], self.dice.random()],
             body: Body::Inline(self.bytes(BODY)),

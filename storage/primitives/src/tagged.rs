@@ -13,7 +13,7 @@ use bincode::de::{BorrowDecode, BorrowDecoder, Decode, Decoder};
 use bincode::enc::{Encode, Encoder};
 use bincode::error::{DecodeError, EncodeError};
 
-/// Precedes the value of an [`Added`] field. No `Option` and no `bool` begins with it.
+/// Precedes the value of an [`Added`] field. No `Option`, `bool` or integer of several bytes begins with it.
 const ADDED: u8 = 0xFF;
 
 /// Implements bincode's traits for a struct with tagged fields. Tags ascend from 1 and are never used again. A field that
@@ -106,7 +106,8 @@ impl<'a, D: Decoder> Fields<'a, D> {
 }
 
 /// A field that is added to a released type without tags. With its default value it has no bytes, so the released bytes
-/// stay. An older program refuses any other value. The next field must be an `Option` or a `bool`.
+/// stay. An older program refuses any other value. The next field must be an `Option`, a `bool`, or an integer of
+/// several bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Added<T>(pub T);
 

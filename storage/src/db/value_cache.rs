@@ -1,6 +1,6 @@
-//! A cache of the values that each write of a session reads: its record and body, the records of its older versions,
-//! and its tenant's counters. With five older versions these are a dozen lookups on each replica, and each would cost
-//! microseconds in RocksDB.
+//! A cache of the values that each write of a session reads: its record and its tenant's counters, and before format 15
+//! its body and the rows of its older versions. Each lookup would cost microseconds in RocksDB, on each replica. The
+//! bodies in further slots are not cached: most are older versions, and would displace records.
 //!
 //! All views of a tablet share one cache, which each commit updates before it becomes visible.
 //!
@@ -303,6 +303,7 @@ mod tests {
             index_tokens: vec![[1; 8]],
             body: Body::Inline(Blob(vec![revision; 1500].into())),
             plain_bytes: 4096,
+            note: model::tagged::Added::default(),
             expires: None,
         };
         let mut policy = Policy::default();

@@ -15,6 +15,7 @@ use model::state::{Due, Key};
 use model::tenant::{KeyHash, KeyId};
 use model::time::UnixMillis;
 
+mod kind;
 mod reader;
 
 use reader::Reader;
@@ -28,106 +29,6 @@ pub const IDENTITY: [u8; 2] = [INTERNAL, 0x02];
 
 /// Maximum length of a key, in bytes: that of a session's idempotency key.
 pub const MAX_KEY_BYTES: usize = 1 + 4 + 16 + 8 + 32;
-
-/// The first byte of each kind of key. The `DUE_` values are the byte after the time in a `Key::Due`. All are stored,
-/// so none may change.
-mod kind {
-    pub(super) const HEAD: u8 = 0x01;
-    pub(super) const META: u8 = 0x02;
-    pub(super) const SESSION: u8 = 0x03;
-    pub(super) const BODY: u8 = 0x04;
-    pub(super) const WRAPPED_KEY: u8 = 0x05;
-    pub(super) const CHUNK_INFO: u8 = 0x06;
-    pub(super) const CHUNK: u8 = 0x07;
-    pub(super) const IDEMPOTENCY: u8 = 0x08;
-    pub(super) const TENANT_COUNTERS: u8 = 0x09;
-    pub(super) const IDEMPOTENCY_COUNT: u8 = 0x0A;
-    pub(super) const UNREFERENCED_CHUNK_BYTES: u8 = 0x0B;
-    pub(super) const DUE: u8 = 0x0C;
-    pub(super) const TENANT: u8 = 0x0D;
-    pub(super) const TENANT_NAME: u8 = 0x0E;
-    pub(super) const PLANS: u8 = 0x0F;
-    pub(super) const API_KEY: u8 = 0x10;
-    pub(super) const API_KEY_HASH: u8 = 0x11;
-    pub(super) const UNBOOKED_ACTIVATION: u8 = 0x12;
-    pub(super) const DAILY_FIGURES: u8 = 0x13;
-    pub(super) const LEDGER: u8 = 0x14;
-    pub(super) const BOOKED_ACTIVATION: u8 = 0x15;
-    pub(super) const CORRECTION: u8 = 0x16;
-    pub(super) const LEDGER_HEAD: u8 = 0x17;
-    pub(super) const MONTH_TOTAL: u8 = 0x18;
-    pub(super) const GRANTED_CALLS: u8 = 0x19;
-    pub(super) const MINUTE_CALLS: u8 = 0x1A;
-    pub(super) const DAILY_CALLS: u8 = 0x1B;
-    pub(super) const SINK_POSITION: u8 = 0x1C;
-    pub(super) const REVISION: u8 = 0x1D;
-    pub(super) const REVISION_BODY: u8 = 0x1E;
-    pub(super) const STAGED_SESSION: u8 = 0x1F;
-    pub(super) const PENDING_REDIRECT: u8 = 0x20;
-    pub(super) const AUDIT: u8 = 0x21;
-    pub(super) const AUDIT_HEAD: u8 = 0x22;
-    pub(super) const TENANT_KEYS: u8 = 0x23;
-    pub(super) const INDEX_TOKEN: u8 = 0x24;
-    pub(super) const FEED_ENTRY: u8 = 0x25;
-    pub(super) const REPLICATION_COUNTS: u8 = 0x26;
-    pub(super) const FEED_PROGRESS: u8 = 0x27;
-    pub(super) const CONFLICT: u8 = 0x28;
-    pub(super) const TAKEOVER_STATE: u8 = 0x29;
-    pub(super) const SESSION_IDEMPOTENCY: u8 = 0x2A;
-    pub(super) const FORMAT: u8 = 0x2B;
-    pub(super) const RETAINED_BYTES: u8 = 0x2C;
-    pub(super) const RETAINED: u8 = 0x2D;
-    pub(super) const API_KEY_COUNTS: u8 = 0x2E;
-    pub(super) const AUDIT_TRUNCATED: u8 = 0x2F;
-    pub(super) const NAME: u8 = 0x30;
-    pub(super) const NAME_OF_SESSION: u8 = 0x31;
-    pub(super) const NAME_ERASURE: u8 = 0x32;
-    pub(super) const TARGET: u8 = 0x33;
-    pub(super) const TOKEN_USES: u8 = 0x34;
-    pub(super) const PERIODS_SINCE: u8 = 0x35;
-    pub(super) const MONTH_DETAILS: u8 = 0x36;
-    pub(super) const INVOICE: u8 = 0x37;
-    pub(super) const GRANTED_RIGHTS: u8 = 0x38;
-    pub(super) const ACTIVATION_RIGHTS: u8 = 0x39;
-    pub(super) const CLUSTER_HISTORY: u8 = 0x3A;
-    pub(super) const TENANT_HISTORY: u8 = 0x3B;
-    pub(super) const OUTBOX: u8 = 0x3C;
-    pub(super) const OUTBOX_EVENT: u8 = 0x3D;
-    pub(super) const REFUSED_EVENT: u8 = 0x3E;
-    pub(super) const RECORD_SOURCES: u8 = 0x3F;
-    pub(super) const SESSIONS_ELSEWHERE: u8 = 0x40;
-    pub(super) const KEY_SEAT: u8 = 0x41;
-    pub(super) const HEARTBEAT: u8 = 0x42;
-    pub(super) const OUTAGE: u8 = 0x43;
-    pub(super) const REGION_CALLS: u8 = 0x44;
-    pub(super) const REGION_SETTINGS: u8 = 0x45;
-    pub(super) const FORMER_SESSIONS: u8 = 0x46;
-    pub(super) const PLACEHOLDER: u8 = 0x47;
-    pub(super) const PLACEHOLDER_COUNT: u8 = 0x48;
-    pub(super) const SITES_INDEXED: u8 = 0x49;
-    pub(super) const ALERT_DUE: u8 = 0x4A;
-    pub(super) const SESSION_EVENT: u8 = 0x4B;
-    pub(super) const SESSION_OUTBOX: u8 = 0x4C;
-    pub(super) const SESSION_INBOX: u8 = 0x4D;
-    pub(super) const AUDIT_QUOTA: u8 = 0x4E;
-    pub(super) const BODY_SLOT: u8 = 0x4F;
-    pub(super) const SUBSCRIPTION: u8 = 0x50;
-    pub(super) const WEBHOOKS: u8 = 0x51;
-    pub(super) const WEBHOOK_DELIVERY: u8 = 0x52;
-    pub(super) const WEBHOOK_RESULTS: u8 = 0x53;
-
-    pub(super) const DUE_EXPIRE: u8 = 0x01;
-    pub(super) const DUE_PURGE: u8 = 0x02;
-    pub(super) const DUE_TOMBSTONE: u8 = 0x03;
-    pub(super) const DUE_IDEMPOTENCY: u8 = 0x04;
-    pub(super) const DUE_CHUNK: u8 = 0x05;
-    pub(super) const DUE_API_KEY: u8 = 0x06;
-    pub(super) const DUE_REVISION: u8 = 0x07;
-    pub(super) const DUE_ABORT_MOVE: u8 = 0x08;
-    pub(super) const DUE_FORMER_SESSION: u8 = 0x09;
-    pub(super) const DUE_PLACEHOLDER: u8 = 0x0A;
-    pub(super) const DUE_AUDIT_COUNTS: u8 = 0x0B;
-}
 
 /// Bytes that are no valid key, because they are damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

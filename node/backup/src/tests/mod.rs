@@ -195,6 +195,7 @@ fn arrival(version: Version) -> SessionTransfer {
         plain_bytes: 1,
         chunks: 0,
         revisions: 0,
+        versions: Default::default(),
         equal_versions: Default::default(),
         sharing: Default::default(),
         moving: None,
@@ -322,6 +323,7 @@ impl Server {
         set: &BackupSet,
     ) -> BTreeMap<SessionKey, Version> {
         let wanted = restore::RestoreOptions {
+            webhooks: crate::webhooks::WebhookMode::Paused,
             default: false,
             keys: false,
         };

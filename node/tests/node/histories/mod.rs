@@ -8,6 +8,7 @@
 //! them.
 
 mod activity;
+mod daily_versions;
 mod expected;
 mod hooks;
 mod limited_keys;
@@ -18,6 +19,7 @@ mod regions;
 mod saves;
 mod served;
 mod sharing;
+mod webhooks;
 
 use std::ops::Range;
 

@@ -11,10 +11,11 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 use document::{PreparedDocument, Sections, Summary};
 use model::codec::{self, Blob};
-use model::id::{ChunkId, SessionKey, TenantId, Version};
+use model::id::{ChunkId, SessionKey, TenantId};
 use model::limits::{MAX_CHUNK_BYTES, MAX_CHUNKS, MAX_INLINE_BYTES};
-use model::shard::{Body, Content, TenantKeys};
+use model::shard::{self, Body, Content, TenantKeys};
 use model::state::{Key, StateError, StateRead};
+use model::tagged::Added;
 
 use crate::encryption::keys::{KeyRing, SESSION_KEY_ID, SealingKey};
 use crate::encryption::pack::{self, Coding, Packed};
@@ -129,6 +130,7 @@ pub(crate) fn seal_document(
             index_tokens: Vec::new(),
             body,
             plain_bytes: u64::try_from(input.sections.len()).unwrap_or(u64::MAX),
+            note: Added::default(),
             expires: input.expires,
         },
         chunks,
@@ -269,27 +271,9 @@ pub(crate) fn load_key(
     Ok(ring.open_session_key(&keys, SessionKey { tenant, session }, &wrapped)?)
 }
 
-/// Loads a session's body, still sealed.
-pub(crate) fn load_body(
-    state: &impl StateRead,
-    SessionKey { tenant, session }: SessionKey,
-) -> Result<Body, ContentError> {
-    let bytes = state
-        .get(&Key::Body(tenant, session))?
-        .ok_or(ContentError::Missing("a session's body"))?;
-    Ok(codec::decode(&bytes).map_err(StateError::from)?)
-}
-
-/// Loads the body of an older version, still sealed.
-pub(crate) fn load_old_body(
-    state: &impl StateRead,
-    SessionKey { tenant, session }: SessionKey,
-    version: Version,
-) -> Result<Body, ContentError> {
-    let bytes = state
-        .get(&Key::RevisionBody(tenant, session, version))?
-        .ok_or(ContentError::Missing("an older body"))?;
-    Ok(codec::decode(&bytes).map_err(StateError::from)?)
+/// Loads the body that is a session's current one in this view, still sealed.
+pub(crate) fn load_body(state: &impl StateRead, key: SessionKey) -> Result<Body, ContentError> {
+    shard::current_body(state, key)?.ok_or(ContentError::Missing("a session's body"))
 }
 
 #[cfg(test)]

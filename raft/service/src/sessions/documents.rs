@@ -27,7 +27,7 @@ impl Documents {
         }
     }
 
-    /// The document of a session as this view has it. Comes from the cache if possible.
+    /// The document of a session as this view has it. Comes from the cache if possible. `live` must be from this view.
     pub(crate) async fn open(
         &self,
         view: &View,
@@ -39,10 +39,11 @@ impl Documents {
             return Ok(plain);
         }
         self.node.metrics.cache_misses.increment(1);
+        let place = live.body_place(session_key);
         let (view, keys) = (view.clone(), Arc::clone(&self.node.keys));
         let job = move || -> Result<DecryptedDocument, ContentError> {
             let key = content::load_key(&view, &keys, session_key)?;
-            let body = content::load_body(&view, session_key)?;
+            let body = place.load(&view)?;
             let sections = content::open_body(&view, &key, session_key, &body)?;
             Ok(DecryptedDocument { key, sections })
         };
@@ -66,13 +67,13 @@ impl Documents {
             let plain = self.open(view, session_key, &live).await?;
             return Ok(Some((live.updated, plain.sections.clone())));
         }
-        let Some((kept, revision)) = Revision::with_content_of(view, session_key, version)? else {
+        let Some((place, revision)) = Revision::with_content_of(view, session_key, version)? else {
             return self.open_lost(view, session_key, version).await;
         };
         let (view, keys) = (view.clone(), Arc::clone(&self.node.keys));
         let job = move || -> Result<Sections, ContentError> {
             let key = content::load_key(&view, &keys, session_key)?;
-            let body = content::load_old_body(&view, session_key, kept)?;
+            let body = place.load(&view)?;
             content::open_body(&view, &key, session_key, &body)
         };
         let size = job_size(revision.plain_bytes);

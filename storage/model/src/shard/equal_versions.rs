@@ -4,8 +4,9 @@
 //! content is replaced, and travels with moves, copies and backups. It names only versions that were made, so a version
 //! of a lost branch never gets another content.
 
+use crate::format::Format;
 use crate::id::{RequestId, SessionId, TenantId, Version};
-use crate::shard::{IdempotencyTag, RequestTag, WriteGuard};
+use crate::shard::{IdempotencyTag, Live, RequestTag, WriteGuard};
 use crate::tagged::Added;
 use crate::tagged_fields;
 use crate::tenant::Policy;
@@ -51,20 +52,49 @@ struct VersionRange {
 
 tagged_fields!(VersionRange { 1: first, 2: last } optional {});
 
-/// Versions that have one content. It is empty until a [`Touch`] repeats that content.
+/// The write that brought a content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct FirstWrite {
+    version: Version,
+    time: UnixMillis,
+}
+
+tagged_fields!(FirstWrite { 1: version, 2: time } optional {});
+
+/// Versions that have one content. It is empty until a [`Touch`] or a new epoch repeats that content.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EqualVersions {
     /// The oldest first.
     ranges: Vec<VersionRange>,
+    /// All versions since this write have the content, but those of lost branches.
+    first_write: Option<Box<FirstWrite>>,
 }
 
-tagged_fields!(EqualVersions { 1: ranges } optional {});
+tagged_fields!(EqualVersions { 1: ranges } optional { 2: first_write });
 
 impl EqualVersions {
-    /// Whether no write has repeated the content.
+    /// Whether nothing has repeated the content.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.ranges.is_empty()
+        self.ranges.is_empty() && self.first_write.is_none()
+    }
+
+    /// The version that brought the content whose last version is `last`.
+    #[must_use]
+    pub fn first_version(&self, last: Version) -> Version {
+        self.first_write
+            .as_ref()
+            .map_or(last, |first| first.version)
+    }
+
+    /// When the content came that was last written at `last`.
+    pub(super) fn first_written(&self, last: UnixMillis) -> UnixMillis {
+        self.first_write.as_ref().map_or(last, |first| first.time)
+    }
+
+    /// Notes the write that brought the content.
+    pub(super) fn begin_at(&mut self, version: Version, time: UnixMillis) {
+        self.first_write = Some(Box::new(FirstWrite { version, time }));
     }
 
     /// Whether a version is among them.
@@ -103,6 +133,17 @@ impl EqualVersions {
     fn range_of(&self, version: Version) -> Option<&VersionRange> {
         let mut ranges = self.ranges.iter();
         ranges.find(|range| (range.first..=range.last).contains(&version))
+    }
+}
+
+impl Live {
+    /// Call this before the session gets another version with the same content. Its good versions then still name that
+    /// content. A session from another region may have some before this shard has their format.
+    pub(super) fn remember_first_write(&mut self, format: Format) {
+        let is_stored = format >= Format::VERSION_LISTS || !self.sharing().good_versions.is_empty();
+        if is_stored && self.equal_versions.first_write.is_none() {
+            self.equal_versions.begin_at(self.version, self.updated);
+        }
     }
 }
 

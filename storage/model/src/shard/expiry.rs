@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::format::Format;
 use crate::id::{SessionId, SessionKey, TenantId};
 use crate::limits::PURGE_AFTER;
 use crate::state::{Due, Key, StateWrite};
@@ -18,6 +19,22 @@ pub(super) fn schedule_expiry(
         state.put(expire, Bytes::new());
         let purge = Due::Purge(tenant, session);
         state.put(Key::Due(expires.plus(PURGE_AFTER), purge), Bytes::new());
+    }
+}
+
+/// Replaces the items for the expiry `before` by those for `after`.
+pub(super) fn reschedule_expiry(
+    state: &mut impl StateWrite,
+    key: SessionKey,
+    before: Option<UnixMillis>,
+    after: Option<UnixMillis>,
+    now: UnixMillis,
+) {
+    // A sweep may have taken the items of an expiry that has passed.
+    let is_scheduled = before == after && after.is_some_and(|at| at > now);
+    if !is_scheduled || state.format() < Format::VERSION_LISTS {
+        cancel_expiry(state, key.tenant, key.session, before);
+        schedule_expiry(state, key, after);
     }
 }
 

@@ -13,7 +13,7 @@ use crate::shard::erase::Erasure;
 use crate::shard::moves::{Moved, PendingMove};
 use crate::shard::{
     EqualVersions, FeedPosition, IndexToken, LostBranch, Outcome, RememberedRequests,
-    SessionReplica, SharingState,
+    SessionReplica, SharingState, Versions,
 };
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tagged::Added;
@@ -69,6 +69,8 @@ pub struct Content {
     pub body: Body,
     /// Length of the document's sections before compression, in bytes.
     pub plain_bytes: u64,
+    /// The sealed note of the version: who made it, and what it changed. Since format 15.
+    pub note: Added<Option<Blob>>,
     /// When the session expires, if ever.
     pub expires: Option<UnixMillis>,
 }
@@ -77,7 +79,11 @@ impl Content {
     pub(super) fn weight(&self) -> usize {
         let index_tokens = size_of_val(self.index_tokens.as_slice());
         let summary = self.summary.0.len().saturating_add(index_tokens);
-        self.body.weight().saturating_add(summary)
+        let note = self.note.as_ref().map_or(0, |note| note.0.len());
+        self.body
+            .weight()
+            .saturating_add(summary)
+            .saturating_add(note)
     }
 }
 
@@ -128,6 +134,8 @@ pub struct Live {
     pub plain_bytes: u64,
     /// The number of chunks of the body. If it is zero, the body can be replaced without reading it.
     pub chunks: u32,
+    /// The slot and note of the current version, and the list of older ones. Since format 15.
+    pub versions: Added<Option<Box<Versions>>>,
     /// The number of stored older versions.
     pub revisions: u32,
     /// The versions that have the current content. Since format 15.
@@ -232,7 +240,9 @@ impl Record {
         let about = |live: &Live| {
             let index_tokens = size_of_val(live.index_tokens.as_slice());
             let sealed = live.summary.0.len().saturating_add(live.sharing_weight());
-            sealed.saturating_add(index_tokens)
+            sealed
+                .saturating_add(index_tokens)
+                .saturating_add(live.versions_weight())
         };
         let summary = match self {
             Self::Live(live) => about(live),

@@ -1,17 +1,20 @@
 //! Limits the bytes of a tenant's older versions and deleted sessions in a shard.
 //!
-//! Each older version and each deleted session that can be restored has a row, ordered by the time of its replacement
-//! or deletion ([`Key::Retained`]). Another value has the sum of their bytes ([`Key::RetainedBytes`]). Bytes are those
-//! of the documents before compression.
+//! Each deleted session that can be restored has a row, and so has each list of older versions, or before format 15 each
+//! older version ([`Key::Retained`]). They are ordered by the time of deletion or replacement; good versions come last.
+//! Another value has the sum of their bytes before compression ([`Key::RetainedBytes`]).
 //!
 //! The leader compares the sum with the budget of the tenant's plan and proposes `TrimRetained` with that budget.
 //! Documents that were retained before format 8 are not counted. They are removed when their time ends, or when newer
 //! versions replace them.
 
+use std::collections::BTreeSet;
+
 use crate::codec;
 use crate::format::Format;
 use crate::id::{SessionId, SessionKey, TenantId, Version};
 use crate::shard::record::{Record, Tombstone};
+use crate::shard::versions::{self, WHOLE_LIST};
 use crate::shard::{Outcome, counter, revision, set_counter, write};
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::time::UnixMillis;
@@ -19,6 +22,41 @@ use crate::time::UnixMillis;
 /// Most rows that one command removes, so that no entry takes long to apply: a deleted session may have 100 older
 /// versions.
 const MAX_TRIMMED: usize = 16;
+/// Most rows that one command examines since format 15, in which many are too early and only move.
+const MAX_EXAMINED: usize = 256;
+
+/// A change of a tenant's retained bytes.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RetainedChange {
+    pub(super) added: u64,
+    pub(super) removed: u64,
+}
+
+impl RetainedChange {
+    pub(super) fn apply(
+        self,
+        state: &mut impl StateWrite,
+        tenant: TenantId,
+    ) -> Result<(), StateError> {
+        if self.added != self.removed {
+            let sum = retained_bytes(state, tenant)?.saturating_add(self.added);
+            set_counter(
+                state,
+                Key::RetainedBytes(tenant),
+                sum.saturating_sub(self.removed),
+            );
+        }
+        Ok(())
+    }
+}
+
+/// What the examination of one row has done.
+#[derive(Default)]
+pub(super) struct Trimmed {
+    pub(super) is_removed: bool,
+    /// The row of a list that has more versions.
+    pub(super) next_row: Option<Key>,
+}
 
 /// A row for an older version or a deleted session.
 #[derive(Clone, Copy)]
@@ -92,7 +130,8 @@ pub fn retained_bytes(state: &impl StateRead, tenant: TenantId) -> Result<u64, S
 }
 
 /// Removes older versions and deleted sessions of a tenant, the oldest first, until they have at most `budget` bytes or
-/// [`MAX_TRIMMED`] rows are examined. Versions of a session that is prepared for a move stay.
+/// [`MAX_TRIMMED`] are removed. Versions of a session that is prepared for a move stay. The outcome counts the removals.
+/// It is 1 if rows have only moved, so that the leader continues.
 pub(super) fn trim(
     state: &mut impl StateWrite,
     tenant: TenantId,
@@ -100,22 +139,41 @@ pub(super) fn trim(
 ) -> Result<Outcome, StateError> {
     let none = Version::ZERO;
     let first = Key::Retained(tenant, UnixMillis(0), SessionId::from_bytes([0; 16]), none);
-    let mut changed: u32 = 0;
-    for (key, _) in state.scan(&first, MAX_TRIMMED)? {
-        let Key::Retained(owner, since, session, version) = key else {
+    let has_lists = state.format() >= Format::VERSION_LISTS;
+    let limit = if has_lists { MAX_EXAMINED } else { MAX_TRIMMED };
+    // A row that moves behind `limit` scanned ones is not reached, so it overtakes none that were not scanned.
+    let mut rows: BTreeSet<Key> = state
+        .scan(&first, limit)?
+        .into_iter()
+        .map(|(key, _)| key)
+        .collect();
+    let (mut removed, mut has_moved) = (0_usize, false);
+    for _ in 0..limit {
+        let Some(Key::Retained(owner, since, session, version)) = rows.pop_first() else {
             break;
         };
-        if owner != tenant || retained_bytes(state, tenant)? <= budget {
+        if owner != tenant || removed == MAX_TRIMMED || retained_bytes(state, tenant)? <= budget {
             break;
         }
-        let retained = Retained {
-            tenant,
-            session,
-            version,
-            since,
+        let is_removed = if version == WHOLE_LIST {
+            let trimmed = versions::trim_one(state, SessionKey { tenant, session }, since)?;
+            has_moved |= trimmed.next_row.is_some();
+            rows.extend(trimmed.next_row);
+            trimmed.is_removed
+        } else {
+            let retained = Retained {
+                tenant,
+                session,
+                version,
+                since,
+            };
+            retained.discard(state)?
         };
-        changed = changed.saturating_add(u32::from(retained.discard(state)?));
+        removed = removed.saturating_add(usize::from(is_removed));
     }
+    let changed = u32::try_from(removed)
+        .unwrap_or(u32::MAX)
+        .max(u32::from(has_moved));
     Ok(Outcome::Done { changed })
 }
 
@@ -144,15 +202,33 @@ impl Retained {
     }
 }
 
-/// Asserts that exactly the retained documents have rows, and that the sums are right.
+/// Asserts that exactly the retained documents have rows and bodies, and that the sums are right.
 #[cfg(test)]
 pub(super) fn assert_consistent(state: &crate::testing::MemoryState) {
     use std::collections::BTreeMap;
 
     let (mut rows, mut retained) = (BTreeMap::new(), BTreeMap::new());
     let (mut sums, mut counted) = (BTreeMap::new(), BTreeMap::new());
+    let (mut stored, mut named) = (Vec::new(), Vec::new());
     for (key, value) in &state.0 {
-        if let Key::Retained(tenant, ..) = key {
+        if let Key::Session(tenant, session) = key
+            && let Some(live) = codec::decode::<Record>(value)
+                .expect("a record")
+                .content_mut()
+        {
+            let (keys, bytes) = versions::checked_rows(SessionKey::new(*tenant, *session), live);
+            named.extend(keys);
+            let sum: &mut u64 = counted.entry(*tenant).or_default();
+            *sum = sum.saturating_add(bytes);
+        }
+        if let Key::Body(..)
+        | Key::BodySlot(..)
+        | Key::RevisionBody(..)
+        | Key::Retained(.., WHOLE_LIST)
+        | Key::Due(_, state::Due::Revision(.., WHOLE_LIST)) = key
+        {
+            stored.push(*key);
+        } else if let Key::Retained(tenant, ..) = key {
             let bytes: u64 = codec::decode(value).expect("a number");
             rows.insert(*key, bytes);
             let sum: &mut u64 = counted.entry(*tenant).or_default();
@@ -163,6 +239,7 @@ pub(super) fn assert_consistent(state: &crate::testing::MemoryState) {
             let revision: revision::Revision = codec::decode(value).expect("an older version");
             let row = revision.retained(SessionKey::new(*tenant, *session), *version);
             retained.insert(row.key(), revision.plain_bytes);
+            named.push(Key::RevisionBody(*tenant, *session, *version));
         } else if let Key::Session(tenant, session) = key
             && let Record::Tombstone(tombstone) = codec::decode(value).expect("a record")
             && let Some(row) = Retained::of_deleted(SessionKey::new(*tenant, *session), &tombstone)
@@ -171,6 +248,9 @@ pub(super) fn assert_consistent(state: &crate::testing::MemoryState) {
             retained.insert(row.key(), bytes);
         }
     }
+    named.sort_unstable();
+    counted.retain(|_, sum| *sum > 0);
+    assert_eq!(stored, named);
     assert_eq!(rows, retained);
     assert_eq!(sums, counted);
 }

@@ -1,4 +1,4 @@
-//! Older versions of a session, as many and as long as the tenant's plan keeps them.
+//! Older versions of a session as formats before 15 store them: each in rows of its own. `versions/` calls this.
 //!
 //! A write with another content keeps the previous version unchanged, with its references to chunks. Versions with one
 //! content are kept as one, under the last of them (`equal_versions.rs`). Each write also removes versions above the
@@ -10,18 +10,17 @@
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
-use crate::codec;
+use crate::codec::{self, Blob};
 use crate::id::{ChunkId, SessionKey, Version};
-use crate::shard::record::{Body, Live, Record};
+use crate::shard::record::{Live, Record};
 use crate::shard::retained::Retained;
-use crate::shard::{EqualVersions, chunk};
+use crate::shard::{BodyPlace, EqualVersions, chunk, versions};
 use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
 use crate::tagged::Added;
-use crate::tenant::{MAX_REVISIONS, Retention};
+use crate::tenant::Retention;
 use crate::time::UnixMillis;
 
-/// An older version of a session. Its body is a value of its own (`Key::RevisionBody`), still encrypted under the
-/// session's key.
+/// An older version of a session. Its body is a value of its own, still encrypted under the session's key.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Revision {
     /// Log time of the write that made it.
@@ -32,6 +31,8 @@ pub struct Revision {
     pub equal_versions: Added<EqualVersions>,
     /// Log time at which it is removed at the latest, if the plan limits the time.
     pub until: Option<UnixMillis>,
+    /// Its sealed note. Since format 15.
+    pub note: Added<Option<Blob>>,
     /// Length of the document's sections before compression, in bytes.
     pub plain_bytes: u64,
     /// The chunks to which its body refers.
@@ -39,11 +40,7 @@ pub struct Revision {
 }
 
 impl Revision {
-    /// An older version of a session, if it is kept.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
-    pub fn load(
+    fn load(
         state: &impl StateRead,
         SessionKey { tenant, session }: SessionKey,
         version: Version,
@@ -59,13 +56,8 @@ impl Revision {
         state: &impl StateRead,
         key: SessionKey,
         version: Version,
-    ) -> Result<Option<(Version, Self)>, StateError> {
-        if let Some(revision) = Self::load(state, key, version)? {
-            return Ok(Some((version, revision)));
-        }
-        let most = usize::try_from(MAX_REVISIONS).unwrap_or(usize::MAX);
-        let mut all = revisions(state, key, most)?.into_iter();
-        Ok(all.find(|(_, revision)| revision.equal_versions.contains(version)))
+    ) -> Result<Option<(BodyPlace, Self)>, StateError> {
+        versions::find_older(state, key, version)
     }
 
     /// The row that counts its bytes.
@@ -79,11 +71,8 @@ impl Revision {
     }
 }
 
-/// The stored older versions of a session, the oldest first, at most `limit`.
-///
-/// # Errors
-/// When the state cannot be read.
-pub fn revisions(
+/// The rows of a session's older versions, the oldest first, at most `limit`.
+pub(super) fn rows(
     state: &impl StateRead,
     SessionKey { tenant, session }: SessionKey,
     limit: usize,
@@ -129,6 +118,7 @@ pub(super) fn archive_current(
                 replaced: now,
                 equal_versions,
                 until: retention.revision_end(now),
+                note: Added(live.note().cloned()),
                 plain_bytes: live.plain_bytes,
                 chunks: current,
             };
@@ -144,7 +134,7 @@ pub(super) fn archive_current(
     if surplus > 0 {
         let oldest = match oldest_without_gap(state, key, live, surplus)? {
             Some(oldest) => oldest,
-            None => revisions(state, key, usize::try_from(surplus).unwrap_or(usize::MAX))?,
+            None => rows(state, key, usize::try_from(surplus).unwrap_or(usize::MAX))?,
         };
         loose.extend(remove_all(state, key, oldest)?);
     }
@@ -210,12 +200,22 @@ fn put_revision(
 
 fn remove(
     state: &mut impl StateWrite,
+    key: SessionKey,
+    version: Version,
+    revision: &Revision,
+) -> Result<(), StateError> {
+    state.delete(Key::RevisionBody(key.tenant, key.session, version));
+    remove_rows(state, key, version, revision)
+}
+
+/// Removes all of an older version but its body.
+pub(super) fn remove_rows(
+    state: &mut impl StateWrite,
     SessionKey { tenant, session }: SessionKey,
     version: Version,
     revision: &Revision,
 ) -> Result<(), StateError> {
     state.delete(Key::Revision(tenant, session, version));
-    state.delete(Key::RevisionBody(tenant, session, version));
     if let Some(until) = revision.until {
         state.delete(Key::Due(until, Due::Revision(tenant, session, version)));
     }
@@ -234,7 +234,7 @@ pub(super) fn drop_oldest(
         return Ok(Vec::new());
     }
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    let oldest = revisions(state, key, count)?;
+    let oldest = rows(state, key, count)?;
     remove_all(state, key, oldest)
 }
 
@@ -304,14 +304,11 @@ pub(super) fn remove_revision(
 /// The chunks of a session's body. The body is read only if it has chunks.
 pub(super) fn body_chunks(
     state: &impl StateRead,
-    SessionKey { tenant, session }: SessionKey,
+    key: SessionKey,
     live: &Live,
 ) -> Result<Vec<ChunkId>, StateError> {
     if live.chunks == 0 {
         return Ok(Vec::new());
     }
-    Ok(match state::load(state, &Key::Body(tenant, session))? {
-        Some(Body::Chunked { chunks, .. }) => chunks,
-        Some(Body::Inline(_)) | None => Vec::new(),
-    })
+    live.body_place(key).chunks(state)
 }

@@ -7,13 +7,12 @@ use bincode::{Decode, Encode};
 
 use crate::codec::{self, Blob};
 use crate::id::{ChunkId, RegionId, SessionId, SessionKey, TenantId, Version};
-use crate::limits::{MAX_CHUNK_BYTES, MAX_IDEMPOTENCY_KEYS, MAX_MOVED_REVISIONS_BYTES};
+use crate::limits::MAX_IDEMPOTENCY_KEYS;
 use crate::shard::idempotency::{self, IdempotencyOutcome};
 use crate::shard::moves::PendingMove;
 use crate::shard::record::{Body, Live, Record};
-use crate::shard::{Revision, revisions};
+use crate::shard::{Revision, versions};
 use crate::state::{self, Key, StateError, StateRead};
-use crate::tenant::MAX_REVISIONS;
 use crate::time::UnixMillis;
 
 /// Everything of a session but its chunks.
@@ -84,6 +83,19 @@ impl SessionTransfer {
             || older.any(|(_, revision, _)| !revision.equal_versions.is_empty())
     }
 
+    /// Whether a version has a note, which needs [`Format::VERSION_LISTS`](crate::format::Format::VERSION_LISTS).
+    #[must_use]
+    pub fn has_notes(&self) -> bool {
+        self.notes().next().is_some()
+    }
+
+    fn notes(&self) -> impl Iterator<Item = &Blob> {
+        let older = self.revisions.iter();
+        older
+            .filter_map(|(_, revision, _)| revision.note.as_ref())
+            .chain(self.live.note())
+    }
+
     /// Whether it has a sharing state, which needs [`Format::SHARING`](crate::format::Format::SHARING).
     #[must_use]
     pub const fn has_sharing(&self) -> bool {
@@ -113,6 +125,7 @@ impl SessionTransfer {
             index_tokens,
             remembered,
             sharing,
+            self.notes().map(|note| note.0.len()).sum(),
             self.key.0.len(),
         ]
         .into_iter()
@@ -120,8 +133,8 @@ impl SessionTransfer {
     }
 }
 
-/// A session that is prepared for a move, to be sent to the new region. `None` if it is not prepared. The newest older
-/// versions are included as far as they fit into one log entry.
+/// A session that is prepared for a move, to be sent to the new region. `None` if it is not prepared. The good and
+/// the newest older versions are included as far as they fit into one log entry.
 ///
 /// # Errors
 /// When the state cannot be read.
@@ -188,43 +201,25 @@ fn all_of(
     // Index tokens are valid in this shard only.
     live.index_tokens.clear();
     let key = state.get(&Key::WrappedKey(tenant, session))?;
-    let body: Option<Body> = state::load(state, &Key::Body(tenant, session))?;
+    let session_key = SessionKey { tenant, session };
+    let body: Option<Body> = state::load(state, &live.body_place(session_key).0)?;
     let (Some(key), Some(body)) = (key, body) else {
         return Err(StateError::Damaged(
             "a session has no key or body".to_owned(),
         ));
     };
-    let mut older = Vec::new();
-    let mut bytes = 0_usize;
     // Copies keep the idempotency keys that came with earlier changes, so the newest ones are enough.
     let keys = match with_revisions {
         true => usize::try_from(MAX_IDEMPOTENCY_KEYS).unwrap_or(usize::MAX),
         false => MAX_COPIED_KEYS,
     };
-    let most = match with_revisions && live.revisions > 0 {
-        true => usize::try_from(MAX_REVISIONS).unwrap_or(usize::MAX),
-        false => 0,
+    let older = if with_revisions {
+        versions::older_for_transfer(state, session_key, &live)?
+    } else {
+        Vec::new()
     };
-    let kept = match most {
-        0 => Vec::new(),
-        most => revisions(state, SessionKey { tenant, session }, most)?,
-    };
-    for (version, revision) in kept.into_iter().rev() {
-        let body: Option<Body> = state::load(state, &Key::RevisionBody(tenant, session, version))?;
-        let Some(body) = body else { break };
-        bytes = bytes.saturating_add(body.weight());
-        if live.moving.is_some() {
-            // The session's writes wait until the chunks are sent, so chunks count, too.
-            let chunks = revision.chunks.len().saturating_mul(MAX_CHUNK_BYTES);
-            bytes = bytes.saturating_add(chunks);
-        }
-        if bytes > MAX_MOVED_REVISIONS_BYTES {
-            break;
-        }
-        older.push((version, revision, body));
-    }
-    older.reverse();
-    let outcomes = idempotency::outcomes_of_session(state, SessionKey { tenant, session }, keys)?;
+    live.forget_slots();
+    let outcomes = idempotency::outcomes_of_session(state, session_key, keys)?;
     Ok(SessionTransfer {
         from: live.home,
         moving,

@@ -139,6 +139,7 @@ impl Replication {
                     // Lists only need to know whether there are answers.
                     sharing.answers = sharing.answers.is_some().then(Blob::default);
                 }
+                live.forget_slots();
                 Some(Box::new(Live {
                     // Lists do not need these fields.
                     feed_position: None,

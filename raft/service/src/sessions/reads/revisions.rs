@@ -6,7 +6,6 @@ use bincode::{Decode, Encode};
 use interface::Failure;
 use model::id::{SessionKey, Version};
 use model::shard::{self, Revision};
-use model::tenant::MAX_REVISIONS;
 
 use super::Reads;
 use crate::error::TryError;
@@ -31,8 +30,11 @@ impl GroupQuery for RevisionsQuery {
         replication
             .until_acknowledged(at.group, self.0, at.deadline)
             .await?;
-        let most = usize::try_from(MAX_REVISIONS).unwrap_or(usize::MAX);
-        Ok(shard::revisions(&at.view, self.0, most)?)
+        Ok(shard::revisions(
+            &at.view,
+            self.0,
+            shard::MAX_OLDER_VERSIONS,
+        )?)
     }
 }
 

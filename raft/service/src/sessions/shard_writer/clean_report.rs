@@ -5,7 +5,6 @@ use std::sync::Arc;
 use document::CleanReport;
 use model::id::{SessionKey, Version};
 use model::shard::{self, Record};
-use model::tenant::MAX_REVISIONS;
 
 use super::ShardWriter;
 use crate::error::TryError;
@@ -44,8 +43,7 @@ impl ShardWriter {
             let plain = self.documents.open(view, key, &live).await?;
             return Ok(Some(plain.sections.summary().cookie_count));
         }
-        let most = usize::try_from(MAX_REVISIONS).unwrap_or(usize::MAX);
-        let mut older = shard::revisions(view, key, most)?.into_iter();
+        let mut older = shard::revisions(view, key, shard::MAX_OLDER_VERSIONS)?.into_iter();
         let Some((version, _)) = older.rfind(|(version, kept)| {
             version.revision == revision || kept.equal_versions.contains_revision(revision)
         }) else {

@@ -341,6 +341,7 @@ mod tests {
             plain_bytes: 0,
             chunks: 0,
             revisions: 0,
+            versions: Default::default(),
             equal_versions: Default::default(),
             sharing: Default::default(),
             moving: None,

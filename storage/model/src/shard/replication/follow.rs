@@ -7,14 +7,13 @@ use super::failover::{LostBranch, is_newer, replace_by_remote};
 use super::feed::edit_counts;
 use super::feed_progress::FeedProgress;
 use super::{conflict, leave_feed, refresh_position};
-use crate::codec;
 use crate::id::{RegionId, SessionId, SessionKey, ShardId, TenantId, Version};
 use crate::limits::TOMBSTONE_TTL;
 use crate::shard::erase::count_repeated_erasure;
 use crate::shard::record::{Live, Record, Tombstone};
 use crate::shard::{
     Event, Moved, Outcome, Rejection, RememberedRequests, SessionTransfer, chunk, encryption_keys,
-    idempotency, revision, write,
+    idempotency, versions, write,
 };
 use crate::state::{Due, Key, StateError, StateWrite};
 use crate::time::UnixMillis;
@@ -134,8 +133,7 @@ pub(in crate::shard) fn replace_by_live(
     match Record::load(state, key.tenant, key.session)? {
         Some(Record::Replica(copied)) => {
             keep_if_on_lost_branch(state, key, &copied, lost, now)?;
-            let loose = revision::body_chunks(state, key, &copied.live)?;
-            chunk::remove_references(state, &loose)?;
+            versions::release_body(state, key, &copied.live)?;
             leave_feed(state, copied.pointer.change);
             uncount(state, key.tenant)?;
         }
@@ -260,8 +258,7 @@ impl FeedBatch {
         match &record {
             Some(Record::Replica(copied)) => {
                 keep_if_on_lost_branch(state, session_key, copied, &live.lost_branches, now)?;
-                let loose = revision::body_chunks(state, session_key, &copied.live)?;
-                chunk::remove_references(state, &loose)?;
+                versions::release_body(state, session_key, &copied.live)?;
                 // If the session moved there from here, a region that takes over from there may not have received the
                 // pointer. So it keeps its position in the feed.
                 away.change = copied.pointer.change;
@@ -287,10 +284,7 @@ impl FeedBatch {
             Key::WrappedKey(session_key.tenant, session_key.session),
             arrival.key.0.clone(),
         );
-        state.put(
-            Key::Body(session_key.tenant, session_key.session),
-            codec::encode(&arrival.body),
-        );
+        versions::put_body(state, session_key, live, &arrival.body);
         let copied = SessionReplica {
             pointer: away,
             live: live.clone(),
@@ -325,11 +319,11 @@ pub(in crate::shard) fn keep_if_on_lost_branch(
 pub(in crate::shard) fn keep_as_replica(
     state: &mut impl StateWrite,
     key: SessionKey,
-    live: Live,
+    mut live: Live,
     away: Moved,
 ) -> Result<Moved, StateError> {
-    let loose = revision::drop_oldest(state, key, live.revisions)?;
-    chunk::remove_references(state, &loose)?;
+    versions::remove_older(state, key, &live)?;
+    live.forget_list();
     write::cancel_expiry(state, key.tenant, key.session, live.expires);
     edit_counts(state, key.tenant, |it| {
         it.replicas = it.replicas.saturating_add(1);

@@ -24,6 +24,7 @@ mod sessions_elsewhere;
 mod sharing;
 mod three_regions;
 mod versions;
+mod webhook_queues;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

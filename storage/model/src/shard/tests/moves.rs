@@ -242,7 +242,7 @@ proptest! {
         prop_assert_eq!(live.home, World::region(at));
         prop_assert_eq!(live.moving, None);
         let state = &world.shards[at].state;
-        let body: Option<Body> = state::load(state, &Key::Body(SESSION.tenant, SESSION.session)).expect("reads");
+        let body: Option<Body> = current_body(state, SESSION).expect("reads");
         prop_assert_eq!(body, world.text.map(|number| text(number).body));
         let asked_first = &world.shards[World::index(SESSION.session.birth_region())].state;
         let told = match Location::of(asked_first, SESSION).expect("reads") {

@@ -56,7 +56,7 @@ pub(super) fn assert_consistent(state: &MemoryState) {
                 let secret = Key::WrappedKey(*tenant, *session);
                 assert!(!has_key || state.0.contains_key(&secret), "{record:?}");
             }
-            Key::Body(..) | Key::RevisionBody(..) => {
+            Key::Body(..) | Key::BodySlot(..) | Key::RevisionBody(..) => {
                 // A test may have stored a damaged body, which no code should read.
                 let Ok(body) = codec::decode::<Body>(value) else {
                     continue;

@@ -6,7 +6,7 @@ use crate::format::Format;
 const MINUTE: Duration = Duration::from_mins(1);
 
 impl Shard {
-    fn trim(&mut self, budget: u64) -> u32 {
+    pub(super) fn trim(&mut self, budget: u64) -> u32 {
         let tenant = TENANT;
         let trimmed = self.apply(Command::TrimRetained { tenant, budget });
         let Outcome::Done { changed } = trimmed else {
@@ -15,7 +15,7 @@ impl Shard {
         changed
     }
 
-    fn retains(&self) -> u64 {
+    pub(super) fn retains(&self) -> u64 {
         retained_bytes(&self.state, TENANT).expect("reads")
     }
 }

@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::tenant::Retention;
 
-const SESSION: SessionId = SessionId::from_bytes([7; 16]);
+pub(super) const SESSION: SessionId = SessionId::from_bytes([7; 16]);
 
-fn keeping(revisions: Option<u32>, revision_days: Option<u32>) -> Policy {
+pub(super) fn keeping(revisions: Option<u32>, revision_days: Option<u32>) -> Policy {
     Policy {
         retention: Retention {
             revisions,
@@ -21,14 +21,14 @@ fn keeping(revisions: Option<u32>, revision_days: Option<u32>) -> Policy {
 }
 
 impl Shard {
-    fn rewrite(&mut self, content: Content, policy: Policy) -> Outcome {
+    pub(super) fn rewrite(&mut self, content: Content, policy: Policy) -> Outcome {
         let Some(Record::Live(live)) = self.record(SESSION) else {
             return Outcome::Rejected(Rejection::NotFound);
         };
         self.update_with(SESSION, live.version, content, policy)
     }
 
-    fn touch(&mut self, policy: Policy) {
+    pub(super) fn touch(&mut self, policy: Policy) {
         let Some(Record::Live(live)) = self.record(SESSION) else {
             return;
         };
@@ -46,7 +46,7 @@ impl Shard {
         self.apply(Command::Touch(touch));
     }
 
-    fn kept(&self) -> Vec<u64> {
+    pub(super) fn kept(&self) -> Vec<u64> {
         let found =
             revisions(&self.state, SessionKey::new(TENANT, SESSION), usize::MAX).expect("reads");
         let numbers = found.into_iter().map(|(version, _)| version.revision);
@@ -62,12 +62,9 @@ fn the_newest_versions_are_kept_unchanged_until_their_session_ends() {
         shard.rewrite(content(text), keeping(Some(2), None));
     }
     assert_eq!(shard.kept(), [3, 4]);
-    let old: Option<Body> = state::load(
-        &shard.state,
-        &Key::RevisionBody(TENANT, SESSION, version(3)),
-    )
-    .expect("reads");
-    assert_eq!(old, Some(content("c").body));
+    let old = Revision::with_content_of(&shard.state, SessionKey::new(TENANT, SESSION), version(3));
+    let (place, _) = old.expect("reads").expect("is kept");
+    assert_eq!(place.load(&shard.state).expect("reads"), content("c").body);
     shard.rewrite(content("f"), keeping(Some(1), None));
     assert_eq!(
         shard.kept(),
@@ -104,9 +101,10 @@ impl StateWrite for OnlyByKey {
 }
 
 #[test]
-fn a_write_finds_the_version_to_remove_without_a_scan() {
+fn a_write_of_format_14_finds_the_version_to_remove_without_a_scan() {
     let policy = keeping(Some(3), None);
     let mut shard = shard();
+    shard.format = Format(14);
     shard.create(SESSION, content("a"));
     for text in ["b", "c", "d", "e"] {
         shard.rewrite(content(text), policy);
@@ -128,8 +126,8 @@ fn a_write_finds_the_version_to_remove_without_a_scan() {
 }
 
 #[test]
-fn versions_with_one_content_are_one_older_version_and_need_no_scan() {
-    let (policy, key) = (keeping(Some(2), None), SessionKey::new(TENANT, SESSION));
+fn versions_with_one_content_are_one_older_version() {
+    let policy = keeping(Some(2), None);
     let mut shard = shard();
     shard.create(SESSION, content("a"));
     for text in ["b", "c"] {
@@ -141,11 +139,7 @@ fn versions_with_one_content_are_one_older_version_and_need_no_scan() {
     assert_eq!(shard.kept(), [3, 6]);
     let event = shard.events.last().expect("an event");
     assert!(matches!(&event.kind, EventKind::Updated(_, body) if *body == content("c").body));
-    let mut live = shard.live(SESSION);
-    let mut state = OnlyByKey(shard.state);
-    revision::archive_current(&mut state, key, &mut live, policy.retention, shard.now)
-        .expect("reads");
-    shard.state = state.0;
+    shard.rewrite(content("d"), policy);
     assert_eq!(shard.kept(), [6, 8]);
 }
 
@@ -164,7 +158,8 @@ fn equal_versions_are_found_after_a_restore() {
     let home = SESSION.birth_region();
     new.apply(Command::Restore(TENANT, SESSION, home, Box::new(backup)));
     let found = Revision::with_content_of(&new.state, key, version(1)).expect("reads");
-    assert_eq!(found.map(|(kept, _)| kept), Some(version(2)));
+    let (place, _) = found.expect("is kept");
+    assert_eq!(place.load(&new.state).expect("reads"), content("a").body);
     let equal = new.live(SESSION).equal_versions;
     assert!(equal.contains(version(3)) && equal.contains(version(4)));
     assert!(!equal.contains(version(2)) && !equal.contains(version(5)));
@@ -265,7 +260,7 @@ proptest! {
             prop_assert_eq!(kept.len(), count);
             let mut references: BTreeMap<ChunkId, u32> = BTreeMap::new();
             for (key, value) in &shard.state.0 {
-                if matches!(key, Key::Body(..) | Key::RevisionBody(..)) {
+                if matches!(key, Key::Body(..) | Key::BodySlot(..) | Key::RevisionBody(..)) {
                     let body: Body = codec::decode(value).expect("a body");
                     for chunk in body.chunks() {
                         let count = references.entry(*chunk).or_default();
@@ -273,8 +268,6 @@ proptest! {
                     }
                 }
             }
-            let bodies = shard.state.0.keys().filter(|key| matches!(key, Key::RevisionBody(..)));
-            prop_assert_eq!(bodies.count(), count);
             for (key, value) in &shard.state.0 {
                 if let Key::ChunkInfo(chunk) = key {
                     let info: ChunkInfo = codec::decode(value).expect("a chunk");

@@ -399,7 +399,7 @@ impl World {
 
     /// The text of a session or copy in a region.
     pub(super) fn text(&self, at: usize, session: SessionId) -> Option<u64> {
-        let body = state::load(&self.shards[at].state, &Key::Body(TENANT, session));
+        let body = current_body(&self.shards[at].state, SessionKey::new(TENANT, session));
         body.expect("reads").as_ref().map(number)
     }
 

@@ -111,7 +111,7 @@ async fn copies_that_are_wanted_again_before_all_were_dropped_are_sent_anew() {
     until("the successor has no copy", async || {
         let stored = users.regions.stored(US);
         let keys = stored.iter().flat_map(|state| state.0.keys());
-        let mut bodies = keys.filter(|key| matches!(key, Key::Body(..)));
+        let mut bodies = keys.filter(|key| matches!(key, Key::Body(..) | Key::BodySlot(..)));
         bodies.next().is_none().then_some(())
     })
     .await;

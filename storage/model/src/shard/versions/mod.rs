@@ -1,0 +1,115 @@
+//! The stored versions of a session. All access to bodies goes through this module.
+//!
+//! Since format 15, bodies are in numbered slots, and the record lists the older versions. A write takes the slot of the
+//! version that it drops, so it stores the record and one body. A session of an earlier format has rows for its older
+//! versions (`revision.rs`) until its next write.
+//!
+//! | file | content |
+//! |---|---|
+//! | `read.rs` | bodies and lists, for readers |
+//! | `change.rs` | what commands do to the versions |
+//! | `keep.rs` | which versions stay |
+//! | `list.rs` | the list in the record, and its two rows |
+//!
+//! Invariants:
+//! - V-1: Each stored body belongs to exactly one version in its session's record or rows. Bodies never move.
+//! - V-2: A list's `Due` row and its `Retained` row may be too early, but not too late.
+//! - V-3: Slots have a meaning only in the view from which the record was read. They never leave the shard.
+
+mod change;
+mod keep;
+mod list;
+mod read;
+
+pub(super) use change::{
+    Released, archive_current, drop_surplus, install, note_good_versions, put_body, release_body,
+    remove_expired, remove_older, trim_one,
+};
+pub use keep::{KEPT_DAYS, MAX_GOOD_VERSIONS, MAX_OLDER_VERSIONS};
+pub(super) use list::WHOLE_LIST;
+#[cfg(test)]
+pub(super) use list::checked_rows;
+pub use read::{BodyPlace, StoredVersion, current_body, revisions, stored_versions};
+pub(super) use read::{find_older, older_for_transfer};
+
+use crate::codec::Blob;
+use crate::shard::Live;
+use crate::tagged_fields;
+use crate::time::UnixMillis;
+
+/// What a record has about its versions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Versions {
+    /// The sealed note of the current version.
+    note: Option<Blob>,
+    /// The slot of the current body.
+    slot: u8,
+    /// The encoded list of older versions, if there are any. A plain read does not decode it.
+    older: Option<Blob>,
+    /// The time in the list's `Due` row.
+    due: Option<UnixMillis>,
+    /// The time in the list's `Retained` row.
+    retained: Option<UnixMillis>,
+}
+
+tagged_fields!(Versions {} optional { 1: note, 2: slot, 3: older, 4: due, 5: retained });
+
+/// The versions of a record that stores nothing about them.
+static UNLISTED: Versions = Versions {
+    note: None,
+    slot: 0,
+    older: None,
+    due: None,
+    retained: None,
+};
+
+/// The encoded size of [`Versions`] without its blobs, in bytes.
+const FIELDS_BYTES: usize = 40;
+
+impl Live {
+    /// The sealed note of the current version.
+    #[must_use]
+    pub fn note(&self) -> Option<&Blob> {
+        self.versions().note.as_ref()
+    }
+
+    /// The approximate size of the note and the list, in bytes.
+    #[must_use]
+    pub fn versions_weight(&self) -> usize {
+        self.versions.as_deref().map_or(0, |versions| {
+            let blobs = versions.note.iter().chain(&versions.older);
+            blobs.fold(FIELDS_BYTES, |sum, blob| sum.saturating_add(blob.0.len()))
+        })
+    }
+
+    /// Drops slots and list from a record that leaves its shard or outlives its view. The note stays.
+    pub fn forget_slots(&mut self) {
+        if self.versions.is_some() {
+            self.edit_versions(|versions| versions.slot = 0);
+            self.forget_list();
+        }
+    }
+
+    /// Drops the list, after [`remove_older`].
+    pub(super) fn forget_list(&mut self) {
+        self.edit_versions(|versions| {
+            (versions.older, versions.due, versions.retained) = (None, None, None);
+        });
+    }
+
+    pub(super) fn set_note(&mut self, note: Option<&Blob>) {
+        if self.note() != note {
+            self.edit_versions(|versions| versions.note = note.cloned());
+        }
+    }
+
+    fn versions(&self) -> &Versions {
+        self.versions.as_deref().unwrap_or(&UNLISTED)
+    }
+
+    /// If nothing is left after the edit, the record has the bytes of earlier formats.
+    fn edit_versions(&mut self, edit: impl FnOnce(&mut Versions)) {
+        edit(self.versions.get_or_insert_default());
+        self.versions.take_if(|versions| **versions == UNLISTED);
+    }
+}
