@@ -58,6 +58,7 @@ mod throttle;
 mod tls;
 pub mod token;
 pub mod watch;
+pub mod webhooks;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -212,6 +213,11 @@ impl Gateway {
     #[must_use]
     pub const fn addresses(&self) -> Addresses {
         self.addresses
+    }
+
+    /// Sets the check of new webhook endpoints' addresses, once. Before, their registration answers 503.
+    pub fn set_address_check(&self, check: Arc<dyn webhooks::AddressCheck>) {
+        self.app.address_check.get_or_init(|| check);
     }
 
     /// The calls that this gateway may still serve for tenants with a daily limit. Other nodes can take them over.

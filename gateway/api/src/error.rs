@@ -79,12 +79,16 @@ codes! {
     BrowserNotFound 404 "browser_not_found" "Browser not found"
     /// The tenant has no such key. List the keys.
     KeyNotFound 404 "key_not_found" "No such key"
+    /// The tenant has no such webhook endpoint. List the endpoints.
+    WebhookNotFound 404 "webhook_not_found" "No such webhook endpoint"
     /// There is no invoice for this month. Choose another month.
     InvoiceNotFound 404 "invoice_not_found" "There is no invoice for this month"
     /// The conflict does not exist, or is resolved. List the conflicts.
     ConflictNotFound 404 "conflict_not_found" "The session has no such conflict"
     /// This version is not kept. List the revisions.
     RevisionNotFound 404 "revision_not_found" "This version of the session is not kept"
+    /// No stored version was reported as `ok`. Go back to a version or a time, or log in again.
+    NoGoodVersion 404 "no_good_version" "No stored version of the session was reported as ok"
     /// The tenant does not exist, or was erased.
     TenantNotFound 404 "tenant_not_found" "No such tenant"
     /// The route has other methods. Use one of those in `Allow`.
@@ -109,6 +113,8 @@ codes! {
     RefreshInterrupted 409 "refresh_interrupted" "An interrupted refresh may have spent the token: log in again, and save the session"
     /// A refresh of the site has begun under this lock. Store its answer, or cancel it.
     RefreshInProgress 409 "refresh_in_progress" "A refresh of the site is in progress: store its answer, or cancel it"
+    /// The rollback would restore a token that a refresh has spent (`sites`). Log in again, or use `force`.
+    SpentToken 409 "spent_token" "The rollback would restore a token that a refresh may have spent"
     /// The session has expired (`expired`). Renew it, or log in again.
     SessionExpired 410 "session_expired" "Session has expired"
     /// The session has another version (`version`) than `If-Match` names. Read, merge, and write again.
@@ -221,6 +227,8 @@ optional_members! {
         expires: String,
         /// With `outdated_generation`: the site's generation.
         generation: u64,
+        /// With `spent_token`: the sites that were refreshed since.
+        sites: Vec<String>,
         /// The limit that was reached: `liveSessions`, `storedBytes`, `callsPerDay`, `burst`, `callsPerSecond`,
         /// `spendingCapMicroDollars`, `auditedChanges` or `requestsPerAddress`.
         limit_name: String,

@@ -63,7 +63,7 @@ pub fn event_of(tenant: &str, event: &SinkEvent, sources: &RecordSources) -> Eve
 }
 
 /// The id and the data of a mark's event.
-fn mark_content(mark: &Mark) -> (String, Value) {
+pub(crate) fn mark_content(mark: &Mark) -> (String, Value) {
     let Mark {
         period,
         kind,

@@ -16,6 +16,7 @@ mod tests;
 mod webhook;
 
 pub use events::event_of;
+pub(crate) use events::mark_content;
 pub use webhook::{InvalidWebhookSecret, WebhookSigner};
 
 use std::io;

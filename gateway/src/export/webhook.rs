@@ -1,5 +1,5 @@
-//! Signs the requests to a usage sink as Standard Webhooks (<https://www.standardwebhooks.com>) specifies: with
-//! HMAC-SHA256 over the message's id, its time and its body.
+//! Signs the requests to a usage sink and to tenants' endpoints as Standard Webhooks
+//! (<https://www.standardwebhooks.com>) specifies: with HMAC-SHA256 over the message's id, its time and its body.
 
 use aws_lc_rs::hmac;
 use base64::Engine as _;
@@ -45,6 +45,17 @@ impl WebhookSigner {
     #[must_use]
     pub fn headers(&self, body: &str, now: UnixMillis) -> [(&'static str, String); 3] {
         let id = format!("msg_{}", &blake3::hash(body.as_bytes()).to_hex()[..32]);
+        self.headers_with_id(id, body, now)
+    }
+
+    /// The same for a message that has an id of its own.
+    #[must_use]
+    pub fn headers_with_id(
+        &self,
+        id: String,
+        body: &str,
+        now: UnixMillis,
+    ) -> [(&'static str, String); 3] {
         let seconds = now.0 / 1000;
         let signatures = self.sign(&format!("{id}.{seconds}.{body}"));
         [

@@ -24,7 +24,7 @@ use crate::export::{Export, ExportFormat, ExportedLog};
 use crate::respond::Answer;
 use crate::tenancy::{self, RegionNames};
 
-async fn send_json(
+pub(super) async fn send_json(
     call: &Call,
     status: StatusCode,
     body: &impl Serialize,

@@ -50,3 +50,4 @@ mod tenants;
 #[cfg(test)]
 mod tests;
 pub mod verify;
+pub mod webhooks;

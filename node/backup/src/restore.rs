@@ -21,6 +21,7 @@ use super::set::{BackupSet, Group};
 use super::source::SourceCluster;
 use super::store::BackupStore;
 use super::tenants::Tenants;
+use super::webhooks::{self, WebhookMode};
 use super::{check, deleted, ledgers, owner};
 use client::Http;
 use environment::console;
@@ -36,6 +37,8 @@ pub struct RestoreOptions {
     pub default: bool,
     /// Restore also the API keys of tenants that the cluster has already.
     pub keys: bool,
+    /// Whether restored webhook endpoints are called.
+    pub webhooks: WebhookMode,
 }
 
 /// The result of a restore.
@@ -49,6 +52,8 @@ pub struct Restored {
     pub missing: u64,
     /// The names of restored tenants that did not get their ledgers.
     pub ledgers_left_out: Vec<String>,
+    /// The names of restored tenants that did not get all their webhook endpoints.
+    pub webhooks_left_out: Vec<String>,
     /// The tenants that were left out.
     left_out: BTreeMap<TenantId, SkippedTenant>,
     /// The tenants in the backup.
@@ -177,7 +182,8 @@ pub async fn restore(
     };
     let mut new = BTreeSet::new();
     let set = &without_damaged_ledgers(place, set, &mut restored.findings).await?;
-    let summaries = ledgers::summaries(place, set).await?;
+    let mut summaries = ledgers::summaries(place, set).await?;
+    let endpoints = webhooks::take(&mut summaries);
     for tenant in kept.all.values() {
         let taken = if tenant.id == TenantId::DEFAULT {
             takes_default(&source, place, set, wanted, fits).await?
@@ -198,14 +204,17 @@ pub async fn restore(
     }
     restored.known = kept.all.keys().copied().collect();
     // Ledgers come before keys and sessions, with which clients could add records.
-    let taken = kept
+    let taken: Vec<&Tenant> = kept
         .all
         .values()
-        .filter(|tenant| !restored.left_out.contains_key(&tenant.id));
+        .filter(|tenant| !restored.left_out.contains_key(&tenant.id))
+        .collect();
     restored.ledgers_left_out =
-        ledgers::restore(servers, place, set, summaries, taken.collect()).await?;
+        ledgers::restore(servers, place, set, summaries, taken.clone()).await?;
     // Name keys come before API keys, with which clients could change names.
     restore_name_keys(servers, place, set, &kept, &mut restored).await?;
+    restored.webhooks_left_out =
+        webhooks::restore(servers, endpoints, &taken, wanted.webhooks).await?;
     restore_keys(servers, &kept, &restored, |tenant| {
         wanted.keys || new.contains(tenant) || is_new
     })

@@ -184,6 +184,7 @@ impl<'a> ShardReader<'a> {
                 | Frame::Tenant(_)
                 | Frame::ApiKey(..)
                 | Frame::NameKey(..)
+                | Frame::RestoreWebhooks(..)
                 | Frame::ChunkHash(..)
                 | Frame::Ledger(..)
                 | Frame::TenantBeforeLedger(..)

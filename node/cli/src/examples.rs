@@ -31,6 +31,10 @@ pspd session ls
 pspd session ls --tag ci --limit 1000 -o json
 pspd session ls --site github.com --health needs_login
 pspd session status github
+pspd session history github
+pspd session history github --changes 1.8
+pspd session rollback github --to last-good
+pspd session rollback github --to '2h ago' --site github.com
 pspd session watch @github
 pspd session watch @github --count 1 --timeout 5m -o json
 pspd session name 00000cd9-f8aa-8ab7-8c3b-e81499f9205b github
@@ -85,6 +89,13 @@ pspd member ls
 pspd member add ada@example.com --role member
 pspd member add acme ada@example.com --role owner
 pspd member rm ada@example.com
+pspd webhook add https://example.com/hooks/psp
+pspd webhook add https://example.com/hooks/psp --events login.needs_login
+pspd webhook ls
+pspd webhook test 9b1d4c7e02a6f358
+pspd webhook deliveries 9b1d4c7e02a6f358
+pspd webhook resume 9b1d4c7e02a6f358
+pspd webhook rm 9b1d4c7e02a6f358
 pspd plan ls -o json
 pspd plan put team plan.json
 pspd usage show

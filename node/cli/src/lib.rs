@@ -30,7 +30,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::backup::args::BackupArgs;
 use crate::commands::Context;
 use crate::commands::args::target::Target;
-use crate::commands::args::{cluster, profile, session, tenancy};
+use crate::commands::args::{cluster, profile, session, tenancy, webhook};
 use crate::dev::args::DevArgs;
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::progress::Progress;
@@ -64,6 +64,8 @@ enum Command {
     Key(tenancy::KeyArgs),
     /// List, add and remove the members of a tenant.
     Member(tenancy::MemberArgs),
+    /// Register, test and remove your tenant's webhook endpoints, with an owner's key.
+    Webhook(webhook::WebhookArgs),
     /// Show and change plans, as the operator.
     Plan(tenancy::PlanArgs),
     /// Show what a tenant used and owes. Export and verify its ledger.
@@ -179,6 +181,7 @@ pub fn run(run_node: fn(NodeCommand) -> Result<(), Problem>) -> Result<(), Probl
         }
         Command::Key(args) => given.run(args.target, args.command, commands::key),
         Command::Member(args) => given.run(args.target, args.command, commands::member),
+        Command::Webhook(args) => given.run(args.target, args.command, commands::webhook),
         Command::Plan(args) => given.run(args.target, args.command, commands::plan),
         Command::Usage(args) => given.run(args.target, args.command, commands::usage),
         Command::Audit(args) => given.run(args.target, args.command, commands::audit),

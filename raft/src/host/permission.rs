@@ -55,6 +55,7 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
             TenantCommand::PutPlan { .. }
             | TenantCommand::Create { .. }
             | TenantCommand::Change { .. }
+            | TenantCommand::Subscribe(..)
             | TenantCommand::ChangeAll { .. } => true,
             // A restored record is stored without checks.
             TenantCommand::RestorePlans(_)

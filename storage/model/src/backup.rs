@@ -15,6 +15,7 @@ use crate::codec::{self, Blob, CodecError};
 use crate::id::{ChunkId, SessionId, SessionKey, TenantId, Version};
 use crate::limits::MAX_VALUE_BYTES;
 use crate::meta::history::BillingStart;
+use crate::shard::webhooks::WebhookBackup;
 use crate::shard::{Body, LedgerOrigin, LedgerPart, LedgerPosition, Location, SessionTransfer};
 use crate::tenant::{ApiKey, KeyHash, Plans, Tenant};
 use crate::time::UnixMillis;
@@ -58,6 +59,8 @@ pub enum Frame {
     RestoreLedger(TenantId, LedgerPart, LedgerOrigin),
     /// For a check, in place of a [`Frame::Chunk`]: the BLAKE3 hash of its data. No backup stores it.
     ChunkHash(ChunkId, [u8; 32]),
+    /// For a restore: the webhook endpoints from a ledger's summary, after the tenant's name key. Since format 15.
+    RestoreWebhooks(TenantId, WebhookBackup),
 }
 
 /// A session or name key of a backup that a node cannot open.
@@ -121,6 +124,7 @@ impl Frame {
             | Self::Ledger(..)
             | Self::RestoreLedger(..)
             | Self::ChunkHash(..)
+            | Self::RestoreWebhooks(..)
             | Self::TenantBeforeLedger(..) => 0,
         };
         let bytes = codec::encode_with_capacity(self, about.saturating_add(256));

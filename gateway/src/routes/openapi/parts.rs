@@ -64,7 +64,8 @@ const DATE: &str = r#"{"type": "string", "format": "date"}"#;
 const YEAR_AND_MONTH: &str = r#"{"type": "string", "pattern": "^[0-9]{4}-(0[1-9]|1[0-2])$"}"#;
 
 /// The parameters of paths, which a row names in braces.
-pub(super) const IN_PATHS: &[Parameter] = &[ID, VERSION, KEY, MONTH, TENANT, PLAN, NODE, GROUP];
+pub(super) const IN_PATHS: &[Parameter] =
+    &[ID, VERSION, KEY, WEBHOOK, MONTH, TENANT, PLAN, NODE, GROUP];
 
 parameters! {
     /// An id. A session can also be `@NAME`, with 1 to 128 of A-Z, a-z, 0-9, `.`, `_` and `-`. Its case matters.
@@ -73,6 +74,8 @@ parameters! {
     VERSION: path "version" as Version, r#"{"type": "string", "pattern": "^[0-9]+\\.[0-9]+$"}"#;
     /// An API key's id, from the list of keys.
     KEY: path "key" as KeyId, r#"{"type": "string", "pattern": "^[0-9a-f]{16}$"}"#;
+    /// A webhook endpoint's id, from the list of endpoints.
+    WEBHOOK: path "webhook" as WebhookId, r#"{"type": "string", "pattern": "^[0-9a-f]{16}$"}"#;
     /// A month in UTC, as in `2026-11`.
     MONTH: path "month" as Month, YEAR_AND_MONTH;
     /// A tenant's name.
@@ -123,6 +126,8 @@ parameters! {
     BREAK_LOCK: query "force", r#"{"type": "boolean", "default": false}"#;
     /// Shows `savedGeneration` as of this version or ETag.
     AS_OF: query "version", TEXT;
+    /// The version or ETag to compare with. The default is the nearest older version that is stored.
+    SINCE: query "since", TEXT;
     /// The site, or any of its hosts or URLs. It must be given.
     OF_SITE: query "site", TEXT;
     /// Returns only the answers after this generation.

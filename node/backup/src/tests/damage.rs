@@ -83,6 +83,7 @@ async fn a_restore_goes_on_past_a_pack_that_is_gone_and_one_without_checksums() 
     // The length of the first frame.
     flip(&pack(1), 3, 1);
     let wanted = restore::RestoreOptions {
+        webhooks: crate::webhooks::WebhookMode::Paused,
         default: false,
         keys: false,
     };
@@ -191,6 +192,7 @@ async fn a_restore_tells_another_master_key_from_a_changed_backup() {
     let set = cluster.back_up(&place).await;
     answer(&cluster, "proof", &json!({"key": 1, "proof": "bb"}));
     let wanted = restore::RestoreOptions {
+        webhooks: crate::webhooks::WebhookMode::Paused,
         default: false,
         keys: false,
     };
@@ -295,6 +297,7 @@ async fn no_api_key_is_restored_while_a_name_key_lacks_its_master_key() {
     let unopened = json!({"unopened": [{"position": 0, "missingMasterKey": 3}]});
     answer(&cluster, "check", &unopened);
     let wanted = restore::RestoreOptions {
+        webhooks: crate::webhooks::WebhookMode::Paused,
         default: false,
         keys: true,
     };

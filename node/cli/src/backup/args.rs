@@ -84,5 +84,8 @@ pub(crate) enum BackupCommand {
         /// again.
         #[arg(long)]
         keys: bool,
+        /// Send events to the tenants' restored webhook endpoints. Without it they are paused, so a drill calls none.
+        #[arg(long)]
+        webhooks: bool,
     },
 }

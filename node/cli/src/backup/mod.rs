@@ -12,6 +12,7 @@ use ::backup::create::ForeignPlace;
 use ::backup::findings::Findings;
 use ::backup::set::{self, BackupSet};
 use ::backup::store::BackupStore;
+use ::backup::webhooks::WebhookMode;
 use ::backup::{create, restore, verify};
 use args::BackupCommand;
 use client::{Http, storage_nodes};
@@ -84,16 +85,22 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             set,
             default,
             keys,
+            webhooks,
         } => {
             let place = BackupStore::open(&from)?;
             let set = BackupSet::load(&place, set.as_deref()).await?;
-            let wanted = restore::RestoreOptions { default, keys };
+            let wanted = restore::RestoreOptions {
+                default,
+                keys,
+                webhooks: webhook_mode(webhooks),
+            };
             let restored = restore::restore(servers(), &place, &set, wanted).await?;
             let mut shape = json!({
                 "set": set.name,
                 "restored": restored.sessions,
                 "leftOut": restored.left_out(),
                 "ledgersLeftOut": restored.ledgers_left_out,
+                "webhooksLeftOut": restored.webhooks_left_out,
                 "missing": restored.missing,
                 "deleted": restored.findings.deleted,
                 "deletedSessions": restored.findings.deleted_sessions,
@@ -102,6 +109,14 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
             output::compact(&shape, output)?;
             restored.check_complete()
         }
+    }
+}
+
+const fn webhook_mode(resume: bool) -> WebhookMode {
+    if resume {
+        WebhookMode::Resumed
+    } else {
+        WebhookMode::Paused
     }
 }
 

@@ -1,5 +1,5 @@
 //! The client commands: `pspd session`, `cluster`, `region`, `node`, `tenant`, `key`, `member`, `plan`, `usage`,
-//! `audit` and `profile`.
+//! `audit`, `webhook` and `profile`.
 //!
 //! Sessions, and what a tenant does with its own key, use the public HTTP API. The others use the admin listener, or
 //! only local files. Any node of the cluster will do: if one cannot be reached, the next one is tried. Results go to
@@ -33,6 +33,7 @@ mod status_tables;
 mod table;
 mod tenancy;
 mod usage;
+mod webhook;
 
 pub(crate) use context::Context;
 pub(crate) use membership::make_join_token;
@@ -41,6 +42,7 @@ pub(crate) use session::run as session;
 pub use table::Table;
 pub(crate) use tenancy::{key, member, plan, tenant};
 pub(crate) use usage::{audit, usage};
+pub(crate) use webhook::run as webhook;
 
 /// `pspd cluster ...`
 pub(crate) async fn cluster(context: &Context, command: ClusterCommand) -> Result<(), Problem> {

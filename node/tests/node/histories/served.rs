@@ -33,7 +33,7 @@ impl Answer {
 
 /// See the module.
 pub(super) struct Served {
-    gateway: Gateway,
+    pub(super) gateway: Gateway,
     clock: Arc<FakeClock>,
     /// The cluster, if it is this gateway's own.
     _region: Option<FakeRegion>,

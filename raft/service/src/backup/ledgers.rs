@@ -186,6 +186,9 @@ impl Backups {
         if matches!(&part, LedgerPart::Invoice(invoice) if invoice.outages().is_some()) {
             self.node.needs_format(Format::OUTAGE_TIME)?;
         }
+        if matches!(&part, LedgerPart::Summary(summary) if summary.webhooks.is_some()) {
+            self.node.needs_format(Format::WEBHOOKS)?;
+        }
         let now = self.node.clock.now();
         // A tenant with closed months of its own must keep their invoices.
         let may_extend = self.node.read_meta(|view| {

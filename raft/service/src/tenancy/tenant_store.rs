@@ -110,6 +110,10 @@ impl Tenancy for TenantStore {
         format.unwrap_or_default()
     }
 
+    fn webhooks(&self) -> &dyn model::tenant::WebhookStore {
+        &*self.parts.endpoints
+    }
+
     fn plans(&self) -> Result<Plans, Failure> {
         self.parts.core.node.read_meta(Plans::load).map_err(fail)
     }

@@ -13,6 +13,7 @@ pub mod history;
 mod region_settings;
 mod region_state;
 mod removal;
+pub mod subscriptions;
 mod target;
 pub mod tenants;
 #[cfg(test)]

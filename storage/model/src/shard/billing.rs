@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bincode::{Decode, Encode};
 
+use super::webhooks::WebhookStep;
 use super::{
     Activation, ElsewhereStep, HeartbeatStep, LedgerRestore, OutboxStep, Outcome, RightsStep,
     invoices,
@@ -30,6 +31,8 @@ pub enum BillingStep {
     SessionsElsewhere(TenantId, ElsewhereStep),
     /// Records in a directory that its region works. Since format 14.
     Heartbeat(HeartbeatStep),
+    /// Changes a tenant's webhook endpoints or their queues. Since format 15.
+    Webhooks(TenantId, Box<WebhookStep>),
 }
 
 impl BillingStep {
@@ -38,6 +41,7 @@ impl BillingStep {
         match self {
             Self::Book(by_plan) => by_plan.values().flatten().count().saturating_mul(64),
             Self::StoreInvoice(_, invoice) => crate::codec::encode(invoice).len(),
+            Self::Webhooks(_, step) => crate::codec::encode(step).len(),
             Self::Outbox(_, step) => crate::codec::encode(step).len(),
             Self::RestoreLedger(_, restore) => crate::codec::encode(restore).len(),
             Self::Rights(..) | Self::SessionsElsewhere(..) | Self::Heartbeat(_) => 0,
@@ -53,7 +57,9 @@ impl BillingStep {
             | Self::Rights(..)
             | Self::SessionsElsewhere(..)
             | Self::Heartbeat(_) => {}
-            Self::Outbox(tenant, _) | Self::RestoreLedger(tenant, _) => tenants.extend([tenant]),
+            Self::Outbox(tenant, _)
+            | Self::RestoreLedger(tenant, _)
+            | Self::Webhooks(tenant, _) => tenants.extend([tenant]),
         }
     }
 
@@ -69,6 +75,7 @@ impl BillingStep {
             Self::Outbox(tenant, step) => step.apply(state, *tenant, now),
             Self::RestoreLedger(tenant, restore) => restore.apply(state, *tenant, now),
             Self::SessionsElsewhere(tenant, step) => step.apply(state, *tenant, now),
+            Self::Webhooks(tenant, step) => step.apply(state, *tenant, now),
             Self::Heartbeat(step) => step.apply(state, now),
         }
     }

@@ -8,6 +8,7 @@ use bincode::{Decode, Encode};
 
 use super::invoices::{self, MonthDetails};
 use super::outbox::{self, Announced};
+use super::webhooks::{TenantWebhooks, WebhookBackup};
 use super::{
     CallCounts, Charge, LedgerHead, LedgerRecord, MonthTotal, Outcome, Rejection, counter,
     daily_calls, ledger,
@@ -17,6 +18,7 @@ use crate::codec;
 use crate::id::TenantId;
 use crate::meta::history::BillingStart;
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::tenant::invoice::{Calls, Invoice};
 use crate::time::UnixMillis;
 
@@ -119,6 +121,8 @@ pub struct LedgerSummary {
     pub position: LedgerPosition,
     /// Where the records come from.
     pub origin: LedgerOrigin,
+    /// The tenant's webhook endpoints, which a step of their own restores. Since format 15.
+    pub webhooks: Added<Option<WebhookBackup>>,
     /// Since when the rules of billing hold for the tenant.
     pub start: BillingStart,
     /// Of the months without a stored invoice.
@@ -158,6 +162,7 @@ impl LedgerSummary {
                 sources: RecordSources::load(state, tenant, source)?,
                 sink_position: counter(state, &Key::SinkPosition(tenant))?,
             },
+            webhooks: Added(TenantWebhooks::load(state, tenant)?.into_backup()),
             start,
             details,
             calls: days

@@ -162,6 +162,22 @@ impl Announced {
             .filter(|known| known.period.month() == month);
         month.next() >= Month::of(now) && !self.marks.contains(mark) && of_month.count() < MAX_MARKS
     }
+
+    /// Notes a month's invoice. Returns whether it is later than all before.
+    pub(super) fn add_invoice(&mut self, month: Month) -> bool {
+        let is_new = self.invoice < Some(month);
+        self.invoice = self.invoice.max(Some(month));
+        is_new
+    }
+
+    /// Notes marks, and forgets those of past months. Returns the new ones.
+    pub(super) fn add_marks(&mut self, marks: &[Mark], now: UnixMillis) -> Vec<Mark> {
+        self.marks
+            .retain(|mark| mark.period.month().next() >= Month::of(now));
+        let mut new = marks.to_vec();
+        new.retain(|mark| self.accepts(mark, now) && self.marks.insert(*mark));
+        new
+    }
 }
 
 /// The state of a tenant's outbox.
@@ -273,21 +289,15 @@ impl OutboxStep {
         let mut outbox = Outbox::load(state, tenant)?;
         match self {
             Self::AddInvoice(month, invoice) => {
-                if outbox.announced.invoice < Some(*month) {
-                    outbox.announced.invoice = Some(*month);
-                    if let Some(invoice) = invoice {
-                        outbox.add(state, tenant, &SinkEvent::Invoice(invoice.clone()));
-                    }
+                if outbox.announced.add_invoice(*month)
+                    && let Some(invoice) = invoice
+                {
+                    outbox.add(state, tenant, &SinkEvent::Invoice(invoice.clone()));
                 }
             }
             Self::AddMarks(marks) => {
-                let is_recent = |mark: &Mark| mark.period.month().next() >= Month::of(now);
-                outbox.announced.marks.retain(is_recent);
-                for mark in marks {
-                    if outbox.announced.accepts(mark, now) {
-                        outbox.announced.marks.insert(*mark);
-                        outbox.add(state, tenant, &SinkEvent::Mark(*mark, now));
-                    }
+                for mark in outbox.announced.add_marks(marks, now) {
+                    outbox.add(state, tenant, &SinkEvent::Mark(mark, now));
                 }
             }
             Self::Sent(number) => outbox.remove_up_to(state, tenant, *number)?,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `limits.rs` | a tenant's limits |
 //! | `plan.rs`, `fee.rs` | plans with fees, prices and retention; the plans of a new cluster |
-//! | `key.rs`, `access.rs` | API keys and their permissions |
+//! | `key.rs`, `access.rs`, `actor.rs` | API keys and their permissions |
 //! | `periods.rs` | which plan a tenant had when, with how many seats |
 //! | `encoding.rs` | the stored form of a tenant |
 //! | `invoice/` | the invoice of a month, the room below a spending cap, and the forecast |
@@ -12,12 +12,14 @@
 //! | `residency.rs` | the regions that may have a tenant's data |
 //! | `days.rs`, `analytics.rs` | the figures of days, and statistics about a tenant's sessions |
 //! | `sla.rs` | availability compared with the plan's promise |
+//! | `webhook_kinds.rs`, `webhook_store.rs` | the kinds of webhook events, and the interface to endpoints |
 //! | `service.rs` | the interface between gateway and store for all of this |
 //!
 //! Tenants and plans are in the meta group (`meta::tenants`), API keys in each region's directory (`shard::keys`),
 //! usage in each tenant's ledger (`shard::ledger`). A change of terms or prices never affects an earlier month.
 
 mod access;
+mod actor;
 pub mod analytics;
 mod days;
 mod encoding;
@@ -31,7 +33,10 @@ pub mod replication;
 mod residency;
 pub mod service;
 pub mod sla;
+mod webhook_kinds;
+mod webhook_store;
 
+pub use actor::Actor;
 pub use days::DayUsage;
 pub use fee::{Fee, Per};
 pub use key::{ApiKey, KeyEnd, KeyHash, KeyId, Role};
@@ -40,6 +45,8 @@ pub use periods::{MAX_PERIODS_PER_MONTH, PlanPeriod};
 pub use plan::{MAX_REVISIONS, Plan, Plans, Retention, SessionPrice, Tier};
 pub use replication::{ReplicationKind, ReplicationSettings};
 pub use residency::Residency;
+pub use webhook_kinds::{WebhookKind, WebhookKinds};
+pub use webhook_store::WebhookStore;
 
 use std::time::Duration;
 

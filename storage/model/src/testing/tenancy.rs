@@ -85,7 +85,7 @@ impl MemoryTenancy {
         }
     }
 
-    fn with<T>(&self, act: impl FnOnce(&mut State, UnixMillis) -> T) -> T {
+    pub(super) fn with<T>(&self, act: impl FnOnce(&mut State, UnixMillis) -> T) -> T {
         let now = self.clock.now();
         let mut state = self.state.lock();
         act(&mut state, now)
@@ -191,6 +191,10 @@ fn confirmed_by_all() -> Propagation {
 
 #[async_trait]
 impl Tenancy for MemoryTenancy {
+    fn webhooks(&self) -> &dyn crate::tenant::WebhookStore {
+        self
+    }
+
     fn identify(&self, hash: &KeyHash) -> KeyLookup {
         self.with(|state, now| match Self::access(state, hash, now) {
             _ if state.stale => KeyLookup::Stale,

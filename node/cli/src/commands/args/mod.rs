@@ -2,8 +2,10 @@
 //! carry them out.
 
 pub(crate) mod cluster;
+pub(crate) mod history;
 pub(crate) mod profile;
 pub(crate) mod recover;
 pub(crate) mod session;
 pub(crate) mod target;
 pub(crate) mod tenancy;
+pub(crate) mod webhook;

@@ -2,7 +2,6 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `changed.rs` | which ledgers have changed |
 //! | `notices.rs` | closes invoices, and puts them and the marks that tenants reach into their outboxes |
 //! | `marks.rs` | which marks a tenant has reached |
 //!
@@ -10,7 +9,6 @@
 //! That number is in the ledger's own log, and moves only when the sink has answered. So each event is sent at least
 //! once and in order, whichever node leads the ledger.
 
-mod changed;
 mod marks;
 pub(crate) mod notices;
 
@@ -28,6 +26,7 @@ use model::shard::{
 };
 use tokio::time::Instant;
 
+use crate::billing::changed::ChangedLedgers;
 use crate::core_parts::Core;
 use crate::error::TryError;
 use crate::node::local_node::LocalNode;
@@ -35,7 +34,6 @@ use crate::node::view::View;
 use crate::regions::states::Regions;
 use crate::routing::proposer::Proposer;
 use crate::tenancy::CHANGE_TIMEOUT;
-use changed::ChangedLedgers;
 use raft_api::shard::ShardGroup;
 
 /// Ledgers that are listed at a time.
@@ -99,7 +97,7 @@ impl SinkQueue {
         }
     }
 
-    /// Tells the service that this node has a sink. Before, it has no events, and looks for no marks.
+    /// Tells the service that this node has a sink. Before, no invoice or mark enters an outbox.
     pub fn enable(&self) {
         self.changed.enable();
     }

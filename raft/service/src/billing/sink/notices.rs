@@ -2,7 +2,8 @@
 //! concerns the ledgers that this node leads. Since format 14.
 //!
 //! All tenants are visited once when a month has closed, and once after a start. Otherwise only tenants whose ledgers
-//! have changed are. Without a usage sink, invoices are only stored.
+//! have changed are. The usage sink and a tenant's webhooks get the same events, and each remembers which ones it has.
+//! Without either, invoices are only stored.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use model::calendar::{Day, Month};
 use model::format::Format;
 use model::id::{GroupId, TenantId};
 use model::meta::history::{self, BillingStart};
-use model::shard::{GrantedCalls, Mark, MarkKind, Outbox, OutboxStep, invoice_month};
+use model::shard::webhooks::{TenantWebhooks, WebhookStep};
+use model::shard::{Announced, GrantedCalls, Mark, MarkKind, Outbox, OutboxStep, invoice_month};
 use model::state::{Key, StateRead as _};
 use model::tenant::invoice::{Invoice, Terms};
 use tokio::time::Instant;
@@ -28,6 +30,7 @@ use crate::node::view::View;
 use crate::regions::states::Regions;
 use crate::tenancy::CHANGE_TIMEOUT;
 use crate::tenancy::session_limits::SessionLimits;
+use crate::webhooks::endpoints::Endpoints;
 use raft_api::shard::ShardGroup;
 
 /// Tenants that are read at a time.
@@ -39,6 +42,13 @@ const MARKS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause after invoices could not be stored.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
+/// A receiver of invoices and marks.
+#[derive(Clone, Copy)]
+enum Receiver {
+    Sink,
+    Webhooks,
+}
+
 /// Closes invoices and finds marks.
 pub(crate) struct Notices {
     node: Arc<LocalNode>,
@@ -46,6 +56,7 @@ pub(crate) struct Notices {
     ledgers: Arc<Ledgers>,
     session_limits: Arc<SessionLimits>,
     queue: Arc<SinkQueue>,
+    endpoints: Arc<Endpoints>,
 }
 
 fn last_closed_month(group: &Arc<dyn ShardGroup>) -> Month {
@@ -53,13 +64,14 @@ fn last_closed_month(group: &Arc<dyn ShardGroup>) -> Month {
 }
 
 impl Notices {
-    pub(crate) fn new(core: &Core, queue: &Arc<SinkQueue>) -> Self {
+    pub(crate) fn new(core: &Core, queue: &Arc<SinkQueue>, endpoints: &Arc<Endpoints>) -> Self {
         Self {
             node: Arc::clone(&core.node),
             regions: Arc::clone(&core.regions),
             ledgers: Arc::clone(&core.ledgers),
             session_limits: Arc::clone(&core.session_limits),
             queue: Arc::clone(queue),
+            endpoints: Arc::clone(endpoints),
         }
     }
 
@@ -120,7 +132,24 @@ impl Notices {
         })
     }
 
-    /// Stores a tenant's closed invoices, and adds those to its outbox that have not been there.
+    /// The receivers of a tenant's invoices and marks, each with those that it has.
+    fn receivers(
+        &self,
+        group: &Arc<dyn ShardGroup>,
+        tenant: TenantId,
+    ) -> Result<Vec<(Receiver, Announced)>, TryError> {
+        let (view, mut receivers) = (View::of(group)?, Vec::new());
+        if self.queue.changed.has_sink() {
+            receivers.push((Receiver::Sink, Outbox::load(&view, tenant)?.announced));
+        }
+        let webhooks = TenantWebhooks::load(&view, tenant)?;
+        if webhooks.wants_billing() {
+            receivers.push((Receiver::Webhooks, webhooks.announced));
+        }
+        Ok(receivers)
+    }
+
+    /// Stores a tenant's closed invoices, and gives each receiver those that it lacks.
     async fn close(&self, group: &Arc<dyn ShardGroup>, tenant: TenantId) -> Result<(), TryError> {
         if !group.is_leader() {
             return Err(TryError::NotLeader(None));
@@ -141,23 +170,46 @@ impl Notices {
             .node
             .read_meta(|view| BillingStart::load(view, tenant))?
             .events;
-        let Some(since) = since.filter(|_| self.queue.changed.has_sink()) else {
+        let Some(since) = since else {
             return Ok(());
         };
-        let announced = Outbox::load(&View::of(group)?, tenant)?.announced.invoice;
         let first = since.max(Month::of(terms.tenant.created));
-        for month in (announced.map_or(first, Month::next).max(first).0..=last.0).map(Month) {
-            let invoice = self.closed_invoice(tenant, month).await?;
-            let invoice = invoice.filter(|invoice| invoice.shown_lines().next().is_some());
-            if let Some(invoice) = &invoice {
-                let mut reached = marks::of_spending(&terms.tenant, Day::of(month.start()));
-                reached.retain(|mark| marks::is_reached(mark, invoice));
-                self.add_marks(tenant, reached).await?;
+        for (receiver, announced) in self.receivers(group, tenant)? {
+            let next = announced.invoice.map_or(first, Month::next).max(first);
+            for month in (next.0..=last.0).map(Month) {
+                self.add_invoice(receiver, &terms, month).await?;
             }
-            let step = OutboxStep::AddInvoice(month, invoice.map(Box::new));
-            self.queue.change_outbox(tenant, step).await?;
         }
-        Ok(())
+        Box::pin(self.endpoints.finish_changes(group, tenant)).await
+    }
+
+    async fn add_invoice(
+        &self,
+        receiver: Receiver,
+        terms: &Terms,
+        month: Month,
+    ) -> Result<(), TryError> {
+        let tenant = terms.tenant.id;
+        let invoice = self.closed_invoice(tenant, month).await?;
+        let invoice = invoice.filter(|invoice| invoice.shown_lines().next().is_some());
+        if let Some(invoice) = &invoice {
+            let mut reached = marks::of_spending(&terms.tenant, Day::of(month.start()));
+            reached.retain(|mark| marks::is_reached(mark, invoice));
+            self.add_marks(receiver, tenant, reached).await?;
+        }
+        let invoice = invoice.map(Box::new);
+        match receiver {
+            Receiver::Sink => {
+                self.queue
+                    .change_outbox(tenant, OutboxStep::AddInvoice(month, invoice))
+                    .await
+            }
+            Receiver::Webhooks => {
+                self.endpoints
+                    .propose(tenant, WebhookStep::AddInvoice(month, invoice))
+                    .await
+            }
+        }
     }
 
     async fn closed_invoice(
@@ -178,12 +230,14 @@ impl Notices {
         let mut rounds = Job::FindMarks.rounds(&self.node);
         let mut again: HashMap<GroupId, BTreeSet<TenantId>> = HashMap::new();
         while rounds.next().await {
-            if !self.queue.changed.has_sink() {
-                continue;
-            }
             for group in self.led_shards() {
                 // A change of a tenant reaches its ledger before it applies, so each is visited in two rounds.
                 let mut active = self.queue.changed.take_active(group.id());
+                if !self.queue.changed.has_sink()
+                    && let Ok(view) = View::of(&group)
+                {
+                    active.retain(|tenant| !matches!(view.get(&Key::Webhooks(*tenant)), Ok(None)));
+                }
                 let mut due = again.remove(&group.id()).unwrap_or_default();
                 due.extend(&active);
                 let visits = stream::iter(due).map(|tenant| self.visit(&group, tenant));
@@ -194,7 +248,7 @@ impl Notices {
         }
     }
 
-    /// Adds a tenant's new marks and closed invoices to its outbox. Returns the tenant if that fails.
+    /// Gives a tenant's new marks and closed invoices to their receivers. Returns the tenant if that fails.
     async fn visit(&self, group: &Arc<dyn ShardGroup>, tenant: TenantId) -> Option<TenantId> {
         let marked = Box::pin(self.mark(group, tenant)).await;
         // A restored tenant may bring closed months.
@@ -204,8 +258,22 @@ impl Notices {
         Some(tenant)
     }
 
-    /// Other shards are asked only for marks that the tenant has not reached yet.
     async fn mark(&self, group: &Arc<dyn ShardGroup>, tenant: TenantId) -> Result<(), TryError> {
+        let mut end = Ok(());
+        for (receiver, announced) in self.receivers(group, tenant)? {
+            end = end.and(self.mark_for(receiver, &announced, group, tenant).await);
+        }
+        end
+    }
+
+    /// Other shards are asked only for marks that the tenant has not reached yet.
+    async fn mark_for(
+        &self,
+        receiver: Receiver,
+        announced: &Announced,
+        group: &Arc<dyn ShardGroup>,
+        tenant: TenantId,
+    ) -> Result<(), TryError> {
         let Some(terms) = self
             .terms(tenant)?
             .filter(|terms| terms.tenant.erased.is_none())
@@ -214,7 +282,6 @@ impl Notices {
         };
         let (now, limits) = (group.log_time(), terms.tenant.limits(&terms.plans));
         let (month, deadline) = (Month::of(now), Instant::now() + MARKS_TIMEOUT);
-        let announced = Outbox::load(&View::of(group)?, tenant)?.announced;
         let open = |kind, period, limit| {
             let mut open = marks::of_limit(kind, period, limit);
             open.retain(|(mark, _)| announced.accepts(mark, now));
@@ -235,7 +302,8 @@ impl Notices {
                 day,
                 limits.calls_per_day.map(u64::from),
             );
-            self.add_marks(tenant, reached(open, calls.into())).await?;
+            self.add_marks(receiver, tenant, reached(open, calls.into()))
+                .await?;
         }
         let period = Day::of(month.start());
         let live = open(
@@ -255,7 +323,7 @@ impl Notices {
                 bytes,
                 counters.iter().map(|shard| shard.bytes).sum(),
             ));
-            self.add_marks(tenant, new).await?;
+            self.add_marks(receiver, tenant, new).await?;
         }
         let mut spending = marks::of_spending(&terms.tenant, period);
         spending.retain(|mark| announced.accepts(mark, now));
@@ -263,17 +331,31 @@ impl Notices {
             && let Some(invoice) = self.ledgers.invoice(tenant, month, deadline).await?
         {
             spending.retain(|mark| marks::is_reached(mark, &invoice));
-            self.add_marks(tenant, spending).await?;
+            self.add_marks(receiver, tenant, spending).await?;
         }
         Ok(())
     }
 
-    async fn add_marks(&self, tenant: TenantId, marks: Vec<Mark>) -> Result<(), TryError> {
+    async fn add_marks(
+        &self,
+        receiver: Receiver,
+        tenant: TenantId,
+        marks: Vec<Mark>,
+    ) -> Result<(), TryError> {
         if marks.is_empty() {
             return Ok(());
         }
-        self.queue
-            .change_outbox(tenant, OutboxStep::AddMarks(marks))
-            .await
+        match receiver {
+            Receiver::Sink => {
+                self.queue
+                    .change_outbox(tenant, OutboxStep::AddMarks(marks))
+                    .await
+            }
+            Receiver::Webhooks => {
+                self.endpoints
+                    .propose(tenant, WebhookStep::AddMarks(marks))
+                    .await
+            }
+        }
     }
 }

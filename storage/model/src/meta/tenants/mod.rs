@@ -9,6 +9,7 @@ mod plans;
 use bincode::{Decode, Encode};
 
 use super::history::{self, BillingStart};
+use super::subscriptions::Subscription;
 use super::{MetaOutcome, MetaState};
 use crate::calendar::Month;
 use crate::codec;
@@ -72,6 +73,8 @@ pub enum TenantCommand {
     /// In the log entry that raises the format to 14 or later: the cluster was just founded, so the `source` of its
     /// events names it.
     NewCluster,
+    /// Notes which events a tenant's webhook endpoints want. Since format 15.
+    Subscribe(TenantId, Subscription),
 }
 
 impl TenantCommand {
@@ -89,6 +92,7 @@ impl TenantCommand {
                 let formats = plans.map(Plan::format);
                 formats.max().unwrap_or(Format::OLDEST)
             }
+            Self::Subscribe(..) => Format::WEBHOOKS,
             Self::Restore(tenant) => tenant.format(),
             Self::Change {
                 change: TenantChange::CapRefusesUse(_),
@@ -365,6 +369,10 @@ pub(super) fn apply(
         TenantCommand::Restore(tenant) => restore(state, meta, tenant, None)?,
         TenantCommand::RestoreBeforeLedger(tenant, start) => {
             restore(state, meta, tenant, Some(*start))?
+        }
+        TenantCommand::Subscribe(tenant, subscription) => {
+            subscription.store(state, *tenant)?;
+            Ok(MetaOutcome::Done)
         }
         TenantCommand::NewCluster => Ok(MetaOutcome::Done),
         TenantCommand::LedgerRestored(tenant) => {

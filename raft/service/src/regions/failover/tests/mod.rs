@@ -19,6 +19,7 @@
 //! | `session_limits.rs` | a limit of live sessions counts older ones in all regions |
 //! | `sharing_copies.rs` | a change that makes no version reaches the successor |
 //! | `sink.rs` | invoices and marks for a usage sink, and the work for them |
+//! | `webhooks.rs` | tenants' endpoints: invoices and marks, new keys, turns |
 //! | `outages.rs` | a region that is down costs calls, and gives a credit by its share of the month |
 //! | `lists.rs` | sessions move while they are listed |
 //! | `continuity.rs` | a region is taken over while it has no power or is paused, and returns without links |
@@ -47,6 +48,7 @@ mod sharing_copies;
 mod sink;
 mod spending_caps;
 mod successor;
+mod webhooks;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Remembers which ledgers have changed, so that the work for a usage sink grows with what there is to send.
+//! Remembers which ledgers have changed, so that the work for a usage sink or for webhooks grows with what there is to
+//! send.
 //!
 //! Every replica notes the changes that it applies, and only the leader works them off. So a new leader has all that
 //! the one before may have left. A shard's ledgers are all read once after a start or a snapshot.
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 struct Shard {
     /// Whether `unsent` has all ledgers that were behind before this node saw their changes.
     is_scanned: bool,
-    /// The tenants of which the sink may lack events.
+    /// The tenants that may have unsent events.
     unsent: BTreeSet<TenantId>,
     /// The tenants that may have reached a mark.
     active: BTreeSet<TenantId>,
@@ -32,24 +33,22 @@ impl ChangedLedgers {
         act(self.shards.lock().entry(group).or_default())
     }
 
-    /// Begins to remember changes.
-    pub(super) fn enable(&self) {
+    /// Notes that this node has a usage sink.
+    pub(crate) fn enable(&self) {
         self.has_sink.store(true, Ordering::SeqCst);
     }
 
     /// Whether this node has a usage sink.
-    pub(super) fn has_sink(&self) -> bool {
+    pub(crate) fn has_sink(&self) -> bool {
         self.has_sink.load(Ordering::SeqCst)
     }
 
     /// Notes changes that a view shows by now.
     pub(crate) fn note(&self, group: GroupId, tenants: &[TenantId]) {
-        if self.has_sink() {
-            self.with(group, |shard| {
-                shard.unsent.extend(tenants);
-                shard.active.extend(tenants);
-            });
-        }
+        self.with(group, |shard| {
+            shard.unsent.extend(tenants);
+            shard.active.extend(tenants);
+        });
     }
 
     /// Has all ledgers of a shard read again.
@@ -58,19 +57,19 @@ impl ChangedLedgers {
     }
 
     /// Whether the caller must read all ledgers of a shard.
-    pub(super) fn begin_scan(&self, group: GroupId) -> bool {
+    pub(crate) fn begin_scan(&self, group: GroupId) -> bool {
         !self.with(group, |shard| {
             std::mem::replace(&mut shard.is_scanned, true)
         })
     }
 
-    /// Notes tenants of which the sink may lack events.
-    pub(super) fn add_unsent(&self, group: GroupId, tenants: &[TenantId]) {
+    /// Notes tenants that may have unsent events.
+    pub(crate) fn add_unsent(&self, group: GroupId, tenants: &[TenantId]) {
         self.with(group, |shard| shard.unsent.extend(tenants));
     }
 
     /// Removes the first of these after a tenant. The caller reads its ledger afterwards, so no change is missed.
-    pub(super) fn take_unsent(&self, group: GroupId, after: Option<TenantId>) -> Option<TenantId> {
+    pub(crate) fn take_unsent(&self, group: GroupId, after: Option<TenantId>) -> Option<TenantId> {
         let later = (
             after.map_or(Bound::Unbounded, Bound::Excluded),
             Bound::Unbounded,
@@ -82,7 +81,7 @@ impl ChangedLedgers {
     }
 
     /// Removes the tenants that may have reached a mark.
-    pub(super) fn take_active(&self, group: GroupId) -> BTreeSet<TenantId> {
+    pub(crate) fn take_active(&self, group: GroupId) -> BTreeSet<TenantId> {
         self.with(group, |shard| std::mem::take(&mut shard.active))
     }
 }

@@ -1,0 +1,55 @@
+//! An endpoint as its owner has registered it.
+
+use std::fmt;
+
+use bincode::{Decode, Encode};
+
+use crate::codec::Blob;
+use crate::tagged_fields;
+use crate::tenant::WebhookKinds;
+use crate::time::UnixMillis;
+
+/// The id of an endpoint, unique within its tenant. Its text is 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub struct EndpointId(pub [u8; 8]);
+
+impl EndpointId {
+    /// The id with this text.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut id = [0; 8];
+        hex::decode_to_slice(text, &mut id).ok().map(|()| Self(id))
+    }
+}
+
+impl fmt::Display for EndpointId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(self.0))
+    }
+}
+
+/// Where events go, and what signs them. It is stored sealed, and has no `Debug`: a URL can contain a token, too.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Target {
+    /// An `http` or `https` URL.
+    pub url: String,
+    /// `whsec_` and the signing key in base64.
+    pub secret: String,
+}
+tagged_fields!(Target { 1: url, 2: secret } optional {});
+
+/// A registered endpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    /// Its id.
+    pub id: EndpointId,
+    /// Its sealed [`Target`].
+    pub target: Blob,
+    /// The kinds of events that it gets.
+    pub kinds: WebhookKinds,
+    /// When it was registered.
+    pub created: UnixMillis,
+    /// Whether its events are only queued. A restore sets this, because it may be a drill.
+    pub is_paused: bool,
+}
+tagged_fields!(Endpoint { 1: id, 2: target, 3: kinds, 4: created } optional { 5: is_paused });
