@@ -42,6 +42,27 @@ impl<'a> CookieFields<'a> {
         Ok(cookie)
     }
 
+    /// The cookie as a comparison needs it; `None` if it has no site.
+    pub(super) fn named(&self) -> Option<NamedCookie> {
+        if let Some(cookie) = self.unusual.and_then(understood) {
+            let host = host_of(&cookie.domain).unwrap_or_default();
+            return Some(Entry::of(&cookie).named(owner(&cookie)?, &host));
+        }
+        let host = host_of(self.domain.as_deref()?)?;
+        Some(self.with_entry(|entry| entry.named(site_of_host(&host).to_owned(), &host)))
+    }
+
+    fn with_entry<T>(&self, take: impl FnOnce(&Entry<'_>) -> T) -> T {
+        let content = |text: Option<Text<'a>>| text.map(Text::content).unwrap_or_default();
+        take(&Entry {
+            name: &content(self.name),
+            value: &content(self.value),
+            path: &content(self.path),
+            is_http_only: self.is_http_only,
+            expires: self.expires,
+        })
+    }
+
     /// Returns whether the cookie is unusual.
     fn read_members(&mut self, reader: &mut Reader<'a>) -> Result<bool, DocumentError> {
         let (mut expires, mut expiry, mut expiration_date) = (None, None, None);
@@ -116,29 +137,15 @@ impl<'a> CookieTallies<'a> {
         if let Some(cookie) = fields.unusual.and_then(understood) {
             self.add_unusual(&cookie);
         } else if let Some(domain) = &fields.domain {
-            let content = |text: Option<Text<'a>>| text.map(Text::content).unwrap_or_default();
-            let entry = Entry {
-                name: &content(fields.name),
-                value: &content(fields.value),
-                path: &content(fields.path),
-                is_http_only: fields.is_http_only,
-                expires: fields.expires,
-            };
-            entry.add_to(self.by_domain.entry(domain.clone()).or_default());
+            let tally = self.by_domain.entry(domain.clone()).or_default();
+            fields.with_entry(|entry| entry.add_to(tally));
         }
     }
 
     fn add_unusual(&mut self, cookie: &Cookie<'_>) {
         let Some(site) = owner(cookie) else { return };
-        let entry = Entry {
-            name: cookie.name().as_bytes(),
-            value: cookie.value().as_bytes(),
-            path: cookie.path.as_bytes(),
-            is_http_only: cookie.http_only,
-            expires: moment(cookie.expires.as_bytes()),
-        };
         let mut tally = Tally::default();
-        entry.add_to(&mut tally);
+        Entry::of(cookie).add_to(&mut tally);
         let host = host_of(&cookie.domain).unwrap_or_default();
         self.by_site
             .push(site, tally.within(hash(Seed::Host, host.as_bytes())));
@@ -165,6 +172,14 @@ pub(super) fn read_cookies(reader: &mut Reader<'_>) -> Result<Tallies, DocumentE
     Ok(tallies.finish())
 }
 
+/// What identifies a cookie, and the hash of its value.
+pub(super) struct NamedCookie {
+    pub(super) site: String,
+    pub(super) host_and_path: String,
+    pub(super) name: Vec<u8>,
+    pub(super) content: u64,
+}
+
 /// A cookie without its host.
 struct Entry<'a> {
     name: &'a [u8],
@@ -174,10 +189,30 @@ struct Entry<'a> {
     expires: Option<UnixMillis>,
 }
 
-impl Entry<'_> {
+impl<'a> Entry<'a> {
+    fn of(cookie: &'a Cookie<'_>) -> Self {
+        Self {
+            name: cookie.name().as_bytes(),
+            value: cookie.value().as_bytes(),
+            path: cookie.path.as_bytes(),
+            is_http_only: cookie.http_only,
+            expires: moment(cookie.expires.as_bytes()),
+        }
+    }
+
+    fn named(&self, site: String, host: &str) -> NamedCookie {
+        NamedCookie {
+            site,
+            host_and_path: format!("{host}{}", self.browser_path()),
+            name: self.name.trim_ascii().to_vec(),
+            content: hash(Seed::Json, self.value.trim_ascii()),
+        }
+    }
+
     fn add_to(&self, tally: &mut Tally) {
         let (name, value) = (self.name.trim_ascii(), self.value.trim_ascii());
-        let content = chain(chain(self.path_hash(), name), value);
+        let path = hash(Seed::Path, self.browser_path().as_bytes());
+        let content = chain(chain(path, name), value);
         tally.add_content(content);
         // Sites empty a cookie at a logout.
         if value.is_empty() {
@@ -204,13 +239,13 @@ impl Entry<'_> {
         }
     }
 
-    fn path_hash(&self) -> u64 {
+    fn browser_path(&self) -> Cow<'static, str> {
         if matches!(self.path, b"" | b"/") || self.has_prefix("__host-") {
-            return hash(Seed::Path, b"/");
+            return Cow::Borrowed("/");
         }
         let path = String::from_utf8_lossy(self.path.trim_ascii());
         let path = ["/", path.strip_prefix('/').unwrap_or(&path)].concat();
-        hash(Seed::Path, canonical_path(&path).as_bytes())
+        Cow::Owned(canonical_path(&path).into_owned())
     }
 
     fn has_prefix(&self, prefix: &str) -> bool {

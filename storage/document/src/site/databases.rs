@@ -43,7 +43,7 @@ fn name_hash(seed: Seed, name: Option<Text<'_>>) -> u64 {
     hash(seed, &name.map(Text::content).unwrap_or_default())
 }
 
-fn read_stores(reader: &mut Reader<'_>) -> Result<Tally, DocumentError> {
+pub(super) fn read_stores(reader: &mut Reader<'_>) -> Result<Tally, DocumentError> {
     let mut tally = Tally::default();
     reader.enter_array()?;
     while reader.next_item()? {

@@ -65,12 +65,17 @@ fn is_plain_name(text: &str) -> bool {
 
 /// A hash that is equal for all spellings of an origin.
 pub(super) fn origin_hash(origin: &str) -> u64 {
+    hash(Seed::Origin, canonical_origin(origin).as_bytes())
+}
+
+/// An origin as a browser spells it.
+pub(super) fn canonical_origin(origin: &str) -> Cow<'_, str> {
     if origin.len() <= MAX_ORIGIN_BYTES
         && !origin.strip_prefix("https://").is_some_and(is_plain_name)
         && let Ok(url) = Url::parse(origin)
         && url.is_special()
     {
-        return hash(Seed::Origin, url.origin().ascii_serialization().as_bytes());
+        return Cow::Owned(url.origin().ascii_serialization());
     }
-    hash(Seed::Origin, origin.as_bytes())
+    Cow::Borrowed(origin)
 }

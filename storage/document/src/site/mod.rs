@@ -9,13 +9,16 @@
 //! | `tokens` | finds JWTs and other tokens in values |
 //! | `json` | lists, strings and hashes of stored JSON |
 //! | `splice` | combines the sites of two documents |
+//! | `entries`, `changes` | the entries of a login by name, and those in which two documents differ |
 //!
 //! Sessions store the hashes, so a change of what counts makes each site look changed once. The hashes detect changes;
 //! they do not resist a writer that looks for a collision.
 
 mod addresses;
+mod changes;
 mod cookies;
 mod databases;
+mod entries;
 mod host;
 mod json;
 mod notes;
@@ -37,7 +40,9 @@ use crate::save::LOGIN;
 use crate::sections::Sections;
 use crate::tokenizer::Reader;
 
+pub use changes::{Changes, Difference, EntryChange, changes};
 pub(crate) use cookies::{CookieFields, CookieTallies};
+pub use entries::EntryKind;
 pub use host::site_of;
 pub use splice::splice;
 pub(crate) use splice::{Siteless, splice_with};

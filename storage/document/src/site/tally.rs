@@ -59,6 +59,11 @@ pub(super) struct Tally {
 }
 
 impl Tally {
+    /// The sum of the entries; `None` without entries.
+    pub(super) fn content(self) -> Option<u64> {
+        self.has_content.then_some(self.content)
+    }
+
     pub(super) const fn add_content(&mut self, hash: u64) {
         self.has_content = true;
         self.content = self.content.wrapping_add(hash);

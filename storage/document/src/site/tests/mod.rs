@@ -1,5 +1,6 @@
 //! Tests of sites, and what the tests of digests and splices share.
 
+mod changes;
 mod digest;
 mod splice;
 
