@@ -100,6 +100,8 @@ pub struct Site {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     pub reported: Option<String>,
+    /// Whether its stored state is the last one that an agent reported as `ok`.
+    pub is_last_good: bool,
     /// The URL patterns of its refresh requests.
     pub refresh: Vec<String>,
     /// All sites of its group. It is empty without a group.

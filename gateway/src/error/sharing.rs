@@ -1,4 +1,4 @@
-//! The errors of locks, refreshes and saves by site.
+//! The errors of locks, refreshes, rollbacks and saves by site.
 
 use std::time::Duration;
 
@@ -26,6 +26,14 @@ impl From<SharingRefusal> for ApiError {
             SharingRefusal::RefreshInProgress => Code::RefreshInProgress.into(),
             SharingRefusal::TooManyWaiters | SharingRefusal::TooManyPlaceholders => {
                 Self::new(Code::TooManyRequests, refusal.to_string()).retry_after(RETRY_AFTER)
+            }
+            SharingRefusal::SpentToken { ref sites } => {
+                Self::new(Code::SpentToken, refusal.to_string())
+                    .with(|details| details.sites = Some(sites.clone()))
+            }
+            SharingRefusal::NoGoodVersion(_) => Self::new(Code::NoGoodVersion, refusal.to_string()),
+            SharingRefusal::VersionNotKept(_) => {
+                Self::new(Code::RevisionNotFound, refusal.to_string())
             }
             SharingRefusal::Invalid(why) => Self::new(Code::InvalidRequest, why),
         }

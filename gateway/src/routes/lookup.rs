@@ -19,7 +19,7 @@ use crate::call::PathParameters;
 use crate::error::{ApiError, Code};
 
 /// Most parts that the path of a route has.
-const MAX_PARTS: usize = 6;
+const MAX_PARTS: usize = 7;
 /// The label of unknown paths.
 const OTHER: &str = "other";
 
@@ -243,7 +243,7 @@ mod tests {
     #[test]
     fn a_name_is_resolved_first_unless_the_store_takes_it() {
         for row in ROUTES {
-            let posts = ["/clean", "/erase", "/undelete"];
+            let posts = ["/clean", "/erase", "/undelete", "/rollback"];
             let sharing = ["/lock", "/sites", "/health", "/refresh"];
             let takes_name = row.path == "/api/v2/sessions/{id}"
                 || sharing.iter().any(|end| row.path.ends_with(end))

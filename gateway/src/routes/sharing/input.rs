@@ -37,14 +37,18 @@ pub(super) fn require_token(call: &Call) -> Result<(), ApiError> {
 
 /// Reads a JSON body. An empty one counts as `{}`.
 pub(super) async fn body<T: DeserializeOwned>(call: &mut Call) -> Result<T, ApiError> {
-    let body = call.json_body().await?;
-    let length = body.bytes.len();
+    parse(&call.json_body().await?.bytes)
+}
+
+/// Parses what [`body`] reads.
+pub(in crate::routes) fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
+    let length = bytes.len();
     if length > MAX_BODY_BYTES {
         let text =
             format!("The body has {length} bytes, and this route takes at most {MAX_BODY_BYTES}");
         return Err(ApiError::new(Code::BodyTooLarge, text));
     }
-    let json: &[u8] = if length == 0 { b"{}" } else { &body.bytes };
+    let json: &[u8] = if length == 0 { b"{}" } else { bytes };
     serde_json::from_slice(json).map_err(|error| {
         let why = error.to_string();
         // serde quotes a value of the wrong type, which may be a secret.
@@ -67,7 +71,7 @@ pub(super) fn site(address: &str, name: &str, code: Code) -> Result<String, ApiE
 }
 
 /// The sites of several hosts or URLs, sorted and each once.
-pub(super) fn sites<'a>(
+pub(in crate::routes) fn sites<'a>(
     addresses: impl Iterator<Item = &'a str>,
     name: &str,
     code: Code,
@@ -80,7 +84,7 @@ pub(super) fn sites<'a>(
 }
 
 /// A version, or an entity tag with or without its quotes.
-pub(super) fn version(text: &str, name: &str, code: Code) -> Result<Tag, ApiError> {
+pub(in crate::routes) fn version(text: &str, name: &str, code: Code) -> Result<Tag, ApiError> {
     let opaque = text.trim().trim_start_matches("W/").trim_matches('"');
     etag::ours(opaque, false).ok_or_else(|| {
         let text = format!("`{name}` must be a version, as in 1.7, or the ETag of a read");

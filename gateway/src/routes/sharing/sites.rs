@@ -184,6 +184,7 @@ fn shown_site(status: SiteStatus) -> (String, Site) {
         reason: reason.into(),
         ends: status.ends.map(format_date),
         reported: status.reported.map(format_date),
+        is_last_good: status.is_last_good,
         refresh: status.refresh,
         group: status.group,
     };

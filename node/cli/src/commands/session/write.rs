@@ -200,7 +200,7 @@ async fn send(
     })
 }
 
-fn new_key() -> String {
+pub(super) fn new_key() -> String {
     hex::encode(rand::random::<[u8; 16]>())
 }
 
