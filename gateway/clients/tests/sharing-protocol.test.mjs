@@ -49,6 +49,32 @@ async function loggedIn(state = storage({ refresh: FIRST })) {
 }
 const refresh = (page) => page.refresh();
 
+test('`check` marks a loaded, a saved and a refreshed login as good, and no state that it has not seen', async () => {
+  const { name, use } = await loggedIn();
+  const goodAfter = async (work) => {
+    await use(work, { check: scripted });
+    return (await psp.history(name)).find(({ goodFor }) => goodFor.includes(SITE))?.version;
+  };
+  assert.equal(await goodAfter(() => {}), '1.1');
+  assert.equal(await goodAfter((page) => page.set({ cart: 'tea' })), '1.2');
+  assert.equal(await goodAfter(refresh), '1.3');
+  const overtaken = (page) => {
+    page.set({ cart: 'milk' });
+    return psp.save(name, storage({ guest: 'yes' }));
+  };
+  assert.equal(await goodAfter(overtaken), '1.3');
+  await assert.rejects(psp.rollback(name, '1.2'), { code: 'spent_token' });
+  assert.deepEqual((await psp.rollback(name, 'last-good')).restored, { [SITE]: '1.3' });
+});
+
+test('a login in the middle of the work is marked as good', async () => {
+  const { name, site, use } = await loggedIn();
+  site.status = 401;
+  await use(refresh, { check: scripted, login: scripted });
+  const [{ version, goodFor }] = await psp.history(name);
+  assert.deepEqual([site.logins, version, goodFor], [1, '1.2', [SITE]]);
+});
+
 test('an answer without a Date expires', async (t) => {
   const { use } = await loggedIn();
   await use(async (idle) => {

@@ -3,6 +3,8 @@
 import { withTarget } from './attach.js';
 import { capture, originOf } from './browser.js';
 import { invalid, members, unexpected } from './errors.js';
+import type { Activity, Changes, RollbackOptions, RolledBack, StoredVersion } from './history-types.js';
+import { bodyWith, changesRequest, rollbackRequest, versionsIn } from './history.js';
 import { applyAndCheck } from './leftovers.js';
 import { lostOnCapture, lostOnRestore } from './losses.js';
 import { installed } from './playwright.js';
@@ -202,6 +204,35 @@ export class PSP {
     const answer = await this.#transport.send({ method: 'DELETE', name });
     if (members(answer.text).status !== 'deleted') throw unexpected(answer.node, answer.status);
     this.#sharing.noteDeletion(name);
+  }
+
+  /** The stored versions of a login with their writers, the newest first. */
+  async history(name: string): Promise<StoredVersion[]> {
+    checkName(name);
+    return versionsIn(await this.#transport.send({ method: 'GET', name, route: '/revisions' }));
+  }
+
+  /** Names what a version or `etag` has changed since the nearest older stored one, or `since`. It has no values. */
+  async changes(name: string, version: string, options: { since?: string } = {}): Promise<Changes> {
+    checkName(name);
+    return bodyWith<Changes>(await this.#transport.send(changesRequest(name, version, options)), 'sites');
+  }
+
+  /** The last API keys that have used a login, the most recent first. */
+  async activity(name: string): Promise<Activity[]> {
+    checkName(name);
+    const answer = await this.#transport.send({ method: 'GET', name, route: '/activity' });
+    return bodyWith<{ keys: Activity[] }>(answer, 'keys').keys;
+  }
+
+  /** Restores an earlier login as a new version. `to` is `last-good`, a version, an `etag` or a time, as `2h ago`. */
+  async rollback(name: string, to: string | Date, options: RollbackOptions = {}): Promise<RolledBack> {
+    checkName(name);
+    const request = rollbackRequest(name, to, options);
+    const answer = await this.#transport.send({ ...request, headers: { ...request.headers, ...conditionOf(options) } });
+    const { id, version, restored, withoutGood, truncated, warnings } = bodyWith<RolledBack>(answer, 'restored');
+    const etag = etagOf(answer);
+    return { id, version, etag, restored, withoutGood, truncated, warnings: this.#warn(name, strings(warnings)) };
   }
 
   async #capture(name: string, browser: Browser, options: SaveOptions): Promise<{ body: string; lost: string[] }> {

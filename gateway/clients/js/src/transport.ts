@@ -34,6 +34,8 @@ export interface Request {
   id?: string;
   /** A route of sharing below the session, such as `/lock`. */
   path?: string;
+  /** Any other route below the session. A write to it is sent like a save. */
+  route?: string;
   /** A key that stays the same over several calls of `send`. */
   idempotencyKey?: string;
   query?: Record<string, string>;
@@ -194,7 +196,8 @@ export class Transport {
 
   async #attempt(base: string, request: Request, timeoutMs: number): Promise<Answer | PSPError> {
     const node = new URL(base).origin;
-    const url = new URL(`${base}/api/v2/sessions/${request.id ?? `@${request.name}`}${request.path ?? ''}`);
+    const below = request.path ?? request.route ?? '';
+    const url = new URL(`${base}/api/v2/sessions/${request.id ?? `@${request.name}`}${below}`);
     url.search = new URLSearchParams(request.query).toString();
     const token = request.method === 'GET' || request.path ? undefined : this.lockTokenFor?.(request.name);
     const headers: Record<string, string> = { ...(token && { 'PSP-Lock': token }), ...request.headers };

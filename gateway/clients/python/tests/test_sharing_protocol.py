@@ -82,6 +82,37 @@ async def is_renewed(page: Page) -> bool:
 
 
 @awaited
+async def test_check_marks_a_loaded_a_saved_and_a_refreshed_login_as_good(login: Login) -> None:
+    async def good() -> list[str]:
+        return [it.version for it in await login.psp.history(login.name) if SITE in it.good_for]
+
+    async with login.use(check=scripted) as page:
+        assert await good() == ["1.1"]
+        page.set(cart="tea")
+    assert await good() == ["1.2"]
+    await login.refresh(check=scripted)
+    assert await good() == ["1.3"]
+    await login.psp.save(login.name, storage(guest="yes"))
+    async with login.psp.lock(login.name):
+        assert (await login.psp.rollback(login.name, "last-good")).restored == {SITE: "1.3"}
+    [use] = await login.psp.activity(login.name)
+    assert use.writes > 0
+
+
+def test_a_rollback_restores_the_named_sites_and_the_history_shows_it(login: Login) -> None:
+    psp, name = PSP(), login.name
+    saved = psp.save(name, storage(SITE, MAIL, refresh=FIRST, cart="tea"))
+    with pytest.raises(PSPError, match="version_mismatch"):
+        psp.rollback(name, "1.1", if_match='"1.1"')
+    with pytest.raises(PSPError, match="time zone"):
+        psp.rollback(name, psp.history(name)[1].written.replace(tzinfo=None))
+    done = psp.rollback(name, "1.1", sites=[SITE], if_match=saved.etag)
+    assert [it.name for it in psp.changes(name, done.etag).sites[SITE].removed] == ["cart"]
+    newest = psp.history(name)[0]
+    assert (newest.current, newest.sites_changed, newest.rolled_back_to) == (True, [SITE], "1.1")
+
+
+@awaited
 async def test_an_answer_without_a_date_expires(login: Login) -> None:
     async with login.use() as idle:
         await login.refresh()

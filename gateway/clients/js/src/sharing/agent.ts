@@ -3,6 +3,7 @@
 import { NotLoggedInError, PSPError } from '../errors.js';
 import type { Snapshot } from './api.js';
 import type { Generations, HeldRequest, Interceptor, UnsharedRequest } from './driver.js';
+import { GoodVersions } from './good-versions.js';
 import { LatePatterns } from './late-patterns.js';
 import { Logins, type Parts } from './logins.js';
 import { Queue } from './queue.js';
@@ -27,6 +28,7 @@ export class Agent implements Interceptor {
   readonly #parts: Parts;
   readonly #logins: Logins;
   readonly #rotations: Rotations;
+  readonly #good: GoodVersions;
   readonly #late: LatePatterns;
   /** Refreshes, restores and the last save of a context never overlap. */
   readonly #queue = new Queue();
@@ -39,6 +41,7 @@ export class Agent implements Interceptor {
   constructor(parts: Parts) {
     this.#parts = parts;
     this.#logins = new Logins(parts);
+    this.#good = new GoodVersions(parts, this.#logins);
     this.#late = new LatePatterns(parts);
     this.#rotations = new Rotations(parts, this.#logins);
   }
@@ -161,8 +164,7 @@ export class Agent implements Interceptor {
       api.id = undefined;
       return { snapshot, reason: refusal };
     }
-    const { home } = this.#logins;
-    if (settings.hasCheck && home !== undefined) await this.#logins.report('ok', copy.base(home));
+    await this.#good.report();
     return undefined;
   }
 
@@ -301,6 +303,7 @@ export class Agent implements Interceptor {
     if (settings.isExclusive || this.#rotations.unshown.size > 0) await driver.unload();
     const hasChanges = await this.#queue.run(async () => {
       await this.#rotations.saveLate();
+      if (savesChanges && this.#good.isUnchecked) return true;
       return savesChanges && changedSites(this.#parts, this.#logins, await driver.read()).length > 0;
     });
     const refusal = hasChanges ? await this.#check() : undefined;
@@ -314,7 +317,9 @@ export class Agent implements Interceptor {
     }
     if (hasChanges) {
       const unsafe = [...this.#rotations.unshown.keys(), ...(settings.hasCheck ? [] : copy.doubtful)];
-      await saveChanges(this.#parts, this.#logins, await driver.read(), unsafe);
+      const state = await driver.read();
+      await saveChanges(this.#parts, this.#logins, state, unsafe);
+      await this.#good.reportIfSaved(state);
     }
     await this.#removeNotes();
   }

@@ -27,6 +27,7 @@ export interface SiteStatus {
   refreshState: 'idle' | 'refreshing' | 'interrupted';
   health: Health;
   reason: 'reported' | 'interrupted' | 'end' | 'none';
+  isLastGood?: boolean;
   refresh: string[];
   group: string[];
 }

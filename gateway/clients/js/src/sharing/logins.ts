@@ -142,9 +142,9 @@ export class Logins {
   async report(status: 'ok' | 'needs_login', version: string, site = this.home): Promise<void> {
     const { api, copy } = this.#parts;
     if (site === undefined) return;
-    const { stored, health, reason } = copy.sites.status(site);
+    const { stored, health, reason, isLastGood } = copy.sites.status(site);
     const isKnown = status === 'ok'
-      ? health === 'ok' || health === 'ends_soon'
+      ? (health === 'ok' || health === 'ends_soon') && isLastGood && version === copy.sites.body.version
       : health === 'needs_login' && reason !== 'end';
     if (stored && !isKnown) copy.sites = await api.report({ site, status, version });
   }

@@ -72,7 +72,9 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       const isFirst = !stored.sites.body.id;
       const group = isFirst && settings.group.length > 1 ? settings.group : [];
       const refresh = isFirst || settings.sites ? settings.refresh : undefined;
-      kept.push(...(await api.save(token, state, { sites: [...sites, ...group], refresh, group, ...merge })).kept);
+      const saved = await api.save(token, state, { sites: [...sites, ...group], refresh, group, ...merge });
+      kept.push(...saved.kept);
+      copy.rebase(sites.filter((it) => !saved.kept.includes(it)), state, saved.version);
     }
     for (const site of loggedOut.filter((it) => !kept.includes(it))) {
       warnings.push(`The work has removed the credentials of ${site}, so it needs a new login. Pass \`check\`.`);

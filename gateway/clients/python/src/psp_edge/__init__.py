@@ -3,11 +3,16 @@
 from ._async_client import AsyncPSP
 from ._client import PSP
 from ._errors import NotLoggedInError, PSPError, PSPWarning, SessionNotFoundError, VersionMismatchError
+from ._history_types import Activity, By, ChangedEntry, Changes, RolledBack, SiteChanges, StoredVersion
 from ._types import Format, Health, HeldLock, Loaded, LockOptions, Reported, Saved, SaveFormat
 
 __all__ = [
     "PSP",
+    "Activity",
     "AsyncPSP",
+    "By",
+    "ChangedEntry",
+    "Changes",
     "Format",
     "Health",
     "HeldLock",
@@ -17,8 +22,11 @@ __all__ = [
     "PSPError",
     "PSPWarning",
     "Reported",
+    "RolledBack",
     "SaveFormat",
     "Saved",
     "SessionNotFoundError",
+    "SiteChanges",
+    "StoredVersion",
     "VersionMismatchError",
 ]

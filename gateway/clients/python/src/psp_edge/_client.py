@@ -2,9 +2,11 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
+from datetime import datetime
 from functools import cached_property
 from typing import Any, Literal
 
+from . import _history
 from ._attach import drive, run
 from ._base import (
     Base,
@@ -19,6 +21,7 @@ from ._base import (
     save_request,
 )
 from ._browser import capture
+from ._history_types import Activity, Changes, RolledBack, StoredVersion
 from ._leftovers import apply_and_check
 from ._sharing.client import Sharing
 from ._sharing.lock import TTL, WAIT
@@ -107,6 +110,41 @@ class PSP(Base):
     def delete(self, name: str) -> None:
         """Deletes a login. Raises `SessionNotFoundError` if there is none."""
         check_deleted(drive(self._sharing.write(delete_request(name))))
+
+    def history(self, name: str) -> list[StoredVersion]:
+        """The stored versions of a login with their writers, the newest first."""
+        return _history.versions_in(send(self._cluster, _history.read_request(name, "/revisions")))
+
+    def changes(self, name: str, version: str, *, since: str | None = None) -> Changes:
+        """Names what a version or `etag` has changed since the nearest older stored one, or `since`, without values."""
+        return _history.changes_in(send(self._cluster, _history.changes_request(name, version, since)))
+
+    def activity(self, name: str) -> list[Activity]:
+        """The last API keys that have used a login, the most recent first."""
+        return _history.activity_in(send(self._cluster, _history.read_request(name, "/activity")))
+
+    def rollback(
+        self,
+        name: str,
+        to: str | datetime,
+        *,
+        sites: Sequence[str] | None = None,
+        force: bool = False,
+        if_match: str | None = None,
+    ) -> RolledBack:
+        """Restores an earlier login as a new version.
+
+        Args:
+            name: The name of the login.
+            to: "last-good", a version, an `etag`, or a time: "2h ago", "yesterday", or a `datetime` with a zone.
+            sites: Restores only these sites, each with its group.
+            force: Also goes back across a refresh, although the restored token may be spent.
+            if_match: Restores only if the session still has this `etag`.
+        """
+        request = _history.rollback_request(name, to, sites=sites, force=force, if_match=if_match)
+        result = _history.rollback_in(drive(self._sharing.write(request)))
+        self._warn(name, result.warnings)
+        return result
 
     def use(
         self,

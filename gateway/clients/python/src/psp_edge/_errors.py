@@ -59,6 +59,9 @@ ADVICE = {
     "lock_lost": "Another agent may have changed the session: begin again. If this process stalls, raise "
     "`ttl_seconds`.",
     "base_too_old": "Load the session again, and save with its etag as `base`.",
+    "revision_not_found": "`history` lists the versions that are kept.",
+    "no_good_version": "`use` with `check`, and `report`, mark a version as good.",
+    "spent_token": "Nothing was changed.",
     "unauthorized": "Set PSP_API_KEY to a valid key of this cluster.",
     "forbidden": "Use a key whose role and scope permit this.",
     "out_of_scope": "Use a key that is not restricted to a tag.",
@@ -67,7 +70,8 @@ ADVICE = {
     "spending_cap": "Raise the spending cap, or wait for the next month.",
     "daily_limit": "Wait until midnight (UTC), or change the plan.",
     "body_too_large": "Save a context that holds only the sites that you need.",
-    "route_not_found": "PSP_ENDPOINT must be the address of a node, without /api/v2.",
+    "route_not_found": "PSP_ENDPOINT must be the address of a node, without /api/v2. An older cluster may lack the "
+    "route.",
     "upgrading": "Try again when the operator has finished the upgrade.",
     "storage_full": "Tell the operator, and try again later.",
     "checksum_mismatch": "Tell the operator.",

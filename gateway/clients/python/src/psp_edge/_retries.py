@@ -39,6 +39,8 @@ class Request:
     """Addresses the session in place of its name."""
     path: str = ""
     """A route of sharing below the session, such as `/lock`."""
+    route: str = ""
+    """Any other route below the session. A write to it is sent like a save."""
     idempotency_key: str | None = None
     """A key that stays the same over several calls of `send`, and is never left out."""
 
@@ -121,7 +123,8 @@ class Attempts:
     def url(self) -> str:
         """Where this attempt goes."""
         session = self._request.id or f"@{self._request.name}"
-        return f"{self._cluster.nodes[self._index]}/api/v2/sessions/{session}{self._request.path}"
+        below = self._request.path or self._request.route
+        return f"{self._cluster.nodes[self._index]}/api/v2/sessions/{session}{below}"
 
     @property
     def headers(self) -> dict[str, str]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from .._errors import NotLoggedInError, PSPError
 from .api import Snapshot
 from .driver import Generations, HeldRequest, UnsharedRequest
+from .good_versions import GoodVersions
 from .late_patterns import LatePatterns
 from .logins import Logins, Parts
 from .queue import Queue
@@ -39,6 +40,7 @@ class Agent:
         self._parts, self._api, self._lock, self._copy = parts, parts.api, parts.lock, parts.copy
         self._driver, self._settings = parts.driver, parts.settings
         self._logins = Logins(parts)
+        self._good = GoodVersions(parts, self._logins)
         self._late = LatePatterns(parts)
         self._rotations = Rotations(parts, self._logins)
         self._queue = Queue(parts.api.runtime)
@@ -164,8 +166,7 @@ class Agent:
                 raise PSPError(message, code="site_failed")
             api.id = None
             return _Failed(snapshot, refusal)
-        if self._settings.has_check and self._logins.home:
-            await self._logins.report("ok", copy.base(self._logins.home))
+        await self._good.report()
         return None
 
     async def _confirm(self, failed: _Failed, is_last: bool) -> _Failed | None:
@@ -286,6 +287,7 @@ class Agent:
         async with self._queue.turn():
             await self._rotations.save_late()
             has_changes = saves_changes and bool(changed_sites(copy, logins, await driver.read()))
+            has_changes |= saves_changes and self._good.is_unchecked
         refusal = await self._check() if has_changes else None
         await self._seal()
         if self._failure:
@@ -297,7 +299,9 @@ class Agent:
             raise not_logged_in(self._api.name, logins.home, refusal, "The stored login stays as it was.")
         if has_changes:
             unsafe = [*self._rotations.unshown, *([] if self._settings.has_check else copy.doubtful)]
-            await save_changes(self._parts, logins, await driver.read(), unsafe)
+            state = await driver.read()
+            await save_changes(self._parts, logins, state, unsafe)
+            await self._good.report_if_saved(state)
         await self._remove_notes()
 
     async def _seal(self) -> None:

@@ -40,6 +40,7 @@ class SiteStatus:
         self.refresh_state: str = members.get("refreshState", "idle")
         self.health: Health = members.get("health", "unknown")
         self.reason: str = members.get("reason", "none")
+        self.is_last_good: bool = members.get("isLastGood", False)
         self.refresh: list[str] = members.get("refresh", [])
         self.group: list[str] = members.get("group", [])
 

@@ -153,7 +153,8 @@ class Logins:
             return
         known = self._copy.sites.status(site)
         if status == "ok":
-            is_known = known.health in ("ok", "ends_soon")
+            is_marked = known.is_last_good and version == self._copy.sites.version
+            is_known = is_marked and known.health in ("ok", "ends_soon")
         else:
             is_known = known.health == "needs_login" and known.reason != "end"
         if known.stored and not is_known:

@@ -84,6 +84,7 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
                 group=new_group,
             )
             kept += saved.kept
+            copy.rebase([it for it in sites if it not in saved.kept], state, saved.version)
         for site in (it for it in logged_out if it not in kept):
             warnings.append(f"The work has removed the credentials of {site}, so it needs a new login. Pass `check`.")
             await logins.report("needs_login", (await copy.inspect()).version, site)
