@@ -366,19 +366,14 @@ pub(super) async fn write(call: &Call, mut write: Write) -> Result<AppliedWrite,
     call.note_use(reply.session, UseKind::Write);
     if creates && reply.replayed && reply.stored.is_none() && !minimal {
         // The session has moved or ended since the first attempt. Read it from where it lives now.
-        let found = timeout_at(
-            deadline.at,
-            Box::pin(fetch(call, Address::Id(reply.session), &[])),
-        )
-        .await;
+        let read = Box::pin(fetch(call, Address::Id(reply.session), &[]));
+        let found = timeout_at(deadline.at, read).await;
         let found = found.ok().and_then(Result::ok);
         reply.stored = found.and_then(|it| it.stored.ok()).map(|it| *it);
     }
     let mut headers = session_headers(call, &reply);
-    headers.insert(
-        CONSISTENCY,
-        call.consistency_token(&seen, reply.session, reply.version),
-    );
+    let token = call.consistency_token(&seen, reply.session, reply.version);
+    headers.insert(CONSISTENCY, token);
     append_preferences(&mut headers, &reply, minimal);
     saves::insert_kept(&mut headers, &reply.report.kept);
     if idempotency.is_some() && reply.replayed {

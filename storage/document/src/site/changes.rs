@@ -3,7 +3,7 @@
 //! The time is linear in the size of the documents. Beyond a limit, the result is incomplete and says so; each change
 //! that it names is still true. Cookies come first, so a large storage cannot hide them.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use super::addresses::with_cookie_addresses;
 use super::entries::{Entry, EntryKind, WALKS, Walk};
@@ -13,7 +13,7 @@ use crate::sections::Sections;
 
 /// Most changes in a result.
 pub(super) const MAX_CHANGES: usize = 5_000;
-/// Most entries of one walk that are compared. Their index takes about 10 MiB.
+/// Most entries of one walk that are compared. Their index takes about 12 MiB.
 const MAX_COMPARED: usize = 200_000;
 /// A longer name or location is cut.
 const MAX_NAME_BYTES: usize = 256;
@@ -94,7 +94,7 @@ impl Changes {
         old: Option<&Sections>,
         new: &Sections,
     ) -> Result<(), DocumentError> {
-        let mut index: HashMap<u64, Contents> = HashMap::new();
+        let mut index: BTreeMap<u64, Contents> = BTreeMap::new();
         for (sections, is_new) in [(old, false), (Some(new), true)] {
             let Some(sections) = sections else { continue };
             walk(sections, &mut |entry| {
