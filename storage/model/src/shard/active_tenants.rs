@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{CallRequest, Command, Report};
+use super::{CallRequest, Command, RelayStep, Report};
 use crate::id::TenantId;
 
 impl Command {
