@@ -124,10 +124,7 @@ impl Backups {
                     if self.may_have_name(key, &arrival)? {
                         named.push(key);
                     }
-                    if arrival.has_equal_versions() {
-                        self.node.needs_format(Format::EQUAL_VERSIONS)?;
-                    }
-                    if arrival.has_notes() {
+                    if arrival.has_equal_versions() || arrival.has_notes() {
                         self.node.needs_format(Format::VERSION_LISTS)?;
                     }
                     if arrival.has_sharing() {
