@@ -26,6 +26,7 @@ use model::placement;
 use model::shard::{
     Command, KeyCommand, Outcome, Rejection, SessionTransfer, TenantKeyStep, TenantKeys,
 };
+use model::tenant::{ApiKey, KeyHash};
 use tokio::time::Instant;
 
 use crate::Service;
@@ -150,18 +151,7 @@ impl Backups {
                 Frame::RestoreLedger(tenant, part, origin) => {
                     ledgers.entry(tenant).or_default().push((part, origin));
                 }
-                Frame::ApiKey(hash, mut key) => {
-                    if !self.node.writes_format(Format::ACTIVITY)? {
-                        key.last_used.0 = None;
-                    }
-                    // Older formats do not have `KeyCommand::Restore`.
-                    let counts_apart = self.node.writes_format(Format::SESSION_KEY_COUNTS)?;
-                    let command = match counts_apart {
-                        true => KeyCommand::Restore { hash, key },
-                        false => KeyCommand::Make { hash, key },
-                    };
-                    self.restore_api_key(command).await?;
-                }
+                Frame::ApiKey(hash, key) => self.restore_api_key(hash, key).await?,
                 Frame::RestoreWebhooks(tenant, backup) => {
                     self.endpoints.restore(tenant, backup).await?
                 }
@@ -296,7 +286,16 @@ impl Backups {
         }
     }
 
-    async fn restore_api_key(&self, make: KeyCommand) -> Result<(), TryError> {
+    async fn restore_api_key(&self, hash: KeyHash, mut key: ApiKey) -> Result<(), TryError> {
+        if !self.node.writes_format(Format::ACTIVITY)? {
+            key.last_used.0 = None;
+        }
+        // Older formats do not have `KeyCommand::Restore`.
+        let make = if self.node.writes_format(Format::SESSION_KEY_COUNTS)? {
+            KeyCommand::Restore { hash, key }
+        } else {
+            KeyCommand::Make { hash, key }
+        };
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
         let regions = self.regions.regions_of_keys(make.tenant())?;
         let command = Command::ApiKey(make);
