@@ -161,6 +161,17 @@ async fn check_proof(servers: &Http, place: &BackupStore, set: &BackupSet) -> Re
     Ok(())
 }
 
+/// The tenants of the backup, and those of the cluster.
+async fn tenants_of(
+    place: &BackupStore,
+    set: &BackupSet,
+    source: &SourceCluster<'_>,
+) -> Result<(Tenants, Tenants), Problem> {
+    let kept = Tenants::read(place.get(&set.tenants).await?)?;
+    let there = Tenants::read(read_tenants(source).await?.frames.into())?;
+    Ok((kept, there))
+}
+
 /// Restores a backup. Sessions that the cluster knows already stay as they are.
 pub async fn restore(
     servers: &Http,
@@ -170,8 +181,7 @@ pub async fn restore(
 ) -> Result<Restored, Problem> {
     check_proof(servers, place, set).await?;
     let source = SourceCluster::open(servers).await?;
-    let kept = Tenants::read(place.get(&set.tenants).await?)?;
-    let there = Tenants::read(read_tenants(&source).await?.frames.into())?;
+    let (kept, there) = tenants_of(place, set, &source).await?;
     send_one(servers, &Frame::Plans(kept.plans.clone())).await?;
     // True for a new cluster, or one that was restored from this backup: it has no other tenants.
     let fits = there.is_subset_of(&kept);

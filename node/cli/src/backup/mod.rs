@@ -95,21 +95,25 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
                 webhooks: webhook_mode(webhooks),
             };
             let restored = restore::restore(servers(), &place, &set, wanted).await?;
-            let mut shape = json!({
-                "set": set.name,
-                "restored": restored.sessions,
-                "leftOut": restored.left_out(),
-                "ledgersLeftOut": restored.ledgers_left_out,
-                "webhooksLeftOut": restored.webhooks_left_out,
-                "missing": restored.missing,
-                "deleted": restored.findings.deleted,
-                "deletedSessions": restored.findings.deleted_sessions,
-            });
-            add_findings(&mut shape, &restored.findings);
-            output::compact(&shape, output)?;
+            output::compact(&restore_summary(&set, &restored), output)?;
             restored.check_complete()
         }
     }
+}
+
+fn restore_summary(set: &BackupSet, restored: &restore::Restored) -> Value {
+    let mut shape = json!({
+        "set": set.name,
+        "restored": restored.sessions,
+        "leftOut": restored.left_out(),
+        "ledgersLeftOut": restored.ledgers_left_out,
+        "webhooksLeftOut": restored.webhooks_left_out,
+        "missing": restored.missing,
+        "deleted": restored.findings.deleted,
+        "deletedSessions": restored.findings.deleted_sessions,
+    });
+    add_findings(&mut shape, &restored.findings);
+    shape
 }
 
 const fn webhook_mode(resume: bool) -> WebhookMode {

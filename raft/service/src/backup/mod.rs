@@ -125,12 +125,7 @@ impl Backups {
                     if self.may_have_name(key, &arrival)? {
                         named.push(key);
                     }
-                    if arrival.has_equal_versions() || arrival.has_notes() {
-                        self.node.needs_format(Format::VERSION_LISTS)?;
-                    }
-                    if arrival.has_sharing() {
-                        self.node.needs_format(Format::SHARING)?;
-                    }
+                    self.check_format(&arrival)?;
                     arrival.prepare_restore(self.node.clock.now());
                     let home = session.birth_region();
                     let restore = Command::Restore(tenant, session, home, arrival);
@@ -153,7 +148,7 @@ impl Backups {
                 }
                 Frame::ApiKey(hash, key) => self.restore_api_key(hash, key).await?,
                 Frame::RestoreWebhooks(tenant, backup) => {
-                    self.endpoints.restore(tenant, backup).await?
+                    self.endpoints.restore(tenant, backup).await?;
                 }
                 Frame::NameKey(tenant, form) => self.restore_name_key(tenant, &form).await?,
                 _ => {
@@ -170,6 +165,17 @@ impl Backups {
         let restored = self.restore_commands(sessions).await?;
         self.restore_names(named).await?;
         Ok(restored)
+    }
+
+    /// Fails if the cluster's format lacks a part of a session.
+    fn check_format(&self, arrival: &SessionTransfer) -> Result<(), TryError> {
+        if arrival.has_equal_versions() || arrival.has_notes() {
+            self.node.needs_format(Format::VERSION_LISTS)?;
+        }
+        if arrival.has_sharing() {
+            self.node.needs_format(Format::SHARING)?;
+        }
+        Ok(())
     }
 
     /// Whether a session in a backup has a name, or this node cannot tell. Fails if the cluster's format lacks
