@@ -102,7 +102,6 @@ impl ShardWriter {
             plain,
             mut content,
             mut sites,
-            chunks,
             base,
             room: _room,
             ..
@@ -111,10 +110,8 @@ impl ShardWriter {
         if let Some(content) = &mut content {
             content.index_tokens = self.index_tokens(job, &plain, &mut sites)?;
         }
-        let (idempotency, guard) = (
-            job.request.idempotency,
-            Added(audited(job, sites.take_guard())),
-        );
+        let (idempotency, chunks) = (job.request.idempotency, change.chunks);
+        let guard = Added(audited(job, sites.take_guard()));
         let policy = Policy {
             replication_kind: self.replication.replication_kind(tenant)?,
             ..job.request.policy
