@@ -29,6 +29,7 @@ pub(crate) async fn answer(op: &ShareOp, stored: StoredSession) -> Result<WriteR
         reported: Some(stored.created),
         refresh: Vec::new(),
         group: Vec::new(),
+        is_last_good: false,
     };
     let sharing = SharingReport {
         sites: vec![site],

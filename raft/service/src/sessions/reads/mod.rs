@@ -6,6 +6,7 @@
 //! version that the client names, and says how old it may be. If the data of a replica is damaged, another one is
 //! asked.
 
+pub(crate) mod history;
 mod replica_read;
 pub(crate) mod revisions;
 mod seen;

@@ -24,6 +24,7 @@ pub(crate) mod merge;
 pub(crate) mod name_check;
 mod no_delete;
 pub(crate) mod propose;
+mod rollback;
 mod share;
 mod sites;
 mod unwritten;
