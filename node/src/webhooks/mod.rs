@@ -19,13 +19,15 @@ use futures::stream::FuturesUnordered;
 use gateway::WebhookSigner;
 use model::shard::webhooks::{Attempt, AttemptResult};
 use service::{DueEndpoint, EndpointKey, WebhookQueue};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::metrics::WEBHOOK_ATTEMPTS;
 use post::GuardedClient;
 
 /// How often the queue is asked while no turn ends.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The same while turns end. Each call visits all tenants with waiting events, so one call serves many turns.
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Most endpoints that are called at once.
 const MAX_TURNS: usize = 512;
 /// A turn begins no further request after this time.
@@ -58,9 +60,16 @@ impl WebhookSender {
                 busy.insert(endpoint.key);
                 turns.push(self.turn(endpoint));
             }
-            tokio::select! {
-                Some(key) = turns.next() => { busy.remove(&key); }
-                () = sleep(POLL_INTERVAL) => {}
+            let asked = Instant::now();
+            let mut pause = POLL_INTERVAL;
+            loop {
+                tokio::select! {
+                    Some(key) = turns.next() => {
+                        busy.remove(&key);
+                        pause = MIN_POLL_INTERVAL;
+                    }
+                    () = sleep_until(asked + pause) => break,
+                }
             }
         }
     }
@@ -76,11 +85,12 @@ impl WebhookSender {
 
     /// Stops early at an endpoint that is slow, unreachable or overloaded. Its other events stay due.
     async fn send(&self, endpoint: &DueEndpoint) -> Vec<Attempt> {
+        let deliveries = self.queue.deliveries(endpoint).await;
         let (began, mut attempts) = (Instant::now(), Vec::new());
         let Ok(signer) = WebhookSigner::new(&endpoint.target.secret) else {
             return attempts;
         };
-        for delivery in &endpoint.deliveries {
+        for delivery in deliveries {
             let message = gateway::webhooks::message(
                 &endpoint.tenant_name,
                 &delivery.event,
