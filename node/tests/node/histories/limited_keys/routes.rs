@@ -18,7 +18,7 @@ fn sample(route: &Route) -> (&'static str, Value) {
         "nameSession" => json!({"name": "ci.other"}),
         "moveSession" => json!({"region": "nowhere"}),
         "chooseConflict" => json!({"keep": "current"}),
-        "rollbackSession" => json!({"to": "1.1"}),
+        "rollBackSession" => json!({"to": "1.1"}),
         "configureSite" => json!({"site": site, "refresh": []}),
         "reportHealth" => json!({"site": site, "status": "ok"}),
         "beginRefresh" => json!({"site": site, "generation": 1}),
