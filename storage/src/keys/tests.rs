@@ -31,7 +31,7 @@ fn any_due() -> impl Strategy<Value = Due> {
         versioned().prop_map(|(t, id, at)| Due::Revision(t, id, at)),
         session_key().prop_map(|(t, id)| Due::AbortMove(t, id)),
         session_key().prop_map(|(t, id)| Due::Placeholder(t, id)),
-        tenant().prop_map(Due::AuditCounts),
+        any::<u32>().prop_map(|t| Due::AuditCounts(TenantId(t))),
         any::<(u32, [u8; 2])>().prop_map(|(t, prefix)| Due::FormerSession(TenantId(t), prefix)),
     ]
 }

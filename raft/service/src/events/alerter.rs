@@ -70,7 +70,7 @@ impl Alerter {
                     Ok(count) if count >= BATCH_SESSIONS => rounds.set_pause(BATCH_PAUSE),
                     Ok(_) => {}
                     Err(error) => {
-                        tracing::debug!(%error, "the alerts of a shard wait for the next round")
+                        tracing::debug!(%error, "the alerts of a shard wait for the next round");
                     }
                 }
             }
