@@ -40,9 +40,11 @@ fn is_cached(key: &Key) -> bool {
         )
 }
 
-/// Whether a value is also cached when it was read. Each write reads its tenant's index key, and none writes it.
+/// Whether a value is also cached when it was read. Many requests read the format and their tenant's index key, and none
+/// writes them.
 fn is_read_through(key: &Key) -> bool {
-    matches!(key, Key::WrappedKey(_, session) if *session == INDEX_KEY_ID)
+    matches!(key, Key::Format)
+        || matches!(key, Key::WrappedKey(_, session) if *session == INDEX_KEY_ID)
 }
 
 struct Entry {
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_index_key_is_cached_when_it_is_read() {
+    fn only_the_index_key_and_the_format_are_cached_when_they_are_read() {
         let memory = SharedMemory::new(1 << 20);
         let cache = ValueCache::new(&memory);
         for number in [0, 2, 6] {
@@ -242,6 +244,11 @@ mod tests {
         }
         let cached = [0, 2, 6].map(|number| cache.get(&key(number), 0).is_some());
         assert_eq!(cached, [true, false, false]);
+        let (old, new) = (Bytes::from_static(b"old"), Bytes::from_static(b"new"));
+        cache.offer(&Key::Format, &old, 0);
+        assert_eq!(cache.get(&Key::Format, 0), Some(old));
+        commit(&cache, &[(Key::Format, Some(new.clone()))].into(), 1);
+        assert_eq!(cache.get(&Key::Format, 1), Some(new));
     }
 
     #[test]

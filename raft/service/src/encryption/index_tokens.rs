@@ -26,6 +26,19 @@ const PLACEHOLDER_KEY: u8 = 6;
 /// The token of the sessions with more sites than their table has. Each filter by site or health opens their documents.
 pub(crate) const MORE_SITES: IndexToken = *b"\xffmore\xff\xff\xff";
 
+/// Most tokens that a session keeps for sites and healths that it no longer has.
+const MAX_OUTDATED_TOKENS: usize = 4;
+
+/// Adds the `former` tokens that the sorted `tokens` lack, if they are few. Sites of third parties come and go between
+/// saves, and each change would write a row on every replica. Lists check each session that a token finds.
+pub(crate) fn keep_outdated(tokens: &mut Vec<IndexToken>, mut former: Vec<IndexToken>) {
+    former.retain(|token| *token != MORE_SITES && tokens.binary_search(token).is_err());
+    if former.len() <= MAX_OUTDATED_TOKENS {
+        tokens.append(&mut former);
+        tokens.sort_unstable();
+    }
+}
+
 /// Computes a tenant's index tokens in one shard.
 pub(crate) struct IndexTokenizer(Secret);
 

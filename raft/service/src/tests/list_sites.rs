@@ -190,3 +190,26 @@ async fn filters_find_a_site_that_the_table_has_no_room_for() {
     assert_finds(&region, filter(None, Some(Health::EndsSoon)), &[large]).await;
     assert_finds(&region, filter(Some("y.example"), None), &[]).await;
 }
+
+#[tokio::test]
+async fn a_site_that_comes_and_goes_leaves_the_index_alone_and_is_found_only_while_it_is_there() {
+    let region = region(2, 1);
+    let hosts = [("a.example", 100), ("b.example", 100)];
+    let session = log_in(&region, &hosts).await;
+    let tokens = record(&region, session).index_tokens;
+    for count in [1, 2, 1] {
+        put(&region, session, &logins(&region, &hosts[..count]))
+            .await
+            .unwrap();
+        assert_eq!(record(&region, session).index_tokens, tokens);
+        let wanted = vec![session; count - 1];
+        assert_finds(&region, filter(Some("b.example"), None), &wanted).await;
+    }
+    for number in 0..10 {
+        let host = format!("s{number}.example");
+        put(&region, session, &logins(&region, &[(host.as_str(), 100)]))
+            .await
+            .unwrap();
+        assert!(record(&region, session).index_tokens.len() < tokens.len() + 4);
+    }
+}

@@ -118,6 +118,9 @@ impl ShardWriter {
         key: SessionKey,
         live: &Live,
     ) -> Result<Option<SessionName>, TryError> {
+        if let Some(plain) = self.documents.cache.get(&key, live.version) {
+            return Ok(plain.sections.summary().unique_name.clone());
+        }
         let sealing_key = content::load_key(view, &self.node.keys, key)?;
         Ok(content::open_summary(&sealing_key, key, &live.summary)?.unique_name)
     }

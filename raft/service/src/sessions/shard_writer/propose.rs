@@ -28,7 +28,7 @@ use super::{
 };
 use crate::billing::spending_caps::Activity;
 use crate::encryption::content::ContentError;
-use crate::encryption::index_tokens::IndexTokenizer;
+use crate::encryption::index_tokens::{IndexTokenizer, keep_outdated};
 use crate::error::{NotReadyReason, RETRY_AFTER, TryError};
 use crate::node::view::View;
 use crate::sessions::cache::DecryptedDocument;
@@ -208,6 +208,7 @@ impl ShardWriter {
             *tokens = self
                 .tokenizer(job)?
                 .of(plain.sections.summary(), table.as_ref());
+            keep_outdated(tokens, std::mem::take(&mut sites.former_tokens));
         }
         Ok(tokens.clone())
     }

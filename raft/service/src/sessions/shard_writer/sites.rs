@@ -14,7 +14,7 @@ use interface::{Refused, VersionNote, WriteOp};
 use model::codec::Blob;
 use model::format::Format;
 use model::id::{SessionKey, Version};
-use model::shard::{Live, SITES_INDEXED, SitesUpdate, WriteGuard};
+use model::shard::{IndexToken, Live, SITES_INDEXED, SitesUpdate, WriteGuard};
 use model::sharing::{LockToken, SharingRefusal};
 use model::tenant::Actor;
 use model::time::UnixMillis;
@@ -45,6 +45,8 @@ pub(crate) struct SiteWrite {
     /// The state before [`SiteWrite::save`], and then the state after the write. Its index tokens are removed if they
     /// change.
     pub(super) base: SharingBase,
+    /// The removed tokens, if only those of sites and their health change.
+    pub(super) former_tokens: Vec<IndexToken>,
     /// The table after the write, if the session has one.
     pub(super) table: Option<SiteTable>,
     update: Option<SitesUpdate>,
@@ -150,6 +152,7 @@ impl SiteWrite {
             kind,
             has_lost_base: false,
             base,
+            former_tokens: Vec::new(),
             table: None,
             update: None,
             kept: Vec::new(),
@@ -241,7 +244,7 @@ impl SiteWrite {
         }
         if saved.changes_table || saved.drops_answers || was_indexed.is_none() {
             if was_indexed != Some(indexed(&table)) {
-                self.base.index_tokens.clear();
+                self.former_tokens = std::mem::take(&mut self.base.index_tokens);
             }
             self.seal(key, &table, saved.drops_answers)?;
         }

@@ -152,9 +152,12 @@ impl Hub {
         let hub = self.group(group);
         let mut hub = hub.lock();
         for mut event in events {
-            // Watchers do not need the remembered request ids.
+            // Watchers need neither the remembered request ids nor the sealed parts of the sharing state.
             if let EventKind::Updated(live, _) = &mut event.kind {
                 live.remembered.clear();
+                if let Some(sharing) = live.sharing.as_deref_mut() {
+                    (sharing.sites, sharing.answers, sharing.activity) = (None, None, None);
+                }
             }
             let event = Arc::new(event);
             for subscriber in hub
