@@ -13,6 +13,10 @@ use model::time::UnixMillis;
 pub const MAX_NOTED_SITES: usize = 32;
 /// Most bytes of the names in such a list.
 const MAX_NOTED_BYTES: usize = 512;
+/// Most bytes of all lists of a note, so that it has about 1 KiB at most, besides the writer's names.
+const MAX_LISTS_BYTES: usize = 768;
+/// About the bytes of a restored site besides its name.
+const RESTORED_BYTES: usize = 8;
 
 /// What the leader notes of a write that stores a content. It is sealed under the session's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,23 +38,27 @@ tagged_fields!(VersionNote { 1: version } optional { 2: by, 3: sites_changed, 4:
 impl VersionNote {
     /// Cuts the lists of sites to their bounds.
     pub fn shorten(&mut self) {
-        self.more_sites = cut(&mut self.sites_changed, String::len);
+        let mut room = MAX_LISTS_BYTES;
+        self.more_sites = cut(&mut self.sites_changed, &mut room, String::len);
         if let Some(report) = &mut self.rollback {
-            let restored = cut(&mut report.restored, |restored| restored.site.len());
-            let left = cut(&mut report.without_good, String::len);
+            let restored = cut(&mut report.restored, &mut room, |restored| {
+                restored.site.len().saturating_add(RESTORED_BYTES)
+            });
+            let left = cut(&mut report.without_good, &mut room, String::len);
             report.is_partial = restored > 0 || left > 0;
         }
     }
 }
 
-/// Returns how many sites were removed.
-fn cut<T>(sites: &mut Vec<T>, length: fn(&T) -> usize) -> usize {
+/// Takes the bytes of the sites that fit from `room`. Returns how many sites were removed.
+fn cut<T>(sites: &mut Vec<T>, room: &mut usize, length: fn(&T) -> usize) -> usize {
     let mut bytes = 0_usize;
     let fitting = sites.iter().take(MAX_NOTED_SITES).take_while(|site| {
         bytes = bytes.saturating_add(length(site));
-        bytes <= MAX_NOTED_BYTES
+        bytes <= MAX_NOTED_BYTES.min(*room)
     });
     let count = fitting.count();
+    *room = room.saturating_sub(sites.iter().take(count).map(length).sum());
     sites.drain(count..).count()
 }
 

@@ -233,3 +233,25 @@ fn a_note_is_bounded_and_its_bytes_stay() {
         "0601010302010101070707070707070702026369030103616e6e000301016104080501010101010201016101010301016205010000"
     );
 }
+
+#[test]
+fn the_note_of_a_rollback_of_many_sites_has_less_than_a_kibibyte() {
+    for length in [1, 6, 16, 250] {
+        let (site, from) = ("s".repeat(length), version(1_000_000));
+        let sites = vec![site.clone(); 256];
+        let mut note = VersionNote {
+            version: from,
+            by: Some(ann()),
+            sites_changed: sites.clone(),
+            more_sites: 0,
+            rollback: Some(Box::new(document::sharing::RollbackReport {
+                restored: vec![document::sharing::RestoredSite { site, from }; 256],
+                without_good: sites,
+                ..Default::default()
+            })),
+        };
+        note.shorten();
+        assert!(model::codec::encode(&note).len() < 980, "{length}");
+        assert!(note.rollback.unwrap().is_partial);
+    }
+}
