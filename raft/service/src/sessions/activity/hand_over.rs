@@ -202,13 +202,17 @@ impl Activity {
     async fn store_orphans(&self) {
         let orphans = self.leader.received.lock().take_orphans();
         for (group, mut reports) in orphans {
+            reports.sort_by_key(|report| report.reporter);
             while !reports.is_empty() {
                 let (mut batch, mut bytes) = (Vec::<Report>::new(), 0);
-                // One command changes a session once. The reports are in the order of their sessions.
+                // One command changes a session once. A process has one report for each session.
                 while batch.len() < BATCH_SESSIONS
                     && bytes < BATCH_BYTES
-                    && let Some(report) =
-                        reports.pop_if(|next| batch.last().is_none_or(|last| last.key != next.key))
+                    && let Some(report) = reports.pop_if(|next| {
+                        batch
+                            .last()
+                            .is_none_or(|last| last.reporter == next.reporter)
+                    })
                 {
                     bytes += report.weight();
                     batch.push(Report {

@@ -178,6 +178,31 @@ async fn a_crash_loses_only_the_uses_since_the_last_hand_over() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_former_leader_passes_the_reports_of_several_nodes_on_in_batches() {
+    let cluster = Cluster::start().await;
+    let (region, service) = (&cluster.region, cluster.region.service(4));
+    let (activity, links) = (
+        &service.parts.activity,
+        service.parts.core.node.links().unwrap(),
+    );
+    let group = activity
+        .locator
+        .group(&links, cluster.key, Search::default())
+        .unwrap();
+    for _ in 0..3 {
+        let mut counts = Served::new(RegionId::FIRST, 1 << 20);
+        for key in (1..=60).map(|number| session_of(TENANT.0, number)) {
+            counts.note(key, &actor(1), UseKind::Read, UnixMillis(1));
+            let report = counts.report(key, Purpose::Round).unwrap();
+            activity.leader.received.lock().hold(group, &report);
+        }
+    }
+    let before = region.calls();
+    until_passed(120).await;
+    assert!((3..20).contains(&(region.calls() - before)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_first_node_that_stops_has_the_uses_at_all_nodes_stored() {
     let cluster = Cluster::start().await;
     (1..=4).for_each(|node| cluster.read_at(node));
