@@ -59,3 +59,18 @@ async fn a_key_for_one_session_inherits_no_delete() {
     assert_eq!(agent.ask("DELETE /@shop", 403).await["reason"], "no_delete");
     tenant.served.end().await;
 }
+
+#[tokio::test]
+async fn a_key_with_no_delete_saves_back_an_end_by_unwritten_days_without_fixing_it() {
+    let tenant = Tenant::with_retention(json!({"unwrittenDays": 1})).await;
+    let agent = User::new(&tenant, json!({"noDelete": true, "prefix": "s"})).await;
+    agent.create("shop").await;
+    let loaded = agent.ask("GET /@shop", 200).await;
+    tenant.served.pass(10 * HOUR);
+    agent.send("PUT /@shop", &login("b"), 200).await;
+    agent.send("PUT /@shop", &loaded, 200).await;
+    agent.send("PUT /@shop", &expiring(PAST), 403).await;
+    tenant.served.pass(20 * HOUR);
+    assert_eq!(tenant.cookie("/@shop").await, "a");
+    tenant.served.end().await;
+}

@@ -206,13 +206,20 @@ impl ShardWriter {
         let expiry = Expiry::of(live, job.request.policy.retention, now);
         let version = live.version;
         let (no_delete, end) = (job.request.options.no_delete, live.expires);
+        let keeps_expiry = no_delete
+            && job.request.policy.retention.unwritten_days.is_some()
+            && end != plain.sections.expires();
         let may_skip = self.may_skip(job, live, &plain.sections, now)?;
         let node = Arc::clone(&self.node);
         let sharing = SharingBase::of(live.sharing(), &live.index_tokens);
         let mut sites = SiteWrite::new(job, sharing, version, expiry.is_expired, now);
         sites.check_base(live);
         let work = move || -> Result<Change, TryError> {
-            let merged = merge.change(&plain.sections, expiry);
+            let mut merged = merge.change(&plain.sections, expiry);
+            if keeps_expiry {
+                merged = merged
+                    .and_then(|merged| super::no_delete::keep_expiry(&plain.sections, merged, now));
+            }
             let merged = merged.map_err(|error| from_document_error(&error))?;
             if !merge.is_in_scope(&merged.document) {
                 return Err(Refused::OutOfScope.into());

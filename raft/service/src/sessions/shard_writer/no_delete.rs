@@ -1,12 +1,36 @@
 //! Refuses the saves by which a key with `noDelete` would end a session: an expired session is purged, and a replaced
 //! one is deleted. The gateway's route table refuses the requests whose purpose is to destroy.
 
-use document::Sections;
+use document::{DocumentError, Sections};
 use interface::Refused;
 use model::date::format_date;
 use model::time::UnixMillis;
 
 use super::merge::{Expiry, Merged};
+
+const EXPIRY_IGNORED: &str = "`timestamps.expires` was not stored: the API key has `noDelete`, and each save extends the \
+     session by the tenant's `unwrittenDays`";
+
+/// Keeps the stored expiry of a session that ends by the tenant's `unwrittenDays`. Reads show that end, and clients save
+/// it back. Storing it would end the session despite later saves. Refusing it after another client's save would lose a
+/// login.
+pub(super) fn keep_expiry(
+    current: &Sections,
+    mut merged: Merged,
+    now: UnixMillis,
+) -> Result<Merged, DocumentError> {
+    let (stored, wanted) = (current.expires(), merged.document.sections.expires());
+    if wanted.is_some_and(|at| now < at && stored.is_none_or(|end| at < end)) {
+        let value = stored.map_or_else(
+            || "null".to_owned(),
+            |end| format!("\"{}\"", format_date(end)),
+        );
+        let patch = format!(r#"{{"timestamps":{{"expires":{value}}}}}"#);
+        merged.document = document::patch(&merged.document.sections, &patch.into())?;
+        merged.warnings.push(EXPIRY_IGNORED.to_owned());
+    }
+    Ok(merged)
+}
 
 /// Checks what a write makes of the `current` document. `end`: when the session expires, by its document or by the
 /// tenant's retention. Reads show that time, so a client may save it back.
