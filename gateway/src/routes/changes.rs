@@ -25,14 +25,21 @@ pub(super) async fn show(call: Call) -> Result<Response, ApiError> {
         .item()
         .parse()
         .map_err(|_invalid| Code::RevisionNotFound)?;
-    let (since, skips_versions) = baseline(&history, version, asked);
+    let (mut since, mut skips_versions) = baseline(&history, version, asked);
 
     let share = call.app.admission.for_tenant(call.caller.tenant);
     let mut reservation = Reservation::default();
     let new = fetch(&call, version).await?.sections;
     share.grow(&mut reservation, new.len())?;
     let old = match since {
-        Some(since) => Some(fetch(&call, since).await?.sections),
+        Some(older) => match fetch(&call, older).await {
+            // A write has just dropped the nearest version, or it is outside the key's scope.
+            Err(error) if asked.is_none() && error.code() == Code::RevisionNotFound => {
+                (since, skips_versions) = (None, true);
+                None
+            }
+            found => Some(found?.sections),
+        },
         None => None,
     };
     let size = new.len() + old.as_ref().map_or(0, document::Sections::len);

@@ -33,7 +33,8 @@ impl SiteTable {
         } else {
             Some(Good::Current)
         };
-        if good <= self.good_of(entry) {
+        // A save that only shortens the login leaves `since`, so the version itself must be later than the mark.
+        if good.min(Some(Good::Older(version))) <= self.good_of(entry) {
             return false;
         }
         self.entry(site).details_mut().good = good;
@@ -124,7 +125,8 @@ impl Merge<'_> {
             && any(members, continues_good);
         // Hashes leave out expiry times.
         let shortens = |member: &Member<'_>| {
-            member.offered.ends.is_some() && member.offered.ends < member.entry.login.ends
+            let (before, after) = (member.entry.login.ends, member.offered.ends);
+            after.is_some() && (before.is_none() || after < before)
         };
         let changes = difference.changes_content || members.iter().any(shortens);
         for Member { entry, .. } in members {

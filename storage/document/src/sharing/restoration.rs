@@ -7,11 +7,11 @@ use primitives::id::Version;
 use primitives::sharing::SharingRefusal;
 
 use super::save::list;
-use super::table::SiteTable;
+use super::table::{MAX_SITES, SiteTable};
 use super::types::SaveError;
 use crate::change::PreparedDocument;
 use crate::sections::Sections;
-use crate::site::{self, Siteless};
+use crate::site::{self, SiteDigest, Siteless};
 
 /// The document of a rollback, while it is being built.
 pub struct Restoration {
@@ -26,6 +26,8 @@ pub struct Restoration {
     /// The version from which the whole document is taken.
     pub(super) whole: Option<Version>,
     pub(super) without_good: BTreeSet<String>,
+    /// Those of them that had other credentials in a good version. The restored login may need these.
+    pub(super) left_behind: BTreeSet<String>,
     pub(super) document: PreparedDocument,
 }
 
@@ -75,6 +77,7 @@ impl SiteTable {
             sources: BTreeMap::new(),
             whole: None,
             without_good,
+            left_behind: BTreeSet::new(),
             document: stored.clone().into(),
         }
     }
@@ -140,6 +143,24 @@ impl Restoration {
         Ok(())
     }
 
+    /// Notes the unmarked sites whose credentials of a good version are changed or gone. Digests are sorted.
+    fn note_left_behind(&mut self, table: &SiteTable, good: &[SiteDigest], present: &[SiteDigest]) {
+        for digest in good.iter().filter(|digest| digest.credentials.is_some()) {
+            let found = present.binary_search_by(|other| other.site.cmp(&digest.site));
+            let credentials = found.ok().and_then(|index| present.get(index)?.credentials);
+            let mark = table
+                .get(&digest.site)
+                .and_then(|entry| table.good_of(entry));
+            if mark.is_none()
+                && credentials != digest.credentials
+                && self.left_behind.len() < MAX_SITES
+            {
+                self.left_behind.insert(digest.site.clone());
+                self.without_good.insert(digest.site.clone());
+            }
+        }
+    }
+
     /// Removes those from `sites` whose good version has nothing of them.
     fn take_sites(
         &mut self,
@@ -148,6 +169,9 @@ impl Restoration {
         sites: &mut Vec<String>,
     ) -> Result<(), SaveError> {
         let (mut theirs, mut ours) = (site::digests(old)?, site::digests(&self.document.sections)?);
+        if !self.names_sites {
+            self.note_left_behind(table, &theirs, &ours);
+        }
         theirs.retain(|digest| sites.contains(&digest.site));
         let is_in_old = |site: &str| theirs.iter().any(|digest| digest.site == site);
         if self.to.is_none() {

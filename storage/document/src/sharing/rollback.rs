@@ -168,6 +168,7 @@ impl SiteTable {
         // Most sites without a good version are trackers, which no agent reports.
         let is_missed = |site: &&String| {
             restoration.names_sites
+                || restoration.left_behind.contains(*site)
                 || others.contains(site)
                 || self
                     .get(site)

@@ -118,3 +118,17 @@ async fn a_repeated_rollback_gets_its_first_answer_and_is_listed_once() {
         json!([3, "k", ["shop.test"], "1.1"])
     );
 }
+
+#[tokio::test]
+async fn the_first_version_that_a_key_may_read_is_compared_with_nothing() {
+    let (owner, _) = Agent::start().await;
+    owner
+        .send("PUT @shop", json!({"tags": ["ci"], "cookies": []}))
+        .await
+        .with_status(200);
+    let limited = owner.with_key("acme", json!({"tag": "ci"})).await;
+    assert_eq!(
+        limited.ask("GET @shop/revisions/1.2/changes").await.body,
+        json!({"version": "1.2", "since": null, "skipsVersions": true, "truncated": false, "sites": {}})
+    );
+}

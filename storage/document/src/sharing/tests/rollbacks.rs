@@ -296,3 +296,23 @@ fn a_save_with_too_many_sites_does_not_block_the_way_back() {
     kept.last_good().unwrap();
     assert!(kept.session.values().starts_with("1 x"));
 }
+
+#[test]
+fn last_good_warns_of_credentials_that_it_leaves_behind() {
+    for logged_out in ["a=guest", "a=guest b=guest"] {
+        let mut kept = Kept::good(body("a=1 b=1 c~tracker"));
+        kept.put(logged_out);
+        assert_eq!(kept.last_good().unwrap().without_good, [B]);
+        assert!(kept.warnings.starts_with("`b.example`: not restored"));
+    }
+}
+
+#[test]
+fn a_shortened_login_is_not_the_good_one_even_after_a_late_report() {
+    for good in ["a=1@900000", "a=1"] {
+        let mut kept = Kept::good(body(good));
+        kept.put("a=1@1");
+        assert!(!kept.session.table.mark_good(A, version(2), true));
+        assert_eq!(kept.last_good().unwrap().to, Some(version(2)));
+    }
+}

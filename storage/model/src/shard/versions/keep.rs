@@ -51,9 +51,12 @@ impl Live {
         version: Version,
     ) -> bool {
         let mut lost = self.lost_branches.iter();
+        let first = equal.first_version(stored);
+        // Revisions continue across epochs: 2.3 sorts between 1.7 and 2.9, but was never made.
         version == stored
             || equal.contains(version)
-            || ((equal.first_version(stored)..stored).contains(&version)
+            || ((first..stored).contains(&version)
+                && (first.revision..=stored.revision).contains(&version.revision)
                 && !lost.any(|branch| branch.contains(version)))
     }
 

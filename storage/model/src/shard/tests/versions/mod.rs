@@ -144,6 +144,9 @@ fn a_good_version_is_recognized_after_equal_saves_undeletions_and_a_restore() {
     assert_eq!(good.note, noted("good").note.0);
     let has = [version(1), version(2), lost].map(|version| good.has_content_of(&live, version));
     assert_eq!(has, [false, true, false]);
+    for never_made in [Version::new(1, 999), Version::new(2, 1)] {
+        assert!(!good.has_content_of(&live, never_made), "{never_made}");
+    }
 }
 
 #[test]
