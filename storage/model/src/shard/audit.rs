@@ -2,10 +2,12 @@
 //!
 //! As in a ledger, records are numbered from 1 without a gap and never change. Each has the hash of itself and all
 //! records before it, so a changed, missing or added record can be detected. An event that is written again with the
-//! same id within the next [`LOOK_BACK`] records is there once.
+//! same id within the next [`LOOK_BACK`] records is there once. For a minute, those of session events do not count.
 //!
 //! Since format 8, a log keeps its newest [`MAX_AUDIT_RECORDS`] records. The hash of the removed ones is kept, so that
 //! the others can still be verified.
+
+use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use sha2::{Digest, Sha256};
@@ -13,13 +15,16 @@ use sha2::{Digest, Sha256};
 use crate::codec;
 use crate::format::Format;
 use crate::id::TenantId;
+use crate::shard::session_events::audit_quota::is_session_action;
 use crate::shard::{LedgerHead, Outcome, Rejection};
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
 use crate::tenant::is_title;
 use crate::time::UnixMillis;
 
 /// How many of the newest records are searched for the id of an event. A retry comes within seconds.
-const LOOK_BACK: u64 = 32;
+const LOOK_BACK: usize = 32;
+/// Records of session events come by the hundred, so the search goes past those that are younger than this.
+const RETRY_PERIOD: Duration = Duration::from_mins(1);
 /// Most records of a log. They take about 300 MB.
 pub const MAX_AUDIT_RECORDS: u64 = 1_000_000;
 /// Most old records that are removed when one is written. It is more than one, so that a log that was longer before
@@ -139,19 +144,35 @@ pub(super) fn apply(
             "the texts of an audit record have 1 to 200 bytes and no control characters".to_owned();
         return Ok(Outcome::Rejected(Rejection::Invalid(why)));
     }
-    let head = audit_head(state, tenant)?;
-    let newest = head.records.saturating_sub(LOOK_BACK);
-    let known = audit_records(
-        state,
-        tenant,
-        newest,
-        usize::try_from(LOOK_BACK).unwrap_or(0),
-    )?;
-    if known.iter().any(|record| record.act.id == act.id) {
+    if is_recorded(state, tenant, act.id, now)? {
         return Ok(Outcome::Done { changed: 0 });
     }
     append(state, tenant, act.clone(), now)?;
     Ok(Outcome::Done { changed: 1 })
+}
+
+fn is_recorded(
+    state: &impl StateWrite,
+    tenant: TenantId,
+    id: [u8; 16],
+    now: UnixMillis,
+) -> Result<bool, StateError> {
+    let is_skipped = |record: &AuditRecord| {
+        state.format() >= Format::SESSION_EVENTS
+            && now.since(record.at) < RETRY_PERIOD
+            && is_session_action(&record.act.action)
+    };
+    let (mut after, mut left) = (audit_head(state, tenant)?.records, LOOK_BACK);
+    while after > 0 && left > 0 {
+        after = after.saturating_sub(LOOK_BACK as u64);
+        let page = audit_records(state, tenant, after, LOOK_BACK)?;
+        if page.iter().any(|record| record.act.id == id) {
+            return Ok(true);
+        }
+        let skipped = page.iter().filter(|record| is_skipped(record)).count();
+        left = left.saturating_add(skipped).saturating_sub(LOOK_BACK);
+    }
+    Ok(false)
 }
 
 /// Adds the record of an event that is valid and new.

@@ -78,6 +78,14 @@ const fn name_of(action: SessionAction) -> &'static str {
     }
 }
 
+/// Whether an audit record with this action comes from a session event.
+pub(in crate::shard) fn is_session_action(action: &str) -> bool {
+    use SessionAction::{BreakLock, Delete, Rollback, Undelete};
+    [Delete, Undelete, Rollback, BreakLock]
+        .into_iter()
+        .any(|known| name_of(known) == action)
+}
+
 fn author(actor: &Actor) -> String {
     let key = actor.key.unwrap_or(CONFIGURED_KEY);
     match &actor.member {

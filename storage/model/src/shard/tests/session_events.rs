@@ -145,6 +145,27 @@ fn a_flood_of_deletions_gets_one_record_a_minute_and_hides_no_rollback() {
 }
 
 #[test]
+fn a_grant_that_is_retried_after_a_flood_of_deletions_has_one_record() {
+    let mut ledger = shard();
+    let grant = AuditEvent {
+        id: [1; 16],
+        actor: "operator".to_owned(),
+        action: "key.make".to_owned(),
+        target: "ci".to_owned(),
+    };
+    ledger.apply(Command::Audit(TENANT, grant.clone()));
+    ledger.receive_events(
+        (1..=300)
+            .map(|number| action(number, SessionAction::Delete))
+            .collect(),
+    );
+    assert_eq!(
+        ledger.apply(Command::Audit(TENANT, grant)),
+        Outcome::Done { changed: 0 }
+    );
+}
+
+#[test]
 fn the_erasure_of_a_live_session_is_an_event_since_format_15() {
     for (format, count) in [(Format(14), 0), (Format::SESSION_EVENTS, 1)] {
         let mut shard = Shard { format, ..shard() };
