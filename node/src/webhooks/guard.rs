@@ -16,7 +16,7 @@ use url::{Host, Url};
 
 use super::public::is_public;
 
-/// Most lookups at once, with those that have timed out: the system's resolver cannot be cancelled.
+/// Most lookups of one purpose at once, with those that have timed out: the system's resolver cannot be cancelled.
 const MAX_LOOKUPS: usize = 1024;
 /// Time limit for a lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(2500);
@@ -29,7 +29,7 @@ pub(super) enum Refusal {
          its range to `webhooks.allow`"
     )]
     NotPublic,
-    #[error("The host of `url` was not found in the DNS: check its spelling")]
+    #[error("The host of `url` was not found in the DNS: check its spelling, or try again")]
     NotResolved,
 }
 
@@ -38,6 +38,8 @@ pub(super) enum Refusal {
 pub(crate) struct AddressGuard {
     allowed: Arc<[AddressRange]>,
     lookups: Arc<Semaphore>,
+    /// Lookups for registrations. A tenant can begin thousands at once, which must not stop the events of others.
+    registrations: Arc<Semaphore>,
 }
 
 impl AddressGuard {
@@ -45,6 +47,7 @@ impl AddressGuard {
         Self {
             allowed: allowed.into(),
             lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)),
+            registrations: Arc::new(Semaphore::new(MAX_LOOKUPS)),
         }
     }
 
@@ -69,8 +72,12 @@ impl AddressGuard {
     }
 
     /// The addresses of a name that may be called; at least one.
-    async fn addresses(&self, name: String) -> Result<Vec<SocketAddr>, Refusal> {
-        let found = tokio::time::timeout(LOOKUP_TIMEOUT, self.look_up(name)).await;
+    async fn addresses(
+        &self,
+        name: String,
+        permits: &Arc<Semaphore>,
+    ) -> Result<Vec<SocketAddr>, Refusal> {
+        let found = tokio::time::timeout(LOOKUP_TIMEOUT, Self::look_up(name, permits)).await;
         let mut addresses = found.ok().flatten().ok_or(Refusal::NotResolved)?;
         addresses.retain(|address| self.permits(address.ip()));
         if addresses.is_empty() {
@@ -80,8 +87,8 @@ impl AddressGuard {
     }
 
     /// Asks on a thread of its own. On the runtime's blocking threads, a slow name server would hold up the storage.
-    async fn look_up(&self, name: String) -> Option<Vec<SocketAddr>> {
-        let permit = Arc::clone(&self.lookups).acquire_owned().await.ok()?;
+    async fn look_up(name: String, permits: &Arc<Semaphore>) -> Option<Vec<SocketAddr>> {
+        let permit = Arc::clone(permits).acquire_owned().await.ok()?;
         let (sender, receiver) = oneshot::channel();
         let ask = move || {
             drop(sender.send((name, 0).to_socket_addrs()));
@@ -99,8 +106,12 @@ impl Resolve for AddressGuard {
     fn resolve(&self, name: Name) -> Resolving {
         let guard = self.clone();
         Box::pin(async move {
-            let addresses: Addrs =
-                Box::new(guard.addresses(name.as_str().to_owned()).await?.into_iter());
+            let addresses: Addrs = Box::new(
+                guard
+                    .addresses(name.as_str().to_owned(), &guard.lookups)
+                    .await?
+                    .into_iter(),
+            );
             Ok(addresses)
         })
     }
@@ -111,9 +122,27 @@ impl AddressCheck for AddressGuard {
     async fn check(&self, url: &str) -> Result<(), String> {
         let url = Url::parse(url).map_err(|error| format!("`url` is invalid: {error}"))?;
         let checked = match url.domain() {
-            Some(name) => self.addresses(name.to_owned()).await.map(drop),
+            Some(name) => self
+                .addresses(name.to_owned(), &self.registrations)
+                .await
+                .map(drop),
             None => self.check_literal(&url),
         };
         checked.map_err(|refusal| refusal.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn deliveries_resolve_names_while_registrations_have_no_lookup_left() {
+        let guard = AddressGuard::new(&["127.0.0.1".to_owned().try_into().unwrap()]);
+        guard.registrations.close();
+        let refusal = Refusal::NotResolved.to_string();
+        assert_eq!(guard.check("http://localhost/").await, Err(refusal));
+        let mut found = guard.resolve("localhost".parse().unwrap()).await.unwrap();
+        assert!(found.next().unwrap().ip().is_loopback());
     }
 }
