@@ -62,7 +62,12 @@ impl EventRelay {
         let (mut busy, mut waiting) = (BTreeSet::<Route>::new(), Vec::<Route>::new());
         while let Some(turn) = rounds.next_or(next_ended(&mut under_way)).await {
             match turn {
-                Turn::Round => waiting = self.routes().unwrap_or_default(),
+                Turn::Round => {
+                    // Routes that have had no turn stay in front, or the first tenants could take all turns.
+                    let known: BTreeSet<Route> = waiting.iter().copied().collect();
+                    let found = self.routes().unwrap_or_default();
+                    waiting.extend(found.into_iter().filter(|route| !known.contains(route)));
+                }
                 Turn::Event(route) => {
                     busy.remove(&route);
                 }
