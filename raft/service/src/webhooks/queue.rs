@@ -216,7 +216,7 @@ impl WebhookQueue {
     }
 
     /// The events to send to an endpoint. One whose session's shard does not answer is postponed instead, so that it
-    /// holds up no other.
+    /// holds up no other. If that lasts, it is sent without its details.
     pub fn deliveries<'a>(&'a self, due: &'a DueEndpoint) -> BoxFuture<'a, Vec<DueDelivery>> {
         Box::pin(async move {
             let mut opening = Vec::new();
@@ -227,16 +227,15 @@ impl WebhookQueue {
             let (mut ready, mut postponed) = (Vec::new(), Vec::new());
             for ((place, delivery), details) in due.batch.iter().zip(opened) {
                 let place = *place;
-                match details {
-                    Ok(details) => ready.push(DueDelivery {
+                if details.is_err() && delivery.waits_for_details() {
+                    let result = AttemptResult::NotSent;
+                    postponed.push(Attempt { place, result });
+                } else {
+                    ready.push(DueDelivery {
                         place,
                         event: delivery.event.clone(),
-                        details,
-                    }),
-                    Err(_unanswered) => postponed.push(Attempt {
-                        place,
-                        result: AttemptResult::NotSent,
-                    }),
+                        details: details.unwrap_or_default(),
+                    });
                 }
             }
             if let Err(error) = self.record(due.key, postponed).await {

@@ -167,6 +167,37 @@ fn a_full_queue_counts_what_it_drops_and_deletions_leave_room_for_logins() {
 }
 
 #[test]
+fn alerts_pass_a_backlog_of_deletions_in_their_own_order() {
+    let mut ledger = Ledger::with_events(1);
+    for (kind, count) in [
+        (WebhookKind::SessionDeleted, 99),
+        (WebhookKind::NeedsLogin, 2),
+    ] {
+        ledger.0.now = ledger.0.now.plus(Duration::from_secs(1));
+        ledger.enqueue(kind, count);
+    }
+    let first = ledger.queue().first(&ledger.0.state, 4).unwrap();
+    let numbers: Vec<_> = first.iter().map(|(place, _)| place.number).collect();
+    assert_eq!(numbers, [1, 101, 102, 2]);
+    ledger.send_for(Duration::ZERO, |_| 204);
+    assert_eq!(ledger.counts(), [0, 102, 0, 0]);
+}
+
+#[test]
+fn a_silent_shard_pauses_no_endpoint_and_its_event_waits_for_ten_minutes() {
+    let mut ledger = Ledger::with_events(1);
+    let first = |ledger: &Ledger| ledger.queue().first(&ledger.0.state, 1).unwrap().remove(0);
+    for (minutes, waits) in [(0, true), (9, true), (10, false)] {
+        ledger.0.now = START.plus(Duration::from_mins(minutes));
+        let (place, result) = (first(&ledger).0, AttemptResult::NotSent);
+        ledger.step(WebhookStep::Record(ID, vec![Attempt { place, result }]));
+        assert_eq!(first(&ledger).1.waits_for_details(), waits);
+    }
+    ledger.enqueue(WebhookKind::NeedsLogin, 1);
+    assert_eq!(ledger.queue().next_due(), Some(ledger.0.now));
+}
+
+#[test]
 fn a_removed_endpoint_leaves_no_rows_and_no_backup_brings_it_back() {
     let mut ledger = Ledger::with_events(600);
     ledger.send_for(Duration::ZERO, |number| if number < 9 { 200 } else { 503 });

@@ -16,6 +16,8 @@ const QUICK_DELAY: Duration = Duration::from_secs(15);
 /// Later, the delay is the event's age divided by this, up to [`MAX_DELAY`].
 const AGE_PER_DELAY: u32 = 8;
 const MAX_DELAY: Duration = Duration::from_hours(1);
+/// For how long after its first attempt an event waits for the shard that can open its details.
+const DETAILS_PERIOD: Duration = Duration::from_mins(10);
 
 /// How an attempt ended. It has no text, so nothing of a URL or an answer is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -75,6 +77,12 @@ pub struct Delivery {
 tagged_fields!(Delivery { 1: event, 2: since } optional { 3: attempts, 4: last });
 
 impl Delivery {
+    /// Whether it is postponed if its details cannot be opened. Otherwise it is sent without them.
+    #[must_use]
+    pub fn waits_for_details(&self) -> bool {
+        !matches!(self.last, Some((at, AttemptResult::NotSent)) if at.since(self.since) >= DETAILS_PERIOD)
+    }
+
     pub(super) fn is_over(&self, now: UnixMillis) -> bool {
         now.since(self.since) >= RETRY_PERIOD
     }

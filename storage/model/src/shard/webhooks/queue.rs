@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::delivery::doubled;
-use super::{Attempt, Delivery, DeliveryReport, Place, WebhookEvent};
+use super::{Attempt, AttemptResult, Delivery, DeliveryReport, Place, WebhookEvent};
 use crate::codec;
 use crate::id::TenantId;
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
@@ -149,10 +149,16 @@ impl Queue {
             attempts: 0,
             last: None,
         };
+        // A login that needs a person must not wait for thousands of deletions.
+        let due = if self.pending > 0 && event.kind != WebhookKind::SessionDeleted {
+            self.first_due.min(now)
+        } else {
+            now
+        };
         self.put(
             state,
             Place {
-                due: now,
+                due,
                 number: self.added,
             },
             &delivery,
@@ -179,12 +185,12 @@ impl Queue {
         attempts: &[Attempt],
         now: UnixMillis,
     ) -> Result<(), StateError> {
-        let (mut ended, mut is_new) = (Vec::new(), false);
+        let (mut ended, mut was_called) = (Vec::new(), false);
         for &Attempt { place, result } in attempts {
             let Some(mut delivery): Option<Delivery> = state::load(state, &self.key(place))? else {
                 continue;
             };
-            is_new = true;
+            was_called |= result != AttemptResult::NotSent;
             self.remove(state, place);
             if delivery.attempts == 0 {
                 delivery.since = now;
@@ -204,7 +210,7 @@ impl Queue {
         }
         if attempts.iter().any(|attempt| attempt.result.is_success()) {
             (self.failed_batches, self.backoff_until) = (0, UnixMillis(0));
-        } else if is_new {
+        } else if was_called {
             ended.extend(self.back_off(state, now)?);
         }
         if let Some((place, _)) = self.first(state, 1)?.first() {
