@@ -9,8 +9,8 @@ use reqwest::{Client, ClientBuilder, RequestBuilder, Response, redirect};
 
 /// Time limit for one request, up to the head of its answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for connecting.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time limit for connecting, with the lookup of the name.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Completes a client.
 pub(crate) fn build(builder: ClientBuilder) -> Result<Client, Problem> {

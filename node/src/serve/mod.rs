@@ -116,7 +116,7 @@ impl Node {
         )
         .await
         .map_err(gateway_problem)?;
-        let guard = AddressGuard::new(&config.webhooks.allow);
+        let guard = AddressGuard::new(config.webhooks.clone());
         gateway.set_address_check(Arc::new(guard.clone()));
         service.set_allowances(gateway.allowances());
         let addresses = gateway.addresses();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use environment::config::AddressRange;
+use environment::config::{AddressRange, WebhooksConfig};
 use gateway::webhooks::AddressCheck;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use tokio::sync::{Semaphore, oneshot};
@@ -18,8 +18,8 @@ use super::public::is_public;
 
 /// Most lookups of one purpose at once, with those that have timed out: the system's resolver cannot be cancelled.
 const MAX_LOOKUPS: usize = 1024;
-/// Time limit for a lookup.
-const LOOKUP_TIMEOUT: Duration = Duration::from_millis(2500);
+/// Time limit for a lookup. The system's resolver asks a second name server after 5 s.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Why a URL is not called. The texts name no address, because a tenant reads them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,27 +36,28 @@ pub(super) enum Refusal {
 /// Resolves names, and refuses addresses that are neither public nor allowed.
 #[derive(Clone, Debug)]
 pub(crate) struct AddressGuard {
-    allowed: Arc<[AddressRange]>,
+    config: Arc<WebhooksConfig>,
     lookups: Arc<Semaphore>,
     /// Lookups for registrations. A tenant can begin thousands at once, which must not stop the events of others.
     registrations: Arc<Semaphore>,
 }
 
 impl AddressGuard {
-    pub(crate) fn new(allowed: &[AddressRange]) -> Self {
+    pub(crate) fn new(config: WebhooksConfig) -> Self {
         Self {
-            allowed: allowed.into(),
+            config: Arc::new(config),
             lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)),
             registrations: Arc::new(Semaphore::new(MAX_LOOKUPS)),
         }
     }
 
     fn permits(&self, address: IpAddr) -> bool {
-        is_public(address)
-            || self
-                .allowed
+        let is_in = |ranges: &[AddressRange]| {
+            ranges
                 .iter()
                 .any(|range| range.contains(address.to_canonical()))
+        };
+        (is_public(address) || is_in(&self.config.allow)) && !is_in(&self.config.deny)
     }
 
     /// Refuses a URL whose host is an address that may not be called. A name passes.
@@ -138,11 +139,22 @@ mod tests {
 
     #[tokio::test]
     async fn deliveries_resolve_names_while_registrations_have_no_lookup_left() {
-        let guard = AddressGuard::new(&["127.0.0.1".to_owned().try_into().unwrap()]);
+        let guard = AddressGuard::new(toml::from_str("allow = ['127.0.0.1']").unwrap());
         guard.registrations.close();
         let refusal = Refusal::NotResolved.to_string();
         assert_eq!(guard.check("http://localhost/").await, Err(refusal));
         let mut found = guard.resolve("localhost".parse().unwrap()).await.unwrap();
         assert!(found.next().unwrap().ip().is_loopback());
+    }
+
+    #[test]
+    fn a_denied_address_is_refused_even_if_it_is_public_or_allowed() {
+        let config = "allow = ['127.0.0.0/8']\ndeny = ['127.0.0.1', '11.0.0.0/24']";
+        let guard = AddressGuard::new(toml::from_str(config).unwrap());
+        let addresses = ["127.0.0.1", "::ffff:11.0.0.1", "127.0.0.2", "11.0.1.1"];
+        assert_eq!(
+            addresses.map(|address| guard.permits(address.parse().unwrap())),
+            [false, false, true, true]
+        );
     }
 }

@@ -84,7 +84,10 @@ mod tests {
     use super::*;
 
     fn client_allowing(range: &str) -> GuardedClient {
-        GuardedClient::new(AddressGuard::new(&[range.to_owned().try_into().unwrap()])).unwrap()
+        GuardedClient::new(AddressGuard::new(
+            toml::from_str(&format!("allow = ['{range}']")).unwrap(),
+        ))
+        .unwrap()
     }
 
     async fn post(client: &GuardedClient, url: &str) -> AttemptResult {

@@ -12,6 +12,8 @@ pub struct WebhooksConfig {
     /// Private, loopback or link-local addresses that every tenant's webhooks may call, as in
     /// `["10.20.0.0/16", "127.0.0.1"]`. Default: only public addresses.
     pub allow: Vec<AddressRange>,
+    /// Addresses that no webhook may call, even if they are public or in `webhooks.allow`: the operator's own.
+    pub deny: Vec<AddressRange>,
 }
 
 /// One IP address, or a range in CIDR notation.
