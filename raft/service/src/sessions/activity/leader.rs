@@ -1,5 +1,6 @@
 //! The leader's side: takes reports, stores the activity of sessions that are due, and shows it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bincode::{Decode, Encode};
@@ -31,6 +32,8 @@ pub(crate) struct ActivityLeader {
     node: Arc<LocalNode>,
     leases: Arc<Leases>,
     pub(super) received: Mutex<Received>,
+    /// A shard takes one hand-over at a time. Those of several nodes would each propose to store the same sessions.
+    turns: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 /// What one hand-over stores.
@@ -78,6 +81,7 @@ impl ActivityLeader {
             node: Arc::clone(&core.node),
             leases: Arc::clone(&core.leases),
             received: Mutex::new(Received::new(MAX_RECEIVED_BYTES)),
+            turns: Mutex::default(),
         }
     }
 
@@ -141,9 +145,13 @@ impl GroupQuery for HandOver {
     async fn answer(
         &self,
         leader: &ActivityLeader,
-        at: Queried<'_>,
+        mut at: Queried<'_>,
     ) -> Result<Self::Answer, TryError> {
+        let turn = Arc::clone(leader.turns.lock().entry(at.group.id()).or_default());
+        // Each holder ends by its own deadline.
+        let _turn = turn.lock().await;
         check_leads(&at)?;
+        at.view = View::of(at.group)?;
         let (mut batch, mut verdicts) = (Batch::default(), Vec::new());
         for report in &self.0 {
             // A session that is damaged or arriving does not hold up the others.

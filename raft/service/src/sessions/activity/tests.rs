@@ -115,7 +115,8 @@ async fn the_uses_at_all_nodes_are_stored_once_a_minute_and_an_idle_cluster_does
         region.clock.advance(Duration::from_secs(1));
         cluster.read_at(second % 4 + 1);
         assert_eq!(cluster.reads().await, Ok(second + 1));
-        assert!(cluster.entries() - before <= second / 60);
+        let stores = cluster.entries() - before;
+        assert!(stores <= second / 60, "{stores} in {second} s");
         until_passed(1).await;
     }
     until_passed(200).await;
