@@ -24,9 +24,8 @@ pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
         check_exists(&call.app, &call.caller, session).await?;
     }
     let key = SessionKey::new(call.caller.tenant, session);
-    let (policy, timeout) = (call.caller.access.policy(), call.deadline(0).time);
-    let scope = call.caller.access.scope.as_ref();
-    let given = by_name(&*call.app.sessions)?.give_name(key, &name, scope, policy, timeout);
+    let (access, timeout) = (&call.caller.access, call.deadline(0).time);
+    let given = by_name(&*call.app.sessions)?.give_name(key, &name, access, timeout);
     given.await?;
     call.note_use(session, UseKind::Write);
     let mut answer = Answer::ok(&Named {

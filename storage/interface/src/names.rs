@@ -9,9 +9,8 @@ use async_trait::async_trait;
 use super::{Failure, ReadReply, ReadRequest, RunPermit, WriteReply, WriteRequest};
 use model::id::{SessionId, SessionKey, TenantId, Version};
 use model::name::SessionName;
-use model::scope::KeyScope;
 use model::shard::IdempotencyTag;
-use model::tenant::Policy;
+use model::tenant::service::Access;
 
 /// A write to the session that has a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,7 +117,7 @@ pub trait NamedSessions: Send + Sync {
     ) -> Result<SessionId, Failure>;
 
     /// Gives a name to a session that has none. The call can be repeated. The caller must have checked that the client
-    /// may change the session. `scope`: the sessions to which the client's API key is limited.
+    /// may change the session.
     ///
     /// # Errors
     /// See [`Failure`]; [`Refused::NameTaken`](super::Refused::NameTaken) and
@@ -127,8 +126,7 @@ pub trait NamedSessions: Send + Sync {
         &self,
         key: SessionKey,
         name: &SessionName,
-        scope: Option<&KeyScope>,
-        policy: Policy,
+        access: &Access,
         timeout: Duration,
     ) -> Result<(), Failure>;
 }

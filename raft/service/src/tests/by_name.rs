@@ -20,6 +20,11 @@ use crate::testing::{CallFault, Fault};
 
 const LIMIT: Duration = Duration::from_secs(5);
 
+fn owner(key: SessionKey) -> model::tenant::service::Access {
+    use model::tenant::{KeyId, Role, service::Access};
+    Access::unlimited(key.tenant, KeyId([1; 8]), Role::Owner)
+}
+
 fn github() -> SessionName {
     "github".parse().unwrap()
 }
@@ -73,9 +78,7 @@ async fn undelete(region: &FakeRegion, session: SessionId) -> Version {
 async fn give(region: &FakeRegion, session: SessionId, name: &str) -> Result<(), Failure> {
     let (key, name) = (SessionKey::new(TENANT, session), name.parse().unwrap());
     let service = region.service(2);
-    service
-        .give_name(key, &name, None, Policy::default(), LIMIT)
-        .await
+    service.give_name(key, &name, &owner(key), LIMIT).await
 }
 
 fn bindings(region: &FakeRegion) -> usize {
@@ -444,9 +447,7 @@ async fn names_wait_for_the_upgrade() {
         Failure::Upgrading
     );
     let (key, service) = (SessionKey::new(TENANT, session), region.service(1));
-    let given = service
-        .give_name(key, &github(), None, Policy::default(), LIMIT)
-        .await;
+    let given = service.give_name(key, &github(), &owner(key), LIMIT).await;
     assert_eq!(given, Err(Failure::Upgrading));
 }
 

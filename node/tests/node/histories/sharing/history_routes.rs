@@ -132,3 +132,19 @@ async fn the_first_version_that_a_key_may_read_is_compared_with_nothing() {
         json!({"version": "1.2", "since": null, "skipsVersions": true, "truncated": false, "sites": {}})
     );
 }
+
+#[tokio::test]
+async fn the_version_that_names_a_session_has_its_writer() {
+    let (owner, _) = Agent::start().await;
+    let made = owner.send("POST ", login("s1", "m1")).await;
+    let naming = format!("PUT {}/name", made.text("id"));
+    owner
+        .send(&naming, json!({"name": "late"}))
+        .await
+        .with_status(200);
+    let current = &owner.ask("GET @late/revisions").await.body["current"];
+    assert_eq!(
+        json!([current["version"], current["by"]["name"]]),
+        json!(["1.2", "k"])
+    );
+}

@@ -63,6 +63,8 @@ impl Agent {
         let served = Arc::new(Served::start().await);
         let tenant = json!({"name": "acme", "plan": "payg"});
         served.operate(Method::POST, "tenants", &tenant).await;
+        let change = json!({"retention": {"revisions": 5}});
+        served.operate(Method::PATCH, "tenants/acme", &change).await;
         let keyless = Self {
             served,
             key: String::new(),

@@ -42,9 +42,9 @@ use interface::{
 };
 use model::id::{SessionId, SessionKey, TenantId};
 use model::name::SessionName;
-use model::scope::KeyScope;
 use model::shard::IdempotencyTag;
 use model::tenant::Policy;
+use model::tenant::service::Access;
 
 use crate::Service;
 use crate::core_parts::Core;
@@ -158,14 +158,13 @@ impl NamedSessions for Service {
         &self,
         key: SessionKey,
         name: &SessionName,
-        scope: Option<&KeyScope>,
-        policy: Policy,
+        access: &Access,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let deadline = deadline_in(timeout);
         self.parts
             .names
-            .give_name(key, name, scope, policy, deadline)
+            .give_name(key, name, access, deadline)
             .await
     }
 }

@@ -2,15 +2,16 @@
 //!
 //! Guarantee: a naming that fails with a known outcome leaves the name free, and no save by the name reaches its session.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use interface::{Failure, NameState, NoPermit, Refused, WriteRequest};
 use model::format::Format;
 use model::id::{SessionId, SessionKey, Version};
 use model::name::SessionName;
-use model::scope::KeyScope;
 use model::shard::{BindingBasis, NameBinding};
 use model::tenant::Policy;
+use model::tenant::service::Access;
 use tokio::time::Instant;
 
 use super::Names;
@@ -28,8 +29,8 @@ struct Naming<'a> {
     key: SessionKey,
     name: &'a SessionName,
     action: NameAction,
-    /// The sessions to which the client's API key is limited.
-    scope: Option<&'a KeyScope>,
+    /// The client's API key, if a client has asked.
+    access: Option<&'a Access>,
     policy: Policy,
     deadline: Instant,
     /// The binding that it has stored for a session without a name.
@@ -42,12 +43,11 @@ impl Names {
         &self,
         key: SessionKey,
         name: &SessionName,
-        scope: Option<&KeyScope>,
-        policy: Policy,
+        access: &Access,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let mut naming = Naming::new(self, key, name, policy, deadline);
-        naming.scope = scope;
+        let mut naming = Naming::new(self, key, name, access.policy(), deadline);
+        naming.access = Some(access);
         naming.run().await
     }
 
@@ -84,7 +84,7 @@ impl<'a> Naming<'a> {
             key,
             name,
             action: NameAction::Give(name.clone()),
-            scope: None,
+            access: None,
             policy,
             deadline,
             claim: None,
@@ -122,11 +122,12 @@ impl<'a> Naming<'a> {
         let mut binding = unbound(key.session);
         let mut state = names.inspect(key.tenant, &binding, deadline).await?;
         loop {
-            let request = WriteRequest {
+            let mut request = WriteRequest {
                 policy: self.policy,
-                scope: self.scope.cloned(),
+                scope: self.access.and_then(|access| access.scope.clone()),
                 ..names.empty_write(key, deadline)
             };
+            request.options.by = self.access.map(|access| Arc::clone(&access.actor));
             let is_named = match state {
                 NameState::Named(own, _) if own != *self.name => {
                     return Err(Refused::AlreadyNamed.into());
