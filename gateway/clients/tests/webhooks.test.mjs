@@ -87,7 +87,7 @@ describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
   it('gets each event, while nodes are killed and it fails for a minute', async (t) => {
     await call('PATCH', 'tenant', { alertsMicroDollars: [20_000] });
     await call('POST', `webhooks/${endpoint.id}/test`);
-    const expected = ['webhook.test', 'dev.psp.usage.mark', 'dev.psp.invoice.closed'];
+    const expected = ['webhook.test', 'usage.mark', 'invoice.closed'];
     const recovery = performance.now() + 60_000;
     let round = 0;
     for (let last = Infinity; round < last; round++) {

@@ -43,6 +43,7 @@ async fn no_change_ignores_a_malformed_token_or_a_list_of_sites() {
         let body = match route.operation.id {
             "configureSite" => json!({"site": "a.test"}),
             "reportHealth" => json!({"site": "a.test", "status": "ok"}),
+            _ if path.ends_with("/rollback") => json!({"to": "1.1"}),
             _ => json!({}),
         };
         for token in ["", "undefined"] {

@@ -31,6 +31,7 @@ pspd session ls
 pspd session ls --tag ci --limit 1000 -o json
 pspd session ls --site github.com --health needs_login
 pspd session status github
+pspd session activity github
 pspd session history github
 pspd session history github --changes 1.8
 pspd session rollback github --to last-good

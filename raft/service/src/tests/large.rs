@@ -138,12 +138,10 @@ async fn writes_that_fail_give_their_chunks_back() {
         region.group(session).slow_chunks(Duration::from_millis(50));
         let request = write(&region, session, WriteOp::Put(noise(4 << 20)));
         let service = region.service(1);
-        let gone = tokio::time::timeout(
-            Duration::from_millis(130),
-            service.write(request, &NoPermit),
-        );
-        assert!(gone.await.is_err());
-        assert!(chunks(&region, session).1 > 0);
+        tokio::select! {
+            () = until(|| chunks(&region, session).1 > 0) => {}
+            _end = service.write(request, &NoPermit) => panic!("the write has ended before its client left"),
+        }
         until(|| chunks(&region, session).1 == 0).await;
     };
     tokio::select! {

@@ -69,7 +69,7 @@ pub struct Content {
     pub body: Body,
     /// Length of the document's sections before compression, in bytes.
     pub plain_bytes: u64,
-    /// The sealed note of the version: who made it, and what it changed. Since format 15.
+    /// The sealed note of the version: its writer, and what it changed. Since format 15.
     pub note: Added<Option<Blob>>,
     /// When the session expires, if ever.
     pub expires: Option<UnixMillis>,

@@ -200,9 +200,11 @@ async fn a_document_in_chunks_is_restored_by_the_write_that_drops_its_version() 
     blake3::Hasher::new().finalize_xof().fill(&mut noise);
     let large = hex::encode(noise);
     for value in [large.as_str(), "two", "three"] {
-        shop.of_ann(WriteOp::Put(blob(&format!(r#"{{"extra":"{value}"}}"#))))
-            .ok()
-            .await;
+        shop.of_ann(WriteOp::Put(blob(&format!(
+            r#"{{"cookies":[],"extra":"{value}"}}"#
+        ))))
+        .ok()
+        .await;
     }
     shop.back_to(1).ok().await;
     assert!(shop.load().await.unwrap().contains(&large));
