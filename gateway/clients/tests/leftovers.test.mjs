@@ -13,7 +13,7 @@ import { run } from './support/programs.mjs';
 const executablePath = process.env.CHROMIUM;
 const [USUAL, UNUSUAL] = ['https://www.shop.example', 'https://app.shop.example:8443'];
 const EMPTY = { contentType: 'text/html', body: '<link rel=icon href=data:,>' };
-const UNCHECKED = /has been used.*new context or profile/;
+const UNCHECKED = /been used.*new context or profile/;
 const PYTHON = `
 import sys
 from playwright.sync_api import sync_playwright
@@ -94,6 +94,10 @@ describe('a restore', { skip: !process.env.RARE }, () => {
     test(`in ${name} warns of a restarted profile with a cookie`, async (t) => {
       const cookie = { name: 'sid', value: 'bob', domain: '.shop.example', expires: Date.now() / 1000 + 3600 };
       assert.match(await restore((await restarted(t, UNUSUAL, [cookie])).wsEndpoint(), 'context'), UNCHECKED);
+    });
+
+    test(`in ${name} warns of a restarted profile with storage on an unusual origin`, async (t) => {
+      assert.match(await restore((await restarted(t, UNUSUAL, [])).wsEndpoint(), 'address'), UNCHECKED);
     });
 
     test(`in ${name} warns of a restarted profile with storage alone`, async (t) => {

@@ -49,6 +49,15 @@ async function isUsed(context: BrowserContext): Promise<boolean> {
   return (counts?.histograms ?? []).some(({ buckets }) => buckets.some(({ low }) => WEB_SCHEMES.includes(low)));
 }
 
+/** Whether the profile may be from an earlier run. Chromium's headless shell lacks these counts of its start. */
+async function mayBeRestarted(context: BrowserContext): Promise<boolean> {
+  const count = (query: string) => askBrowser(context, (session) => session.send('Browser.getHistograms', { query }));
+  const sites = await count('ContentSettings.RegularProfile.Exceptions.site-engagement');
+  if (!sites) return false;
+  // A killed browser may not have written its settings.
+  return sites.histograms[0]?.sum !== 0 || Boolean((await count('History.DatabaseVersion'))?.histograms.length);
+}
+
 /** Whether the login may be in the browser's default context. Of each other one, Playwright has seen all origins. */
 async function isInProfile({ context, attached }: Target, saved: StorageState): Promise<boolean> {
   if (attached) return true;
@@ -76,8 +85,8 @@ async function leftovers(target: Target, saved: StorageState, known: string[], w
     // Only Chromium tells a tab's history.
     const visited = [...(await visitedOrigins(context).catch(() => openOrigins(context)))];
     isUnchecked = saved.cookies.length > 0 && (wasUsed || visited.length > 0);
-    // A profile that has lost its cookies in a restart looks new.
     const guesses = isUnchecked ? [] : usualOrigins(saved).filter(isKept).slice(0, MAX_GUESSES);
+    isUnchecked ||= saved.cookies.length > 0 && (await mayBeRestarted(context));
     await announceOrigins(context, new Set([...known, ...visited, ...guesses].filter(isKept)));
   } else if (saved.origins.length > 0 || 'credentials' in saved) {
     // Playwright has just forgotten the origins without storage, where open tabs can still write.
@@ -86,12 +95,13 @@ async function leftovers(target: Target, saved: StorageState, known: string[], w
   const stored = (await context.storageState({ indexedDB: true })).origins.map(({ origin }) => origin);
   const kept = [...new Set([...stored, ...(await tabOriginsWith(context, saved, HAS_STORAGE))])].filter(isKept);
   const tabs = await tabOriginsWith(context, saved, 'sessionStorage.length > 0');
+  const used = wasUsed ? 'has been used' : 'may have been used';
   const risk = "which may be another user's. To change users,";
   return [
     ...kept.map((origin) =>
       `The browser keeps the localStorage or IndexedDB of ${origin}, ${risk} use a new context or profile.`),
     ...tabs.map((origin) => `An open tab keeps the sessionStorage of ${origin}, ${risk} use a new tab.`),
-    ...(isUnchecked && kept.length === 0 ? [`The login is in a browser that has been used, which ${UNCHECKED}`] : []),
+    ...(isUnchecked && kept.length === 0 ? [`The login is in a browser that ${used}, which ${UNCHECKED}`] : []),
   ];
 }
 

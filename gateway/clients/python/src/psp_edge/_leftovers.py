@@ -6,6 +6,7 @@ a used profile always gets a warning.
 
 import re
 from contextlib import suppress
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -62,6 +63,18 @@ async def _is_used(context: Any) -> bool:
     )
 
 
+async def _may_be_restarted(context: Any) -> bool:
+    """Whether the profile may be from an earlier run. Chromium's headless shell lacks these counts of its start."""
+    count = partial(_ask_browser, context, "Browser.getHistograms")
+    sites = await count(query="ContentSettings.RegularProfile.Exceptions.site-engagement")
+    if sites is None:
+        return False
+    if not sites["histograms"] or sites["histograms"][0]["sum"]:
+        return True
+    # A killed browser may not have written its settings.
+    return bool((await count(query="History.DatabaseVersion"))["histograms"])
+
+
 async def _is_in_profile(target: Target, saved: State) -> bool:
     """Whether the login may be in the browser's default context. Of each other one, Playwright has seen all origins."""
     if target.attached:
@@ -108,8 +121,8 @@ async def _leftovers(target: Target, saved: State, known: list[str], was_used: b
         with suppress(Exception):
             visited = origins_of(await visited_urls(context))
         is_unchecked = bool(saved["cookies"] and (was_used or visited))
-        # A profile that has lost its cookies in a restart looks new.
         guesses = [] if is_unchecked else kept(_usual_origins(saved))[:_MAX_GUESSES]
+        is_unchecked = is_unchecked or bool(saved["cookies"] and await _may_be_restarted(context))
         await announce_origins(context, kept(known + visited + guesses))
     elif replaced or "credentials" in saved:
         # Playwright has just forgotten the origins without storage, where open tabs can still write.
@@ -123,7 +136,8 @@ async def _leftovers(target: Target, saved: State, known: list[str], was_used: b
         for origin in found
     ] + [f"An open tab keeps the sessionStorage of {origin}, {risk} use a new tab." for origin in tabs]
     if is_unchecked and not found:
-        warnings.append(f"The login is in a browser that has been used, which {_UNCHECKED}")
+        used = "has been used" if was_used else "may have been used"
+        warnings.append(f"The login is in a browser that {used}, which {_UNCHECKED}")
     return warnings
 
 
