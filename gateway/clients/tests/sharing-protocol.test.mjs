@@ -315,3 +315,62 @@ test('a save inside `lock` does not hide a refresh that has got no answer', asyn
   assert.deepEqual(site.codes, Array(3).fill('refresh_interrupted'));
   assert.deepEqual([site.other.kept, await health()], [[], 'needs_login']);
 });
+
+test('an exclusive agent cannot save over its own failed refresh', async () => {
+  const { name, site, use, health } = await loggedIn();
+  site.answer = () => 'unknown';
+  await assert.rejects(use(async (page) => {
+    await page.refresh();
+    page.set({ cart: 'tea' });
+    site.code = await psp.save(name, page.state).catch(({ code }) => code);
+  }, { exclusive: true }), /may be spent/);
+  assert.deepEqual([site.code, await health()], ['refresh_interrupted', 'needs_login']);
+});
+
+test('an exclusive agent without `login` that dies leaves no spent token, also after its own save', async () => {
+  for (const saves of [false, true]) {
+    const { name, use, http } = await loggedIn();
+    await assert.rejects(use(async (page) => {
+      page.set({ refresh: 'second' });
+      if (saves) await psp.save(name, page.state);
+      await http('/lock?force=true', 'DELETE');
+    }, { exclusive: true }), { code: 'lock_lost' });
+    await assert.rejects(use(() => undefined, { exclusive: true }), /may be spent/);
+  }
+});
+
+test('an exclusive agent saves a rotation that follows its own save', async () => {
+  const { name, use, stored } = await loggedIn();
+  await use(async (page) => {
+    page.set({ refresh: 'second' });
+    await psp.save(name, page.state);
+    page.set({ refresh: 'third' });
+  }, { exclusive: true });
+  assert.match(await stored(), /third/);
+});
+
+test('an exclusive agent whose `check` is false keeps a token that has not changed', async () => {
+  const { use } = await loggedIn();
+  const options = { exclusive: true, check: scripted };
+  await assert.rejects(use(assert.fail, { ...options, script: () => ({ isLoggedIn: () => false }) }), /returned false/);
+  await use((page) => Object.assign(page, { isLoggedIn: () => false }).set({ cart: 'tea' }), options);
+  await use(() => undefined, options);
+});
+
+test('a hidden token is not sent twice under a plain name, or after its answer is dropped', async () => {
+  for (const [field, later] of [['token', 0], ['refresh', 10]]) {
+    const { site, use } = await loggedIn(storage({ sealed: base64(FIRST) }));
+    const script = () => ({ field, token: () => FIRST });
+    await use(refresh, { script });
+    for (let count = 0; count < later; count++) await use(refresh);
+    await use(refresh, { script, login: scripted });
+    assert.deepEqual([site.seen.lastIndexOf(FIRST), site.logins], [0, later ? 1 : 0]);
+  }
+});
+
+test('a hidden token that cannot be recognized warns', async () => {
+  const [{ use }, warnings] = [await loggedIn(storage({ sealed: base64(FIRST) })), []];
+  const script = (page) => ({ field: 'ticket', token: () => FIRST, store: () => page.set({ log: randomUUID() }) });
+  await use(refresh, { script, by: client((it) => warnings.push(it)) });
+  assert.match(warnings.join(), /encrypt.*`exclusive`/);
+});

@@ -144,6 +144,7 @@ export class PSP {
     });
     const { id, warnings, kept } = members(answer.text);
     if (typeof id !== 'string') throw unexpected(answer.node, answer.status);
+    await this.#sharing.noteSave(name);
     const created = answer.status === 201;
     const saved = { id, created, etag: etagOf(answer), kept: strings(kept) };
     return { ...saved, warnings: this.#warn(name, [...lost, ...strings(warnings)]) };

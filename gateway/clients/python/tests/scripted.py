@@ -30,10 +30,12 @@ class Site:
 
 
 class Request:
+    is_unguarded, redirect = False, None
+
     def __init__(self, page: "Page", host: str) -> None:
         self.page, self.page_host, self.generations = page, host, page.agent.generations()
         self.token = page.token or page.entries["refresh"]
-        self.content = SiteRequest(f"https://{host}/refresh", "POST", {}, f"refresh={self.token}")
+        self.content = SiteRequest(f"https://{host}/refresh", "POST", {}, f"{page.field}={self.token}")
 
     def is_alive(self) -> bool:
         return True
@@ -70,6 +72,7 @@ class Page:
         self.events: list[str] = []
         self.headers: list[tuple[str, str]] = []
         # The page's script, which a test may replace.
+        self.field = "refresh"
         self.token: str | None = None
         self.on_answer: Callable[[], object] = lambda: None
         self.is_logged_in: Callable[[Page], Awaitable[bool]] | None = None

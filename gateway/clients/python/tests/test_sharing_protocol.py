@@ -394,3 +394,51 @@ async def test_a_save_inside_lock_does_not_hide_a_refresh_that_has_got_no_answer
             await psp.save(name, storage(MAIL, refresh="other"), sites=[MAIL])
     assert codes == ["refresh_interrupted"] * 2
     assert "other" in login.stored() and login.status()["refreshState"] == "interrupted"
+
+
+@awaited
+async def test_an_exclusive_agent_cannot_save_over_its_own_failed_refresh(login: Login) -> None:
+    with pytest.raises(NotLoggedInError, match="may be spent"):
+        async with login.use(exclusive=True) as page:
+            with patch("scripted.Request.send", return_value="unknown"):
+                await page.refresh()
+            page.set(cart="tea")
+            await login.psp.save(login.name, page.state)
+    assert login.status()["refreshState"] == "interrupted"
+
+
+@awaited
+async def test_an_exclusive_agent_without_login_has_a_note_also_after_its_own_save(login: Login) -> None:
+    async with login.use(exclusive=True) as page:
+        assert login.status()["refreshState"] == "refreshing"
+        page.set(refresh="second")
+        await login.psp.save(login.name, page.state)
+        assert login.status()["refreshState"] == "refreshing"
+        page.set(refresh="third")
+    assert "third" in login.stored() and login.status()["refreshState"] == "idle"
+
+
+@awaited
+async def test_an_exclusive_agent_whose_check_is_false_keeps_a_token_that_has_not_changed(login: Login) -> None:
+    with pytest.raises(NotLoggedInError, match="returned false"):
+        await login.refresh({"is_logged_in": is_renewed}, exclusive=True, check=scripted)
+    assert login.status()["refreshState"] == "idle"
+
+
+@pytest.mark.parametrize(("field", "later"), [("token", 0), ("refresh", 10)])
+@awaited
+async def test_a_hidden_token_is_sent_once_under_a_plain_name_or_late(login: Login, field: str, later: int) -> None:
+    script = {"field": field, "token": str(uuid.uuid4())}
+    await login.refresh(script)
+    for _ in range(later):
+        await login.refresh()
+    await login.refresh(script, login=scripted)
+    assert (login.site.seen.count(script["token"]), login.site.logins) == (1, bool(later))
+
+
+@awaited
+async def test_a_hidden_token_that_cannot_be_recognized_warns(login: Login) -> None:
+    with pytest.warns(PSPWarning, match="encrypt.*`exclusive`"):
+        async with login.use({"field": "ticket", "token": str(uuid.uuid4())}) as page:
+            page.set = lambda refresh: Page.set(page, log=refresh[::-1])
+            await page.refresh()

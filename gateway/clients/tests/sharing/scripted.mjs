@@ -38,6 +38,7 @@ export class ScriptedDriver {
   }
 
   // The page's script, which a test may replace.
+  field = 'refresh';
   token = () => this.entries.refresh;
   store = ({ refresh }) => refresh && this.set({ refresh });
   isLoggedIn = () => true;
@@ -56,7 +57,8 @@ export class ScriptedDriver {
   refresh(host = SITE) {
     const [url, token] = [`https://${host}/refresh`, this.token()];
     return this.agent.handle({
-      url, method: 'POST', headers: {}, body: `refresh=${token}`, pageHost: host, generations: this.agent.generations(),
+      url, method: 'POST', headers: {}, body: `${this.field}=${token}`, pageHost: host,
+      generations: this.agent.generations(),
       isAlive: () => true,
       advance() {},
       send: async () => this.site.answer(url, token),

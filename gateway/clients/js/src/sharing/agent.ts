@@ -9,7 +9,8 @@ import { Queue } from './queue.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Rotations } from './rotations.js';
 import { changedSites, saveChanges } from './saves.js';
-import { mayLoseLogin } from './tokens.js';
+import { isSame } from './states.js';
+import { keepsLogin, mayLoseLogin } from './tokens.js';
 import { containUnshared } from './unshared.js';
 
 /** Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change. */
@@ -41,6 +42,7 @@ export class Agent implements Interceptor {
     this.#logins = new Logins(parts);
     this.#late = new LatePatterns(parts);
     this.#rotations = new Rotations(parts, this.#logins);
+    if (parts.settings.isExclusive) parts.lock.onSave = () => this.#followSave();
   }
 
   /** Returns what the work returns. */
@@ -154,6 +156,7 @@ export class Agent implements Interceptor {
     await this.#note();
     const refusal = await this.#check();
     if (refusal !== undefined) {
+      await this.#removeUnspentNotes();
       if (copy.doubtful.size > 0 && !settings.hasLogin) {
         const message = `Session "${api.name}" cannot be checked: ${REASONS.turnedAway}. Try again later.`;
         throw new PSPError(message, { code: 'site_failed' });
@@ -212,11 +215,38 @@ export class Agent implements Interceptor {
   async #note(): Promise<void> {
     const { api, lock: { token }, copy, settings } = this.#parts;
     const { home } = this.#logins;
-    if (!settings.isExclusive || !settings.hasLogin || home === undefined || token === undefined) return;
+    if (!settings.isExclusive || !copy.sites.body.id || token === undefined) return;
+    if (home === undefined) {
+      if (this.#isWorking) api.warn('If this agent dies, the next one may send a spent token. Pass `sites` or `url`.');
+      return;
+    }
     const { generation, refreshState } = copy.sites.status(home);
-    if (refreshState !== 'idle') return;
+    if (refreshState !== 'idle' || !copy.has(home)) return;
     copy.sites = await api.beginRefresh(token, home, generation);
     copy.noted.add(home);
+  }
+
+  /** A save by exclusive work raises the generation and removes the note, but the pages go on. */
+  async #followSave(): Promise<void> {
+    const { copy, driver } = this.#parts;
+    // A save inside `login` would wait for itself.
+    if (!this.#isWorking || this.#isSealed || this.#queue.length > 0) return;
+    await this.#serve(async () => {
+      const [state, snapshot] = [await driver.read(), await copy.load()];
+      const saved = snapshot.sites.names.filter((it) => isSame(copy.part(state, it), copy.part(snapshot.state, it)));
+      copy.restored(snapshot, saved.filter((it) => snapshot.sites.status(it).savedGeneration > copy.generation(it)));
+      await this.#note();
+    });
+  }
+
+  /** A false `check` may be the user's mistake. Without `login`, the note would end a login that still works. */
+  async #removeUnspentNotes(): Promise<void> {
+    const { copy, driver, settings } = this.#parts;
+    if (settings.hasLogin || copy.noted.size === 0) return;
+    const state = await driver.read();
+    const isUnspent = (site: string) =>
+      copy.doubtful.has(site) || keepsLogin(copy.part(copy.baseline, site), copy.part(state, site));
+    if ([...copy.noted].every(isUnspent)) await this.#removeNotes();
   }
 
   async #removeNotes(): Promise<void> {
@@ -307,6 +337,7 @@ export class Agent implements Interceptor {
     await this.#seal();
     if (this.#failure) return;
     if (refusal !== undefined) {
+      await this.#removeUnspentNotes();
       const snapshot = await this.#logins.load();
       const mayWork = copy.doubtful.size > 0 || copy.isOutdatedBy(snapshot, this.#logins.home);
       if (!mayWork) await this.#logins.report('needs_login', snapshot.version);

@@ -1,24 +1,46 @@
 // The stored answers of a site as a chain of tokens: which one each has spent, and which is the newest. It has no I/O.
 
 import { createHash } from 'node:crypto';
+import type { StorageState } from '../types.js';
 import { SPENT_HEADER, type SiteAnswer, type StoredAnswer } from './answers.js';
-import { type SiteRequest, issuedTokens, sentTokens } from './tokens.js';
+import { type SiteRequest, hasValues, issuedTokens, replacedTokens, sentTokens } from './tokens.js';
+
+/** It begins the list of spent tokens that the storage did not show. Each answer passes the list on to the next. */
+const HIDDEN = 'hidden ';
+/** The list keeps so many of its oldest and of its newest hashes. */
+const HIDDEN_KEPT = 32;
+const HIDDEN_DIGITS = 12;
 
 /** The Python package computes the same hash. */
 function hashOf(tokens: string[]): string {
   return createHash('sha256').update([...new Set(tokens)].sort().join('\n')).digest('hex');
 }
 
-/** An answer as it is stored: with its time, and with the hash of the token that it has replaced. */
-export function stamped(answer: SiteAnswer, request: SiteRequest, nowMs: number): SiteAnswer {
-  const [sent, issued, headers] = [sentTokens(request), issuedTokens(answer), [...answer.headers]];
+function hiddenIn(stored: StoredAnswer[]): string[] {
+  const list = stored.at(-1)?.headers?.find(({ name, value }) => name === SPENT_HEADER && value.startsWith(HIDDEN));
+  return list?.value.split(' ').slice(1) ?? [];
+}
+
+/** An answer as it is stored: with its time, and with the hashes of spent tokens. */
+export function stamped(
+  answer: SiteAnswer,
+  request: SiteRequest,
+  { stored, before, nowMs }: { stored: StoredAnswer[]; before: StorageState; nowMs: number },
+): SiteAnswer {
+  const [spent, hidden, headers] = [replacedTokens(request, answer), hiddenIn(stored), [...answer.headers]];
   if (!headers.some(({ name }) => name === 'date')) {
     headers.push({ name: 'date', value: new Date(nowMs).toUTCString() });
   }
-  if (sent.length > 0 && issued.length > 0 && !sent.some((token) => issued.includes(token))) {
-    headers.push({ name: SPENT_HEADER, value: hashOf(sent) });
-  }
+  if (spent.length > 0) headers.push({ name: SPENT_HEADER, value: hashOf(spent) });
+  if (!hasValues(before, spent)) hidden.push(hashOf(spent).slice(0, HIDDEN_DIGITS));
+  if (hidden.length > 2 * HIDDEN_KEPT) hidden.splice(HIDDEN_KEPT, 1);
+  if (hidden.length > 0) headers.push({ name: SPENT_HEADER, value: HIDDEN + hidden.join(' ') });
   return { ...answer, headers };
+}
+
+/** Whether a request has a spent token that a saved state may hide, also if its answer is no longer stored. */
+export function hasHiddenSpent(stored: StoredAnswer[], request: SiteRequest): boolean {
+  return hiddenIn(stored).includes(hashOf(sentTokens(request)).slice(0, HIDDEN_DIGITS));
 }
 
 /** The generation of a request whose token a stored answer has replaced. */

@@ -124,7 +124,7 @@ export class Sharing {
     return query;
   }
 
-  /** Refuses a save that would remove a borrower's note. The server cannot tell, since both have one token. */
+  /** Refuses a save that would remove the note of a refresh. The server cannot tell, since both have one token. */
   async checkSave(name: string, options: SaveOptions): Promise<void> {
     const noted = this.#enclosing(name)?.notedByOthers ?? [];
     if (noted.length === 0) return;
@@ -141,6 +141,10 @@ export class Sharing {
   /** The token for a write, if the caller runs in the callback of the name's lock. */
   tokenFor(name: string): string | undefined {
     return this.#enclosing(name)?.token;
+  }
+
+  async noteSave(name: string): Promise<void> {
+    await this.#enclosing(name)?.noteSave();
   }
 
   noteDeletion(name: string): void {

@@ -23,14 +23,16 @@ interface Grant extends HeldLock {
 
 /** One agent's lock. Inside the callback of an `outer` lock, it borrows that one: the borrowers take turns. */
 export class Lock {
+  /** Called after the user's own save under this lock. */
+  onSave?: () => Promise<void>;
   readonly #api: SessionApi;
   readonly #settings: Required<LockOptions>;
   /** The locks that it may borrow while they are held, the innermost first. */
   #lenders: Lock[];
   readonly #outer?: Lock;
   readonly #borrowers = new Queue();
-  /** The lock that has last noted each site as refreshing. A lender and its borrowers have one map. */
-  #notes = new Map<string, Lock>();
+  /** The lock or page that has last noted each site as refreshing. A lender and its borrowers have one map. */
+  #notes = new Map<string, Lock | 'page'>();
   #users = 0;
   /** Whether the holder has deleted the session, which ends the lock. */
   #hasDeleted = false;
@@ -55,9 +57,19 @@ export class Lock {
     return this.#held?.token;
   }
 
-  /** The sites whose last refresh a borrower of the same token has begun. */
+  /** The sites whose last refresh a page, or a borrower of the same token, has begun. */
   get notedByOthers(): string[] {
-    return [...this.#notes].filter(([, lock]) => !this.#isWithin(lock)).map(([site]) => site);
+    return [...this.#notes].filter(([, by]) => by === 'page' || !this.#isWithin(by)).map(([site]) => site);
+  }
+
+  /** From now on, the site's note stands for a page's request. */
+  noteRequest(site: string): void {
+    this.#notes.set(site, 'page');
+  }
+
+  async noteSave(): Promise<void> {
+    await this.onSave?.();
+    await this.#outer?.noteSave();
   }
 
   #isWithin(lock: Lock): boolean {

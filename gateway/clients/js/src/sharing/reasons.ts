@@ -21,6 +21,7 @@ export const REASONS = {
 export const ADVICE = {
   logIn: 'Pass `login` for this site, or log in and save the session again.',
   wait: 'Pass `login` for this site, or log in and save the session again. `waitForLogin` waits for that.',
+  takeTurns: 'To be safe, use `exclusive` in every agent.',
   mendLogin: 'Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`.',
   mendSites: 'Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared.',
 };

@@ -6,13 +6,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, hasCode } from '../errors.js';
 import type { StorageState } from '../types.js';
 import { type SiteAnswer, bridge, portable } from './answers.js';
-import { hasNewestToken, spentAt, stamped } from './chain.js';
+import { hasHiddenSpent, hasNewestToken, spentAt, stamped } from './chain.js';
 import type { HeldRequest } from './driver.js';
 import type { Logins, Parts } from './logins.js';
 import { matches } from './patterns.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { hostOf, isSame } from './states.js';
-import { NO_GENERATION, Step, hasExpired, spendsNothing } from './tokens.js';
+import { NO_GENERATION, Step, hasExpired, replacedTokens, spendsNothing } from './tokens.js';
 
 /** How long a page may take to store an answer. After that, other agents go on with the stored answer. */
 const STORE_TIMEOUT_MS = 5_000;
@@ -35,6 +35,8 @@ interface Refresh {
   isSent: boolean;
   /** Whether its token is older than its page seemed to be. The saved state may hide the same token. */
   isMisjudged?: boolean;
+  /** It comes last, because the user may turn a warning into an error. */
+  warning?: string;
 }
 
 interface Replay {
@@ -70,11 +72,13 @@ export class Rotations {
     if (!refresh) return request.pass();
     for (let round = 1; ; round++) {
       try {
-        return await this.#decide(refresh);
+        await this.#decide(refresh);
+        break;
       } catch (error) {
         if (!hasCode(error, ...OVERTAKEN) || round === MAX_ROUNDS) throw error;
       }
     }
+    if (refresh.warning) this.#parts.api.warn(refresh.warning);
   }
 
   /** Saves the answers that pages have stored late, as some do when they unload. */
@@ -158,6 +162,7 @@ export class Rotations {
     const isGroupAhead = sites.anyInGroup(site, (status, member) =>
       member !== site && status.savedGeneration > (request.generations.get(member) ?? 0));
     if (isGroupAhead || generation > to || generation === NO_GENERATION) return { kind: 'restore' };
+    if (generation === to && hasHiddenSpent(answers, request)) return { kind: 'login', reason: REASONS.unsaved };
     if (generation === to) return isSent ? { kind: 'login', reason: REASONS.interrupted } : { kind: 'send' };
     const missed = answers.filter((it) => it.generation > generation);
     const answer = bridge(missed, request.url, { from: generation, to });
@@ -170,12 +175,14 @@ export class Rotations {
   }
 
   async #send(refresh: Refresh, token: string): Promise<Plan> {
-    const { api, copy } = this.#parts;
+    const { api, lock, copy, settings } = this.#parts;
     const { request, site, generation } = refresh;
+    const { answers: stored = [] } = copy.sites.body;
     const before = await this.#read(site);
     if (copy.sites.status(site).refreshState === 'idle') await api.beginRefresh(token, site, generation);
     // From here on, the note stands for this request, and stays if the request fails.
     copy.noted.delete(site);
+    lock.noteRequest(site);
     refresh.isSent = true;
     const sent = await request.send();
     if (sent === 'unknown') return { kind: 'login', reason: REASONS.unanswered };
@@ -187,8 +194,13 @@ export class Rotations {
     }
     if (sent.status < 200 || sent.status > 299) return { kind: 'login', reason: REASONS.refused(sent.status) };
     const answer = portable(sent);
-    const isStored = await this.#store(token, site, stamped(answer, request, Date.now()));
+    const isStored = await this.#store(token, site, stamped(answer, request, { stored, before, nowMs: Date.now() }));
     const state = await this.#deliver(refresh, answer, generation + 1, before);
+    const isRecognizable = isStored && replacedTokens(request, answer).length > 0;
+    if (state && !isRecognizable && !settings.isExclusive && new Step(request, answer, before).isHiddenIn(state)) {
+      refresh.warning =
+        `A page of ${site} seems to encrypt its token, so a spent one may be saved. ${ADVICE.takeTurns}`;
+    }
     if (isStored) {
       // The page has its answer, so the request must not be decided again. Another agent can save in its place.
       if (state) await this.#save(token, site, state).catch(unlessLockLost);
@@ -197,7 +209,7 @@ export class Rotations {
     if (!state) return { kind: 'login', reason: REASONS.interrupted };
     // Without a stored answer, the other agents restore this state as a new login.
     const group = copy.groupOf(site);
-    copy.rebase(group, state, (await api.save(token, state, { sites: group })).version);
+    copy.rebase(group, state, (await api.save(token, state, { sites: group, isNewLogin: true })).version);
     const sites = await copy.inspect();
     for (const member of group) {
       copy.generations.set(member, sites.status(member).savedGeneration);

@@ -98,6 +98,7 @@ const storedValues = (state: StorageState) => new Set(valuesOf(stateFields(state
 /** A small number or a time is no token, whatever its name. */
 const isDistinct = (value: string) => !/^(\d{1,7}|[12]\d{9}(\d{3})?|\d{4}-\d\d-\d\dT.*)$/.test(value);
 const isRefreshToken = ({ name, value }: Field) => REFRESH_NAME.test(name) && isDistinct(value);
+const isPlainToken = ({ name, value }: Field) => name.toLowerCase() === 'token' && isDistinct(value);
 const isSecret = ({ name, value }: Field) =>
   value.length >= SECRET_LENGTH || (SECRET_NAME.test(name) && isDistinct(value));
 const hasName = (fields: Field[], name: string) => fields.some((field) => field.name === name);
@@ -109,9 +110,21 @@ export function spendsNothing(request: SiteRequest): boolean {
   return request.method === 'OPTIONS' || (grant !== undefined && !/refresh/i.test(grant.value));
 }
 
-/** The refresh tokens that the page's script has put into a request. */
+/** The refresh tokens that the page's script has put into a request. If nothing is named like one, `token` may be. */
 export function sentTokens(request: SiteRequest): string[] {
-  return valuesOf(sentFields(request).filter(isRefreshToken));
+  const sent = sentFields(request);
+  const isNamed = [...sent, ...sentCookies(request)].some(isRefreshToken);
+  return valuesOf(sent.filter(isNamed ? isRefreshToken : isPlainToken));
+}
+
+/** The sent tokens, if the answer has replaced them. A plain `token` needs a successor of its own length. */
+export function replacedTokens(request: SiteRequest, answer: SiteAnswer): string[] {
+  const [sent, got] = [sentTokens(request), answeredFields(answer)];
+  const issued = got.filter(isRefreshToken);
+  const hasSuccessor = sentFields(request).some(isRefreshToken)
+    ? issued.length > 0
+    : firstFilled(issued, got.filter(isPlainToken)).some(({ value }) => value.length === sent[0]?.length);
+  return hasSuccessor && !firstFilled(issued, got).some(({ value }) => sent.includes(value)) ? sent : [];
 }
 
 /** The refresh tokens that an answer has for the page's script. */
@@ -164,6 +177,17 @@ export function losesLogin(earlier: StorageState, state: StorageState): boolean 
 /** Like `losesLogin`, but if no value is named like a credential, any secret may be one. */
 export function mayLoseLogin(earlier: StorageState, state: StorageState): boolean {
   return credentialsOf(earlier).length > 0 ? losesLogin(earlier, state) : losesSecret(earlier, state);
+}
+
+/** Whether a state still has all credentials of `earlier`, or all secrets if none is named like one. */
+export function keepsLogin(earlier: StorageState, state: StorageState): boolean {
+  const credentials = firstFilled(credentialsOf(earlier), stateFields(earlier).filter(isSecret));
+  return hasValues(state, valuesOf(credentials));
+}
+
+export function hasValues(state: StorageState, values: string[]): boolean {
+  const stored = storedValues(state);
+  return values.every((value) => stored.has(value));
 }
 
 /** Whether a refresh token of `earlier` has got another value. */
@@ -235,6 +259,11 @@ export class Step {
     if (this.isInCookies) return elapsedMs >= SHORT_GRACE_MS || !isPageAlive;
     if (this.#hasSuccessor && (this.#carried.length > 0 || !this.#mayHide(state))) return false;
     return isPageAlive && elapsedMs >= LONG_GRACE_MS;
+  }
+
+  /** Whether the answer has a new token that cannot be read in a state. */
+  isHiddenIn(state: StorageState): boolean {
+    return this.#hasSuccessor && !this.#expected.some((value) => hasValues(state, [value]));
   }
 
   /** Whether a state has a new entry that is long enough to be the new token, encrypted. */

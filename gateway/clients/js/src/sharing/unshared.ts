@@ -87,7 +87,7 @@ async function settle({ api, copy, driver }: Parts, token: string, spending: Spe
       return true;
     }
     const group = copy.groupOf(site);
-    const { version, kept } = await api.save(token, state, { sites: group });
+    const { version, kept } = await api.save(token, state, { sites: group, isNewLogin: true });
     if (kept.length > 0) return false;
     copy.restored({ state, version, sites: await copy.inspect(), warnings: [] }, group);
     if (step) copy.history(site).record(step, { from: generation, to: copy.generation(site) });

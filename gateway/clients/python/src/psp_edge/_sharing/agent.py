@@ -14,8 +14,8 @@ from .queue import Queue
 from .reasons import Advice, Reason, not_logged_in
 from .rotations import Rotations
 from .saves import changed_sites, save_changes
-from .states import unique
-from .tokens import may_lose_login
+from .states import is_same, unique
+from .tokens import keeps_login, may_lose_login
 from .unshared import contain_unshared
 
 _UNLOCKED_TRIES = 3
@@ -46,6 +46,8 @@ class Agent:
         self._is_open = self._is_working = self._is_sealed = False
         self._failure: BaseException | None = None
         """Why a refresh request could not be served. Nothing is saved after that."""
+        if parts.settings.is_exclusive:
+            parts.lock.on_save = self._follow_save
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
@@ -159,6 +161,7 @@ class Agent:
         await self._configure()
         await self._note()
         if refusal := await self._check():
+            await self._remove_unspent_notes()
             if copy.doubtful and not self._settings.has_login:
                 message = f'Session "{api.name}" cannot be checked: {Reason.TURNED_AWAY}. Try again later.'
                 raise PSPError(message, code="site_failed")
@@ -202,12 +205,40 @@ class Agent:
     async def _note(self) -> None:
         """Any page of an exclusive agent may spend the token. With the note, its death leads to a login."""
         copy, home, token = self._copy, self._logins.home, self._lock.token
-        if not (self._settings.is_exclusive and self._settings.has_login and home and token):
+        if not (self._settings.is_exclusive and copy.sites.id and token):
+            return
+        if not home:
+            if self._is_working:
+                self.warn("If this agent dies, the next one may send a spent token. Pass `sites` or `url`.")
             return
         status = copy.sites.status(home)
-        if status.refresh_state == "idle":
+        if status.refresh_state == "idle" and copy.has(home):
             copy.sites = await self._api.begin_refresh(token, home, status.generation)
             copy.noted.add(home)
+
+    async def _follow_save(self) -> None:
+        """A save by exclusive work raises the generation and removes the note, but the pages go on."""
+        copy = self._copy
+
+        async def follow() -> None:
+            state, snapshot = await self._driver.read(), await copy.load()
+            risen = [it for it in copy.sites.names if copy.sites.status(it).saved_generation > copy.generation(it)]
+            if saved := [it for it in risen if is_same(copy.part(state, it), copy.part(snapshot.state, it))]:
+                copy.restored(snapshot, saved)
+            await self._note()
+
+        # A save inside `login` would wait for itself.
+        if self._is_working and not self._is_sealed and not self._queue.length:
+            await self._serve(follow)
+
+    async def _remove_unspent_notes(self) -> None:
+        """A false `check` may be the user's mistake. Without `login`, the note would end a login that still works."""
+        copy = self._copy
+        if self._settings.has_login or not copy.noted:
+            return
+        state = await self._driver.read()
+        if all(keeps_login(copy.part(copy.baseline, it), copy.part(state, it)) for it in copy.noted - copy.doubtful):
+            await self._remove_notes()
 
     async def _remove_notes(self) -> None:
         if token := self._lock.token:
@@ -291,6 +322,7 @@ class Agent:
         if self._failure:
             return
         if refusal:
+            await self._remove_unspent_notes()
             snapshot = await logins.load()
             if not copy.doubtful and not copy.is_outdated_by(snapshot, logins.home):
                 await logins.report("needs_login", snapshot.version)

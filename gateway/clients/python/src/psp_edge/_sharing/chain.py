@@ -5,8 +5,15 @@ from dataclasses import replace
 from email.utils import formatdate
 from typing import Any
 
+from .._types import State
 from .answers import SPENT_HEADER, SiteAnswer
-from .tokens import SiteRequest, issued_tokens, sent_tokens
+from .tokens import SiteRequest, has_values, issued_tokens, replaced_tokens, sent_tokens
+
+_HIDDEN = "hidden "
+"""It begins the list of spent tokens that the storage did not show. Each answer passes the list on to the next."""
+_HIDDEN_KEPT = 32
+"""The list keeps so many of its oldest and of its newest hashes."""
+_HIDDEN_DIGITS = 12
 
 
 def _hash_of(tokens: set[str]) -> str:
@@ -14,14 +21,32 @@ def _hash_of(tokens: set[str]) -> str:
     return hashlib.sha256("\n".join(sorted(tokens)).encode(errors="replace")).hexdigest()
 
 
-def stamped(answer: SiteAnswer, request: SiteRequest, now: float) -> SiteAnswer:
-    """An answer as it is stored: with its time, and with the hash of the token that it has replaced."""
-    sent, issued, headers = sent_tokens(request), issued_tokens(answer), list(answer.headers)
+def _hidden_in(stored: list[dict[str, Any]]) -> list[str]:
+    values = [it["value"] for last in stored[-1:] for it in last.get("headers", []) if it["name"] == SPENT_HEADER]
+    return next((it.split()[1:] for it in values if it.startswith(_HIDDEN)), [])
+
+
+def stamped(
+    answer: SiteAnswer, request: SiteRequest, *, stored: list[dict[str, Any]], before: State, now: float
+) -> SiteAnswer:
+    """An answer as it is stored: with its time, and with the hashes of spent tokens."""
+    spent, hidden, headers = replaced_tokens(request, answer), _hidden_in(stored), list(answer.headers)
     if "date" not in dict(headers):
         headers.append(("date", formatdate(now, usegmt=True)))
-    if sent and issued and sent.isdisjoint(issued):
-        headers.append((SPENT_HEADER, _hash_of(sent)))
+    if spent:
+        headers.append((SPENT_HEADER, _hash_of(spent)))
+    if not has_values(before, spent):
+        hidden.append(_hash_of(spent)[:_HIDDEN_DIGITS])
+    if len(hidden) > 2 * _HIDDEN_KEPT:
+        del hidden[_HIDDEN_KEPT]
+    if hidden:
+        headers.append((SPENT_HEADER, _HIDDEN + " ".join(hidden)))
     return replace(answer, headers=headers)
+
+
+def has_hidden_spent(stored: list[dict[str, Any]], request: SiteRequest) -> bool:
+    """Whether a request has a spent token that a saved state may hide, also if its answer is no longer stored."""
+    return _hash_of(sent_tokens(request))[:_HIDDEN_DIGITS] in _hidden_in(stored)
 
 
 def spent_at(stored: list[dict[str, Any]], request: SiteRequest) -> int | None:

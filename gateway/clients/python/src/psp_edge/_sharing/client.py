@@ -133,10 +133,12 @@ class Sharing:
         answer = await self.runtime.send(self.cluster, request)
         if lock and request.method == "DELETE":
             lock.note_deletion()
+        elif lock:
+            await lock.note_save()
         return answer
 
     async def _check_save(self, name: str, noted: list[str], named: Sequence[str] | None) -> None:
-        """Refuses a save that would remove a borrower's note. The server cannot tell, since both have one token."""
+        """Refuses a save that would remove a refresh's note. The server cannot tell, since both have one token."""
         sites = await self._api(name).inspect()
         saved = sites.with_groups(site_of(it, sites.names) for it in hosts_in("sites", named)) if named else noted
         for site in noted:

@@ -8,7 +8,7 @@ import socket
 import threading
 import time
 import uuid
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from .._errors import ADVICE, PSPError, SessionNotFoundError
@@ -47,8 +47,10 @@ class Lock:
         """When the server last granted or renewed the lock."""
         self._takers = Queue(api.runtime)
         self._borrowers = Queue(api.runtime)
-        self._notes: dict[str, Lock] = {}
-        """The lock that has last noted each site as refreshing. A lender and its borrowers have one dict."""
+        self._notes: dict[str, Lock | None] = {}
+        """The lock that has last noted each site, or None for a page. A lender and its borrowers have one dict."""
+        self.on_save: Callable[[], Awaitable[None]] | None = None
+        """Called after the user's own save under this lock."""
         api.on_note = lambda site: self._notes.update({site: self})
         self._users = 0
         self._grant = AsyncExitStack()
@@ -61,8 +63,18 @@ class Lock:
 
     @property
     def noted_by_others(self) -> list[str]:
-        """The sites whose last refresh a borrower of the same token has begun."""
-        return [site for site, lock in self._notes.items() if not self._is_within(lock)]
+        """The sites whose last refresh a page, or a borrower of the same token, has begun."""
+        return [site for site, lock in self._notes.items() if not lock or not self._is_within(lock)]
+
+    def note_request(self, site: str) -> None:
+        """From now on, the site's note stands for a page's request."""
+        self._notes[site] = None
+
+    async def note_save(self) -> None:
+        if self.on_save:
+            await self.on_save()
+        if self._outer:
+            await self._outer.note_save()
 
     def _is_within(self, lock: "Lock") -> bool:
         return lock is self or (self._outer is not None and self._outer._is_within(lock))

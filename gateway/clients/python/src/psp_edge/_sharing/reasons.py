@@ -24,6 +24,7 @@ class Reason:
 class Advice:
     LOG_IN = "Pass `login` for this site, or log in and save the session again."
     WAIT = f"{LOG_IN} `wait_for_login` waits for that."
+    TAKE_TURNS = "To be safe, use `exclusive` in every agent."
     MEND_LOGIN = "Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`."
     MEND_SITES = "Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared."
 

@@ -11,13 +11,13 @@ from typing import Literal
 from .._errors import PSPError
 from .._types import State
 from .answers import SiteAnswer, bridge, from_json
-from .chain import has_newest_token, spent_at, stamped
+from .chain import has_hidden_spent, has_newest_token, spent_at, stamped
 from .driver import HeldRequest
 from .logins import Logins, Parts
 from .patterns import matches
 from .reasons import Advice, Reason, not_logged_in
 from .states import host_of
-from .tokens import NO_GENERATION, Step, has_expired, spends_nothing
+from .tokens import NO_GENERATION, Step, has_expired, replaced_tokens, spends_nothing
 
 _STORE_TIMEOUT = 5.0
 """How long a page may take to store an answer. After that, other agents go on with the stored answer."""
@@ -44,6 +44,8 @@ class _Refresh:
     is_sent: bool = False
     is_misjudged: bool = False
     """Whether its token is older than its page seemed to be. The saved state may hide the same token."""
+    warning: str | None = None
+    """It comes last, because the user may turn a warning into an error."""
 
 
 @dataclass(frozen=True)
@@ -85,10 +87,13 @@ class Rotations:
             return await request.pass_on()
         for number in range(1, _MAX_ROUNDS + 1):
             try:
-                return await self._decide(refresh)
+                await self._decide(refresh)
+                break
             except PSPError as error:
                 if error.code not in _OVERTAKEN or number == _MAX_ROUNDS:
                     raise
+        if refresh.warning:
+            self._api.warn(refresh.warning)
 
     async def save_late(self) -> None:
         """Saves the answers that pages have stored late, as some do when they unload."""
@@ -174,6 +179,8 @@ class Rotations:
         if is_group_ahead or generation > status.generation or generation == NO_GENERATION:
             return "restore"
         if generation == status.generation:
+            if has_hidden_spent(stored, request.content):
+                return _Login(Reason.UNSAVED)
             return _Login(Reason.INTERRUPTED) if refresh.is_sent else "send"
         missed = [from_json(it) for it in stored if it["generation"] > generation]
         answer = bridge(stored, request.content.url, after=generation, to=status.generation)
@@ -186,11 +193,13 @@ class Rotations:
 
     async def _send(self, refresh: _Refresh, token: str) -> _Plan:
         api, copy, request, site = self._api, self._copy, refresh.request, refresh.site
+        stored = copy.sites.body.get("answers", [])
         before = await self._read(site)
         if copy.sites.status(site).refresh_state == "idle":
             await api.begin_refresh(token, site, refresh.generation)
         # From here on, the note stands for this request, and stays if the request fails.
         copy.noted.discard(site)
+        self._lock.note_request(site)
         refresh.is_sent = True
         sent = await request.send()
         if sent == "unknown":
@@ -202,8 +211,15 @@ class Rotations:
             return "done"
         if not 200 <= sent.status < 300:
             return _Login(Reason.REFUSED.format(status=sent.status))
-        is_stored = await self._store(token, site, stamped(sent, request.content, time.time()))
+        is_stored = await self._store(
+            token, site, stamped(sent, request.content, stored=stored, before=before, now=time.time())
+        )
         state = await self._deliver(refresh, sent, refresh.generation + 1, before)
+        is_safe = self._settings.is_exclusive or (is_stored and replaced_tokens(request.content, sent))
+        if state and not is_safe and Step(request.content, sent, before).is_hidden_in(state):
+            refresh.warning = (
+                f"A page of {site} seems to encrypt its token, so a spent one may be saved. {Advice.TAKE_TURNS}"
+            )
         if is_stored:
             if state:
                 await self._save(token, site, state)
@@ -212,7 +228,7 @@ class Rotations:
             return _Login(Reason.INTERRUPTED)
         # Without a stored answer, the other agents restore this state as a new login.
         group = copy.group_of(site)
-        copy.rebase(group, state, (await api.save(token, state, group)).version)
+        copy.rebase(group, state, (await api.save(token, state, group, is_new_login=True)).version)
         for member in (await copy.inspect()).members(site):
             copy.generations[member.site] = member.saved_generation
             request.advance(member.site, member.saved_generation)

@@ -58,6 +58,10 @@ class _Field(NamedTuple):
         return bool(_REFRESH_NAME.search(self.name)) and self.is_distinct
 
     @property
+    def is_plain_token(self) -> bool:
+        return self.name.lower() == "token" and self.is_distinct
+
+    @property
     def is_secret(self) -> bool:
         return len(self.value) >= _SECRET_LENGTH or (bool(_SECRET_NAME.search(self.name)) and self.is_distinct)
 
@@ -137,8 +141,21 @@ def spends_nothing(request: SiteRequest) -> bool:
 
 
 def sent_tokens(request: SiteRequest) -> set[str]:
-    """The refresh tokens that the page's script has put into a request."""
-    return _values(it for it in _sent_fields(request) if it.is_refresh_token)
+    """The refresh tokens that the page's script has put into a request. If none is named like one, `token` may be."""
+    sent = _sent_fields(request)
+    is_named = any(it.is_refresh_token for it in sent + _sent_cookies(request))
+    return _values(it for it in sent if (it.is_refresh_token if is_named else it.is_plain_token))
+
+
+def replaced_tokens(request: SiteRequest, answer: SiteAnswer) -> set[str]:
+    """The sent tokens, if the answer has replaced them. A plain `token` needs a successor of its own length."""
+    sent, got, issued = sent_tokens(request), _answered_fields(answer), issued_tokens(answer)
+    if any(it.is_refresh_token for it in _sent_fields(request)):
+        has_successor = bool(issued)
+    else:
+        candidates = issued or _values(it for it in got if it.is_plain_token)
+        has_successor = any(len(it) in map(len, sent) for it in candidates)
+    return sent if has_successor and sent.isdisjoint(issued or _values(got)) else set()
 
 
 def issued_tokens(answer: SiteAnswer) -> set[str]:
@@ -196,6 +213,18 @@ def loses_login(earlier: State, state: State) -> bool:
 def may_lose_login(earlier: State, state: State) -> bool:
     """Like `loses_login`, but if no value is named like a credential, any secret may be one."""
     return loses_login(earlier, state) if _credential_names(earlier) else loses_secret(earlier, state)
+
+
+def keeps_login(earlier: State, state: State) -> bool:
+    """Whether a state still has all credentials of `earlier`, or all secrets if none is named like one."""
+    names = _credential_names(earlier)
+    return has_values(
+        state, _values(it for it in _state_fields(earlier) if (it.name in names if names else it.is_secret))
+    )
+
+
+def has_values(state: State, values: set[str]) -> bool:
+    return values <= _stored_values(state)
 
 
 def rotates(earlier: State, state: State) -> bool:
@@ -263,6 +292,10 @@ class Step:
         if self._has_successor and (self._carried or not self._may_hide(state)):
             return False
         return is_page_alive and elapsed >= _LONG_GRACE
+
+    def is_hidden_in(self, state: State) -> bool:
+        """Whether the answer has a new token that cannot be read in a state."""
+        return self._has_successor and self._expected.isdisjoint(_stored_values(state))
 
     def _may_hide(self, state: State) -> bool:
         """Whether a state has a new entry that is long enough to be the new token, encrypted."""

@@ -95,7 +95,7 @@ async def _settle(parts: Parts, token: str, request: UnsharedRequest, site: str,
         copy.sites = await api.cancel_refresh(token, site)
         return True
     group = copy.group_of(site)
-    saved = await api.save(token, state, group)
+    saved = await api.save(token, state, group, is_new_login=True)
     if saved.kept:
         return False
     copy.restored(Snapshot(state, saved.version, await copy.inspect(), []), group)
