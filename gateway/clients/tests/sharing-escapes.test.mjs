@@ -103,6 +103,101 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
     });
   }
 
+  test('context.request and route.fetch() refuse a redirect to the refresh URL, also by a late pattern', async (t) => {
+    const { site, tab, expect } = await loggedIn(t, 'cookies');
+    await tab(async (early) => {
+      await early.route('**/api/moved', (route) =>
+        route.fetch().then(() => 'sent', String).then((body) => route.fulfill({ body })));
+      await tab(() => undefined);
+      for (const path of ['/api/refresh', '/api/moved']) {
+        await assert.rejects(early.request.post(site.url + path), /would spend/);
+      }
+      assert.match(await early.evaluate('fetch("/api/moved").then((it) => it.text())'), /would spend.*`exclusive`/);
+    }, {});
+    expect({ rotations: 0 });
+    assert.ok(await tab(async (page) => (await page.request.post(`${site.url}/api/moved`)).ok(), { exclusive: true }));
+  });
+
+  test('context.request follows other redirects as Playwright does', async (t) => {
+    const [{ site, tab }, other] = [await loggedIn(t), await loggedIn(t)];
+    const echoes = async (context) => {
+      const seen = [];
+      for (const headers of [{ Authorization: 'own' }, undefined]) {
+        for (const path of ['302?/echo', '303?/echo', '307?/echo', `308?${other.site.url}/echo`]) {
+          seen.push(await (await context.request.post(`${site.url}/redirect/${path}`, { data: 'a', headers })).json());
+        }
+        await context.setExtraHTTPHeaders({ Authorization: 'extra' });
+      }
+      await assert.rejects(context.request.get(`${site.url}/redirect/302?/orders`, { maxRedirects: 1 }), /Max redir/);
+      return [...seen, (await context.request.get(`${site.url}/api/moved`, { maxRedirects: 0 })).status()];
+    };
+    assert.deepEqual(await tab((page) => echoes(page.context())), await echoes(await browser.newContext()));
+  });
+
+  for (const mode of ['localStorage', 'cookies']) {
+    test(`an agent that is behind sends no token through a redirect, with the token in ${mode}`, async (t) => {
+      const { site, tab, expect } = await loggedIn(t, mode);
+      await tab((first) => tab(async (second) => {
+        await first.evaluate('getTokens("/api/refresh")');
+        assert.ok(await second.evaluate('getTokens("/api/moved")'));
+        expect({ rotations: 1 });
+        assert.ok(await second.evaluate('getTokens("/api/moved")'));
+        await first.evaluate('getTokens("/api/moved")').catch(() => 'restored');
+        for (const page of [first, second]) assert.ok(await (site.expire(), call(page)));
+      }));
+      expect();
+    });
+  }
+
+  test('tabs and agents whose navigations lead through the refresh URL take turns', async (t) => {
+    const { site, tab, expect } = await loggedIn(t, 'cookies');
+    await tab((first) => tab(async (second) => {
+      const pages = [first, second, await open(second.context(), site)];
+      const visit = async (page) => assert.ok((await page.goto(`${site.url}/orders`)).ok());
+      site.expire();
+      await first.evaluate('api()');
+      await visit(second);
+      for (let round = 0; round < 2; round++) {
+        for (const page of pages) await page.getByText('Sign out').waitFor();
+        site.expire();
+        await Promise.all(pages.map(visit));
+      }
+    }));
+    expect({ rotations: 3 });
+  });
+
+  test('a navigation at the refresh URL begins again if the storage must be restored', async (t) => {
+    const { site, tab, expect } = await loggedIn(t, 'cookies');
+    await tab((first) => tab(async (second) => {
+      await first.evaluate('localStorage.cart = "tea"');
+      site.expire();
+      await first.goto(`${site.url}/orders`);
+      await second.evaluate('location.href = "/orders"');
+      await until('the tab has arrived', () => second.url().endsWith('/orders'));
+      assert.ok(await call(second));
+    }));
+    expect({ rotations: 1 });
+  });
+
+  test('a worker and `no-cors` send no token after the end of the route', async (t) => {
+    const { site, tab, expect } = await loggedIn(t, 'cookies');
+    await tab(async (page) => {
+      const start = 'void (self.worker = new Worker(URL.createObjectURL(new Blob([""]))))';
+      const [worker] = await Promise.all([page.waitForEvent('worker'), page.evaluate(start)]);
+      const send = `fetch('${site.url}/api/refresh', { method: 'POST', mode: 'no-cors' }).then((it) => it.ok, () => 0)`;
+      for (const sender of [page, worker]) assert.ok(await sender.evaluate(send));
+      await Object.getPrototypeOf(page.context()).unrouteAll.call(page.context(), { behavior: 'wait' });
+      for (const sender of [page, worker]) await sender.evaluate(send);
+    });
+    expect({ rotations: 2, refused: 0 });
+  });
+
+  test('a refresh that could outlive its agent warns', async (t) => {
+    const { site, tab, warnings } = await loggedIn(t, 'cookies');
+    await tab((page) => page.goto(`${site.url}/api/refresh`));
+    assert.match(warnings.join(), /process dies.*`exclusive`/);
+  });
+
   test('an unshared refresh whose answer is lost interrupts the login', async (t) => {
     const { site, name, psp, plain, tab, expect } = await loggedIn(t);
     await tab(async (page) => {
@@ -130,7 +225,7 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
       await Object.getPrototypeOf(page.context()).unrouteAll.call(page.context(), { behavior: 'wait' });
       await page.evaluate(`Promise.allSettled([${xhr}, fetch(new Request('/api/refresh', { method: 'POST' }))])`);
     });
-    expect({ rotations: 2, refused: 2 });
+    expect({ rotations: 2, refused: 1 });
   });
 
   test('a request that matches the pattern, but spends no token, reaches the site', async (t) => {

@@ -73,6 +73,9 @@ export async function visitedOrigins(context: BrowserContext): Promise<Set<strin
 /** An expression for a page: whether its origin has localStorage or IndexedDB. */
 export const HAS_STORAGE = 'indexedDB.databases().then((databases) => databases.length + localStorage.length > 0)';
 
+/** A tab does not answer while its navigation waits for the site. After this time, it counts as having storage. */
+const BUSY_TAB_MS = 1_000;
+
 /** The origins of open tabs that have storage, and that a state lacks. */
 async function missedOrigins(context: BrowserContext, state: StorageState): Promise<string[]> {
   const missed = [];
@@ -80,7 +83,8 @@ async function missedOrigins(context: BrowserContext, state: StorageState): Prom
     const [origin] = originOf(page.url());
     if (origin === undefined || state.origins.some((it) => it.origin === origin)) continue;
     // A page that closes, navigates or may not have storage has none to save.
-    if (await page.evaluate<boolean>(HAS_STORAGE).catch(() => false)) missed.push(origin);
+    const hasStorage = page.evaluate<boolean>(HAS_STORAGE).catch(() => false);
+    if (await step('read a tab', BUSY_TAB_MS, hasStorage).catch(() => true)) missed.push(origin);
   }
   return missed;
 }

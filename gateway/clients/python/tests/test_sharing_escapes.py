@@ -59,6 +59,54 @@ class TestSynchronous:
             PSP().refresh(shop.name, shop.renew)
         shop.expect(logins=1, rotations=2)
 
+    def test_api_requests_refuse_a_redirect_and_a_late_pattern(self, browser: Browser, shop: Shop) -> None:
+        def handle(route: Any) -> None:
+            try:
+                route.fulfill(response=route.fetch())
+            except PSPError as error:
+                route.fulfill(body=str(error))
+
+        with PSP().use(shop.name, browser) as early:
+            page = shop.open(early)
+            page.route("**/redirect/**", handle)
+            with PSP().use(shop.name, browser, refresh=REFRESH):
+                pass
+            for path in ("refresh", "moved"):
+                with pytest.raises(PSPError, match="would spend"):
+                    page.request.post(f"{shop.url}/api/{path}")
+            send = "(to) => fetch('/redirect/307?' + to, { method: 'PUT', body: 'a' }).then((it) => it.text())"
+            assert "would spend" in page.evaluate(send, "/api/refresh")
+            assert page.evaluate(send, "/echo") == '["PUT","a",""]'
+
+    def test_api_requests_follow_redirects_like_playwright(self, browser: Browser, shop: Shop) -> None:
+        def echoes(context: Any) -> Iterator[object]:
+            for headers in ({"Authorization": "own"}, None):
+                for path in ("302?/echo", "307?/echo", f"308?{shop.url.replace('127.0.0.1', 'localhost')}/echo"):
+                    yield context.request.post(f"{shop.url}/redirect/{path}", data="a", headers=headers).json()
+                context.set_extra_http_headers({"Authorization": "extra"})
+            yield context.request.get(url=f"{shop.url}/api/moved", max_redirects=0).status
+
+        for options in list[Any]([{}, {"extra_http_headers": {"Authorization": "first"}}]):
+            with browser.new_context(**options) as plain, PSP().use(shop.name, browser, context=options) as context:
+                assert list(echoes(context)) == list(echoes(plain))
+
+    def test_an_agent_that_is_behind_sends_no_token_by_a_redirect(self, browser: Browser, make_shop: MakeShop) -> None:
+        shop, psp = make_shop("cookies"), PSP(on_warning=print)
+        with psp.use(shop.name, browser, **shop.options()) as one, psp.use(shop.name, browser) as other:
+            first, second = shop.open(one), shop.open(other)
+            first.evaluate('getTokens("/api/refresh")')
+            assert second.evaluate(REDIRECTED)
+            shop.control("expire")
+            for page in (first, second):
+                page.goto(f"{shop.url}/orders")
+                page.get_by_text("Sign out").wait_for()
+        shop.expect(logins=1, rotations=2)
+
+    def test_a_refresh_that_could_outlive_its_agent_warns(self, browser: Browser, make_shop: MakeShop) -> None:
+        shop = make_shop("cookies")
+        with pytest.warns(PSPWarning, match="process dies"), PSP().use(shop.name, browser, **shop.options()) as context:
+            context.new_page().goto(f"{shop.url}/api/refresh")
+
     def test_a_pattern_can_name_the_request_that_redirects(self, browser: Browser, shop: Shop) -> None:
         with PSP().use(shop.name, browser, refresh="**/api/moved") as one, PSP().use(shop.name, browser) as other:
             assert all(shop.open(context).evaluate(REDIRECTED) for context in (one, other))
@@ -89,7 +137,7 @@ class TestSynchronous:
                 "fetch('/api/refresh', { method: 'POST', body: JSON.stringify({ token: tokens().refresh }) })"
                 ".catch(() => {})"
             )
-        shop.expect(rotations=0, refused=1)
+        shop.expect(rotations=0, refused=0)
 
     def test_a_check_that_returns_a_locator_is_refused(self, browser: Browser, shop: Shop) -> None:
         options = shop.options(check=lambda page: page.get_by_text("Absent"))

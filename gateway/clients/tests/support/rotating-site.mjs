@@ -6,7 +6,8 @@
 //   page          one cookie, which each load of / rotates
 //
 // / shows "Sign out" or a button "Sign in". Its `api()` says whether a call has worked, and refreshes if it must.
-// /api/moved redirects to /api/refresh.
+// /api/moved redirects to /api/refresh. So does /orders without a valid cookie, and /api/refresh then redirects back.
+// /redirect/STATUS?URL redirects to any URL, and /echo shows a request.
 // `node rotating-site.mjs MODE [HOST]` prints the address. /control/NAME calls a control and returns the counts.
 
 import { randomUUID } from 'node:crypto';
@@ -17,6 +18,8 @@ import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 
 export const MODES = ['localStorage', 'cookies', 'memory'];
+/** The default of Go's server. Most others take less. */
+const MAX_HEADER_BYTES = 2 ** 20 + 4096;
 
 const app = (mode) => `<!doctype html><link rel="icon" href="data:,"><body><script>
 const mode = '${mode}';
@@ -103,7 +106,7 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
     return issue(token.login, response);
   }
 
-  const server = createServer(async (request, response) => {
+  const server = createServer({ maxHeaderSize: MAX_HEADER_BYTES }, async (request, response) => {
     const [path, argument] = request.url.split('?');
     const cookies = Object.fromEntries((request.headers.cookie ?? '').split('; ').map((pair) => pair.split('=')));
     const body = await text(request).catch(() => '');
@@ -116,6 +119,12 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
       response.end(JSON.stringify(counts));
     } else if (path === '/api/moved') {
       response.writeHead(307, { Location: '/api/refresh' }).end();
+    } else if (path.startsWith('/redirect/')) {
+      response.writeHead(Number(path.split('/')[2]), { Location: argument }).end();
+    } else if (path === '/echo') {
+      json([request.method, body, request.headers.authorization ?? '']);
+    } else if (path === '/orders' && !accessTokens.has(cookies.access)) {
+      response.writeHead(302, { Location: '/api/refresh?/orders' }).end();
     } else if (path === '/api/login') {
       counts.logins++;
       json(issue({}, response));
@@ -129,7 +138,8 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
       const answer = rotate(cookies.refresh ?? JSON.parse(body || '{}').token, response);
       if (gate) counts.held.push(request.headers['user-agent']);
       await gate;
-      json(answer);
+      if (answer && argument === '/orders') response.writeHead(302, { Location: argument }).end();
+      else json(answer);
     } else {
       if (mode === 'page') rotate(cookies.refresh, response);
       response.setHeader('Content-Type', 'text/html').end(app(mode));

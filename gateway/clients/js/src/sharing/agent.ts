@@ -61,6 +61,10 @@ export class Agent implements Interceptor {
     }
   }
 
+  get isExclusive(): boolean {
+    return this.#parts.settings.isExclusive;
+  }
+
   patterns(): string[] {
     return [...new Set([...this.#logins.patterns, ...this.#late.patterns])];
   }

@@ -11,17 +11,29 @@ export type Generations = Map<string, number>;
 export type Sent = SiteAnswer | 'not_sent' | 'unknown';
 
 /** A request that matches a pattern. It waits in the browser until one of the methods ends it. */
-export interface HeldRequest extends SiteRequest {
+export type HeldRequest = Held & (Direct | Redirected);
+
+interface Redirected {
+  /** Its `outcome` lets the browser send it: the answer may be another redirect, which cannot be stored. */
+  redirect: UnsharedRequest;
+}
+
+interface Direct {
+  /** Sends it once. The context gets the answer's cookies, and the page nothing. */
+  send(): Promise<Sent>;
+}
+
+interface Held extends SiteRequest {
   /** The host of the document that has made the request. */
   pageHost: string;
   /** The document's generations when it made the request. */
   generations: Generations;
+  /** Whether the browser would send it if the agent died. */
+  isUnguarded?: boolean;
   /** Whether that document is still loaded. */
   isAlive(): boolean;
   /** Notes that the document has reached a generation. */
   advance(site: string, generation: number): void;
-  /** Sends it once. The context gets the answer's cookies, and the page nothing. */
-  send(): Promise<Sent>;
   /** Gives the page an answer. `isOwnSite`: the page may read it, whatever its CORS headers say. */
   answer(answer: SiteAnswer, isOwnSite: boolean): Promise<void>;
   /** Lets the browser send it. */
@@ -31,7 +43,7 @@ export interface HeldRequest extends SiteRequest {
   reload(): Promise<void>;
 }
 
-/** A request that matches a pattern, and that has left without being held. */
+/** A request that matches a pattern, and that the browser sends by itself. */
 export interface UnsharedRequest {
   /** It may lack its cookies before `outcome`: the browser tells them with the answer. */
   content: SiteRequest;
@@ -42,6 +54,7 @@ export interface UnsharedRequest {
 
 /** What the browser asks of the protocol. */
 export interface Interceptor {
+  readonly isExclusive: boolean;
   patterns(): string[];
   /** Whether requests should wait for `learn`, although there is no pattern yet. */
   expectsPattern(): boolean;

@@ -34,3 +34,9 @@ export function matches(pattern: string, url: string): boolean {
   const expression = compile(pattern);
   return expression !== undefined && (expression.test(url) || expression.test(endpointOf(url)));
 }
+
+/** A wildcard of Chromium that matches at least the URLs of a pattern: its longest plain part after the origin. */
+export function wildcardOf(pattern: string): string {
+  const parts = pattern.replace(/^https?:\/\/[^/*{]+|\{.*\}/g, '*').split(/\*+\/?|[?\\]/);
+  return `*${parts.sort((a, b) => b.length - a.length)[0]}*`;
+}

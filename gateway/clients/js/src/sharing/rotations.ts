@@ -10,9 +10,10 @@ import { hasHiddenSpent, hasNewestToken, spentAt, stamped } from './chain.js';
 import type { HeldRequest } from './driver.js';
 import type { Logins, Parts } from './logins.js';
 import { matches } from './patterns.js';
-import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
+import { ADVICE, REASONS, notLoggedIn, redacted } from './reasons.js';
 import { hostOf, isSame } from './states.js';
 import { NO_GENERATION, Step, hasExpired, replacedTokens, spendsNothing } from './tokens.js';
+import { containUnshared } from './unshared.js';
 
 /** How long a page may take to store an answer. After that, other agents go on with the stored answer. */
 const STORE_TIMEOUT_MS = 5_000;
@@ -70,6 +71,10 @@ export class Rotations {
   async handle(request: HeldRequest): Promise<void> {
     const refresh = await this.#identify(request);
     if (!refresh) return request.pass();
+    if (request.isUnguarded && !this.#parts.settings.isExclusive) {
+      refresh.warning = `If this process dies, its browser may still send the token to ${redacted(request.url)}. ` +
+        `The package prevents that only for fetch and XMLHttpRequest in Chromium. ${ADVICE.takeTurns}`;
+    }
     for (let round = 1; ; round++) {
       try {
         await this.#decide(refresh);
@@ -177,6 +182,11 @@ export class Rotations {
   async #send(refresh: Refresh, token: string): Promise<Plan> {
     const { api, lock, copy, settings } = this.#parts;
     const { request, site, generation } = refresh;
+    if ('redirect' in request) {
+      refresh.isSent = true;
+      await containUnshared(this.#parts, request.redirect, new Map([...copy.generations, [site, generation]]));
+      return { kind: 'done' };
+    }
     const { answers: stored = [] } = copy.sites.body;
     const before = await this.#read(site);
     if (copy.sites.status(site).refreshState === 'idle') await api.beginRefresh(token, site, generation);

@@ -69,16 +69,23 @@ async def visited_urls(context: Any) -> list[str]:
 HAS_STORAGE = "indexedDB.databases().then((databases) => databases.length + localStorage.length > 0)"
 
 
+async def _may_have_storage(page: Any) -> bool:
+    """A tab does not answer while its navigation waits for the site, and `evaluate` has no timeout."""
+    try:
+        await done(
+            page.wait_for_function(
+                f"{HAS_STORAGE}.then((has) => has || Promise.reject(Error(`psp-${{has}}`)))", timeout=1000
+            )
+        )
+    except Exception as failure:
+        return "psp-false" not in str(failure) and not page.is_closed()
+    return True
+
+
 async def _missed_urls(context: Any, state: State) -> list[str]:
     """The addresses of open tabs that have storage, and whose origin a state lacks."""
     saved = {it["origin"] for it in state["origins"]}
-    missed = []
-    for page in context.pages:
-        # A page that closes, navigates or may not have storage has none to save.
-        with suppress(Exception):
-            if set(origins_of([page.url])) - saved and await done(page.evaluate(HAS_STORAGE)):
-                missed.append(page.url)
-    return missed
+    return [it.url for it in context.pages if set(origins_of([it.url])) - saved and await _may_have_storage(it)]
 
 
 async def announce_origins(context: Any, origins: list[str]) -> None:

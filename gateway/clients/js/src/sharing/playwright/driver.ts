@@ -6,7 +6,7 @@ import { invalid } from '../../errors.js';
 import { lostOnCapture } from '../../losses.js';
 import type { StorageState } from '../../types.js';
 import type { Driver, Interceptor, NewLogin } from '../driver.js';
-import { type HostFilter, hostOf, splice } from '../states.js';
+import { type HostFilter, hostOf, isSame, splice } from '../states.js';
 import type { UseOptions } from '../types.js';
 import { QUIET_MS, frontPageOf, logIn, passes, visit, visitsOf } from './callbacks.js';
 import { Requests } from './requests.js';
@@ -82,10 +82,23 @@ export class PlaywrightDriver implements Driver {
 
   async restore(state: StorageState, has: HostFilter, restored: () => void): Promise<void> {
     const { context, requests } = this.#open;
-    const pages = context.pages().filter((page) => page.frames().some((frame) => has(hostOf(frame.url()))));
+    const change = (present: StorageState) => splice(present, state, has);
+    const keepsStorage = (present: StorageState) => isSame(present, { ...present, origins: change(present).origins });
+    const replaceCookies = async () => {
+      const { cookies } = change({ cookies: await context.cookies(), origins: [] });
+      await context.clearCookies();
+      await context.addCookies(cookies);
+    };
+    // A navigation that is redirected to the refresh URL can go on with new cookies.
+    const sparesNavigations = context.pages().some((page) => requests.nextUrl(page)) && keepsStorage(await this.read());
+    const pages = context.pages().filter((page) => {
+      const next = requests.nextUrl(page);
+      const urls = [...page.frames().map((frame) => frame.url()), ...(next ? [next] : [])];
+      return !(next && sparesNavigations && !requests.isRefresh(next)) && urls.some((url) => has(hostOf(url)));
+    });
     await requests.intercept();
     await requests.reload(pages, async () => {
-      await rewrite(context, (present) => splice(present, state, has), this.#timeoutMs);
+      await (sparesNavigations ? bounded(replaceCookies()) : rewrite(context, change, this.#timeoutMs));
       restored();
     });
   }

@@ -5,6 +5,7 @@ import { portable } from '../answers.js';
 import type { Sent, UnsharedRequest } from '../driver.js';
 import { EMPTY_STATE } from '../states.js';
 import { type SiteRequest, Step } from '../tokens.js';
+import { PADDING_HEADER, unpadded } from './guard.js';
 import { bounded, ignore } from './routes.js';
 import { pageHostOf } from './traffic.js';
 
@@ -39,6 +40,13 @@ export async function send(route: Route, given: Record<string, string>): Promise
     // The error goes no further: its call log has the request's cookies.
     return NOT_SENT.test(String(failure).split('\n')[0] ?? '') ? 'not_sent' : 'unknown';
   }
+}
+
+/** Lets a request go on that spends no token. The browser cannot send one that the guard has kept offline. */
+export async function pass(route: Route, headers: Record<string, string>): Promise<void> {
+  const given = route.request().headers();
+  if (given[PADDING_HEADER] !== 'offline') return route.fallback({ headers: unpadded(given) }).catch(ignore);
+  await route.fetch({ headers }).then((response) => route.fulfill({ response }), () => route.abort()).catch(ignore);
 }
 
 /** Also adds the cookies to `content`. */

@@ -1,20 +1,24 @@
 // Holds a context's refresh requests for the protocol, and knows which document has made each.
 
-import type { BrowserContext, Frame, Page, Request, Route } from 'playwright-core';
-import { invalid } from '../../errors.js';
+import type { BrowserContext, Frame, Page, Request, Route, Worker } from 'playwright-core';
 import { headersFor } from '../answers.js';
 import type { Generations, HeldRequest, Interceptor } from '../driver.js';
 import { endpointOf, matches } from '../patterns.js';
-import { redacted } from '../reasons.js';
 import { hostOf } from '../states.js';
-import { send, unshared } from './exchanges.js';
-import { guardScript, unpadded } from './guard.js';
+import { ApiRequests } from './api-requests.js';
+import { pass, send, unshared } from './exchanges.js';
+import { PADDING_HEADER, guardScript, unpadded } from './guard.js';
+import { type Hop, Redirects } from './redirects.js';
 import { HeldRoutes, bounded, ignore, unload } from './routes.js';
 import { frameOf, pageHostOf } from './traffic.js';
+
+/** Playwright cannot replace the storage while a navigation waits. After this time, its tab is loaded again, too. */
+const STALL_MS = 10_000;
 
 export class Requests {
   /** How often tabs were loaded again. */
   reloads = 0;
+  readonly redirects: Redirects;
   readonly #context: BrowserContext;
   readonly #interceptor: Interceptor;
   /** The generations of each frame's document. A new document has a new map. */
@@ -25,7 +29,7 @@ export class Requests {
   readonly #seen = new WeakSet<Request>();
   /** Set while the storage is replaced. */
   #pause?: Promise<void>;
-  #held?: HeldRoutes;
+  readonly #held: HeldRoutes;
   #isExpecting = false;
   /** The patterns that documents have a guard for. */
   readonly #guarded = new Set<string>();
@@ -39,30 +43,31 @@ export class Requests {
       const frame = frameOf(request);
       if (frame && request.isNavigationRequest()) this.#navigations.set(frame, request);
       // No route sees the target of a redirect.
-      if (!this.#held || request.redirectedFrom()) void this.#watch(request).catch(ignore);
+      if (!this.#held.isActive || request.redirectedFrom()) void this.#watch(request).catch(ignore);
     });
     // A route of the user may have sent it.
     context.on('response', (response) => void this.#watch(response.request()).catch(ignore));
-    this.#guardApiRequests();
+    this.#held = new HeldRoutes(context, (url) => this.isRefresh(url), new ApiRequests(context, interceptor));
+    this.redirects = new Redirects(context, (hop, isNavigation) => this.#redirect(hop, isNavigation));
   }
 
   /** Begins to intercept, once a pattern is known or expected. A route turns the browser's cache off. */
   async intercept(): Promise<void> {
     const added = this.#interceptor.patterns().filter((pattern) => !this.#guarded.has(pattern));
     for (const pattern of added) this.#guarded.add(pattern);
-    if (added.length > 0 || !this.#held) this.#isExpecting = this.#interceptor.expectsPattern();
-    if (!this.#held && (added.length > 0 || this.#isExpecting)) {
-      const isHeld = (url: URL) => this.#isExpecting || this.#pause !== undefined || this.#isRefresh(url.href);
+    if (added.length > 0 || !this.#held.isActive) this.#isExpecting = this.#interceptor.expectsPattern();
+    if (!this.#held.isActive && (added.length > 0 || this.#isExpecting)) {
+      const isHeld = (url: URL) => this.#isExpecting || this.#pause !== undefined || this.isRefresh(url.href);
       const handler = (route: Route) => this.#route(route).catch(() => route.abort().catch(ignore));
-      const routing = this.#context.route(isHeld, handler);
-      this.#held = new HeldRoutes(this.#context, (url) => this.#isRefresh(url));
-      await bounded(routing);
+      await this.#held.activate(isHeld, handler);
     }
     if (added.length === 0) return;
+    if (this.#isChromium && !this.#interceptor.isExclusive) this.redirects.hold([...this.#guarded]);
     const script = guardScript(added, { pads: this.#isChromium });
     await bounded(this.#context.addInitScript(script));
     // A frame may be waiting for the request that has led here.
     for (const frame of this.#context.pages().flatMap((page) => page.frames())) frame.evaluate(script).catch(ignore);
+    for (const worker of this.#context.pages().flatMap((page) => page.workers())) this.#guardWorker(worker, added);
   }
 
   /**
@@ -70,20 +75,29 @@ export class Requests {
    * first. Requests wait meanwhile: they would find half a login.
    */
   async reload(pages: Page[], task: () => Promise<void>): Promise<void> {
-    const tabs = pages.map((page) => ({ page, url: this.#nextUrl(page) ?? page.url() }));
+    const tabs = new Map<Page, string>();
+    const leave = (page: Page) => {
+      tabs.set(page, this.nextUrl(page) ?? page.url());
+      return unload(page);
+    };
+    let late: Promise<void>[] = [];
+    const leaveLate = () => (late = this.#context.pages().filter((page) => this.nextUrl(page)).map(leave));
+    const stall = setTimeout(leaveLate, STALL_MS);
     let resume: () => void = ignore;
     this.#pause = new Promise((resolve) => (resume = resolve));
     this.reloads++;
     try {
-      await Promise.all(pages.map(unload));
+      await Promise.all(pages.map(leave));
       await task();
     } finally {
+      clearTimeout(stall);
+      await Promise.all(late);
       this.#pause = undefined;
       resume();
     }
-    for (const { page, url } of tabs) {
+    for (const [page, url] of tabs) {
       // The work may have sent the tab elsewhere. The load is not awaited, because it may need a refresh.
-      if (this.#nextUrl(page) === undefined) void page.goto(url, { waitUntil: 'commit' }).catch(ignore);
+      if (this.nextUrl(page) === undefined) void page.goto(url, { waitUntil: 'commit' }).catch(ignore);
     }
   }
 
@@ -99,28 +113,31 @@ export class Requests {
 
   /** Follows a request that the package's route may have missed. */
   async #watch(request: Request): Promise<void> {
-    if (!this.#isRefresh(request.url())) await this.#learn(request);
+    if (!this.isRefresh(request.url())) await this.#learn(request);
     this.#notice(request);
     if (this.#interceptor.patterns().length > 0) await this.intercept();
   }
 
   #notice(request: Request): void {
-    if (!this.#isRefresh(request.url()) || this.#seen.has(request) || this.#held?.mocked.has(request)) return;
+    if (!this.isRefresh(request.url()) || this.#seen.has(request) || this.#held.mocked.has(request)) return;
     this.#seen.add(request);
-    void this.#interceptor.contain(unshared(request));
+    const sent = unshared(request);
+    if (!this.redirects.claim(sent, frameOf(request)?.page())) void this.#interceptor.contain(sent);
   }
 
-  #nextUrl(page: Page): string | undefined {
+  /** Where a tab is navigating. */
+  nextUrl(page: Page): string | undefined {
     const request = this.#navigations.get(page.mainFrame());
     return request && !request.failure() ? request.url() : undefined;
   }
 
-  #isRefresh(url: string): boolean {
+  isRefresh(url: string): boolean {
     return [...this.#guarded, ...this.#interceptor.patterns()].some((pattern) => matches(pattern, url));
   }
 
   #follow(page: Page): void {
     for (const frame of page.frames()) this.#documentOf(frame);
+    page.on('worker', (worker) => this.#guardWorker(worker, [...this.#guarded]));
     page.on('frameattached', (frame) => this.#documentOf(frame));
     page.on('framenavigated', (frame) => {
       const [request, isBlank] = [this.#navigations.get(frame), frame.url() === 'about:blank'];
@@ -136,34 +153,52 @@ export class Requests {
     return document;
   }
 
-  /** Routes do not see `context.request`, and Playwright cannot give it a stored answer. */
-  #guardApiRequests(): void {
-    const { request } = this.#context;
-    const fetch = request.fetch.bind(request);
-    request.fetch = async (target, options) => {
-      const given = typeof target === 'string' ? target : target.url();
-      const { baseURL } = (this.#context as { _options?: { baseURL?: string } })._options ?? {};
-      const url = new URL(given, baseURL ?? 'http://base.invalid').href;
-      if (!this.#isRefresh(url)) return fetch(target, options);
-      throw invalid(`context.request would spend the refresh token of all agents at ${redacted(url)}. ` +
-        'Send this request from a page, as with page.evaluate(() => fetch(...)), or use psp.refresh.');
-    };
+  /** A worker has no script that runs before its own, so its first request may lack the guard. */
+  #guardWorker(worker: Worker, patterns: string[]): void {
+    if (patterns.length > 0 && this.#isChromium) worker.evaluate(guardScript(patterns, { pads: true })).catch(ignore);
+  }
+
+  async #redirect(hop: Hop, isNavigation: boolean): Promise<void> {
+    const { page, content } = hop;
+    const frame = page.mainFrame();
+    const [loaded, previous] = [this.#documentOf(frame), this.#navigations.get(frame)];
+    // A navigation has the context's cookies, and nothing of its tab's document.
+    const document = isNavigation ? this.#interceptor.generations() : loaded;
+    if (isNavigation) hop.retryUrl = previous?.method() === content.method ? previous.url() : content.url;
+    else if (page.url().startsWith('http')) hop.pageHost = hostOf(page.url());
+    const isAlive = () => !page.isClosed() && this.#documents.get(frame) === loaded;
+    await this.#interceptor.handle({
+      ...content,
+      redirect: hop,
+      pageHost: hop.pageHost,
+      generations: new Map(document),
+      isAlive,
+      advance: (site, generation) => document.set(site, generation),
+      answer: (answer, isOwnSite) => hop.answer(answer, isOwnSite),
+      pass: () => hop.pass(),
+      abort: () => hop.abort(),
+      reload: () => (isNavigation ? hop.retry() : this.reload([page], () => Promise.resolve())),
+    });
+    if (isNavigation) return hop.retry();
+    // An error could make the page log out.
+    if (!hop.hasEnded && isAlive()) await unload(page);
+    await hop.abort();
   }
 
   async #route(route: Route): Promise<void> {
     const request = route.request();
     // The document may change during any wait.
     const held = this.#hold(route);
-    if (!this.#isRefresh(request.url())) {
+    if (!this.isRefresh(request.url())) {
       await this.#learn(request);
       await this.intercept();
     }
-    if (!this.#isRefresh(request.url())) {
+    if (!this.isRefresh(request.url())) {
       await this.#pause;
       return route.fallback();
     }
     this.#seen.add(request);
-    this.#held?.add(route);
+    this.#held.add(route);
     Object.assign(held.headers, unpadded(await bounded(this.#headersOf(request))));
     await this.#interceptor.handle(held);
   }
@@ -184,6 +219,7 @@ export class Requests {
       body: request.postData() ?? '',
       pageHost,
       generations,
+      isUnguarded: this.isRefresh(request.url()) && !(PADDING_HEADER in request.headers()),
       isAlive: () => isLoaded() && !request.failure(),
       advance: (site, generation) => document.set(site, generation),
       send: () => send(route, headers),
@@ -192,7 +228,7 @@ export class Requests {
         headers: headersFor(answer, isOwnSite ? headers.origin : undefined),
         body: Buffer.from(answer.body, 'base64'),
       })).catch(ignore),
-      pass: () => route.fallback({ headers: unpadded(request.headers()) }).catch(ignore),
+      pass: () => pass(route, headers),
       abort: () => bounded(route.abort()).catch(ignore),
       reload: () => this.reload(frame ? [frame.page()] : [], () => Promise.resolve()),
     };

@@ -3,6 +3,7 @@
 import type { BrowserContext, Page, Request, Route } from 'playwright-core';
 import { step } from '../../browser.js';
 import { invalid } from '../../errors.js';
+import type { ApiRequests } from './api-requests.js';
 import { frameOf } from './traffic.js';
 
 const UNLOAD_TIMEOUT_MS = 10_000;
@@ -46,14 +47,32 @@ function guarded(route: Route, mocked: WeakSet<Request>): Route {
   };
 }
 
-/** Wraps `page.close` and the methods for routes. The routes that the context has at this time stay for good. */
+/** Any other request as the user's handlers get it. */
+function withFetch(route: Route, fetch: Route['fetch']): Route {
+  return {
+    request: () => route.request(),
+    abort: (code) => route.abort(code),
+    fulfill: (options) => route.fulfill(options),
+    continue: (options) => route.continue(options),
+    fallback: (options) => route.fallback(options),
+    fetch,
+  };
+}
+
+/** Wraps `page.close` and the methods for routes. */
 export class HeldRoutes {
+  /** Whether the package has its route. Then the routes from before the work stay for good. */
+  isActive = false;
   /** The refresh requests that the user's handlers have answered. */
   readonly mocked = new WeakSet<Request>();
   readonly #byPage = new WeakMap<Page, Map<Request, Route>>();
   readonly #isRefresh: (url: string) => boolean;
+  readonly #api: ApiRequests;
+  readonly #addRoute: BrowserContext['route'];
 
-  constructor(context: BrowserContext, isRefresh: (url: string) => boolean) {
+  constructor(context: BrowserContext, isRefresh: (url: string) => boolean, api: ApiRequests) {
+    this.#api = api;
+    this.#addRoute = context.route.bind(context);
     this.#isRefresh = isRefresh;
     const calls = this.#guardHandlers(context);
     context.on('page', (page) => this.#guardPage(page));
@@ -65,13 +84,20 @@ export class HeldRoutes {
       urls.add(url);
       return route(url, ...rest);
     };
+    const unrouteAll = context.unrouteAll.bind(context);
     context.unrouteAll = async (options) => {
+      if (!this.isActive) return unrouteAll(options);
       if (options?.behavior === 'ignoreErrors') calls.clear();
       const removals = [...urls].map((url) => context.unroute(url));
       urls.clear();
       await Promise.all(removals);
       if (options?.behavior === 'wait') await Promise.allSettled(calls);
     };
+  }
+
+  async activate(isHeld: (url: URL) => boolean, handler: Handler): Promise<void> {
+    this.isActive = true;
+    await bounded(this.#addRoute(isHeld, handler));
   }
 
   add(route: Route): void {
@@ -86,7 +112,9 @@ export class HeldRoutes {
     const wrappers = new WeakMap<Handler, Handler>();
     owner.route = (url, handler, options) => {
       const wrapper: Handler = wrappers.get(handler) ?? ((route, request) => {
-        const given = this.#isRefresh(request.url()) ? guarded(route, this.mocked) : route;
+        const given = this.#isRefresh(request.url())
+          ? guarded(route, this.mocked)
+          : withFetch(route, this.#api.fetchFor(request));
         const call = Promise.resolve<unknown>(handler(given, request));
         calls.add(call);
         return call.then(() => calls.delete(call), (error: unknown) => {
@@ -108,7 +136,7 @@ export class HeldRoutes {
     const close = page.close.bind(page);
     page.close = async (options) => {
       // Also with no held request: the event of one may be on its way.
-      if (!options?.runBeforeUnload) await unload(page);
+      if (this.isActive && !options?.runBeforeUnload) await unload(page);
       await Promise.all([...held.values()].map((route) => bounded(route.abort()).catch(ignore)));
       await close(options);
     };

@@ -38,6 +38,7 @@ class Agent:
     def __init__(self, parts: Parts) -> None:
         self._parts, self._api, self._lock, self._copy = parts, parts.api, parts.lock, parts.copy
         self._driver, self._settings = parts.driver, parts.settings
+        self.is_exclusive = parts.settings.is_exclusive
         self._logins = Logins(parts)
         self._late = LatePatterns(parts)
         self._rotations = Rotations(parts, self._logins)

@@ -23,6 +23,10 @@ class HeldRequest(Protocol):
     """The host of the document that has made the request."""
     generations: Generations
     """The document's generations when it made the request."""
+    is_unguarded: bool
+    """Whether the browser would send it if the agent died."""
+    redirect: "UnsharedRequest | None"
+    """Set for a redirect's target, which the browser sends at `outcome`. Its answer may redirect, and is not stored."""
 
     def is_alive(self) -> bool:
         """Whether that document is still loaded."""
@@ -46,7 +50,7 @@ class HeldRequest(Protocol):
 
 
 class UnsharedRequest(Protocol):
-    """A request that matches a pattern, and that has left without being held."""
+    """A request that matches a pattern, and that the browser sends by itself."""
 
     content: SiteRequest
     """It may lack its cookies before `outcome`: the browser tells them with the answer."""
@@ -58,6 +62,8 @@ class UnsharedRequest(Protocol):
 
 class Interceptor(Protocol):
     """What the browser asks of the protocol."""
+
+    is_exclusive: bool
 
     def patterns(self) -> list[str]: ...
 

@@ -15,9 +15,10 @@ from .chain import has_hidden_spent, has_newest_token, spent_at, stamped
 from .driver import HeldRequest
 from .logins import Logins, Parts
 from .patterns import matches
-from .reasons import Advice, Reason, not_logged_in
+from .reasons import Advice, Reason, not_logged_in, redacted
 from .states import host_of
 from .tokens import NO_GENERATION, Step, has_expired, replaced_tokens, spends_nothing
+from .unshared import contain_unshared
 
 _STORE_TIMEOUT = 5.0
 """How long a page may take to store an answer. After that, other agents go on with the stored answer."""
@@ -75,6 +76,7 @@ class Rotations:
         """Set when the work is over: a new login would serve no purpose."""
         self.unshown: dict[str, _Unshown] = {}
         """The newest answer of each site that a page has got, and that the storage does not show yet."""
+        self._parts = parts
         self._api, self._lock, self._copy = parts.api, parts.lock, parts.copy
         self._driver, self._settings, self._logins = parts.driver, parts.settings, logins
         self._repairs: list[float] = []
@@ -85,6 +87,11 @@ class Rotations:
         refresh = await self._identify(request)
         if not refresh:
             return await request.pass_on()
+        if request.is_unguarded and not self._settings.is_exclusive:
+            refresh.warning = (
+                f"If this process dies, its browser may still send the token to {redacted(request.content.url)}. "
+                f"The package prevents that only for fetch and XMLHttpRequest in Chromium. {Advice.TAKE_TURNS}"
+            )
         for number in range(1, _MAX_ROUNDS + 1):
             try:
                 await self._decide(refresh)
@@ -193,6 +200,10 @@ class Rotations:
 
     async def _send(self, refresh: _Refresh, token: str) -> _Plan:
         api, copy, request, site = self._api, self._copy, refresh.request, refresh.site
+        if request.redirect:
+            refresh.is_sent = True
+            await contain_unshared(self._parts, request.redirect, copy.generations | {site: refresh.generation})
+            return "done"
         stored = copy.sites.body.get("answers", [])
         before = await self._read(site)
         if copy.sites.status(site).refresh_state == "idle":

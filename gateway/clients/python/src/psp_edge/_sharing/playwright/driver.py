@@ -15,7 +15,7 @@ from ..._types import State
 from ..driver import Checked, Interceptor, NewLogin
 from ..options import UseOptions
 from ..runtime import Runtime
-from ..states import HostFilter, host_of, splice
+from ..states import HostFilter, host_of, is_same, splice
 from .callbacks import QUIET, Callbacks, visits_of
 from .requests import Requests
 from .routes import unload
@@ -60,7 +60,7 @@ class PlaywrightDriver:
         # `rewrite` reads databases back, since Playwright can lose their records.
         is_plain = not lent and not any(it.get("indexedDB") for it in state["origins"])
         context = lent or await self._new_context(state if is_plain else None)
-        self._requests = Requests(self._runtime, context, interceptor, self._options.context.get("base_url"))
+        self._requests = Requests(self._runtime, context, interceptor)
         self.context, self._interceptor, self._traffic = context, interceptor, Traffic(self._runtime, context)
         self._close, context.close = context.close, self._runtime.expose(_stay_open)
         if lent:
@@ -76,10 +76,29 @@ class PlaywrightDriver:
         return state
 
     async def restore(self, state: State, has: HostFilter, restored: Callable[[], None]) -> None:
-        pages = [page for page in self.context.pages if any(has(host_of(frame.url)) for frame in page.frames)]
-        await self._requests.intercept()
-        async with self._requests.unloaded(pages):
-            await self._rewrite(lambda present: splice(present, state, has))
+        context, requests = self.context, self._requests
+
+        def keeps_storage(present: State) -> bool:
+            return is_same(present, {**present, "origins": splice(present, state, has)["origins"]})
+
+        # A navigation that is redirected to the refresh URL can go on with new cookies.
+        spares_navigations = any(map(requests.next_url, context.pages)) and keeps_storage(await self.read())
+
+        def must_unload(page: Any) -> bool:
+            target = requests.next_url(page)
+            urls = [target, *(frame.url for frame in page.frames)]
+            is_spared = target and spares_navigations and not requests.is_refresh(target)
+            return not is_spared and any(has(host_of(url)) for url in urls if url)
+
+        await requests.intercept()
+        async with requests.unloaded(list(filter(must_unload, context.pages))):
+            if spares_navigations:
+                present = await self._runtime.bounded(context.cookies)
+                cookies = splice({"cookies": present, "origins": []}, state, has)["cookies"]
+                await self._runtime.bounded(context.clear_cookies)
+                await self._runtime.bounded(lambda: context.add_cookies(cookies))
+            else:
+                await self._rewrite(lambda present: splice(present, state, has))
             restored()
 
     def paused(self) -> AbstractAsyncContextManager[None]:
@@ -122,8 +141,7 @@ class PlaywrightDriver:
         if self.context:
             self.context.close = self._close
             await self.close()
-            if self._requests.held:
-                await self._requests.held.abort()
+            await self._requests.held.abort()
 
     async def _check_page(self, page: Any, guess: str | None) -> bool:
         traffic = Traffic(self._runtime, page)

@@ -1,24 +1,27 @@
 """Holds a context's refresh requests for the protocol, and knows which document has made each."""
 
-from collections.abc import AsyncIterator, Callable
+import time
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
-from urllib.parse import urljoin
 from weakref import WeakKeyDictionary, WeakSet
 
 from ..._browser import done
-from ..._errors import PSPError
 from ..answers import SiteAnswer, headers_for
-from ..driver import Generations, Interceptor, Sent
+from ..driver import Generations, Interceptor, Sent, UnsharedRequest
 from ..patterns import endpoint_of, matches
-from ..reasons import redacted
 from ..runtime import POLL, Runtime
 from ..states import host_of
+from .api_requests import ApiRequests
 from .exchanges import Unshared, content_of, send
-from .guard import guard_script, unpadded
+from .guard import PADDING_HEADER, guard_script, unpadded
+from .redirects import Hop, Redirects
 from .routes import HeldRoutes, attempt, unload
 from .traffic import frame_of, page_host_of
+
+_STALL = 10.0
+"""Playwright cannot replace the storage while a navigation waits. After this time, its tab is loaded again, too."""
 
 
 class _Held:
@@ -30,6 +33,8 @@ class _Held:
         self._document = requests.document_of(self._frame)
         self.generations = dict(self._document)
         self.page_host, self.content = page_host_of(request), content_of(request)
+        self.is_unguarded = False
+        self.redirect: UnsharedRequest | None = None
 
     def is_alive(self) -> bool:
         frame = self._frame
@@ -50,7 +55,15 @@ class _Held:
         await attempt(self._runtime.bounded, fulfill)
 
     async def pass_on(self) -> None:
-        await attempt(self._route.fallback, headers=unpadded(self._route.request.headers))
+        route = self._route
+        if route.request.headers.get(PADDING_HEADER) != "offline":
+            await attempt(route.fallback, headers=unpadded(route.request.headers))
+            return
+        # The browser cannot send a request that the guard has kept offline.
+        try:
+            await done(route.fulfill(response=await done(route.fetch(headers=self.content.headers))))
+        except Exception:
+            await self.abort()
 
     async def abort(self) -> None:
         await attempt(self._runtime.bounded, self._route.abort)
@@ -60,14 +73,40 @@ class _Held:
             pass
 
 
+class _HeldHop:
+    """The protocol's `HeldRequest` for the target of a redirect."""
+
+    def __init__(self, requests: "Requests", hop: Hop) -> None:
+        self._requests, self._hop, self._loaded = requests, hop, requests.document_of(hop.page.main_frame)
+        # A navigation has the context's cookies, and nothing of its tab's document.
+        self._document = requests.document_of(None) if hop.retry_url else self._loaded
+        self.content, self.page_host, self.generations = hop.content, hop.page_host, dict(self._document)
+        self.send, self.answer, self.pass_on, self.abort = hop.outcome, hop.answer, hop.pass_on, hop.abort
+        self.is_unguarded = False
+        self.redirect: UnsharedRequest | None = hop
+
+    def is_alive(self) -> bool:
+        page = self._hop.page
+        return not page.is_closed() and self._requests.document_of(page.main_frame) is self._loaded
+
+    def advance(self, site: str, generation: int) -> None:
+        self._document[site] = generation
+
+    async def reload(self) -> None:
+        if self._hop.retry_url:
+            return await self._hop.retry()
+        async with self._requests.unloaded([self._hop.page]):
+            pass
+
+
 class Requests:
-    def __init__(self, runtime: Runtime, context: Any, interceptor: Interceptor, base_url: str | None) -> None:
+    def __init__(self, runtime: Runtime, context: Any, interceptor: Interceptor) -> None:
         self.reloads = 0
         """How often tabs were loaded again."""
-        self.held: HeldRoutes | None = None
+        self.held = HeldRoutes(runtime, context, self.is_refresh, ApiRequests(runtime, context, interceptor))
+        self.redirects = Redirects(runtime, context, self._redirect)
         self._runtime, self._context, self._interceptor = runtime, context, interceptor
         self._is_chromium = bool(context.browser and context.browser.browser_type.name == "chromium")
-        self._base_url = base_url or "http://base.invalid"
         self._documents: WeakKeyDictionary[Any, Generations] = WeakKeyDictionary()
         """The generations of each frame's document. A new document has a new dict."""
         self._navigations: dict[Any, Any] = {}
@@ -83,26 +122,26 @@ class Requests:
         context.on("request", self._on_request)
         # A route of the user may have sent it.
         context.on("response", self._on_response)
-        for method in ("fetch", "get", "head", "post", "put", "patch", "delete"):
-            setattr(context.request, method, partial(self._call_api, getattr(context.request, method)))
 
     async def intercept(self) -> None:
         """Begins to intercept, once a pattern is known or expected. A route turns the browser's cache off."""
         runtime, context = self._runtime, self._context
         added = [it for it in self._interceptor.patterns() if it not in self._guarded]
         self._guarded.update(added)
-        if added or not self.held:
+        if added or not self.held.is_active:
             self._is_expecting = self._interceptor.expects_pattern()
-        if not self.held and (added or self._is_expecting):
-            add_route = partial(context.route, self._is_held, runtime.expose(self._route))
-            self.held = HeldRoutes(runtime, context, self._is_refresh)
-            await runtime.bounded(add_route)
+        if not self.held.is_active and (added or self._is_expecting):
+            await self.held.activate(self._is_held, runtime.expose(self._route))
         if added:
+            if self._is_chromium and not self._interceptor.is_exclusive:
+                self.redirects.hold(list(self._guarded))
             script = guard_script(added, pads=self._is_chromium)
             await runtime.bounded(partial(context.add_init_script, script))
             # A frame may be waiting for the request that has led here.
             for frame in [frame for page in context.pages for frame in page.frames]:
                 runtime.spawn(partial(attempt, frame.evaluate, script))
+            for worker in [worker for page in context.pages for worker in page.workers]:
+                self._guard_worker(worker, added)
 
     @asynccontextmanager
     async def unloaded(self, pages: list[Any]) -> AsyncIterator[None]:
@@ -111,7 +150,20 @@ class Requests:
         A page can write its old tokens while it unloads, so that comes first. Requests wait meanwhile: they would find
         half a login.
         """
-        urls = {page: self._next_url(page) or page.url for page in pages}
+        urls = {page: self.next_url(page) or page.url for page in pages}
+        stall_at, is_watching = time.monotonic() + _STALL, True
+
+        async def leave_late() -> None:
+            nonlocal is_watching
+            while time.monotonic() < stall_at:
+                await self._runtime.sleep(POLL)
+            for page in self._context.pages:
+                if stall_at and (url := self.next_url(page)):
+                    urls[page] = url
+                    await unload(page)
+            is_watching = False
+
+        self._runtime.spawn(leave_late)
         self._is_paused = True
         self.reloads += 1
         try:
@@ -119,29 +171,33 @@ class Requests:
                 await unload(page)
             yield
         finally:
-            self._is_paused = False
+            self._is_paused, stall_at = False, 0
+        while is_watching:
+            await self._runtime.sleep(POLL)
         for page, url in urls.items():
             # The work may have sent the tab elsewhere. The load is not awaited, because it may need a refresh.
-            if self._next_url(page) is None:
+            if self.next_url(page) is None:
                 self._runtime.spawn(partial(attempt, page.goto, url, wait_until="commit"))
 
     def document_of(self, frame: Any) -> Generations:
         generations = self._interceptor.generations()
         return self._documents.setdefault(frame, generations) if frame else generations
 
-    def _next_url(self, page: Any) -> str | None:
+    def next_url(self, page: Any) -> str | None:
+        """Where a tab is navigating."""
         request = self._navigations.get(page.main_frame)
         return request.url if request and not request.failure else None
 
-    def _is_refresh(self, url: str) -> bool:
+    def is_refresh(self, url: str) -> bool:
         return any(matches(pattern, url) for pattern in self._guarded.union(self._interceptor.patterns()))
 
     def _is_held(self, url: str) -> bool:
-        return self._is_expecting or self._is_paused or self._is_refresh(url)
+        return self._is_expecting or self._is_paused or self.is_refresh(url)
 
     def _follow(self, page: Any) -> None:
         for frame in page.frames:
             self.document_of(frame)
+        page.on("worker", lambda worker: self._guard_worker(worker, list(self._guarded)))
         page.on("frameattached", self.document_of)
         page.on("framenavigated", self._on_navigated)
 
@@ -159,7 +215,7 @@ class Requests:
                 del self._navigations[gone]
             self._navigations[frame] = request
         # No route sees the target of a redirect.
-        if not self.held or request.redirected_from:
+        if not self.held.is_active or request.redirected_from:
             self._runtime.spawn(partial(self._watch, request))
 
     def _on_response(self, response: Any) -> None:
@@ -173,41 +229,52 @@ class Requests:
     async def _watch(self, request: Any) -> None:
         """Follows a request that the package's route may have missed."""
         with suppress(Exception):
-            if not self._is_refresh(request.url):
+            if not self.is_refresh(request.url):
                 await self._learn(request)
             if not self._guarded.issuperset(self._interceptor.patterns()):
                 self._runtime.spawn(partial(attempt, self.intercept))
-            is_mocked = self.held and request in self.held.mocked
-            if self._is_refresh(request.url) and request not in self._seen and not is_mocked:
+            is_mocked = request in self.held.mocked
+            if self.is_refresh(request.url) and request not in self._seen and not is_mocked:
                 self._seen.add(request)
-                await self._interceptor.contain(Unshared(self._runtime, request))
+                sent, frame = Unshared(self._runtime, request), frame_of(request)
+                if not self.redirects.claim(sent, frame and frame.page):
+                    await self._interceptor.contain(sent)
 
-    def _call_api(self, call: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
-        """Routes do not see `context.request`, and Playwright cannot give it a stored answer."""
-        target = arguments[0] if arguments else options.get("url") or options.get("url_or_request", "")
-        url = urljoin(self._base_url, target if isinstance(target, str) else target.url)
-        if self._is_refresh(url):
-            raise PSPError(
-                f"context.request would spend the refresh token of all agents at {redacted(url)}. "
-                'Send this request from a page, as with page.evaluate("fetch(...)"), or use psp.refresh.'
-            )
-        return call(*arguments, **options)
+    def _guard_worker(self, worker: Any, patterns: list[str]) -> None:
+        """A worker has no script that runs before its own, so its first request may lack the guard."""
+        if patterns and self._is_chromium:
+            self._runtime.spawn(partial(attempt, worker.evaluate, guard_script(patterns, pads=True)))
+
+    async def _redirect(self, hop: Hop, is_navigation: bool) -> None:
+        if is_navigation:
+            previous = self._navigations.get(hop.page.main_frame)
+            hop.retry_url = previous.url if previous and previous.method == hop.content.method else hop.content.url
+        elif hop.page.url.startswith("http"):
+            hop.page_host = host_of(hop.page.url)
+        held = _HeldHop(self, hop)
+        await self._interceptor.handle(held)
+        if is_navigation:
+            return await hop.retry()
+        # An error could make the page log out.
+        if not hop.has_ended and held.is_alive():
+            await unload(hop.page)
+        await hop.abort()
 
     async def _route(self, route: Any, request: Any) -> None:
         try:
             # The document may change during any wait.
             held = _Held(self._runtime, self, route)
-            if not self._is_refresh(request.url):
+            held.is_unguarded = self.is_refresh(request.url) and PADDING_HEADER not in request.headers
+            if not self.is_refresh(request.url):
                 await self._learn(request)
                 await self.intercept()
-            if not self._is_refresh(request.url):
+            if not self.is_refresh(request.url):
                 while self._is_paused:
                     await self._runtime.sleep(POLL)
                 await done(route.fallback())
                 return
             self._seen.add(request)
-            if self.held:
-                self.held.add(route)
+            self.held.add(route)
             held.content.headers = unpadded(await self._runtime.bounded(partial(self._headers_of, request)))
             await self._interceptor.handle(held)
         except Exception:

@@ -1,5 +1,6 @@
 """Keeps held requests from escaping. Chromium sends one as it is when its tab closes or its route is removed."""
 
+import copy
 import inspect
 from collections.abc import Callable
 from typing import Any
@@ -8,6 +9,7 @@ from weakref import WeakSet, WeakValueDictionary
 from ..._browser import done
 from ..._errors import PSPError
 from ..runtime import POLL, Runtime
+from .api_requests import ApiRequests
 from .traffic import frame_of
 
 _UNLOAD_TIMEOUT_MS = 10_000
@@ -52,6 +54,13 @@ class _GuardedRoute:
         await done(self._route.fallback(headers=headers, **options))
 
 
+def _with_fetch(route: Any, fetch: Callable[..., Any]) -> Any:
+    """Any other request as the user's handlers get it."""
+    given = copy.copy(route)
+    given.fetch = fetch
+    return given
+
+
 def _call_handler(handler: Callable[..., Any], route: object, request: object) -> Any:
     """Passes as many arguments as the handler takes, as Playwright does."""
     for arguments in ((route, request), (route,)):
@@ -64,9 +73,12 @@ def _call_handler(handler: Callable[..., Any], route: object, request: object) -
 
 
 class HeldRoutes:
-    """Wraps `page.close` and the methods for routes. The routes that the context has at this time stay for good."""
+    """Wraps `page.close` and the methods for routes."""
 
-    def __init__(self, runtime: Runtime, context: Any, is_refresh: Callable[[str], bool]) -> None:
+    def __init__(self, runtime: Runtime, context: Any, is_refresh: Callable[[str], bool], api: ApiRequests) -> None:
+        self.is_active = False
+        """Whether the package has its route. Then the routes from before the work stay for good."""
+        self._api, self._add_route = api, context.route
         self._runtime, self._is_refresh = runtime, is_refresh
         self.mocked: WeakSet[Any] = WeakSet()
         """The refresh requests that the user's handlers have answered."""
@@ -77,7 +89,7 @@ class HeldRoutes:
         for page in context.pages:
             self._guard_page(page)
 
-        add_route = context.route
+        add_route, remove_all = context.route, context.unroute_all
         urls: set[object] = set()
 
         def route(url: object, *rest: object, **options: object) -> Any:
@@ -85,6 +97,9 @@ class HeldRoutes:
             return add_route(url, *rest, **options)
 
         async def unroute_all(*, behavior: str | None = None) -> None:
+            if not self.is_active:
+                await done(remove_all(behavior=behavior))
+                return
             if behavior == "ignoreErrors":
                 calls.clear()
             while urls:
@@ -93,6 +108,10 @@ class HeldRoutes:
                 await runtime.sleep(POLL)
 
         context.route, context.unroute_all = route, runtime.expose(unroute_all)
+
+    async def activate(self, is_held: Callable[[str], bool], handler: Callable[..., Any]) -> None:
+        self.is_active = True
+        await self._runtime.bounded(lambda: self._add_route(is_held, handler))
 
     def add(self, route: Any) -> None:
         self._by_request[route.request] = route
@@ -112,7 +131,11 @@ class HeldRoutes:
 
         def add_guarded(url: object, handler: Callable[..., Any], **options: object) -> Any:
             async def wrapper(route: Any, request: Any) -> None:
-                given = _GuardedRoute(self._runtime, route, self.mocked) if self._is_refresh(request.url) else route
+                given = (
+                    _GuardedRoute(self._runtime, route, self.mocked)
+                    if self._is_refresh(request.url)
+                    else _with_fetch(route, self._api.fetch_for(request))
+                )
                 calls.add(call := object())
                 try:
                     await done(_call_handler(handler, given, request))
@@ -134,7 +157,7 @@ class HeldRoutes:
 
         async def unload_and_close(**options: object) -> None:
             # Also with no held request: the event of one may be on its way.
-            if not options.get("run_before_unload"):
+            if self.is_active and not options.get("run_before_unload"):
                 await unload(page)
             await self.abort(page)
             await done(close(**options))

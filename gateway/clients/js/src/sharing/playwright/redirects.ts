@@ -1,0 +1,138 @@
+// Holds a redirect to the refresh URL before it leaves. Playwright continues redirects without asking a route, but a
+// CDP session of our own sees them first. It misses frames of other sites, and a popup's first moments.
+
+import type { BrowserContext, CDPSession, Page } from 'playwright-core';
+import { type SiteAnswer, headersFor } from '../answers.js';
+import type { Sent, UnsharedRequest } from '../driver.js';
+import { matches, wildcardOf } from '../patterns.js';
+import type { SiteRequest } from '../tokens.js';
+import { bounded, ignore } from './routes.js';
+
+interface Paused {
+  requestId: string;
+  request: { url: string; method: string; headers: Record<string, string>; postData?: string };
+}
+
+/** The target of a redirect, while it waits. */
+export class Hop implements UnsharedRequest {
+  readonly content: SiteRequest;
+  pageHost = '';
+  redirectedFrom?: string;
+  /** For a tab's navigation: where it can begin again, with newer cookies. */
+  retryUrl?: string;
+  hasEnded = false;
+  /** Set while the hop waits for Playwright's request, which comes after it has left. */
+  onSent?: (request: UnsharedRequest) => void;
+  readonly #session: CDPSession;
+  readonly #id: { requestId: string };
+  #outcome?: Promise<Sent>;
+
+  constructor(readonly page: Page, session: CDPSession, { requestId, request }: Paused) {
+    const headers = Object.entries(request.headers).map(([name, value]) => [name.toLowerCase(), value] as const);
+    const { url, method, postData: body = '' } = request;
+    this.content = { url, method, body, headers: Object.fromEntries(headers) };
+    this.#session = session;
+    this.#id = { requestId };
+  }
+
+  outcome(): Promise<Sent> {
+    return (this.#outcome ??= this.#send().catch((): Sent => 'unknown'));
+  }
+
+  async pass(): Promise<void> {
+    await this.#end('Fetch.continueRequest');
+  }
+
+  async abort(): Promise<void> {
+    await this.#end('Fetch.failRequest', { errorReason: 'Aborted' });
+  }
+
+  /** A navigation gets only the cookies. */
+  async answer(answer: SiteAnswer, isOwnSite: boolean): Promise<void> {
+    if (this.retryUrl) return this.retry(answer.headers.filter(({ name }) => name === 'set-cookie'));
+    const responseHeaders = Object.entries(headersFor(answer, isOwnSite ? this.content.headers.origin : undefined))
+      .flatMap(([name, lines]) => lines.split('\n').map((value) => ({ name, value })));
+    await this.#end('Fetch.fulfillRequest', { responseCode: answer.status, responseHeaders, body: answer.body });
+  }
+
+  async retry(cookies: SiteAnswer['headers'] = []): Promise<void> {
+    const responseHeaders = [...cookies, { name: 'location', value: this.retryUrl }];
+    await this.#end('Fetch.fulfillRequest', { responseCode: 307, responseHeaders, body: '' });
+  }
+
+  async #send(): Promise<Sent> {
+    const sending = new Promise<UnsharedRequest>((resolve) => (this.onSent = resolve));
+    // Chromium forgets the request of a document that is gone.
+    if (/Invalid InterceptionId/.test(await this.#end('Fetch.continueRequest'))) return 'not_sent';
+    const request = await bounded(sending);
+    this.redirectedFrom = request.redirectedFrom;
+    return request.outcome();
+  }
+
+  /** Returns the browser's error, or an empty string. */
+  async #end(method: `Fetch.${'continue' | 'fail' | 'fulfill'}Request`, details = {}): Promise<string> {
+    if (this.hasEnded) return '';
+    this.hasEnded = true;
+    return bounded(this.#session.send(method, { ...this.#id, ...details })).then(() => '', String);
+  }
+}
+
+type Handler = (hop: Hop, isNavigation: boolean) => Promise<void>;
+
+export class Redirects {
+  readonly #context: BrowserContext;
+  readonly #handle: Handler;
+  readonly #sessions = new WeakMap<Page, Promise<CDPSession>>();
+  readonly #hops = new Set<Hop>();
+  #patterns: string[] = [];
+
+  constructor(context: BrowserContext, handle: Handler) {
+    this.#context = context;
+    this.#handle = handle;
+    const enabling = new WeakMap<Page, Promise<void>>();
+    context.on('page', (page) => void enabling.set(page, this.#enable(page)));
+    const newPage = context.newPage.bind(context);
+    context.newPage = async (...given) => {
+      const page = await newPage(...given);
+      await enabling.get(page);
+      return page;
+    };
+  }
+
+  hold(patterns: string[]): void {
+    this.#patterns = patterns;
+    // A tab may be waiting for the request that has led here.
+    for (const page of this.#context.pages()) void this.#enable(page);
+  }
+
+  /** Gives a request to the hop that has let it leave. Returns whether there is one. */
+  claim(request: UnsharedRequest, page: Page | undefined): boolean {
+    const hop = [...this.#hops].find((it) => it.onSent && it.page === page && it.content.url === request.content.url);
+    if (!hop?.onSent) return false;
+    hop.onSent(request);
+    hop.onSent = undefined;
+    return true;
+  }
+
+  async #enable(page: Page): Promise<void> {
+    if (this.#patterns.length === 0) return;
+    const attaching = this.#sessions.get(page) ?? this.#attach(page);
+    this.#sessions.set(page, attaching);
+    const patterns = this.#patterns.map((pattern) => ({ urlPattern: wildcardOf(pattern) }));
+    await bounded(attaching.then((session) => session.send('Fetch.enable', { patterns }))).catch(ignore);
+  }
+
+  async #attach(page: Page): Promise<CDPSession> {
+    const session = await this.#context.newCDPSession(page);
+    const { targetId } = (await session.send('Target.getTargetInfo')).targetInfo;
+    session.on('Fetch.requestPaused', (paused) => {
+      const hop = new Hop(page, session, paused);
+      const isRefresh = this.#patterns.some((pattern) => matches(pattern, hop.content.url));
+      if (!paused.redirectedRequestId || !isRefresh) return void hop.pass();
+      this.#hops.add(hop);
+      const isNavigation = paused.resourceType === 'Document' && paused.frameId === targetId;
+      void this.#handle(hop, isNavigation).catch(() => hop.abort()).finally(() => this.#hops.delete(hop));
+    });
+    return session;
+  }
+}

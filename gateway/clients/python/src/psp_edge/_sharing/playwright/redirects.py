@@ -1,0 +1,143 @@
+"""Holds a redirect to the refresh URL before it leaves.
+
+Playwright continues redirects without asking a route, but a CDP session of our own sees them first. It misses frames of
+other sites, and a popup's first moments.
+"""
+
+import base64
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from ..._browser import done
+from ..answers import SiteAnswer, headers_for
+from ..driver import Sent, UnsharedRequest
+from ..patterns import matches, wildcard_of
+from ..runtime import POLL, Runtime
+from ..tokens import SiteRequest
+
+_EVENT_TIMEOUT = 30.0
+
+
+class Hop:
+    """The target of a redirect, while it waits. It is the protocol's `UnsharedRequest`."""
+
+    def __init__(self, runtime: Runtime, page: Any, session: Any, paused: dict[str, Any]) -> None:
+        request = paused["request"]
+        headers = {name.lower(): value for name, value in request["headers"].items()}
+        self.content = SiteRequest(request["url"], request["method"], headers, request.get("postData", ""))
+        self.page, self.page_host, self.has_ended, self.has_left = page, "", False, False
+        self.redirected_from: str | None = None
+        self.retry_url: str | None = None
+        """For a tab's navigation: where it can begin again, with newer cookies."""
+        self.sent: UnsharedRequest | None = None
+        """Playwright's request, which comes after the hop has left."""
+        self._runtime, self._session, self._id = runtime, session, paused["requestId"]
+
+    async def outcome(self) -> Sent:
+        self.has_left = True
+        # Chromium forgets the request of a document that is gone.
+        if "Invalid InterceptionId" in await self._end("Fetch.continueRequest"):
+            return "not_sent"
+        end = time.monotonic() + _EVENT_TIMEOUT
+        while not self.sent:
+            if time.monotonic() > end:
+                return "unknown"
+            await self._runtime.sleep(POLL)
+        self.redirected_from = self.sent.redirected_from
+        return await self.sent.outcome()
+
+    async def pass_on(self) -> None:
+        await self._end("Fetch.continueRequest")
+
+    async def abort(self) -> None:
+        await self._end("Fetch.failRequest", errorReason="Aborted")
+
+    async def answer(self, answer: SiteAnswer, is_own_site: bool) -> None:
+        """A navigation gets only the cookies."""
+        if self.retry_url:
+            return await self.retry(it for it in answer.headers if it[0] == "set-cookie")
+        headers = headers_for(answer, self.content.headers.get("origin") if is_own_site else None)
+        lines = [(name, line) for name, value in headers.items() for line in value.split("\n")]
+        await self._fulfill(answer.status, lines, answer.body)
+
+    async def retry(self, cookies: Iterable[tuple[str, str]] = ()) -> None:
+        await self._fulfill(307, [*cookies, ("location", self.retry_url or "")], b"")
+
+    async def _fulfill(self, status: int, lines: list[tuple[str, str]], body: bytes) -> None:
+        headers, text = [{"name": name, "value": value} for name, value in lines], base64.b64encode(body).decode()
+        await self._end("Fetch.fulfillRequest", responseCode=status, responseHeaders=headers, body=text)
+
+    async def _end(self, method: str, **details: object) -> str:
+        """Returns the browser's error, or an empty string."""
+        if not self.has_ended:
+            self.has_ended = True
+            try:
+                await self._runtime.bounded(partial(self._session.send, method, {"requestId": self._id, **details}))
+            except Exception as failure:
+                return str(failure)
+        return ""
+
+
+class Redirects:
+    def __init__(self, runtime: Runtime, context: Any, handle: Callable[[Hop, bool], Awaitable[None]]) -> None:
+        self._runtime, self._context, self._handle = runtime, context, handle
+        self._sessions: dict[Any, Any] = {}
+        self._hops: set[Hop] = set()
+        self._patterns: list[str] = []
+        context.on("page", lambda page: runtime.spawn(partial(self._enable, page)))
+        open_page = context.new_page
+
+        async def new_page(**options: object) -> Any:
+            page = await done(open_page(**options))
+            await self._enable(page)
+            return page
+
+        context.new_page = runtime.expose(new_page)
+
+    def hold(self, patterns: list[str]) -> None:
+        self._patterns = patterns
+        # A tab may be waiting for the request that has led here.
+        for page in self._context.pages:
+            self._runtime.spawn(partial(self._enable, page))
+
+    def claim(self, request: UnsharedRequest, page: Any) -> bool:
+        """Gives a request to the hop that has let it leave. Returns whether there is one."""
+        for hop in self._hops:
+            if hop.has_left and not hop.sent and hop.page is page and hop.content.url == request.content.url:
+                hop.sent = request
+                return True
+        return False
+
+    async def _enable(self, page: Any) -> None:
+        if not self._patterns:
+            return
+        with suppress(Exception):
+            session = self._sessions.get(page) or await self._attach(page)
+            patterns = [{"urlPattern": wildcard_of(it)} for it in self._patterns]
+            await self._runtime.bounded(partial(session.send, "Fetch.enable", {"patterns": patterns}))
+
+    async def _attach(self, page: Any) -> Any:
+        session = await self._runtime.bounded(partial(self._context.new_cdp_session, page))
+        target = (await self._runtime.bounded(partial(session.send, "Target.getTargetInfo")))["targetInfo"]
+
+        async def decide(paused: dict[str, Any]) -> None:
+            hop = Hop(self._runtime, page, session, paused)
+            if "redirectedRequestId" not in paused or not any(matches(it, hop.content.url) for it in self._patterns):
+                return await hop.pass_on()
+            self._hops.add(hop)
+            try:
+                await self._handle(
+                    hop, paused["resourceType"] == "Document" and paused["frameId"] == target["targetId"]
+                )
+            except Exception:
+                await hop.abort()
+            finally:
+                self._hops.discard(hop)
+
+        session.on("Fetch.requestPaused", lambda paused: self._runtime.spawn(partial(decide, paused)))
+        page.on("close", lambda _page: self._sessions.pop(page, None))
+        # Of two sessions that attach at once, only the first is enabled.
+        return self._sessions.setdefault(page, session)
