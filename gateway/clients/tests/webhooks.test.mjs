@@ -76,6 +76,8 @@ describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
     cluster = await startCluster(3, { args: ALLOW, env: LAST_MONTH });
     endpoint = await call('POST', 'webhooks', { url: url('127.0.0.1') });
     await save('billed', 100);
+    const month = new Date(Date.now() - 32 * 86_400_000).toISOString().slice(0, 7);
+    await until('the session is booked', async () => (await call('GET', `invoices/${month}`)).totalMicroDollars);
     await cluster.restart({ args: ALLOW });
   });
 
