@@ -67,7 +67,8 @@ pub struct Sites {
     pub lock: Option<Lock>,
     /// The sites, by their registrable domains.
     pub sites: BTreeMap<String, Site>,
-    /// After a report: whether it was ignored, because the site's credentials have changed since its version.
+    /// After a report: whether the health ignores it, because the site's credentials have changed since its version. An
+    /// `ok` can still mark that version as good.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ignored: bool,
     /// Only from `GET /refresh`: the site's stored answers, the oldest first.

@@ -5,7 +5,8 @@ use primitives::id::Version;
 use primitives::sharing::{MAX_ANSWER_BYTES, SharingRefusal};
 
 use super::answers::Answers;
-use super::entry::Report;
+use super::entry::{Good, Report};
+use super::save::list;
 use super::table::SiteTable;
 use super::types::{Answer, Circumstances, SiteChange, StoredAnswer};
 
@@ -43,14 +44,7 @@ impl SiteTable {
                 if self.is_outdated(site, version.unwrap_or(at.version), &at)? {
                     return Ok(false);
                 }
-                let entry = table.entry(site);
-                let has_ended = entry.login.ends.is_some_and(|ends| ends <= at.now);
-                let details = entry.details_mut();
-                details.renews |= *is_ok && has_ended;
-                details.report = Some(Report {
-                    is_ok: *is_ok,
-                    time: at.now,
-                });
+                table.note_report(site, *is_ok, &at)?;
             }
             SiteChange::BeginRefresh { generation } => {
                 table.begin_refresh(site, *generation, &at)?;
@@ -72,6 +66,42 @@ impl SiteTable {
             *answers = new_answers;
         }
         Ok(true)
+    }
+
+    fn note_report(
+        &mut self,
+        site: &str,
+        is_ok: bool,
+        at: &Circumstances,
+    ) -> Result<(), SharingRefusal> {
+        let known = self.get(site);
+        if is_ok && known.is_none() && !self.is_encrypted() {
+            let sites: Vec<&str> = self.sites().collect();
+            let advice = if sites.is_empty() {
+                "save its login first".to_owned()
+            } else {
+                format!("save its login first, or report one of {}", list(&sites))
+            };
+            return Err(SharingRefusal::Invalid(format!(
+                "the session has nothing of `{site}`: {advice}"
+            )));
+        }
+        let is_good = known.and_then(|entry| self.good_of(entry)) == Some(Good::Current);
+        let entry = self.entry(site);
+        let has_ended = entry.login.ends.is_some_and(|ends| ends <= at.now);
+        let details = entry.details_mut();
+        details.report = Some(Report {
+            is_ok,
+            time: at.now,
+        });
+        if is_ok {
+            details.renews |= has_ended;
+            details.is_logged_out = false;
+        }
+        if is_ok || is_good {
+            details.good_failed = (!is_ok).then_some(at.now);
+        }
+        Ok(())
     }
 
     /// Whether the site's credentials have changed after this version.

@@ -79,11 +79,17 @@ pub(super) struct Details {
     pub(super) spent_until: Option<Version>,
     /// The alert of the site's present episode.
     pub(super) alert: Option<Alert>,
+    /// When the last good state itself was reported as `needs_login`.
+    pub(super) good_failed: Option<UnixMillis>,
+    /// Another site's good version, whose credentials of this site a rollback has left behind.
+    pub(super) left_in: Option<Version>,
+    /// Whether a save has removed the credentials of a login that worked, and none has brought new ones.
+    pub(super) is_logged_out: bool,
 }
 
 tagged_fields!(Details {} optional {
     1: patterns, 2: group, 3: report, 4: note, 5: answered, 6: spent, 7: renews, 8: answer_sizes, 9: good,
-    10: spent_until, 11: alert
+    10: spent_until, 11: alert, 12: good_failed, 13: left_in, 14: is_logged_out
 });
 
 static NO_DETAILS: Details = Details {
@@ -98,6 +104,9 @@ static NO_DETAILS: Details = Details {
     alert: None,
     good: None,
     spent_until: None,
+    good_failed: None,
+    left_in: None,
+    is_logged_out: false,
 };
 
 #[derive(Clone, PartialEq, Eq)]
@@ -146,6 +155,8 @@ impl Entry {
                 != Details {
                     good: details.good,
                     spent_until: details.spent_until,
+                    good_failed: details.good_failed,
+                    left_in: details.left_in,
                     ..Details::default()
                 }
         })

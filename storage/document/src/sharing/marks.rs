@@ -5,8 +5,9 @@ use primitives::id::Version;
 use primitives::sharing::MAX_GOOD_VERSIONS;
 
 use super::difference::{Difference, Member};
-use super::entry::{Entry, Good};
+use super::entry::{Entry, Good, Report};
 use super::merge::{Merge, Verdict};
+use super::restoration::Restoration;
 use super::table::SiteTable;
 
 impl SiteTable {
@@ -37,12 +38,22 @@ impl SiteTable {
         if good.min(Some(Good::Older(version))) <= self.good_of(entry) {
             return false;
         }
+        let group: Vec<String> = self
+            .group_of(entry)
+            .map(|other| other.site.clone())
+            .collect();
+        for member in group.iter().map(String::as_str).chain([site]) {
+            let details = self.entry(member).details_mut();
+            details.good_failed = None;
+            details.left_in = None;
+        }
         self.entry(site).details_mut().good = good;
         self.trim();
         true
     }
 
-    /// The older versions that must be kept as good ones, newest first.
+    /// The older versions that must be kept as good ones, newest first. Then those with credentials that a rollback has
+    /// left behind.
     #[must_use]
     pub fn good_versions(&self) -> Vec<Version> {
         let older = self
@@ -55,6 +66,15 @@ impl SiteTable {
         let mut versions: Vec<Version> = older.collect();
         versions.sort_unstable_by(|left, right| right.cmp(left));
         versions.dedup();
+        for version in self
+            .entries
+            .iter()
+            .filter_map(|entry| entry.details().left_in)
+        {
+            if !versions.contains(&version) {
+                versions.push(version);
+            }
+        }
         versions.truncate(MAX_GOOD_VERSIONS);
         versions
     }
@@ -64,6 +84,55 @@ impl SiteTable {
         self.entries.iter().filter_map(move |entry| {
             Some((entry.site.as_str(), self.good_of(entry)?.version(current)))
         })
+    }
+
+    /// Moves the marks for a rollback of the version `current`, whose table is `before`.
+    pub(super) fn restore_marks(
+        &mut self,
+        before: &Self,
+        restoration: &Restoration,
+        current: Version,
+    ) {
+        for entry in &before.entries {
+            let site = entry.site.as_str();
+            let Some(source) = restoration.source_of(site) else {
+                continue;
+            };
+            if entry.details().left_in == Some(source) {
+                self.entry(site).details_mut().left_in = None;
+            }
+            let Some(good) = before.good_of(entry).map(|good| good.version(current)) else {
+                continue;
+            };
+            if source == good && good != current && !self.is_spent_at(site, good) {
+                self.entry(site).details_mut().good = Some(Good::Current);
+            }
+            if let Some(time) = entry.details().good_failed
+                && before.is_same_state(entry, source, good)
+            {
+                self.entry(site).details_mut().report = Some(Report { is_ok: false, time });
+            }
+        }
+        let protected = before.good_versions();
+        for (site, version) in &restoration.left_behind {
+            if protected.contains(version) {
+                self.entry(site).details_mut().left_in = Some(*version);
+            }
+        }
+    }
+
+    /// Whether a site and its group are known to have the same content in two versions.
+    fn is_same_state(&self, entry: &Entry, one: Version, other: Version) -> bool {
+        let may_differ = |member: &Entry| {
+            let states = member.state_at(one).zip(member.state_at(other));
+            states.is_none_or(|(left, right)| left.content != right.content)
+        };
+        one == other || !(self.is_encrypted() || self.any_in_group(entry, may_differ))
+    }
+
+    fn is_spent_at(&self, site: &str, version: Version) -> bool {
+        self.get(site)
+            .is_some_and(|entry| self.any_in_group(entry, |entry| entry.is_spent_at(version)))
     }
 
     pub(super) fn good_of(&self, entry: &Entry) -> Option<Good> {
@@ -138,6 +207,9 @@ impl Merge<'_> {
             };
             if spends {
                 entry.details_mut().spent_until = Some(self.at.version);
+            }
+            if follows {
+                entry.details_mut().good_failed = None;
             }
             if good != before {
                 entry.details_mut().good = good;

@@ -5,7 +5,7 @@ use primitives::id::Version;
 use primitives::sharing::SharingRefusal;
 
 use super::difference::{Difference, Member};
-use super::entry::{Details, Entry, SOON};
+use super::entry::{Details, Entry, Report, SOON};
 use super::restoration::Restoration;
 use super::table::SiteTable;
 use super::types::{Circumstances, SaveBySite};
@@ -365,22 +365,34 @@ impl Merge<'_> {
         entry.login = login;
     }
 
-    /// Drops the details that were about the credentials before the save.
+    /// Drops the details that were about the credentials before the save. The logout of a site that has worked counts
+    /// as a report of `needs_login`.
     fn end_login(&mut self, details: &mut Details, difference: &Difference, verdict: Verdict) {
         let Difference {
             stored, offered, ..
         } = difference;
-        let is_logged_out = stored.credentials.is_some()
-            && offered.credentials.is_none()
-            && offered.content.is_some();
+        let lacks_credentials = offered.credentials.is_none() && offered.content.is_some();
+        let logs_out = stored.credentials.is_some() && lacks_credentials;
+        let has_worked =
+            details.good.is_some() || details.report.is_some_and(|report| report.is_ok);
+        let is_logged_out = lacks_credentials
+            && !self.is_new_login()
+            && (details.is_logged_out || (logs_out && has_worked && self.restoration.is_none()));
         let replaces = verdict == Verdict::Replace;
         details.report.take_if(|report| {
             if report.is_ok {
                 replaces
             } else {
-                !is_logged_out
+                !logs_out && !is_logged_out
             }
         });
+        details.is_logged_out = is_logged_out;
+        if is_logged_out && details.report.is_none_or(|report| report.is_ok) {
+            details.report = Some(Report {
+                is_ok: false,
+                time: self.at.now,
+            });
+        }
         if replaces {
             self.outcome.drops_answers |= details.answered > 0;
             details.answered = 0;

@@ -26,8 +26,9 @@ pub struct Restoration {
     /// The version from which the whole document is taken.
     pub(super) whole: Option<Version>,
     pub(super) without_good: BTreeSet<String>,
-    /// Those of them that had other credentials in a good version. The restored login may need these.
-    pub(super) left_behind: BTreeSet<String>,
+    /// The unmarked sites that stay, each with an added version in which it had other credentials. The restored login
+    /// may need these.
+    pub(super) left_behind: BTreeMap<String, Version>,
     pub(super) document: PreparedDocument,
 }
 
@@ -77,7 +78,7 @@ impl SiteTable {
             sources: BTreeMap::new(),
             whole: None,
             without_good,
-            left_behind: BTreeSet::new(),
+            left_behind: BTreeMap::new(),
             document: stored.clone().into(),
         }
     }
@@ -120,7 +121,7 @@ impl Restoration {
             self.take_whole(old)?;
             self.whole = Some(version);
         } else {
-            self.take_sites(table, old, &mut sites)?;
+            self.take_sites(table, version, old, &mut sites)?;
         }
         self.sources
             .extend(sites.into_iter().map(|site| (site, version)));
@@ -144,7 +145,13 @@ impl Restoration {
     }
 
     /// Notes the unmarked sites whose credentials of a good version are changed or gone. Digests are sorted.
-    fn note_left_behind(&mut self, table: &SiteTable, good: &[SiteDigest], present: &[SiteDigest]) {
+    fn note_left_behind(
+        &mut self,
+        table: &SiteTable,
+        version: Version,
+        good: &[SiteDigest],
+        present: &[SiteDigest],
+    ) {
         for digest in good.iter().filter(|digest| digest.credentials.is_some()) {
             let found = present.binary_search_by(|other| other.site.cmp(&digest.site));
             let credentials = found.ok().and_then(|index| present.get(index)?.credentials);
@@ -155,8 +162,12 @@ impl Restoration {
                 && credentials != digest.credentials
                 && self.left_behind.len() < MAX_SITES
             {
-                self.left_behind.insert(digest.site.clone());
-                self.without_good.insert(digest.site.clone());
+                self.left_behind
+                    .entry(digest.site.clone())
+                    .or_insert(version);
+                if !self.names_sites {
+                    self.without_good.insert(digest.site.clone());
+                }
             }
         }
     }
@@ -165,13 +176,13 @@ impl Restoration {
     fn take_sites(
         &mut self,
         table: &SiteTable,
+        version: Version,
         old: &Sections,
         sites: &mut Vec<String>,
     ) -> Result<(), SaveError> {
         let (mut theirs, mut ours) = (site::digests(old)?, site::digests(&self.document.sections)?);
-        if !self.names_sites {
-            self.note_left_behind(table, &theirs, &ours);
-        }
+        self.note_left_behind(table, version, &theirs, &ours);
+        self.left_behind.retain(|site, _| !sites.contains(site));
         theirs.retain(|digest| sites.contains(&digest.site));
         let is_in_old = |site: &str| theirs.iter().any(|digest| digest.site == site);
         if self.to.is_none() {

@@ -11,7 +11,6 @@ use primitives::sharing::SharingRefusal;
 use primitives::tagged_fields;
 
 use super::difference::{Difference, Member};
-use super::entry::Good;
 use super::merge::{Merge, Verdict};
 use super::restoration::Restoration;
 use super::save::list;
@@ -87,14 +86,7 @@ impl SiteTable {
             }
             .into());
         }
-        for (site, good) in before.last_good(at.version) {
-            if restoration.source_of(site) == Some(good)
-                && !self.is_spent_at(site, good)
-                && good != at.version
-            {
-                self.entry(site).details_mut().good = Some(Good::Current);
-            }
-        }
+        self.restore_marks(&before, &restoration, at.version);
         self.resolve_alerts(&at);
         let drops_answers = self.trim() || outcome.drops_answers;
         let pairs = pair(&replaced, &all);
@@ -109,11 +101,6 @@ impl SiteTable {
             changes_table: *self != before,
         };
         Ok((save, report))
-    }
-
-    fn is_spent_at(&self, site: &str, version: Version) -> bool {
-        self.get(site)
-            .is_some_and(|entry| self.any_in_group(entry, |entry| entry.is_spent_at(version)))
     }
 
     fn rollback_warnings(
@@ -152,7 +139,11 @@ impl SiteTable {
         );
         warn(
             &removed,
-            "not in that version, and so removed; use `sites` to restore only some sites",
+            if restoration.whole.is_some() {
+                "not in that version, and so removed; use `sites` to restore only some sites"
+            } else {
+                "not in that version, and so removed"
+            },
         );
         let failing = self
             .health(at)
@@ -168,7 +159,6 @@ impl SiteTable {
         // Most sites without a good version are trackers, which no agent reports.
         let is_missed = |site: &&String| {
             restoration.names_sites
-                || restoration.left_behind.contains(*site)
                 || others.contains(site)
                 || self
                     .get(site)
@@ -178,12 +168,14 @@ impl SiteTable {
             .without_good
             .iter()
             .filter(is_missed)
+            .filter(|site| !restoration.left_behind.contains_key(*site))
             .cloned()
             .collect();
         warn(
             &missed,
             "not restored, because no good version is available; roll back to a version or a time",
         );
+        warnings.extend(left_behind_warnings(restoration));
         if report.is_unchanged {
             warnings.push(
                 "the session already had this state, so the rollback has changed nothing"
@@ -192,6 +184,24 @@ impl SiteTable {
         }
         warnings
     }
+}
+
+/// One warning for each version with credentials that stay behind, unless the request has left their sites out.
+fn left_behind_warnings(restoration: &Restoration) -> Vec<String> {
+    let mut by_version: BTreeMap<Version, Vec<&str>> = BTreeMap::new();
+    for (site, version) in &restoration.left_behind {
+        if restoration.without_good.contains(site) {
+            by_version.entry(*version).or_default().push(site.as_str());
+        }
+    }
+    let warning = |(version, sites): (Version, Vec<&str>)| {
+        format!(
+            "{}: not restored, because never reported as `ok`; to get the earlier credentials, roll back to {version} \
+             with `sites`",
+            list(&sites)
+        )
+    };
+    by_version.into_iter().map(warning).collect()
 }
 
 /// Each site's digest before and after a rollback.

@@ -22,6 +22,7 @@ use model::tenant::Policy;
 use model::time::UnixMillis;
 
 use super::merge::expiry_warning;
+use super::rollback::retention_of;
 use super::sites::{SiteWrite, audited, guard};
 use super::{
     Change, ChangeBase, RoundResult, ShardWriter, WriteJob, lock_error, too_many_requests,
@@ -113,6 +114,7 @@ impl ShardWriter {
         let (idempotency, chunks) = (job.request.idempotency, change.chunks);
         let guard = Added(audited(job, sites.take_guard()));
         let policy = Policy {
+            retention: retention_of(job),
             replication_kind: self.replication.replication_kind(tenant)?,
             ..job.request.policy
         };

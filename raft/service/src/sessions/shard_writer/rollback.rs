@@ -4,11 +4,12 @@
 //! only versions that it may read. A time never stands for another version than the one that was current then.
 
 use document::sharing::RollbackReport;
-use interface::{Refused, Rollback, RollbackTarget, WriteReport};
+use interface::{Refused, Rollback, RollbackTarget, WriteOp, WriteReport};
 use model::date::format_date;
 use model::id::{SessionKey, Version};
 use model::shard::{self, Live, Record, StoredVersion};
 use model::sharing::SharingRefusal;
+use model::tenant::{MAX_REVISIONS, Retention};
 use model::time::UnixMillis;
 
 use super::change::{seal, unsealed};
@@ -68,6 +69,15 @@ pub(super) fn find<'a>(
     versions
         .iter()
         .find(|stored| stored.has_content_of(live, version))
+}
+
+/// The retention in a write's command. A rollback pushes out no version, because its user may try that one next.
+pub(super) fn retention_of(job: &WriteJob<'_>) -> Retention {
+    let mut retention = job.request.policy.retention;
+    if matches!(job.request.op, WriteOp::Rollback(_)) && retention.revisions_kept() > 0 {
+        retention.revisions = Some(MAX_REVISIONS);
+    }
+    retention
 }
 
 impl ShardWriter {

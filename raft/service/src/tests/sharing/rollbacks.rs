@@ -146,6 +146,20 @@ async fn a_repeated_rollback_is_applied_once_and_an_idle_one_pushes_out_no_versi
 }
 
 #[tokio::test(start_paused = true)]
+async fn rollbacks_push_out_no_version_and_the_next_save_drops_the_surplus() {
+    let shop = Shop::free();
+    let session = shop.store_value("one").await;
+    shop.store_value("two").await;
+    shop.store_value("three").await;
+    for revision in [2, 1] {
+        shop.back_to(revision).ok().await;
+    }
+    assert_eq!(shop.history(session).await.older.len(), 4);
+    shop.store_value("six").await;
+    assert_eq!(shop.history(session).await.older.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_rollback_respects_scope_condition_lock_and_expiry() {
     let shop = Shop::free();
     let session = shop.store_value("private").await;
@@ -195,7 +209,7 @@ async fn a_version_of_an_older_format_has_no_note_and_is_restored_after_the_upgr
 }
 
 #[tokio::test]
-async fn a_document_in_chunks_is_restored_by_the_write_that_drops_its_version() {
+async fn a_document_in_chunks_is_restored_from_the_oldest_version() {
     let (shop, mut noise) = (Shop::free(), vec![0; 3 << 19]);
     blake3::Hasher::new().finalize_xof().fill(&mut noise);
     let large = hex::encode(noise);

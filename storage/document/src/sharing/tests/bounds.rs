@@ -96,9 +96,9 @@ fn settings_above_their_limits_are_refused() {
     for site in &sites {
         session.add_patterns(site, &["x"]).unwrap();
     }
-    assert_invalid(session.report(A, true, 1), "64 sites");
+    assert_invalid(session.report(A, false, 1), "64 sites");
     session.add_patterns("t0.example", &[]).unwrap();
-    session.report(A, true, 1).unwrap();
+    session.report(A, false, 1).unwrap();
 }
 
 #[test]

@@ -83,3 +83,29 @@ fn an_encrypted_session_has_reports_only() {
     assert_eq!(session.report(A, false, 3), Ok(false));
     assert_eq!(session.status(A).health, Health::Unknown);
 }
+
+#[test]
+fn an_ok_for_an_unknown_site_is_refused_unless_it_is_in_a_group() {
+    let mut session = Session::with("a=1");
+    assert_invalid(session.report(B, true, 1), "one of `a.example`");
+    session.group(A, &[B]).unwrap();
+    assert_eq!(session.report(B, true, 1), Ok(true));
+}
+
+#[test]
+fn a_saved_logout_needs_a_login_until_credentials_return_or_the_site_is_removed() {
+    for end in ["a=2", ""] {
+        let mut session = Session::with("a=1 b=1");
+        session.report(A, true, 1).unwrap();
+        for logged_out in ["a~dark b~dark", "a~light b~dark"] {
+            session.put(logged_out);
+            assert_eq!(
+                [A, B].map(|site| session.status(site).health),
+                [Health::NeedsLogin, Health::Unknown]
+            );
+            assert!(session.table.alert_due().is_some());
+        }
+        session.put(end);
+        assert_eq!(session.status(A).health, Health::Unknown);
+    }
+}

@@ -316,3 +316,46 @@ fn a_shortened_login_is_not_the_good_one_even_after_a_late_report() {
         assert_eq!(kept.last_good().unwrap().to, Some(version(2)));
     }
 }
+
+#[test]
+fn a_good_version_is_kept_until_the_credentials_left_behind_are_restored() {
+    for sites in [&[][..], &[A][..]] {
+        let mut kept = Kept::good(body("a=1 b=1"));
+        kept.put("a=2");
+        kept.roll_back(None, sites, false).unwrap();
+        assert_eq!(kept.warnings.contains("roll back to 1.2"), sites.is_empty());
+        kept.put("a=3");
+        kept.report_ok(A);
+        assert_eq!(kept.session.table.good_versions(), [version(2)]);
+        kept.roll_back(Some(2), &[B], false).unwrap();
+        assert!(kept.session.table.good_versions().is_empty());
+    }
+}
+
+#[test]
+fn a_good_state_that_has_failed_since_returns_as_needing_a_login() {
+    for to in [None, Some(2)] {
+        let mut kept = Kept::good(body("a=1"));
+        kept.put("a=1 b~dark");
+        kept.session.report(A, false, 3).unwrap();
+        kept.put("a=guest");
+        kept.roll_back(to, &[], false).unwrap();
+        assert!(kept.warnings.contains("`needs_login`"));
+        assert_eq!(kept.session.status(A).health, Health::NeedsLogin);
+        kept.report_ok(A);
+        kept.put("a=guest");
+        kept.last_good().unwrap();
+        assert_eq!(kept.warnings, "");
+    }
+}
+
+#[test]
+fn only_a_rollback_without_sites_advises_to_name_them() {
+    for sites in [&[][..], &[B][..]] {
+        let mut kept = Kept::good(body("a=1"));
+        kept.put("a=1 b=1");
+        kept.roll_back(Some(2), sites, false).unwrap();
+        assert!(kept.warnings.contains("so removed"));
+        assert_eq!(kept.warnings.contains("use `sites`"), sites.is_empty());
+    }
+}
