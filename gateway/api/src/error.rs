@@ -124,7 +124,7 @@ codes! {
     /// Path and query have more than 16 KiB. Shorten them.
     TargetTooLong 414 "target_too_long" "The request target is too long"
     /// The route does not take this `Content-Type`. Send `application/json`.
-    UnsupportedMediaType 415 "unsupported_media_type" "The Content-Type is not one that this route takes"
+    UnsupportedMediaType 415 "unsupported_media_type" "The Content-Type is not one that this route takes: send the header `Content-Type: application/json`"
     /// The body has an unknown compression. Use gzip, zstd or none.
     UnsupportedCoding 415 "unsupported_content_coding" "The Content-Encoding is not one of gzip, zstd, identity"
     /// The stored session is damaged on all replicas, and is not served. Tell the operator.
@@ -132,7 +132,7 @@ codes! {
     /// The `Idempotency-Key` was used for another request. Use a new one.
     KeyReused 422 "idempotency_key_reused" "The idempotency key was used for another request"
     /// The session is locked (`holder`, `expires`). Wait for the lock, or send its token in `PSP-Lock`. Naming must wait.
-    Locked 423 "locked" "The session is locked: wait for the lock with `waitSeconds` in POST /api/v2/sessions/{id}/lock, or send its token in PSP-Lock. A change of the name takes no token: repeat it after the lock has ended"
+    Locked 423 "locked" "The session is locked: wait for the lock with `waitSeconds` in POST /api/v2/sessions/{id}/lock, or send its token in PSP-Lock"
     /// The route speaks WebSocket. Open a WebSocket.
     UpgradeRequired 426 "upgrade_required" "This route speaks WebSocket"
     /// A session gets over 1,024 changes in 10 s or has 512 queued, or a limit on idempotency keys, API keys,

@@ -56,6 +56,7 @@ test('a rollback respects locks and conditions, and refuses unknown options', as
   for (const wrong of [[], [1.1], [new Date(NaN)], ['1.1', { site: SITE }], ['1.1', { sites: [] }]]) {
     await assert.rejects(psp.rollback('cart', ...wrong), { code: 'invalid_argument' });
   }
+  await assert.rejects(psp.rollback('cart', '1.1', [SITE]), /must be an object, with any of \{ sites,/);
   await assert.rejects(psp.changes('cart', '../1.1'), { code: 'invalid_argument' });
   await assert.rejects(psp.rollback('free', '1.1'), SessionNotFoundError);
   await assert.rejects(psp.rollback('cart', '1.1', { ifMatch: first.etag }), VersionMismatchError);
@@ -68,10 +69,20 @@ test('a rollback respects locks and conditions, and refuses unknown options', as
   assert.equal(key, by.key);
 });
 
+test('a deleted login is undeleted, and a live one only warns', async () => {
+  await psp.save('gone', storage({ cart: 'tea' }));
+  await psp.delete('gone');
+  await assert.rejects(psp.history('gone'), /`undelete`/);
+  assert.deepEqual(await psp.undelete('gone'), []);
+  assert.deepEqual(await psp.load('gone'), storage({ cart: 'tea' }));
+  assert.match((await psp.lock('gone', () => psp.undelete('gone')))[0], /nothing was restored/);
+  await assert.rejects(psp.undelete('free'), /7 days/);
+});
+
 test('the command line lists versions and changes, and goes back', async () => {
   const session = (line) => run([process.env.PSPD, 'session', ...line.split(' ')], { cwd: folder, env });
   for (const cart of ['tea', 'milk']) await psp.save('list', storage({ cart }));
   assert.match(await session('history list --changes 1.2'), /changed +localStorage +https:\/\/shop.example +cart\n/);
-  assert.match(await session(`rollback list --to 1.1 --site ${SITE}`), /restored shop.example from 1.1/);
+  assert.match(await session(`rollback list --to 1.1 --site ${SITE}`), /shop.example is now as in 1.1/);
   assert.match(await session('history list'), /1\.3 .* shop.example .* current,rollback to 1\.1\n +1\.2 /);
 });

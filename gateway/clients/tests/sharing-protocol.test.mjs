@@ -63,7 +63,7 @@ test('`check` marks a loaded, a saved and a refreshed login as good, and no stat
     return psp.save(name, storage({ guest: 'yes' }));
   };
   assert.equal(await goodAfter(overtaken), '1.3');
-  await assert.rejects(psp.rollback(name, '1.2'), { code: 'spent_token' });
+  await assert.rejects(psp.rollback(name, '1.2'), { code: 'spent_token', sites: [SITE] });
   assert.deepEqual((await psp.rollback(name, 'last-good')).restored, { [SITE]: '1.3' });
 });
 

@@ -73,6 +73,15 @@ impl ApiError {
         self.header(header::RETRY_AFTER, value)
     }
 
+    /// Replaces the text if the error has this code.
+    #[must_use]
+    pub(crate) fn reword(mut self, code: Code, text: &'static str) -> Self {
+        if self.0.code == code {
+            self.0.text = Cow::Borrowed(text);
+        }
+        self
+    }
+
     /// Adds members to the body.
     #[must_use]
     pub(crate) fn with(mut self, add: impl FnOnce(&mut Details)) -> Self {

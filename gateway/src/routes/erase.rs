@@ -21,6 +21,9 @@ use crate::etag::Format;
 use crate::respond::{Answer, append_warning};
 use crate::tenancy;
 
+/// Longest wait for the id of a name's earlier session, which only a warning needs.
+const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Looks up the session that has the name in the path, or had it last. Returns whether an earlier request with this
 /// idempotency key has done so. Does nothing if the path has no name.
 async fn resolve_last(call: &Call, idempotency: Option<IdempotencyTag>) -> Result<bool, ApiError> {
@@ -172,6 +175,22 @@ pub(super) async fn show(call: Call) -> Result<Response, ApiError> {
     answer(&call, &erased).await
 }
 
+/// What to do after an undeletion that found a live session. A save may have taken the name of the deleted one.
+async fn advice_for_live(call: &Call) -> String {
+    let (Some(name), Ok(store)) = (call.name(), by_name(&*call.app.sessions)) else {
+        return "its older versions are at its /revisions".to_owned();
+    };
+    let found = store.deleted_predecessor(call.caller.tenant, name, PREDECESSOR_TIMEOUT);
+    let found = call.wait_for_regions(found).await;
+    let Some(old) = found.filter(|old| visible(&call.caller, *old).is_ok()) else {
+        return "its older versions are at its /revisions; if a deleted session had this name before, the audit log has its id under `session.delete` (`pspd audit ls`)".to_owned();
+    };
+    let name = name.as_str();
+    format!(
+        "the deleted session {old} had this name before; to bring it back in place of the present one: `pspd session undelete {old}`, `pspd session rm @{name}`, `pspd session name {old} {name}`"
+    )
+}
+
 pub(super) async fn undelete(call: Call) -> Result<Response, ApiError> {
     resolve_last(&call, None).await?;
     let session = call.session()?;
@@ -186,8 +205,9 @@ pub(super) async fn undelete(call: Call) -> Result<Response, ApiError> {
     let undeleted = back.await?;
     let mut answer = Answer::ok(&outcome(session, Status::Undeleted));
     if undeleted.was_live {
-        let text = "the session is not deleted, so nothing was restored; its older versions are at its /revisions";
-        append_warning(&mut answer.headers, text);
+        let advice = advice_for_live(&call).await;
+        let text = format!("the session is not deleted, so nothing was restored; {advice}");
+        append_warning(&mut answer.headers, &text);
     } else {
         call.note_use(session, UseKind::Write);
     }

@@ -14,6 +14,10 @@ use crate::error::{ApiError, Code};
 use crate::respond::{Answer, insert_name};
 use crate::tenancy;
 
+/// The usual text advises `PSP-Lock`, which this route refuses.
+const LOCKED: &str =
+    "The session is locked, and naming takes no token: repeat it after the lock has ended";
+
 pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     let session = call.session()?;
     let body = call.json_body().await?;
@@ -26,7 +30,9 @@ pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     let key = SessionKey::new(call.caller.tenant, session);
     let (access, timeout) = (&call.caller.access, call.deadline(0).time);
     let given = by_name(&*call.app.sessions)?.give_name(key, &name, access, timeout);
-    given.await?;
+    given
+        .await
+        .map_err(|failure| ApiError::from(failure).reword(Code::Locked, LOCKED))?;
     call.note_use(session, UseKind::Write);
     let mut answer = Answer::ok(&Named {
         outcome: outcome(session, Status::Named),

@@ -36,6 +36,8 @@ pspd session history github
 pspd session history github --changes 1.8
 pspd session rollback github --to last-good
 pspd session rollback github --to '2h ago' --site github.com
+pspd session report github github.com ok
+pspd session report github github.com needs-login --for-version 1.7
 pspd session watch @github
 pspd session watch @github --count 1 --timeout 5m -o json
 pspd session name 00000cd9-f8aa-8ab7-8c3b-e81499f9205b github

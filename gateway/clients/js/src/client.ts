@@ -207,6 +207,15 @@ export class PSP {
     this.#sharing.noteDeletion(name);
   }
 
+  /** Brings a deleted login back, and returns the warnings. If a live session has the name, it only warns. */
+  async undelete(name: string): Promise<string[]> {
+    checkName(name);
+    const answer = await this.#transport.send({ method: 'POST', name, route: '/undelete' });
+    if (members(answer.text).status !== 'undeleted') throw unexpected(answer.node, answer.status);
+    const warning = answer.headers.get('psp-warning');
+    return this.#warn(name, warning ? [warning] : []);
+  }
+
   /** The stored versions of a login with their writers, the newest first. */
   async history(name: string): Promise<StoredVersion[]> {
     checkName(name);

@@ -7,6 +7,7 @@ export interface Details {
   requestId?: string;
   retryAfter?: number;
   outcomeUnknown?: boolean;
+  sites?: string[];
 }
 
 /** A request or a step in a browser failed. */
@@ -22,6 +23,8 @@ export class PSPError extends Error {
   readonly retryAfter?: number;
   /** Whether a write may have been applied in spite of this error. */
   outcomeUnknown: boolean;
+  /** With `spent_token`: the sites that were refreshed since. */
+  readonly sites?: string[];
 
   constructor(message: string, details: Details) {
     super(message);
@@ -30,6 +33,7 @@ export class PSPError extends Error {
     this.requestId = details.requestId;
     this.retryAfter = details.retryAfter;
     this.outcomeUnknown = details.outcomeUnknown ?? false;
+    this.sites = details.sites;
   }
 }
 
@@ -54,7 +58,8 @@ export function hasCode(error: unknown, ...codes: string[]): boolean {
 }
 
 const ADVICE: Record<string, string> = {
-  session_not_found: 'Log in and save it first. Names are case-sensitive, and a restricted key sees only its sessions.',
+  session_not_found: 'If it was deleted, `undelete` it before a save takes its name. Otherwise log in and save it ' +
+    'first. Names are case-sensitive, and a restricted key sees only its sessions.',
   session_expired: 'Delete it, log in and save it again.',
   version_mismatch: 'Read the session again and save with its etag, or save without a condition.',
   locked: 'Write inside `lock`, which waits for the holder, or raise its `waitSeconds`.',
@@ -65,7 +70,7 @@ const ADVICE: Record<string, string> = {
   spent_token: 'Nothing was changed.',
   unauthorized: 'Set PSP_API_KEY to a valid key of this cluster.',
   forbidden: 'Use a key whose role and scope permit this.',
-  out_of_scope: 'Use a key that is not restricted to a tag.',
+  out_of_scope: 'Stay within the tag or prefix of this key, or use a key without one.',
   session_limit: 'Delete a session, or change the plan.',
   storage_limit: 'Delete sessions, or make this one smaller.',
   spending_cap: 'Raise the spending cap, or wait for the next month.',
@@ -77,6 +82,7 @@ const ADVICE: Record<string, string> = {
   checksum_mismatch: 'Tell the operator.',
 };
 const NOT_PSP = 'Check that PSP_ENDPOINT names the client port of a node, with the right one of http and https.';
+const NOT_KEPT = 'A deleted session is kept for at most 7 days, an erased one not at all. Names are case-sensitive.';
 const NO_NAMES = 'The cluster must run 0.6.0 or later, and the key must be allowed to see this session.';
 
 /** An error in the caller's arguments or settings. */
@@ -101,14 +107,14 @@ export function members(text: string): Record<string, unknown> {
 
 /** The error for an answer that is no success. */
 export function refusal(
-  request: { method: string; name: string; id?: string; path?: string },
+  request: { method: string; name: string; id?: string; path?: string; route?: string },
   response: Response,
   text: string,
 ): PSPError {
   const { status } = response;
   const wait = response.headers.get('retry-after') ?? '';
   const retryAfter = /^\d{1,9}$/.test(wait) ? Number(wait) : undefined;
-  const { code, error, path, details, holder, expires } = members(text);
+  const { code, error, path, details, holder, expires, sites } = members(text);
   if (typeof code !== 'string' || typeof error !== 'string') {
     return unexpected(new URL(response.url).origin, status, retryAfter);
   }
@@ -122,9 +128,11 @@ export function refusal(
   if (code === 'version_mismatch') kind = VersionMismatchError;
   else if (code === 'session_not_found' && request.method === 'PUT' && !request.id && !request.path) advice = NO_NAMES;
   else if (code === 'session_not_found' || code === 'session_expired') kind = SessionNotFoundError;
+  if (code === 'session_not_found' && request.route === '/undelete') advice = NOT_KEPT;
   const held = typeof holder === 'string' && `held by ${JSON.stringify(holder)} until ${String(expires)}`;
   const facts = [`${status} ${code}`, path, details, held].filter((fact) => typeof fact === 'string').join(', ');
   const requestId = response.headers.get('x-request-id') ?? undefined;
   const message = `Session "${request.name}": ${error.replace(/\.$/, '')} (${facts}). ${advice}`;
-  return new kind(message, { code, status, requestId, retryAfter });
+  const named = Array.isArray(sites) ? sites.map(String) : undefined;
+  return new kind(message, { code, status, requestId, retryAfter, sites: named });
 }

@@ -199,7 +199,8 @@ export class Transport {
     const below = request.path ?? request.route ?? '';
     const url = new URL(`${base}/api/v2/sessions/${request.id ?? `@${request.name}`}${below}`);
     url.search = new URLSearchParams(request.query).toString();
-    const token = request.method === 'GET' || request.path ? undefined : this.lockTokenFor?.(request.name);
+    const takesToken = request.method !== 'GET' && !request.path && request.route !== '/undelete';
+    const token = takesToken ? this.lockTokenFor?.(request.name) : undefined;
     const headers: Record<string, string> = { ...(token && { 'PSP-Lock': token }), ...request.headers };
     if (request.idempotencyKey) headers['Idempotency-Key'] = request.idempotencyKey;
     try {

@@ -92,11 +92,27 @@ async def test_check_marks_a_loaded_a_saved_and_a_refreshed_login_as_good(login:
     assert await good() == ["1.2"]
     await login.refresh(check=scripted)
     assert await good() == ["1.3"]
-    await login.psp.save(login.name, storage(guest="yes"))
+    with pytest.warns(PSPWarning, match=MAIL):
+        await login.psp.save(login.name, storage(guest="yes"))
     async with login.psp.lock(login.name):
         assert (await login.psp.rollback(login.name, "last-good")).restored == {SITE: "1.3"}
+    with pytest.raises(PSPError, match="spent_token") as raised:
+        await login.psp.rollback(login.name, "1.2")
+    assert raised.value.sites == [SITE]
     [use] = await login.psp.activity(login.name)
     assert use.writes > 0
+
+
+@awaited
+async def test_a_deleted_login_is_undeleted_and_a_live_one_only_warns(login: Login) -> None:
+    await login.psp.delete(login.name)
+    with pytest.raises(PSPError, match="`undelete`"):
+        await login.psp.history(login.name)
+    assert await login.psp.undelete(login.name) == []
+    with pytest.warns(PSPWarning, match="nothing was restored"):
+        PSP().undelete(login.name)
+    with pytest.raises(PSPError, match="7 days"):
+        await login.psp.undelete("never-saved")
 
 
 def test_a_rollback_restores_the_named_sites_and_the_history_shows_it(login: Login) -> None:

@@ -116,6 +116,25 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
 }
 
 #[tokio::test]
+async fn a_deleted_session_gets_its_name_back_by_the_steps_of_a_warning() {
+    let cluster = start().await;
+    let user = User::of(&cluster);
+    user.write("cookies.txt", COOKIES_TXT);
+    let id = user.text("session save shop cookies.txt");
+    user.complains("session undelete @shop", 0, "audit log");
+
+    // A save takes the name of the deleted session, and the warning has the way back.
+    user.text("session rm @shop");
+    user.complains("session history shop", 6, "pspd session undelete @shop");
+    assert_ne!(user.text("session save shop cookies.txt"), id);
+    let said = user.ends("session undelete @shop", 0);
+    for step in said.split('`').filter_map(|it| it.strip_prefix("pspd ")) {
+        user.text(step);
+    }
+    assert_eq!(user.json("session status shop -o json")["id"], id, "{said}");
+}
+
+#[tokio::test]
 async fn a_save_replaces_the_login_if_the_file_has_one() {
     let cluster = start().await;
     let user = User::of(&cluster);

@@ -66,6 +66,38 @@ async fn a_list_shows_and_filters_sites_and_their_health() {
 }
 
 #[tokio::test]
+async fn a_report_marks_the_version_that_a_rollback_restores() {
+    let cluster = start().await;
+    let user = User::of(&cluster);
+    let save_both = |value: &str| {
+        let cookies = ["a.example", "b.example"]
+            .map(|site| json!({"name": "sid", "value": value, "domain": site, "path": "/"}));
+        user.write("login", json!(cookies).to_string());
+        user.text("session save shop login");
+    };
+    save_both("1");
+    user.text("session report shop a.example ok --for-version 1.1");
+    user.complains("session report shop typo.example ok", 7, "has nothing of");
+    save_both("2");
+    let lost = user.json("session report shop a.example needs-login -o json");
+    assert_eq!(lost["sites"]["a.example"]["health"], "needs_login");
+    let lines = ["a.example is now as in 1.1", "good version: b.example"];
+    assert_contains(
+        &user.ends("session rollback shop --to last-good", 0),
+        &lines,
+    );
+    let both = "session rollback shop --to 1.1 --site a.example,b.example";
+    user.complains(both, 0, "b.example is now as in 1.1");
+
+    // This is what `curl -d` sends.
+    let request = cluster.request(reqwest::Method::POST, 0, "/@shop/rollback");
+    let request = request.header("content-type", "application/x-www-form-urlencoded");
+    let answer = request.body("{}").send().await.unwrap();
+    assert_eq!(answer.status(), 415);
+    assert_contains(&answer.text().await.unwrap(), &["application/json"]);
+}
+
+#[tokio::test]
 async fn a_load_warns_of_an_unsaved_refresh_and_an_owner_breaks_its_lock() {
     let cluster = start().await;
     let user = User::of(&cluster);
@@ -89,6 +121,7 @@ async fn a_load_warns_of_an_unsaved_refresh_and_an_owner_breaks_its_lock() {
     let ends = lock["expires"].as_str().unwrap();
     let refusal = user.ends("session rm @shop", 7);
     assert_contains(&refusal, &["423", "agent-3", ends, "pspd session unlock"]);
+    assert!(!refusal.contains("takes no token"), "{refusal}");
     assert_contains(&user.text("session status shop"), &["agent-3", ends]);
     assert_eq!(user.text("session unlock shop"), "");
     assert!(!user.text("session status shop").contains("locked"));

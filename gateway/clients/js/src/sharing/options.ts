@@ -29,7 +29,10 @@ export function hostsIn(name: string, sites: unknown): string[] {
 }
 
 /** Checks that each option is known and has its type. */
-export function checkOptions(options: object, types: Record<string, string>): void {
+export function checkOptions(options: unknown, types: Record<string, string>): void {
+  if (typeof options !== 'object' || options === null || Array.isArray(options)) {
+    throw invalid(`The options must be an object, with any of { ${Object.keys(types).join(', ')} }.`);
+  }
   for (const [name, value] of Object.entries(options)) {
     if (!types[name]) throw invalid(`There is no option \`${name}\`: use ${Object.keys(types).join(', ')}.`);
     if (value !== undefined && typeof value !== types[name]) {

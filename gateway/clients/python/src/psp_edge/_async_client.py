@@ -113,6 +113,11 @@ class AsyncPSP(Base):
         """Deletes a login. Raises `SessionNotFoundError` if there is none."""
         check_deleted(await self._sharing.write(delete_request(name)))
 
+    async def undelete(self, name: str) -> list[str]:
+        """Brings a deleted login back, and returns the warnings. If a live session has the name, it only warns."""
+        answer = await send_async(self._cluster, _history.undelete_request(name))
+        return self._warn(name, _history.undelete_warnings_in(answer))
+
     async def history(self, name: str) -> list[StoredVersion]:
         """The stored versions of a login with their writers, the newest first."""
         return _history.versions_in(await send_async(self._cluster, _history.read_request(name, "/revisions")))

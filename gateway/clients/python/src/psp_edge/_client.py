@@ -111,6 +111,11 @@ class PSP(Base):
         """Deletes a login. Raises `SessionNotFoundError` if there is none."""
         check_deleted(drive(self._sharing.write(delete_request(name))))
 
+    def undelete(self, name: str) -> list[str]:
+        """Brings a deleted login back, and returns the warnings. If a live session has the name, it only warns."""
+        answer = send(self._cluster, _history.undelete_request(name))
+        return self._warn(name, _history.undelete_warnings_in(answer))
+
     def history(self, name: str) -> list[StoredVersion]:
         """The stored versions of a login with their writers, the newest first."""
         return _history.versions_in(send(self._cluster, _history.read_request(name, "/revisions")))

@@ -24,6 +24,7 @@ class PSPError(Exception):
         request_id: str | None = None,
         retry_after: int | None = None,
         outcome_unknown: bool = False,
+        sites: list[str] | None = None,
     ) -> None:
         super().__init__(message)
         self.code = code
@@ -36,6 +37,8 @@ class PSPError(Exception):
         """The seconds after which the server wants the next attempt."""
         self.outcome_unknown = outcome_unknown
         """Whether a write may have been applied in spite of this error."""
+        self.sites = sites
+        """With `spent_token`: the sites that were refreshed since."""
 
 
 class SessionNotFoundError(PSPError):
@@ -51,8 +54,8 @@ class NotLoggedInError(PSPError):
 
 
 ADVICE = {
-    "session_not_found": "Log in and save it first. Names are case-sensitive, and a restricted key sees only its "
-    "sessions.",
+    "session_not_found": "If it was deleted, `undelete` it before a save takes its name. Otherwise log in and save it "
+    "first. Names are case-sensitive, and a restricted key sees only its sessions.",
     "session_expired": "Delete it, log in and save it again.",
     "version_mismatch": "Read the session again and save with its etag, or save without a condition.",
     "locked": "Write inside `lock`, which waits for the holder, or raise its `wait_seconds`.",
@@ -64,7 +67,7 @@ ADVICE = {
     "spent_token": "Nothing was changed.",
     "unauthorized": "Set PSP_API_KEY to a valid key of this cluster.",
     "forbidden": "Use a key whose role and scope permit this.",
-    "out_of_scope": "Use a key that is not restricted to a tag.",
+    "out_of_scope": "Stay within the tag or prefix of this key, or use a key without one.",
     "session_limit": "Delete a session, or change the plan.",
     "storage_limit": "Delete sessions, or make this one smaller.",
     "spending_cap": "Raise the spending cap, or wait for the next month.",
@@ -77,6 +80,7 @@ ADVICE = {
     "checksum_mismatch": "Tell the operator.",
 }
 _NOT_PSP = "Check that PSP_ENDPOINT names the client port of a node, with the right one of http and https."
+_NOT_KEPT = "A deleted session is kept for at most 7 days, an erased one not at all. Names are case-sensitive."
 _NO_NAMES = "The cluster must run 0.6.0 or later, and the key must be allowed to see this session."
 
 
@@ -107,7 +111,7 @@ class Answer:
         message = f"{self.node} answered with status {self.status}, but not as PSP Edge does. {_NOT_PSP}"
         return PSPError(message, code="unexpected_answer", status=self.status, retry_after=self.retry_after())
 
-    def refusal(self, name: str, *, is_save_by_name: bool, is_sharing: bool) -> PSPError:
+    def refusal(self, name: str, *, is_save_by_name: bool, is_sharing: bool, is_undeletion: bool) -> PSPError:
         """The error for an answer that is no success."""
         if is_sharing and self.status in (404, 405, 501) and "psp-sharing" not in self.headers:
             return PSPError(
@@ -128,6 +132,8 @@ class Answer:
             kind = VersionMismatchError
         elif code == "session_not_found" and is_save_by_name:
             advice = _NO_NAMES
+        elif code == "session_not_found" and is_undeletion:
+            kind, advice = SessionNotFoundError, _NOT_KEPT
         elif code in ("session_not_found", "session_expired"):
             kind = SessionNotFoundError
         held = "holder" in members and f"held by {json.dumps(members['holder'])} until {members.get('expires')}"
@@ -139,4 +145,5 @@ class Answer:
             status=self.status,
             request_id=self.headers.get("x-request-id"),
             retry_after=self.retry_after(),
+            sites=members["sites"] if isinstance(members.get("sites"), list) else None,
         )

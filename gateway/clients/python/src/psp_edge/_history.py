@@ -1,4 +1,4 @@
-"""The requests for a login's versions, its activity and a rollback, and how their answers are read."""
+"""The requests for a login's versions, its activity, a rollback and an undeletion, and how their answers are read."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -43,6 +43,17 @@ def rollback_request(
     body = {"to": to, "force": force, "sites": None if sites is None else hosts_in("sites", sites)}
     headers = {**condition_of(if_match, create_only=False), "Content-Type": "application/json"}
     return Request("POST", name, {}, headers, encode(body), route="/rollback")
+
+
+def undelete_request(name: str) -> Request:
+    check_name(name)
+    return Request("POST", name, route="/undelete")
+
+
+def undelete_warnings_in(answer: Answer) -> list[str]:
+    if answer.members().get("status") != "undeleted":
+        raise answer.unexpected()
+    return answer.headers.get_list("psp-warning")
 
 
 def versions_in(answer: Answer) -> list[StoredVersion]:

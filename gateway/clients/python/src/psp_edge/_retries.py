@@ -185,7 +185,12 @@ class Attempts:
     def _refusal(self, answer: Answer) -> PSPError:
         request = self._request
         is_save_by_name = request.method == "PUT" and not request.id and not request.path
-        return answer.refusal(request.name, is_save_by_name=is_save_by_name, is_sharing=bool(request.path))
+        return answer.refusal(
+            request.name,
+            is_save_by_name=is_save_by_name,
+            is_sharing=bool(request.path),
+            is_undeletion=request.route == "/undelete",
+        )
 
     def _summed_up(self, error: PSPError) -> PSPError:
         message, count = str(error), len(self._cluster.nodes)

@@ -1,7 +1,7 @@
-//! The arguments of `pspd session history` and `pspd session rollback`.
+//! The arguments of `pspd session history`, `rollback` and `report`.
 
-use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, ValueEnum};
 
 #[derive(Debug, Args)]
 pub(crate) struct HistoryOptions {
@@ -23,8 +23,8 @@ pub(crate) struct RollbackOptions {
     /// `yesterday` mean the end of that day in UTC.
     #[arg(long, value_name = "WHEN")]
     pub(crate) to: String,
-    /// Restore only this site and its group, given as any of its hosts or URLs. May be repeated.
-    #[arg(long = "site", value_name = "SITE", value_parser = NonEmptyStringValueParser::new())]
+    /// Restore only this site and its group, given as any of its hosts or URLs. Repeat it, or use commas.
+    #[arg(long = "site", value_name = "SITE", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     pub(crate) sites: Vec<String>,
     /// Also go back across a refresh. The site may end the login when it gets a spent token.
     #[arg(long)]
@@ -32,6 +32,30 @@ pub(crate) struct RollbackOptions {
     /// Change the session only if it still has this version, as in `1.7`.
     #[arg(long, value_name = "VERSION")]
     pub(crate) if_match: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ReportOptions {
+    /// Name of the session, or its id.
+    pub(crate) name: String,
+    /// The site, given as any of its hosts or URLs.
+    pub(crate) site: String,
+    /// Whether the login works.
+    #[arg(value_enum, ignore_case = true)]
+    pub(crate) status: LoginStatus,
+    /// The version that you have tried, as in `1.7`. Default: the present one.
+    #[arg(long, value_name = "VERSION", value_parser = version)]
+    pub(crate) for_version: Option<String>,
+}
+
+/// What a report says of a login.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum LoginStatus {
+    /// It works. The version becomes the site's last good one.
+    Ok,
+    /// It is logged out.
+    #[value(alias = "needs_login")]
+    NeedsLogin,
 }
 
 /// A valid version needs no escapes in a path.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::history::{HistoryOptions, RollbackOptions};
+use super::history::{HistoryOptions, ReportOptions, RollbackOptions};
 use super::target::Target;
 use crate::commands::output::Output;
 use environment::console;
@@ -198,6 +198,8 @@ pub(crate) enum SessionCommand {
     History(HistoryOptions),
     /// Restore an earlier login as a new version, and print that version.
     Rollback(RollbackOptions),
+    /// Report that a site's login works (`ok`), which marks the version as good, or is lost (`needs-login`).
+    Report(ReportOptions),
     /// Show the last 32 API keys that have read or written a session.
     Activity {
         /// Name of the session, or its id.
@@ -293,6 +295,7 @@ impl SessionCommand {
             | Self::Unlock { .. }
             | Self::History(_)
             | Self::Rollback(_)
+            | Self::Report(_)
             | Self::Ls(_) => &[],
         }
     }

@@ -110,7 +110,15 @@ pub(super) async fn roll_back(
     let answer = json_of(&cluster.exchange_with_key(call, new_key()).await?.body)?;
     let done: RolledBack = typed(&answer)?;
     for (site, version) in &done.restored {
-        console::note(&printable(&format!("restored {site} from {version}")));
+        console::note(&printable(&format!("{site} is now as in {version}")));
+    }
+    if !done.without_good.is_empty() {
+        let sites = done.without_good.join(", ");
+        let line = format!("unchanged, without a good version: {sites}");
+        console::note(&printable(&line));
+    }
+    if done.truncated {
+        console::note("warning: the list of sites may be incomplete");
     }
     for warning in &done.warnings {
         console::note(&printable(&format!("warning: {warning}")));

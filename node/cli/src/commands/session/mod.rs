@@ -5,6 +5,7 @@ mod address;
 mod history;
 mod list;
 mod read;
+mod report;
 mod status;
 mod watch;
 mod write;
@@ -36,13 +37,30 @@ pub(crate) async fn run(context: &Context, command: SessionCommand) -> Result<()
     // `save` and `load` take a name without its `@`, so people leave it out elsewhere, too.
     let is_bare_name = |id: &&String| !id.starts_with('@') && id.parse::<SessionId>().is_err();
     let bare_name = command.ids().iter().find(is_bare_name).cloned();
+    let undelete_hint = undelete_hint(&command);
     let ended = dispatch(context, command).await;
-    ended.map_err(|problem| match bare_name {
-        Some(name) if problem.exit() == Exit::NotFound => {
+    ended.map_err(|problem| match (bare_name, undelete_hint) {
+        (Some(name), _) if problem.exit() == Exit::NotFound => {
             problem.hint(format!("a name begins with @, as in @{name}"))
         }
+        (_, Some(hint)) if problem.has_code("session_not_found") => problem.hint(hint),
         _ => problem,
     })
+}
+
+/// The hint for a command that looks for a login and finds no session.
+fn undelete_hint(command: &SessionCommand) -> Option<String> {
+    let text = match command {
+        SessionCommand::Load { name, .. } | SessionCommand::Status { name } => name,
+        SessionCommand::Get { id, .. } => id,
+        SessionCommand::History(options) => &options.name,
+        SessionCommand::Rollback(options) => &options.name,
+        _ => return None,
+    };
+    let session = Address::id_or_name(text).ok()?;
+    Some(format!(
+        "if it was deleted in the last 7 days, run `pspd session undelete {session}` before a save takes its name"
+    ))
 }
 
 async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Problem> {
@@ -98,6 +116,7 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
         }
         SessionCommand::History(options) => history::show(cluster, &options, output).await,
         SessionCommand::Rollback(options) => history::roll_back(cluster, options, output).await,
+        SessionCommand::Report(options) => report::report(cluster, options, output).await,
         SessionCommand::Activity { name } => activity::activity(cluster, &name, output).await,
         SessionCommand::Watch { id, from, count } => {
             watch::watch(context, cluster, Address::parse(&id)?, from, count).await

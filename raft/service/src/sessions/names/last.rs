@@ -47,6 +47,23 @@ impl Names {
         })
     }
 
+    /// See [`interface::NamedSessions::deleted_predecessor`].
+    pub(super) async fn deleted_predecessor(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        deadline: Instant,
+    ) -> Option<SessionId> {
+        let record = self.record(tenant, name, None, deadline).await.ok()?;
+        let session = record.binding?.previous?.session;
+        let locations = self.homes.locations(SessionKey::new(tenant, session));
+        let locations = timeout_at(deadline, locations).await.ok()?.ok()?;
+        let is_deleted = locations.into_iter().flatten().any(|location| {
+            matches!(location, Location::Deleted(Some(version)) if version != Version::ZERO)
+        });
+        is_deleted.then_some(session)
+    }
+
     /// Adds the cause and the way out to a failure to find a name's last session.
     pub(super) fn advise_id(&self, tenant: TenantId, mut failure: Failure) -> Failure {
         if let Failure::Unavailable { reason, .. } = &mut failure {

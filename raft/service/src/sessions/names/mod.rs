@@ -138,6 +138,16 @@ impl NamedSessions for Service {
             .map_err(|failure| names.advise_id(tenant, failure))
     }
 
+    async fn deleted_predecessor(
+        &self,
+        tenant: TenantId,
+        name: &SessionName,
+        timeout: Duration,
+    ) -> Option<SessionId> {
+        let (names, deadline) = (&self.parts.names, deadline_in(timeout));
+        names.deleted_predecessor(tenant, name, deadline).await
+    }
+
     async fn remember_erasure(
         &self,
         key: SessionKey,
