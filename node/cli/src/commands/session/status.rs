@@ -31,7 +31,7 @@ pub(super) async fn status(
 /// The reason for a site's health, in words.
 fn why(site: &Site) -> String {
     match (site.reason.as_str(), &site.reported) {
-        ("reported", Some(time)) => return format!("an agent reported that at {time}"),
+        ("reported", Some(time)) => return format!("an agent reported or saved that at {time}"),
         ("interrupted", _) => "a refresh was interrupted, so the token may be spent",
         ("end", _) if site.health == "needs_login" => "its cookies and tokens have expired",
         ("end", _) => "by the end of its cookies and tokens",
