@@ -4,6 +4,9 @@
 //! not decode is damaged; it is never interpreted as an older version. Input is limited to [`MAX_VALUE_BYTES`].
 //! Checksums belong to the layer that stores or sends the bytes.
 
+use std::cell::RefCell;
+
+use bincode::de::read::Reader as _;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
@@ -73,6 +76,35 @@ pub fn decode<T: Decode<()>>(bytes: &[u8]) -> Result<T, CodecError> {
     }
 }
 
+thread_local! {
+    /// The input of the running [`decode_shared`]. Derived decoders cannot ask for it as their context.
+    static SHARED_INPUT: RefCell<Option<Bytes>> = const { RefCell::new(None) };
+}
+
+/// Like [`decode`], but each [`Blob`] is a slice of `bytes` and keeps all of them in memory. For short-lived values.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_shared<T: Decode<()>>(bytes: &Bytes) -> Result<T, CodecError> {
+    let outer = SHARED_INPUT.replace(Some(bytes.clone()));
+    let value = decode(bytes);
+    SHARED_INPUT.set(outer);
+    value
+}
+
+/// A slice of the shared input if `part` lies in it, or else a copy.
+fn share_or_copy(part: &[u8]) -> Bytes {
+    SHARED_INPUT.with_borrow(|input| match input {
+        Some(input) if lies_in(part, input) => input.slice_ref(part),
+        Some(_) | None => Bytes::copy_from_slice(part),
+    })
+}
+
+fn lies_in(part: &[u8], whole: &[u8]) -> bool {
+    let (part, whole) = (part.as_ptr_range(), whole.as_ptr_range());
+    whole.start <= part.start && part.end <= whole.end
+}
+
 /// Bytes that are cheap to clone, for bodies in commands and replies.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Blob(pub Bytes);
@@ -96,7 +128,17 @@ impl<C> Decode<C> for Blob {
     fn decode<D: bincode::de::Decoder<Context = C>>(
         decoder: &mut D,
     ) -> Result<Self, bincode::error::DecodeError> {
-        Ok(Self(Bytes::from(Vec::<u8>::decode(decoder)?)))
+        let length = usize::decode(decoder)?;
+        decoder.claim_container_read::<u8>(length)?;
+        let reader = decoder.reader();
+        if let Some(bytes) = reader.peek_read(length).map(share_or_copy) {
+            reader.consume(length);
+            return Ok(Self(bytes));
+        }
+        // The input is a stream, or ends too early.
+        let mut bytes = vec![0_u8; length];
+        reader.read(&mut bytes)?;
+        Ok(Self(Bytes::from(bytes)))
     }
 }
 
@@ -111,6 +153,18 @@ impl<'de, C> bincode::BorrowDecode<'de, C> for Blob {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_blob_is_a_slice_of_its_input_only_on_request() {
+        let blobs = (Blob(Bytes::from_static(b"abc")), Blob::default());
+        let bytes = encode(&blobs);
+        let shared: (Blob, Blob) = decode_shared(&bytes).expect("decodes");
+        let copied: (Blob, Blob) = decode(&bytes).expect("decodes");
+        assert_eq!((&shared, &copied), (&blobs, &blobs));
+        assert!(lies_in(&shared.0.0, &bytes));
+        assert!(!lies_in(&copied.0.0, &bytes));
+        assert!(decode_shared::<Blob>(&bytes.slice(..3)).is_err());
+    }
 
     #[test]
     fn wrong_versions_trailing_bytes_and_empty_values_are_refused() {

@@ -73,12 +73,14 @@ pub struct Fields<'a, D> {
 
 impl<'a, D: Decoder> Fields<'a, D> {
     /// Reads the first tag.
+    #[inline]
     pub fn new(decoder: &'a mut D) -> Result<Self, DecodeError> {
         let next_tag = u16::decode(decoder)?;
         Ok(Self { decoder, next_tag })
     }
 
     /// Reads the field with this tag, if it is the next one.
+    #[inline]
     pub fn optional<T: Decode<D::Context>>(&mut self, tag: u16) -> Result<Option<T>, DecodeError> {
         if self.next_tag != tag {
             return Ok(None);
@@ -89,12 +91,14 @@ impl<'a, D: Decoder> Fields<'a, D> {
     }
 
     /// Reads the field with this tag, which must be the next one.
+    #[inline]
     pub fn required<T: Decode<D::Context>>(&mut self, tag: u16) -> Result<T, DecodeError> {
         let missing = || DecodeError::OtherString(format!("field {tag} is missing"));
         self.optional(tag)?.ok_or_else(missing)
     }
 
     /// Checks that no field is left.
+    #[inline]
     pub fn end(self) -> Result<(), DecodeError> {
         match self.next_tag {
             0 => Ok(()),

@@ -55,8 +55,14 @@ impl<C> Decode<C> for Run {
             return Err(DecodeError::Other("a remembered request is truncated"));
         }
         let mut packed = Vec::with_capacity(length.saturating_add(BYTES));
-        packed.resize(length, 0);
-        decoder.reader().read(&mut packed)?;
+        let reader = decoder.reader();
+        if let Some(bytes) = reader.peek_read(length) {
+            packed.extend_from_slice(bytes);
+            reader.consume(length);
+        } else {
+            packed.resize(length, 0);
+            reader.read(&mut packed)?;
+        }
         Ok(Self {
             since,
             from,

@@ -3,9 +3,11 @@
 //! A write moves a row only if it is missing or too late. Sweep and trim consult the list, and move the row that was too
 //! early.
 
+use bincode::de::{Decode, Decoder};
+use bincode::error::DecodeError;
 use bytes::Bytes;
 
-use super::BodyPlace;
+use super::{BodyPlace, MAX_OLDER_VERSIONS};
 use crate::codec::{self, Blob};
 use crate::id::{ChunkId, SessionKey, Version};
 use crate::shard::{EqualVersions, Live, Revision};
@@ -92,10 +94,25 @@ impl Listed {
     }
 }
 
+/// Decodes as a vector, with capacity for the version that a write adds.
+struct List(Vec<Listed>);
+
+impl<C> Decode<C> for List {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let length = usize::decode(decoder)?;
+        let mut older = Vec::with_capacity(length.min(MAX_OLDER_VERSIONS).saturating_add(1));
+        for _ in 0..length {
+            older.push(Listed::decode(decoder)?);
+        }
+        Ok(Self(older))
+    }
+}
+
 /// The list of a record, the oldest first. `None` if the session has no older versions, or has them in rows.
 pub(super) fn decode(live: &Live) -> Result<Option<Vec<Listed>>, StateError> {
     let older = live.versions().older.as_ref();
-    Ok(older.map(|older| codec::decode(&older.0)).transpose()?)
+    let list = older.map(|older| codec::decode_shared::<List>(&older.0));
+    Ok(list.transpose()?.map(|list| list.0))
 }
 
 /// The bytes that count for the tenant's budget.
