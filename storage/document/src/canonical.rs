@@ -1,6 +1,6 @@
 //! `JSON.stringify(JSON.parse(text))`, byte for byte as JavaScript prints it.
 //!
-//! The output is a stream: each element of the outermost array is passed on as soon as it is complete. An object is
+//! The output is a stream: complete elements of the outermost array are passed on once they fill a part. An object is
 //! rearranged after it was written, and only if it has array indexes or duplicate keys. It does not recurse.
 
 use sha2::{Digest, Sha256};
@@ -11,6 +11,9 @@ use super::number;
 use super::object::{Member, remove_duplicates, sort_by_position};
 use super::token::Kind;
 use super::tokenizer::Reader;
+
+/// Least bytes of a part of the output, except the last. A hash is faster with large parts.
+const PART_BYTES: usize = 4096;
 
 /// The SHA-256 of the canonical form of an accepted JSON text. It is equal for texts with the same value in JavaScript.
 ///
@@ -30,7 +33,7 @@ pub(crate) fn stream(json: &[u8], mut sink: impl FnMut(&[u8])) -> Result<(), Doc
     let mut reader = Reader::for_checked_text(json, "");
     let mut writer = Writer {
         json,
-        out: Vec::new(),
+        out: Vec::with_capacity(json.len().min(PART_BYTES)),
         open: Vec::new(),
         members: Vec::new(),
     };
@@ -50,7 +53,8 @@ pub(crate) fn stream(json: &[u8], mut sink: impl FnMut(&[u8])) -> Result<(), Doc
         }
         loop {
             // An element of the outermost array is complete; an outermost object may still be rearranged.
-            if reader.depth() == 0 || (reader.depth() == 1 && reader.in_array()) {
+            let is_full = writer.out.len() >= PART_BYTES;
+            if reader.depth() == 0 || (is_full && reader.depth() == 1 && reader.in_array()) {
                 sink(&writer.out);
                 writer.out.clear();
             }
@@ -208,6 +212,12 @@ mod tests {
             r#"{"a":3,"__proto__":2}"#
         );
         assert_eq!(of(r#"{"x":1,"\u0031":2}"#), r#"{"1":2,"x":1}"#);
+    }
+
+    #[test]
+    fn a_list_of_several_parts_is_printed_whole() {
+        let list = |item: &str| format!("[{}]", [item; 1000].join(","));
+        assert_eq!(of(&list(r#"{"b":1.0,"2":2}"#)), list(r#"{"2":2,"b":1}"#));
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! The checksum that clients verify: `sha256(JSON.stringify({cookies, origins, indexedDB}))`.
 //!
 //! A section that `JSON.stringify` would print as it is stored is hashed directly. Others are printed in canonical form
-//! first.
+//! first. The hash is that of `aws-lc-rs`, which uses vector instructions where a processor has none for SHA.
 
-use sha2::{Digest, Sha256};
+use aws_lc_rs::digest::{Context, SHA256};
 
 use super::canonical;
 use super::error::DocumentError;
@@ -42,7 +42,7 @@ pub(crate) fn checksum(
     origins: Part<'_>,
     indexed_db: Option<Part<'_>>,
 ) -> Result<Checksum, DocumentError> {
-    let mut hash = Sha256::new();
+    let mut hash = Context::new(&SHA256);
     hash.update(b"{\"cookies\":");
     feed(&mut hash, cookies)?;
     hash.update(b",\"origins\":");
@@ -52,10 +52,12 @@ pub(crate) fn checksum(
         feed(&mut hash, indexed_db)?;
     }
     hash.update(b"}");
-    Ok(hash.finalize().into())
+    let mut checksum = Checksum::default();
+    checksum.copy_from_slice(hash.finish().as_ref());
+    Ok(checksum)
 }
 
-fn feed(hash: &mut Sha256, part: Part<'_>) -> Result<(), DocumentError> {
+fn feed(hash: &mut Context, part: Part<'_>) -> Result<(), DocumentError> {
     if part.is_non_canonical {
         canonical::stream(part.text, |printed| hash.update(printed))
     } else {

@@ -11,7 +11,6 @@ use super::change::{PreparedDocument, replace_from};
 use super::error::DocumentError;
 use super::field::Field;
 use super::number;
-use super::object::Object;
 use super::parse::{BodyOrigin, Parsed};
 use super::sections::Sections;
 use super::text::Text;
@@ -95,16 +94,44 @@ pub fn clean(
 
 /// A cookie's expiry in seconds; `None` for one that is valid until the browser closes.
 pub(crate) fn expiry_seconds(cookie: &[u8]) -> Result<Option<f64>, DocumentError> {
-    let ends: Vec<_> = Object::read(cookie)?
-        .iter()
-        .filter(|(key, _)| EXPIRY_FIELDS.iter().any(|name| key.is(name)))
-        .collect();
-    Ok(expiry_text(&ends).map(|end| number::value(&end)))
+    if cookie.is_empty() {
+        return Ok(None);
+    }
+    read_expiry_seconds(&mut Reader::for_checked_text(cookie, ""))
+}
+
+/// Reads the next value, and returns its [`expiry_seconds`]. The last value of a duplicate key counts.
+pub(crate) fn read_expiry_seconds(reader: &mut Reader<'_>) -> Result<Option<f64>, DocumentError> {
+    if reader.kind()? != Kind::Object {
+        reader.skip()?;
+        return Ok(None);
+    }
+    let mut ends: [Option<&[u8]>; EXPIRY_FIELDS.len()] = Default::default();
+    reader.enter_object()?;
+    while let Some(key) = reader.next_key()? {
+        let place = EXPIRY_FIELDS.iter().position(|name| key.is(name));
+        match place.and_then(|place| ends.get_mut(place)) {
+            Some(end) => *end = Some(reader.capture()?.text),
+            None => reader.skip()?,
+        }
+    }
+    let Some(sent) = ends.into_iter().flatten().find(|end| *end != b"null") else {
+        return Ok(None);
+    };
+    Ok(match parse_expiry(sent) {
+        Some(Expiry::Seconds(seconds)) => Some(seconds),
+        Some(Expiry::Millis(_)) => in_seconds(sent).map(|end| number::value(&end)),
+        None => None,
+    })
 }
 
 /// Like [`expiry_seconds`], as the text of a number. An expiry in seconds keeps its text.
 pub(crate) fn expiry_text<'a>(cookie: &[(Text<'_>, &'a [u8])]) -> Option<Cow<'a, [u8]>> {
-    let sent = raw_expiry(cookie)?;
+    in_seconds(raw_expiry(cookie)?)
+}
+
+/// An expiry of any unit as the text of its seconds.
+fn in_seconds(sent: &[u8]) -> Option<Cow<'_, [u8]>> {
     if let Some(seconds) = from_micros(sent, 6) {
         return Some(Cow::Owned(seconds.to_string().into_bytes()));
     }

@@ -61,7 +61,30 @@ pub(crate) fn value(number: &[u8]) -> f64 {
         .expect("the tokenizer returns JSON numbers only, and Rust parses each of them")
 }
 
+/// How JavaScript prints a number from 1 to below 8e9 with at most six decimals, such as a browser's expiry of a cookie.
+///
+/// Below 2^33, doubles are less than 1e-6 apart. So no other such number has the same double, and only trailing zeros go.
+fn short_decimal(number: &[u8]) -> Option<&[u8]> {
+    let (whole, rest) = number.split_at_checked(digit_prefix(number))?;
+    let decimals = rest.strip_prefix(b".")?;
+    let is_in_range = matches!(
+        (*whole.first()?, whole.len()),
+        (b'1'..=b'9', 1..=9) | (b'1'..=b'7', 10)
+    );
+    if !is_in_range || decimals.len() > 6 || !decimals.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    let mut printed = number;
+    while let [before @ .., b'0'] = printed {
+        printed = before;
+    }
+    Some(printed.strip_suffix(b".").unwrap_or(printed))
+}
+
 fn with_javascript_text<T>(number: &[u8], use_text: impl FnOnce(&[u8]) -> T) -> T {
+    if let Some(printed) = short_decimal(number) {
+        return use_text(printed);
+    }
     let value = value(number);
     if value.is_finite() {
         use_text(ryu_js::Buffer::new().format_finite(value).as_bytes())
@@ -106,6 +129,11 @@ mod tests {
     fn values_are_printed_as_javascript_prints_them() {
         for (sent, printed) in [
             ("1.0", "1"),
+            ("100.00", "100"),
+            ("1.5e10", "15000000000"),
+            ("1795448396.686200", "1795448396.6862"),
+            ("7999999999.999999", "7999999999.999999"),
+            ("9999999999.999999", "9999999999.999998"),
             ("-0", "0"),
             ("-0.0", "0"),
             ("1e21", "1e+21"),

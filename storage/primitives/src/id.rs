@@ -289,15 +289,24 @@ impl FromStr for SessionId {
 
     /// The hyphenated text form, upper or lower case.
     fn from_str(text: &str) -> Result<Self, InvalidId> {
-        let parts: Vec<&str> = text.split('-').collect();
-        let [a, b, c, d, e] = parts.as_slice() else {
-            return Err(InvalidId);
-        };
-        if [a, b, c, d, e].map(|part| part.len()) != [8, 4, 4, 4, 12] {
+        let text = text.as_bytes();
+        if text.len() != 36
+            || [8_usize, 13, 18, 23]
+                .into_iter()
+                .any(|at| text.get(at) != Some(&b'-'))
+        {
             return Err(InvalidId);
         }
+        // A further hyphen leaves a zero byte, which is no digit.
+        let mut digits = [0_u8; 32];
+        for (digit, byte) in digits
+            .iter_mut()
+            .zip(text.iter().filter(|byte| **byte != b'-'))
+        {
+            *digit = *byte;
+        }
         let mut bytes = [0; 16];
-        hex::decode_to_slice(parts.concat(), &mut bytes).map_err(|_malformed| InvalidId)?;
+        hex::decode_to_slice(digits, &mut bytes).map_err(|_malformed| InvalidId)?;
         Ok(Self(bytes))
     }
 }

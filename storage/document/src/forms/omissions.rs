@@ -3,7 +3,7 @@
 use memchr::memmem;
 use primitives::time::UnixMillis;
 
-use super::super::clean::{expiry_seconds, seconds};
+use super::super::clean::{read_expiry_seconds, seconds};
 use super::super::error::DocumentError;
 use super::super::field::Field;
 use super::super::members::members;
@@ -24,10 +24,19 @@ pub fn has_only_expired_cookies(sections: &Sections, now: UnixMillis) -> bool {
     if summary.cookie_count == 0 || summary.login_expires.is_some_and(|end| end > now) {
         return false;
     }
-    let is_expired =
-        |cookie: &[u8]| Ok(expiry_seconds(cookie)?.is_some_and(|end| end <= seconds(now)));
     let cookies = sections.text(Field::Cookies).unwrap_or_default();
-    cookies.starts_with(b"[") && all_items(cookies, is_expired).unwrap_or(false)
+    cookies.starts_with(b"[") && have_all_expired(cookies, seconds(now)).unwrap_or(false)
+}
+
+fn have_all_expired(cookies: &[u8], now: f64) -> Result<bool, DocumentError> {
+    let mut reader = Reader::for_checked_text(cookies, "");
+    reader.enter_array()?;
+    while reader.next_item()? {
+        if read_expiry_seconds(&mut reader)?.is_none_or(|end| end > now) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Warns of the storage that a form with cookies alone leaves out.
@@ -65,7 +74,7 @@ pub(super) fn warn_of_session_storage(
     let lists = [sections.text(Field::Origins), field(&notes, "origins")];
     let may_have = |list: &&[u8]| memmem::find(list, SESSION_STORAGE.as_bytes()).is_some();
     for list in lists.into_iter().flatten().filter(may_have) {
-        all_items(list, |origin| {
+        for_each_item(list, |origin| {
             let origin = members(origin)?;
             let extra = members(field(&origin, "extra").unwrap_or_default())?;
             let storage =
@@ -75,25 +84,23 @@ pub(super) fn warn_of_session_storage(
                 let text = "this format does not restore sessionStorage; format=psp has that of";
                 warnings.add(text, &name.unwrap_or_default());
             }
-            Ok(true)
+            Ok(())
         })?;
     }
     Ok(())
 }
 
-/// Whether `holds` is true of each element of a list. Another value has no elements.
-fn all_items(
+/// Passes each element of a list to `visit`. Another value has no elements.
+fn for_each_item(
     list: &[u8],
-    mut holds: impl FnMut(&[u8]) -> Result<bool, DocumentError>,
-) -> Result<bool, DocumentError> {
+    mut visit: impl FnMut(&[u8]) -> Result<(), DocumentError>,
+) -> Result<(), DocumentError> {
     let mut reader = Reader::for_checked_text(list, "");
     if reader.kind()? == Kind::Array {
         reader.enter_array()?;
         while reader.next_item()? {
-            if !holds(reader.capture()?.text)? {
-                return Ok(false);
-            }
+            visit(reader.capture()?.text)?;
         }
     }
-    Ok(true)
+    Ok(())
 }

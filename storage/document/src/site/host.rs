@@ -34,6 +34,13 @@ pub(super) fn host_of(address: &str) -> Option<Cow<'_, str>> {
     if is_plain_name(bare) {
         return Some(Cow::Borrowed(bare));
     }
+    // Most origins need no parser of URLs. Only that can check an `xn--` label.
+    if let Some(host) = address.strip_prefix("https://")
+        && is_plain_name(host)
+        && !host.contains("xn--")
+    {
+        return Some(Cow::Borrowed(host));
+    }
     let address = address.trim();
     let after_scheme = match address.split_once("://") {
         Some((scheme, rest)) if !scheme.contains(['/', '?', '#']) => rest,
