@@ -12,7 +12,8 @@ use std::sync::LazyLock;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 use zstd::bulk::{Compressor, Decompressor};
-use zstd::dict::{DecoderDictionary, EncoderDictionary};
+use zstd::dict::DecoderDictionary;
+use zstd::zstd_safe::CParameter;
 
 /// Content below this many bytes is not compressed.
 const MIN_COMPRESSED_BYTES: usize = 128;
@@ -20,6 +21,9 @@ const MIN_COMPRESSED_BYTES: usize = 128;
 const MAX_WITH_DICTIONARY_BYTES: usize = 32 * 1024;
 /// The fastest level that compresses JSON well enough.
 const ZSTD_LEVEL: i32 = 1;
+/// With the dictionary, each of zstd's two hash tables has 2^12 entries (16 KiB). The level's larger tables leave the
+/// processor's cache between writes, and save less than 1 % of the bytes. Readers do not depend on this.
+const DICTIONARY_HASH_LOG: u32 = 12;
 /// The longest content before compression that is accepted: the largest document, and room for its frame.
 const MAX_PLAIN_BYTES: usize = model::limits::MAX_DOCUMENT_BYTES + 4 * 1024 * 1024;
 
@@ -66,8 +70,6 @@ pub(crate) struct Packed {
     pub(crate) plain_bytes: usize,
 }
 
-static ENCODER: LazyLock<EncoderDictionary<'static>> =
-    LazyLock::new(|| EncoderDictionary::copy(DICTIONARY, ZSTD_LEVEL));
 static DECODER: LazyLock<DecoderDictionary<'static>> =
     LazyLock::new(|| DecoderDictionary::copy(DICTIONARY));
 
@@ -92,11 +94,19 @@ thread_local! {
     static WITH_DICTIONARY: RefCell<Codecs> = const { RefCell::new(Codecs::new()) };
 }
 
+/// zstd indexes the dictionary at the first use, and keeps that index.
+fn dictionary_compressor() -> Option<Compressor<'static>> {
+    let mut compressor = Compressor::with_dictionary(ZSTD_LEVEL, DICTIONARY).ok()?;
+    let table_size = CParameter::HashLog(DICTIONARY_HASH_LOG);
+    compressor.set_parameter(table_size).ok()?;
+    Some(compressor)
+}
+
 fn compress(plain: &[u8]) -> Option<(Coding, Vec<u8>)> {
     if plain.len() <= MAX_WITH_DICTIONARY_BYTES {
         return WITH_DICTIONARY.with_borrow_mut(|codecs| {
             if codecs.compressor.is_none() {
-                codecs.compressor = Compressor::with_prepared_dictionary(&ENCODER).ok();
+                codecs.compressor = dictionary_compressor();
             }
             let packed = codecs.compressor.as_mut()?.compress(plain).ok()?;
             Some((Coding::ZstdWithDictionary, packed))
