@@ -103,7 +103,6 @@ impl ShardWriter {
             plain,
             mut content,
             mut sites,
-            base,
             room: _room,
             ..
         } = change;
@@ -119,7 +118,7 @@ impl ShardWriter {
             ..job.request.policy
         };
         let mut next = None;
-        let command = match base {
+        let command = match change.base {
             ChangeBase::New(wrapped) => Command::Create {
                 tenant,
                 session,
