@@ -400,8 +400,11 @@ mod tests {
         cluster.until("the repair ends", has_ended).await;
         assert!(cluster.replica(node, shard(0)).is_some());
         assert!(quarantine::may_exist(&inner, shard(0)));
+        // An attempt between these two steps would find nothing to delete, and be the last.
+        let turn = inner.repairs.turn.lock().await;
         std::fs::remove_file(&quarantined).unwrap();
         std::fs::create_dir(&quarantined).unwrap();
+        drop(turn);
         let is_gone = |_: &Cluster| !quarantine::may_exist(&inner, shard(0));
         cluster.until("it is deleted later", is_gone).await;
         assert!(!quarantined.exists());
