@@ -8,6 +8,7 @@ import { after, before, describe, test } from 'node:test';
 import { chromium } from 'playwright';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP } from '../js/dist/index.js';
+import { Lock } from '../js/dist/sharing/lock.js';
 import { matches } from '../js/dist/sharing/patterns.js';
 import { passes } from '../js/dist/sharing/playwright/callbacks.js';
 import { call, open, withoutBrowser } from './sharing/visitors.mjs';
@@ -258,6 +259,22 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
       assert.equal(await page.evaluate('typeof SharedWorker'), 'undefined');
     });
     expect({ rotations: 1 });
+  });
+
+  test('an exclusive agent saves the rotations after a save during which its page has written', async (t) => {
+    const { site, name, psp, tab, warnings, expect } = await loggedIn(t, 'page');
+    await tab(async (page) => {
+      const { noteSave } = Lock.prototype;
+      t.mock.method(Lock.prototype, 'noteSave', async function (...given) {
+        await page.evaluate('localStorage.seen = 1');
+        return noteSave.apply(this, given);
+      });
+      await psp.save(name, page);
+      await page.goto(site.url);
+    }, { exclusive: true });
+    await tab(() => undefined, { exclusive: true });
+    expect({ rotations: 3 });
+    assert.deepEqual(warnings, []);
   });
 
   test('a mocked refresh raises no alarm, and unrouteAll keeps its behavior', async (t) => {

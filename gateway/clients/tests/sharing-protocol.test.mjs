@@ -375,6 +375,41 @@ test('an exclusive agent saves a rotation that follows its own save', async () =
   assert.match(await stored(), /third/);
 });
 
+test('an exclusive agent keeps its note if a rotation cannot be saved', async () => {
+  const { name, use } = await loggedIn();
+  await use(async (page) => {
+    page.set({ refresh: 'second' });
+    const saving = psp.save(name, page.state);
+    page.set({ refresh: 'third' });
+    await saving;
+  }, { exclusive: true });
+  await assert.rejects(use(() => undefined, { exclusive: true }), /may be spent/);
+});
+
+test('an exclusive agent follows its own save while it serves a request', async () => {
+  const { name, use, stored } = await loggedIn();
+  await use(async (page) => {
+    const pass = () => until('the save has arrived', async () => (await stored()).includes('second'))
+      .then(() => psp.load(name));
+    page.set({ refresh: 'second' });
+    const preflight = page.agent.handle({ url: `https://${SITE}`, method: 'OPTIONS', headers: {}, body: '', pass });
+    await Promise.all([preflight, psp.save(name, page.state)]);
+    page.set({ refresh: 'third' });
+  }, { exclusive: true });
+  assert.match(await stored(), /third/);
+});
+
+test('the `login` of an exclusive agent may save in the middle of the work', { timeout: 20_000 }, async () => {
+  const { name, site, use } = await loggedIn();
+  site.status = 401;
+  const script = (page) => ({
+    logIn: () => psp.save(name, twoSites, { sites: ['mail.example'] })
+      .then(() => ScriptedDriver.prototype.logIn.call(page)),
+  });
+  await use(refresh, { exclusive: true, login: scripted, script });
+  assert.equal(site.logins, 1);
+});
+
 test('an exclusive agent whose `check` is false keeps a token that has not changed', async () => {
   const { use } = await loggedIn();
   const options = { exclusive: true, check: scripted };

@@ -8,6 +8,7 @@ import { bodyWith, changesRequest, rollbackRequest, versionsIn } from './history
 import { applyAndCheck } from './leftovers.js';
 import { lostOnCapture, lostOnRestore } from './losses.js';
 import { installed } from './playwright.js';
+import type { Capture } from './sharing/driver.js';
 import { Sharing } from './sharing/index.js';
 import type {
   AnyContext, HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported, UseArguments,
@@ -22,6 +23,13 @@ import type {
 const FALLBACK_VERSION = '1.65';
 const MAX_REMEMBERED_NAMES = 1_000;
 const TEXT_FORMATS: Format[] = ['netscape', 'cookie-header'];
+
+/** What a save sends, and the warnings about what it lacks. */
+interface Content {
+  body: string | Uint8Array;
+  lost: string[];
+  captured?: Capture;
+}
 
 function checkName(name: unknown): void {
   if (typeof name !== 'string') throw invalid('The first argument must be the name of the session, as a string.');
@@ -122,7 +130,9 @@ export class PSP {
     const condition = conditionOf(options);
     const named = options.format ?? formatOf(source);
     const isData = Boolean(named) || isDetectable(source);
-    const { body, lost } = isData ? { body: encode(source), lost: [] } : await this.#capture(name, source, options);
+    const { body, lost, captured }: Content = isData
+      ? { body: encode(source), lost: [] }
+      : await this.#capture(name, source, options);
     const format = isData ? named : 'playwright';
     const mayBeDocument = !format || format === 'psp';
     const query = await this.#sharing.queryOf(name, options);
@@ -146,7 +156,7 @@ export class PSP {
     });
     const { id, warnings, kept } = members(answer.text);
     if (typeof id !== 'string') throw unexpected(answer.node, answer.status);
-    await this.#sharing.noteSave(name);
+    await this.#sharing.noteSave(name, captured);
     const created = answer.status === 201;
     const saved = { id, created, etag: etagOf(answer), kept: strings(kept) };
     return { ...saved, warnings: this.#warn(name, [...lost, ...strings(warnings)]) };
@@ -245,7 +255,7 @@ export class PSP {
     return { id, version, etag, restored, withoutGood, truncated, warnings: this.#warn(name, strings(warnings)) };
   }
 
-  async #capture(name: string, browser: Browser, options: SaveOptions): Promise<{ body: string; lost: string[] }> {
+  async #capture(name: string, browser: Browser, options: SaveOptions): Promise<Content> {
     refuseFileName(browser);
     const asked = options.origins ?? [];
     if (asked.some((origin) => originOf(origin).length === 0)) {
@@ -257,7 +267,7 @@ export class PSP {
       const state = await capture(target, origins, timeoutMs);
       this.#remember(name, state);
       const body = JSON.stringify(state);
-      return { body, lost: lostOnCapture(body, target.version) };
+      return { body, lost: lostOnCapture(body, target.version), captured: { context: target.context, state } };
     });
   }
 

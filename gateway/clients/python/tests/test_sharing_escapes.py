@@ -139,6 +139,24 @@ class TestSynchronous:
             )
         shop.expect(rotations=0, refused=0)
 
+    def test_an_exclusive_agent_goes_on_if_its_page_writes_in_a_save(
+        self, browser: Browser, make_shop: MakeShop
+    ) -> None:
+        shop, psp, note_save = make_shop("page"), PSP(), Lock.note_save
+
+        def write_first(*given: Any) -> Any:
+            page.evaluate("localStorage.seen = 1")
+            return note_save(*given)
+
+        with psp.use(shop.name, browser, **shop.options(exclusive=True)) as context:
+            page = shop.open(context)
+            with patch.object(Lock, "note_save", write_first):
+                psp.save(shop.name, page)
+            shop.open(context)
+        with psp.use(shop.name, browser, exclusive=True) as context:
+            shop.open(context)
+        shop.expect(logins=1)
+
     def test_a_check_that_returns_a_locator_is_refused(self, browser: Browser, shop: Shop) -> None:
         options = shop.options(check=lambda page: page.get_by_text("Absent"))
         with pytest.raises(PSPError, match="always true"), PSP().use(shop.name, browser, **options):

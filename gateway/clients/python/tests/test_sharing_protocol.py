@@ -466,6 +466,40 @@ async def test_an_exclusive_agent_without_login_has_a_note_also_after_its_own_sa
 
 
 @awaited
+async def test_an_exclusive_agent_keeps_its_note_if_a_rotation_cannot_be_saved(login: Login) -> None:
+    with pytest.warns(PSPWarning, match="not saved"):
+        async with login.use(exclusive=True) as page:
+            page.set(refresh="third")
+            await login.psp.save(login.name, storage(refresh="second"), sites=[SITE])
+    assert login.status()["refreshState"] == "interrupted"
+
+
+@awaited
+async def test_an_exclusive_agent_follows_its_own_save_while_it_serves_a_request(login: Login) -> None:
+    async def pass_on() -> None:
+        await asyncio.to_thread(until, lambda: "second" in login.stored())
+        await login.psp.load(login.name)
+
+    preflight = SimpleNamespace(content=SiteRequest(f"https://{SITE}", "OPTIONS", {}, ""), pass_on=pass_on)
+    async with login.use(exclusive=True) as page:
+        page.set(refresh="second")
+        await asyncio.gather(page.agent.handle(preflight), login.psp.save(login.name, page.state))
+        page.set(refresh="third")
+    assert "third" in login.stored()
+
+
+@awaited
+async def test_the_login_of_an_exclusive_agent_may_save_in_the_middle_of_the_work(login: Login) -> None:
+    async def log_in(*given: object) -> object:
+        await login.psp.save(login.name, storage(MAIL, refresh="other"), sites=[MAIL])
+        return await Page(login.site).log_in(*given)
+
+    login.site.status = 401
+    await login.refresh({"log_in": log_in}, exclusive=True, login=scripted)
+    assert login.site.logins == 1
+
+
+@awaited
 async def test_an_exclusive_agent_whose_check_is_false_keeps_a_token_that_has_not_changed(login: Login) -> None:
     with pytest.raises(NotLoggedInError, match="returned false"):
         await login.refresh({"is_logged_in": is_renewed}, exclusive=True, check=scripted)

@@ -1,8 +1,9 @@
 // One `use` from its start to its end: it gets a login that works, serves refreshes during the work, and saves.
 
 import { NotLoggedInError, PSPError } from '../errors.js';
+import type { StorageState } from '../types.js';
 import type { Snapshot } from './api.js';
-import type { Generations, HeldRequest, Interceptor, UnsharedRequest } from './driver.js';
+import type { Capture, Generations, HeldRequest, Interceptor, UnsharedRequest } from './driver.js';
 import { GoodVersions } from './good-versions.js';
 import { LatePatterns } from './late-patterns.js';
 import { Logins, type Parts } from './logins.js';
@@ -45,7 +46,7 @@ export class Agent implements Interceptor {
     this.#good = new GoodVersions(parts, this.#logins);
     this.#late = new LatePatterns(parts);
     this.#rotations = new Rotations(parts, this.#logins);
-    if (parts.settings.isExclusive) parts.lock.onSave = () => this.#followSave();
+    if (parts.settings.isExclusive) parts.lock.onSave = (captured) => this.#followSave(captured);
   }
 
   /** Returns what the work returns. */
@@ -233,16 +234,23 @@ export class Agent implements Interceptor {
   }
 
   /** A save by exclusive work raises the generation and removes the note, but the pages go on. */
-  async #followSave(): Promise<void> {
-    const { copy, driver } = this.#parts;
+  async #followSave(captured?: Capture): Promise<void> {
+    const { driver } = this.#parts;
     // A save inside `login` would wait for itself.
-    if (!this.#isWorking || this.#isSealed || this.#queue.length > 0) return;
+    if (!this.#isWorking || this.#isSealed || this.#logins.isRunning) return;
     await this.#serve(async () => {
-      const [state, snapshot] = [await driver.read(), await copy.load()];
-      const saved = snapshot.sites.names.filter((it) => isSame(copy.part(state, it), copy.part(snapshot.state, it)));
-      copy.restored(snapshot, saved.filter((it) => snapshot.sites.status(it).savedGeneration > copy.generation(it)));
+      // A page may have written since the capture.
+      await this.#adopt(captured && captured.context === driver.context ? captured.state : await driver.read());
       await this.#note();
     });
+  }
+
+  /** Takes the generation of each site that is stored as in `state`, a present or earlier state of the context. */
+  async #adopt(state: StorageState): Promise<void> {
+    const { copy } = this.#parts;
+    const snapshot = await copy.load();
+    const saved = snapshot.sites.names.filter((it) => isSame(copy.part(state, it), copy.part(snapshot.state, it)));
+    copy.restored(snapshot, saved.filter((it) => snapshot.sites.status(it).savedGeneration > copy.generation(it)));
   }
 
   /** A false `check` may be the user's mistake. Without `login`, the note would end a login that still works. */

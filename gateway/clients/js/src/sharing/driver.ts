@@ -71,6 +71,12 @@ export interface Interceptor {
   warn(warning: string): void;
 }
 
+/** The state that the user's save has read from a context. */
+export interface Capture {
+  context: unknown;
+  state: StorageState;
+}
+
 /** The result of the user's `login`. */
 export interface NewLogin {
   state: StorageState;
@@ -82,6 +88,7 @@ export interface NewLogin {
 
 /** One context, and the user's callbacks. `guess` is a page for them, if the user has named none. */
 export interface Driver {
+  readonly context: unknown;
   /** Makes the context. */
   open(state: StorageState, interceptor: Interceptor): Promise<void>;
   read(): Promise<StorageState>;

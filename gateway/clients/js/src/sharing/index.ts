@@ -15,6 +15,7 @@ import type { SaveOptions, StorageState } from '../types.js';
 import { Agent } from './agent.js';
 import { type Connection, SessionApi } from './api.js';
 import { WorkingCopy } from './copy.js';
+import type { Capture } from './driver.js';
 import { Lock } from './lock.js';
 import { checkFunction, checkOptions, checkUseOptions, hostsIn } from './options.js';
 import { Lent, PlaywrightDriver } from './playwright/driver.js';
@@ -143,8 +144,8 @@ export class Sharing {
     return this.#enclosing(name)?.token;
   }
 
-  async noteSave(name: string): Promise<void> {
-    await this.#enclosing(name)?.noteSave();
+  async noteSave(name: string, captured?: Capture): Promise<void> {
+    await this.#enclosing(name)?.noteSave(captured);
   }
 
   noteDeletion(name: string): void {

@@ -7,6 +7,7 @@ import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, SessionNotFoundError, hasCode } from '../errors.js';
 import type { SessionApi } from './api.js';
+import type { Capture } from './driver.js';
 import { checkSeconds } from './options.js';
 import { Queue } from './queue.js';
 import type { HeldLock, LockOptions } from './types.js';
@@ -23,8 +24,8 @@ interface Grant extends HeldLock {
 
 /** One agent's lock. Inside the callback of an `outer` lock, it borrows that one: the borrowers take turns. */
 export class Lock {
-  /** Called after the user's own save under this lock. */
-  onSave?: () => Promise<void>;
+  /** Called after the user's own save or rollback under this lock. */
+  onSave?: (captured?: Capture) => Promise<void>;
   readonly #api: SessionApi;
   readonly #settings: Required<LockOptions>;
   /** The locks that it may borrow while they are held, the innermost first. */
@@ -67,9 +68,9 @@ export class Lock {
     this.#notes.set(site, 'page');
   }
 
-  async noteSave(): Promise<void> {
-    await this.onSave?.();
-    await this.#outer?.noteSave();
+  async noteSave(captured?: Capture): Promise<void> {
+    await this.onSave?.(captured);
+    await this.#outer?.noteSave(captured);
   }
 
   #isWithin(lock: Lock): boolean {

@@ -37,6 +37,8 @@ export interface Parts {
 export class Logins {
   /** How often this agent has logged in. */
   count = 0;
+  /** Whether the user's `login` is running. */
+  isRunning = false;
   readonly #parts: Parts;
   #namedHost?: string;
   #guessedSite?: string;
@@ -114,6 +116,7 @@ export class Logins {
     const { api, copy, driver, settings } = this.#parts;
     const refuse = (reason: string) => notLoggedIn(api.name, site, reason, ADVICE.mendLogin);
     let login: NewLogin | { failedAt: string };
+    this.isRunning = true;
     try {
       login = await driver.logIn(this.#guessPage(failed.state), this.patterns);
       if ('failedAt' in login) throw refuse(`${REASONS.loginFailed} ${checkedAt(login.failedAt)}`);
@@ -121,6 +124,8 @@ export class Logins {
       // The user needs the error of the login more than that of the report.
       await this.report('needs_login', failed.version, site).catch(() => undefined);
       throw error;
+    } finally {
+      this.isRunning = false;
     }
     const { state, visited, refreshed } = login;
     this.#namedHost ??= this.#guessedSite ?? visited[0];

@@ -3,7 +3,7 @@
 import type { StorageState } from '../types.js';
 import type { Logins, Parts } from './logins.js';
 import { isProlonged, isSame, sitesIn } from './states.js';
-import { losesLogin, losesSecret, mayLoseLogin, rotates } from './tokens.js';
+import { keepsLogin, losesLogin, losesSecret, mayLoseLogin, rotates } from './tokens.js';
 
 const ROTATION = 'If the site rotates its tokens, pass a `refresh` that matches its request, or `exclusive`.';
 
@@ -75,6 +75,12 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       const saved = await api.save(token, state, { sites: [...sites, ...group], refresh, group, ...merge });
       kept.push(...saved.kept);
       copy.rebase(sites.filter((it) => !saved.kept.includes(it)), state, saved.version);
+    }
+    // These sites were not saved. With other credentials, the stored token may be spent, so the note must stay.
+    for (const site of changedSites(parts, logins, state)) {
+      const [ours, theirs] = [copy.part(state, site), copy.part(stored.state, site)];
+      const isTurnedAway = copy.doubtful.has(site) && mayLoseLogin(theirs, ours);
+      if (!isTurnedAway && !keepsLogin(theirs, ours)) copy.noted.delete(site);
     }
     for (const site of loggedOut.filter((it) => !kept.includes(it))) {
       warnings.push(`The work has removed the credentials of ${site}, so it needs a new login. Pass \`check\`.`);

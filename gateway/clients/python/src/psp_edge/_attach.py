@@ -32,7 +32,7 @@ def is_older(version: str, than: str) -> bool:
     return list(map(int, re.findall(r"\d+", version))) < list(map(int, re.findall(r"\d+", than)))
 
 
-def _own_context(browser: Any) -> Any:
+def own_context(browser: Any) -> Any:
     if hasattr(browser, "storage_state") and hasattr(browser, "new_page"):
         return browser
     if hasattr(browser, "main_frame") and hasattr(browser, "context"):
@@ -123,7 +123,7 @@ def drive(work: Coroutine[Any, Any, T]) -> T:
 
 def run(browser: object, step: Step[T], timeout: float) -> T:
     """Runs a step on the context of a browser, and detaches again. The browser keeps running."""
-    context = _own_context(browser)
+    context = own_context(browser)
     if context is None:
         address = _address_of(browser)
         # In a thread, because this one may have an event loop already, such as that of a notebook.
@@ -142,7 +142,7 @@ def run(browser: object, step: Step[T], timeout: float) -> T:
 
 async def run_async(browser: object, step: Step[T], timeout: float) -> T:
     """As `run`, in the running event loop."""
-    context = _own_context(browser)
+    context = own_context(browser)
     if context is None:
         return await _attached(_address_of(browser), step, timeout)
     if not inspect.iscoroutinefunction(context.storage_state):

@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import Any, Literal
 
 from . import _history
-from ._attach import drive, run
+from ._attach import drive, own_context, run
 from ._base import (
     Base,
     check_deleted,
@@ -24,6 +24,7 @@ from ._browser import capture
 from ._history_types import Activity, Changes, RolledBack, StoredVersion
 from ._leftovers import apply_and_check
 from ._sharing.client import Sharing
+from ._sharing.driver import Capture
 from ._sharing.lock import TTL, WAIT
 from ._sharing.options import UseOptions
 from ._sharing.runtime import Blocking, SyncRuntime
@@ -68,15 +69,16 @@ class PSP(Base):
         check_name(name)
         condition = condition_of(if_match, create_only)
         format = format or format_of(source)
-        is_captured = format is None and not is_detectable(source)
-        if is_captured:
+        captured = None
+        if format is None and not is_detectable(source):
             refuse_file_name(source)
             more = self._origins_to_read(name, origins)
-            source = run(source, lambda target: capture(target, more), self._cluster.timeout)
-            self._remember(name, source)
-            format = "playwright"
+            state = run(source, lambda target: capture(target, more), self._cluster.timeout)
+            self._remember(name, state)
+            source, format, captured = state, "playwright", Capture(own_context(source), state)
         request = save_request(name, source, format=format, url=url, condition=condition)
-        return self._saved(request, drive(self._sharing.write(request, sites, base)), is_captured=is_captured)
+        answer = drive(self._sharing.write(request, sites, base, captured))
+        return self._saved(request, answer, is_captured=captured is not None)
 
     def load(
         self, name: str, *, format: Format = "playwright", url: str | None = None, playwright_version: str | None = None

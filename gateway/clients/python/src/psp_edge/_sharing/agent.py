@@ -6,8 +6,9 @@ from contextlib import asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass
 
 from .._errors import NotLoggedInError, PSPError
+from .._types import State
 from .api import Snapshot
-from .driver import Generations, HeldRequest, UnsharedRequest
+from .driver import Capture, Generations, HeldRequest, UnsharedRequest
 from .good_versions import GoodVersions
 from .late_patterns import LatePatterns
 from .logins import Logins, Parts
@@ -218,20 +219,26 @@ class Agent:
             copy.sites = await self._api.begin_refresh(token, home, status.generation)
             copy.noted.add(home)
 
-    async def _follow_save(self) -> None:
+    async def _follow_save(self, captured: Capture | None) -> None:
         """A save by exclusive work raises the generation and removes the note, but the pages go on."""
-        copy = self._copy
+        driver = self._driver
 
         async def follow() -> None:
-            state, snapshot = await self._driver.read(), await copy.load()
-            risen = [it for it in copy.sites.names if copy.sites.status(it).saved_generation > copy.generation(it)]
-            if saved := [it for it in risen if is_same(copy.part(state, it), copy.part(snapshot.state, it))]:
-                copy.restored(snapshot, saved)
+            # A page may have written since the capture.
+            own = captured if captured and captured.context is driver.context else None
+            await self._adopt(own.state if own else await driver.read())
             await self._note()
 
         # A save inside `login` would wait for itself.
-        if self._is_working and not self._is_sealed and not self._queue.length:
+        if self._is_working and not self._is_sealed and not self._logins.is_running:
             await self._serve(follow)
+
+    async def _adopt(self, state: State) -> None:
+        """Takes the generation of each site that is stored as in `state`, a present or earlier state of the context."""
+        copy, snapshot = self._copy, await self._copy.load()
+        risen = [it for it in snapshot.sites.names if snapshot.sites.status(it).saved_generation > copy.generation(it)]
+        if saved := [it for it in risen if is_same(copy.part(state, it), copy.part(snapshot.state, it))]:
+            copy.restored(snapshot, saved)
 
     async def _remove_unspent_notes(self) -> None:
         """A false `check` may be the user's mistake. Without `login`, the note would end a login that still works."""

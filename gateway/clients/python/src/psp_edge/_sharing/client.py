@@ -13,6 +13,7 @@ from .._types import HeldLock, LockOptions, Reported, State
 from .agent import Agent
 from .api import SessionApi
 from .copy import WorkingCopy
+from .driver import Capture
 from .lock import Lock
 from .logins import Parts, Settings
 from .options import UseOptions, check_callbacks, hosts_in
@@ -117,7 +118,13 @@ class Sharing:
         site = sites.body.get("site", host)
         return Reported(site, sites.status(site).health, sites.body.get("ignored", False))
 
-    async def write(self, request: Request, sites: Sequence[str] | None = None, base: str | None = None) -> Answer:
+    async def write(
+        self,
+        request: Request,
+        sites: Sequence[str] | None = None,
+        base: str | None = None,
+        captured: Capture | None = None,
+    ) -> Answer:
         """Sends a save or a deletion, with the token of the lock in whose block the caller runs."""
         query = {} if sites is None else {"sites": ",".join(hosts_in("sites", sites))}
         if base is not None:
@@ -134,7 +141,7 @@ class Sharing:
         if lock and request.method == "DELETE":
             lock.note_deletion()
         elif lock:
-            await lock.note_save()
+            await lock.note_save(captured)
         return answer
 
     async def _check_save(self, name: str, noted: list[str], named: Sequence[str] | None) -> None:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Literal, Protocol
+from typing import Any, Literal, Protocol
 
 from .._types import State
 from .answers import SiteAnswer
@@ -89,6 +89,14 @@ class Interceptor(Protocol):
 
 
 @dataclass(frozen=True, repr=False)
+class Capture:
+    """The state that the user's save has read from a context."""
+
+    context: object
+    state: State
+
+
+@dataclass(frozen=True, repr=False)
 class NewLogin:
     """The result of the user's `login`."""
 
@@ -112,6 +120,8 @@ class Checked:
 
 class Driver(Protocol):
     """One context, and the user's callbacks. `guess` is a page for them, if the user has named none."""
+
+    context: Any
 
     async def open(self, state: State, interceptor: Interceptor) -> None:
         """Makes the context."""

@@ -14,6 +14,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from .._errors import ADVICE, PSPError, SessionNotFoundError
 from .._types import HeldLock, LockOptions
 from .api import SessionApi
+from .driver import Capture
 from .options import check_seconds
 from .queue import Queue
 
@@ -49,8 +50,8 @@ class Lock:
         self._borrowers = Queue(api.runtime)
         self._notes: dict[str, Lock | None] = {}
         """The lock that has last noted each site, or None for a page. A lender and its borrowers have one dict."""
-        self.on_save: Callable[[], Awaitable[None]] | None = None
-        """Called after the user's own save under this lock."""
+        self.on_save: Callable[[Capture | None], Awaitable[None]] | None = None
+        """Called after the user's own save or rollback under this lock."""
         api.on_note = lambda site: self._notes.update({site: self})
         self._users = 0
         self._grant = AsyncExitStack()
@@ -70,11 +71,11 @@ class Lock:
         """From now on, the site's note stands for a page's request."""
         self._notes[site] = None
 
-    async def note_save(self) -> None:
+    async def note_save(self, captured: Capture | None) -> None:
         if self.on_save:
-            await self.on_save()
+            await self.on_save(captured)
         if self._outer:
-            await self._outer.note_save()
+            await self._outer.note_save(captured)
 
     def _is_within(self, lock: "Lock") -> bool:
         return lock is self or (self._outer is not None and self._outer._is_within(lock))

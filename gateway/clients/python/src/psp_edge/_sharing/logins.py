@@ -57,6 +57,8 @@ class Logins:
     def __init__(self, parts: Parts) -> None:
         self.count = 0
         """How often this agent has logged in."""
+        self.is_running = False
+        """Whether the user's `login` is running."""
         self._api, self._copy, self._driver, self._settings = parts.api, parts.copy, parts.driver, parts.settings
         self._named_host = parts.settings.host or next(iter(parts.settings.sites), None)
         self._guessed_site: str | None = None
@@ -122,6 +124,7 @@ class Logins:
     async def log_in(self, token: str, failed: Snapshot, site: str | None = None) -> None:
         """Runs `login`, and saves it in the place of the one that has failed. The caller holds the lock."""
         api, copy, settings, site = self._api, self._copy, self._settings, site or self.home
+        self.is_running = True
         try:
             login = await self._driver.log_in(self._guess_page(failed.state), self.patterns)
             if isinstance(login, str):
@@ -131,6 +134,8 @@ class Logins:
             with suppress(PSPError):
                 await self.report("needs_login", failed.version, site)
             raise
+        finally:
+            self.is_running = False
         self._named_host = self._named_host or self._guessed_site or next(iter(login.visited), None)
         joined = login.refreshed + login.visited[:1] if login.refreshed else []
         group = unique(map(copy.site_of, settings.group + joined))

@@ -4,7 +4,7 @@ from .._types import State
 from .copy import WorkingCopy
 from .logins import Logins, Parts
 from .states import is_prolonged, is_same, sites_in, unique
-from .tokens import loses_login, loses_secret, may_lose_login, rotates
+from .tokens import keeps_login, loses_login, loses_secret, may_lose_login, rotates
 
 _ROTATION = "If the site rotates its tokens, pass a `refresh` that matches its request, or `exclusive`."
 
@@ -85,6 +85,12 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
             )
             kept += saved.kept
             copy.rebase([it for it in sites if it not in saved.kept], state, saved.version)
+        # These sites were not saved. With other credentials, the stored token may be spent, so the note must stay.
+        for site in changed_sites(copy, logins, state):
+            ours, theirs = copy.part(state, site), copy.part(stored.state, site)
+            is_turned_away = site in copy.doubtful and may_lose_login(theirs, ours)
+            if not is_turned_away and not keeps_login(theirs, ours):
+                copy.noted.discard(site)
         for site in (it for it in logged_out if it not in kept):
             warnings.append(f"The work has removed the credentials of {site}, so it needs a new login. Pass `check`.")
             await logins.report("needs_login", (await copy.inspect()).version, site)
