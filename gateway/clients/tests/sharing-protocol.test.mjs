@@ -410,6 +410,15 @@ test('the `login` of an exclusive agent may save in the middle of the work', { t
   assert.equal(site.logins, 1);
 });
 
+test('an exclusive agent has a note also after its own rollback', async () => {
+  const { name, use, http } = await loggedIn();
+  await psp.save(name, storage({ refresh: 'second' }));
+  await use(async () => {
+    await psp.rollback(name, '1.1', { force: true });
+    assert.equal((await (await http('/sites')).json()).sites[SITE].refreshState, 'refreshing');
+  }, { exclusive: true });
+});
+
 test('an exclusive agent whose `check` is false keeps a token that has not changed', async () => {
   const { use } = await loggedIn();
   const options = { exclusive: true, check: scripted };

@@ -252,6 +252,7 @@ export class PSP {
     const answer = await this.#transport.send({ ...request, headers: { ...request.headers, ...conditionOf(options) } });
     const { id, version, restored, withoutGood, truncated, warnings } = bodyWith<RolledBack>(answer, 'restored');
     const etag = etagOf(answer);
+    await this.#sharing.noteSave(name);
     return { id, version, etag, restored, withoutGood, truncated, warnings: this.#warn(name, strings(warnings)) };
   }
 

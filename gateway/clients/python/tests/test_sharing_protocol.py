@@ -500,6 +500,15 @@ async def test_the_login_of_an_exclusive_agent_may_save_in_the_middle_of_the_wor
 
 
 @awaited
+async def test_an_exclusive_agent_has_a_note_also_after_its_own_rollback(login: Login) -> None:
+    await login.psp.save(login.name, storage(refresh="second"), sites=[SITE])
+    async with login.use(exclusive=True):
+        with pytest.warns(PSPWarning, match="may have spent"):
+            await login.psp.rollback(login.name, "1.1", force=True)
+        assert login.status()["refreshState"] == "refreshing"
+
+
+@awaited
 async def test_an_exclusive_agent_whose_check_is_false_keeps_a_token_that_has_not_changed(login: Login) -> None:
     with pytest.raises(NotLoggedInError, match="returned false"):
         await login.refresh({"is_logged_in": is_renewed}, exclusive=True, check=scripted)
