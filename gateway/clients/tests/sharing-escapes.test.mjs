@@ -277,6 +277,23 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
     assert.deepEqual(warnings, []);
   });
 
+  for (const send of ['fetch("/orders", { keepalive: true })', 'navigator.sendBeacon("/orders")']) {
+    test(`a redirect that waits for the lock ends with its tab, after ${send}`, async (t) => {
+      const { site, name, psp, tab, expect } = await loggedIn(t, 'cookies');
+      const lockOutsideWork = AsyncResource.bind(psp.lock.bind(psp));
+      await tab((page) => lockOutsideWork(name, async () => {
+        const hold = t.mock.method(Lock.prototype, 'hold');
+        site.expire();
+        await page.evaluate(`void ${send}`);
+        await until('the redirect waits', () => hold.mock.callCount() > 0);
+        await page.close();
+        // A request that has escaped arrives before that of a new tab.
+        await (await page.context().newPage()).goto(`${site.url}/echo`);
+      }));
+      expect({ rotations: 0 });
+    });
+  }
+
   test('a mocked refresh raises no alarm, and unrouteAll keeps its behavior', async (t) => {
     const { tab, warnings } = await loggedIn(t);
     await tab(async (page) => {

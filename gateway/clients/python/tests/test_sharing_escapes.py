@@ -185,6 +185,31 @@ class TestSynchronous:
                 psp.save(shop.name, context)
 
 
+@pytest.mark.parametrize("send", ["fetch('/orders', { keepalive: true })", "navigator.sendBeacon('/orders')"])
+def test_a_redirect_that_waits_for_the_lock_ends_with_its_tab(make_shop: MakeShop, send: str) -> None:
+    shop = make_shop("cookies")
+
+    async def run() -> None:
+        async with async_playwright() as playwright:
+            browser = await playwright.chromium.launch(executable_path=CHROMIUM)
+            async with AsyncPSP().use(shop.name, browser, **shop.options(check=None)) as context:
+                page = await context.new_page()
+                await page.goto(f"{shop.url}/echo")
+                shop.control("expire")
+                # As the lock of another agent, it keeps the package from sending the request.
+                with patch.object(Lock, "borrow_from"):
+                    async with AsyncPSP().lock(shop.name):
+                        with patch.object(Lock, "hold", autospec=True, side_effect=Lock.hold) as hold:
+                            await page.evaluate(f"void {send}")
+                            await asyncio.to_thread(until, lambda: hold.called)
+                        await page.close()
+                        # A request that has escaped arrives before that of a new tab.
+                        await (await context.new_page()).goto(f"{shop.url}/echo")
+
+    asyncio.run(run())
+    shop.expect(logins=1, rotations=0)
+
+
 def test_an_asynchronous_agent_notes_a_lost_answer_and_leaves_a_frozen_browser(shop: Shop) -> None:
     async def run() -> None:
         async with async_playwright() as playwright:

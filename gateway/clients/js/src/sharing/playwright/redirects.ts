@@ -105,6 +105,11 @@ export class Redirects {
     for (const page of this.#context.pages()) void this.#enable(page);
   }
 
+  /** Ends the hops of a tab that is about to close. Chromium would send those with `keepalive`. */
+  async abort(page: Page): Promise<void> {
+    await Promise.all([...this.#hops].filter((hop) => hop.page === page).map((hop) => hop.abort()));
+  }
+
   /** Gives a request to the hop that has let it leave. Returns whether there is one. */
   claim(request: UnsharedRequest, page: Page | undefined): boolean {
     const hop = [...this.#hops].find((it) => it.onSent && it.page === page && it.content.url === request.content.url);

@@ -47,8 +47,9 @@ export class Requests {
     });
     // A route of the user may have sent it.
     context.on('response', (response) => void this.#watch(response.request()).catch(ignore));
-    this.#held = new HeldRoutes(context, (url) => this.isRefresh(url), new ApiRequests(context, interceptor));
     this.redirects = new Redirects(context, (hop, isNavigation) => this.#redirect(hop, isNavigation));
+    const api = new ApiRequests(context, interceptor);
+    this.#held = new HeldRoutes(context, (url) => this.isRefresh(url), api, this.redirects);
   }
 
   /** Begins to intercept, once a pattern is known or expected. A route turns the browser's cache off. */

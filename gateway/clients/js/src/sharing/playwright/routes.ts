@@ -4,6 +4,7 @@ import type { BrowserContext, Page, Request, Route } from 'playwright-core';
 import { step } from '../../browser.js';
 import { invalid } from '../../errors.js';
 import type { ApiRequests } from './api-requests.js';
+import type { Redirects } from './redirects.js';
 import { frameOf } from './traffic.js';
 
 const UNLOAD_TIMEOUT_MS = 10_000;
@@ -68,10 +69,12 @@ export class HeldRoutes {
   readonly #byPage = new WeakMap<Page, Map<Request, Route>>();
   readonly #isRefresh: (url: string) => boolean;
   readonly #api: ApiRequests;
+  readonly #redirects: Redirects;
   readonly #addRoute: BrowserContext['route'];
 
-  constructor(context: BrowserContext, isRefresh: (url: string) => boolean, api: ApiRequests) {
+  constructor(context: BrowserContext, isRefresh: (url: string) => boolean, api: ApiRequests, redirects: Redirects) {
     this.#api = api;
+    this.#redirects = redirects;
     this.#addRoute = context.route.bind(context);
     this.#isRefresh = isRefresh;
     const calls = this.#guardHandlers(context);
@@ -138,6 +141,7 @@ export class HeldRoutes {
       // Also with no held request: the event of one may be on its way.
       if (this.isActive && !options?.runBeforeUnload) await unload(page);
       await Promise.all([...held.values()].map((route) => bounded(route.abort()).catch(ignore)));
+      await this.#redirects.abort(page);
       await close(options);
     };
   }

@@ -103,6 +103,11 @@ class Redirects:
         for page in self._context.pages:
             self._runtime.spawn(partial(self._enable, page))
 
+    async def abort(self, page: Any) -> None:
+        """Ends the hops of a tab that is about to close. Chromium would send those with `keepalive`."""
+        for hop in [it for it in self._hops if it.page is page]:
+            await hop.abort()
+
     def claim(self, request: UnsharedRequest, page: Any) -> bool:
         """Gives a request to the hop that has let it leave. Returns whether there is one."""
         for hop in self._hops:

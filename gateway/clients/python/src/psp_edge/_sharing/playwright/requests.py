@@ -103,8 +103,9 @@ class Requests:
     def __init__(self, runtime: Runtime, context: Any, interceptor: Interceptor) -> None:
         self.reloads = 0
         """How often tabs were loaded again."""
-        self.held = HeldRoutes(runtime, context, self.is_refresh, ApiRequests(runtime, context, interceptor))
         self.redirects = Redirects(runtime, context, self._redirect)
+        api = ApiRequests(runtime, context, interceptor)
+        self.held = HeldRoutes(runtime, context, self.is_refresh, api, self.redirects)
         self._runtime, self._context, self._interceptor = runtime, context, interceptor
         self._is_chromium = bool(context.browser and context.browser.browser_type.name == "chromium")
         self._documents: WeakKeyDictionary[Any, Generations] = WeakKeyDictionary()

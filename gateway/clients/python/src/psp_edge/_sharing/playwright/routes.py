@@ -10,6 +10,7 @@ from ..._browser import done
 from ..._errors import PSPError
 from ..runtime import POLL, Runtime
 from .api_requests import ApiRequests
+from .redirects import Redirects
 from .traffic import frame_of
 
 _UNLOAD_TIMEOUT_MS = 10_000
@@ -75,10 +76,12 @@ def _call_handler(handler: Callable[..., Any], route: object, request: object) -
 class HeldRoutes:
     """Wraps `page.close` and the methods for routes."""
 
-    def __init__(self, runtime: Runtime, context: Any, is_refresh: Callable[[str], bool], api: ApiRequests) -> None:
+    def __init__(
+        self, runtime: Runtime, context: Any, is_refresh: Callable[[str], bool], api: ApiRequests, redirects: Redirects
+    ) -> None:
         self.is_active = False
         """Whether the package has its route. Then the routes from before the work stay for good."""
-        self._api, self._add_route = api, context.route
+        self._api, self._redirects, self._add_route = api, redirects, context.route
         self._runtime, self._is_refresh = runtime, is_refresh
         self.mocked: WeakSet[Any] = WeakSet()
         """The refresh requests that the user's handlers have answered."""
@@ -160,6 +163,7 @@ class HeldRoutes:
             if self.is_active and not options.get("run_before_unload"):
                 await unload(page)
             await self.abort(page)
+            await self._redirects.abort(page)
             await done(close(**options))
 
         page.close = self._runtime.expose(unload_and_close)
