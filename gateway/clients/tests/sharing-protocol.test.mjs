@@ -438,6 +438,16 @@ test('a hidden token is not sent twice under a plain name, or after its answer i
   }
 });
 
+test('a plain `token` that stays in the storage is sent for each refresh', async () => {
+  const { site, use } = await loggedIn();
+  const script = (page) => ({ field: 'token', store: ({ token }) => page.set({ access: token }) });
+  for (let count = 0; count < 2; count++) {
+    site.members = { refresh: undefined, token: randomUUID() };
+    await use(refresh, { script });
+  }
+  assert.deepEqual(site.seen, [FIRST, FIRST]);
+});
+
 test('a hidden token that cannot be recognized warns', async () => {
   const [{ use }, warnings] = [await loggedIn(storage({ sealed: base64(FIRST) })), []];
   const script = (page) => ({ field: 'ticket', token: () => FIRST, store: () => page.set({ log: randomUUID() }) });

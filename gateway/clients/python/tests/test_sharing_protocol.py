@@ -527,6 +527,16 @@ async def test_a_hidden_token_is_sent_once_under_a_plain_name_or_late(login: Log
 
 
 @awaited
+async def test_a_plain_token_that_stays_in_the_storage_is_sent_for_each_refresh(login: Login) -> None:
+    for _ in range(2):
+        login.site.members = {"refresh": None, "token": str(uuid.uuid4())}
+        async with login.use({"field": "token"}) as page:
+            page.on_answer = functools.partial(page.set, access=login.site.members["token"])
+            await page.refresh()
+    assert login.site.seen == [FIRST, FIRST]
+
+
+@awaited
 async def test_a_hidden_token_that_cannot_be_recognized_warns(login: Login) -> None:
     with pytest.warns(PSPWarning, match="encrypt.*`exclusive`"):
         async with login.use({"field": "ticket", "token": str(uuid.uuid4())}) as page:

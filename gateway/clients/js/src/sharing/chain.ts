@@ -27,7 +27,7 @@ export function stamped(
   request: SiteRequest,
   { stored, before, nowMs }: { stored: StoredAnswer[]; before: StorageState; nowMs: number },
 ): SiteAnswer {
-  const [spent, hidden, headers] = [replacedTokens(request, answer), hiddenIn(stored), [...answer.headers]];
+  const [spent, hidden, headers] = [replacedTokens(request, answer, before), hiddenIn(stored), [...answer.headers]];
   if (!headers.some(({ name }) => name === 'date')) {
     headers.push({ name: 'date', value: new Date(nowMs).toUTCString() });
   }

@@ -206,7 +206,7 @@ export class Rotations {
     const answer = portable(sent);
     const isStored = await this.#store(token, site, stamped(answer, request, { stored, before, nowMs: Date.now() }));
     const state = await this.#deliver(refresh, answer, generation + 1, before);
-    const isRecognizable = isStored && replacedTokens(request, answer).length > 0;
+    const isRecognizable = isStored && replacedTokens(request, answer, before).length > 0;
     if (state && !isRecognizable && !settings.isExclusive && new Step(request, answer, before).isHiddenIn(state)) {
       refresh.warning =
         `A page of ${site} seems to encrypt its token, so a spent one may be saved. ${ADVICE.takeTurns}`;

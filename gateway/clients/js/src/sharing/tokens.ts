@@ -117,13 +117,17 @@ export function sentTokens(request: SiteRequest): string[] {
   return valuesOf(sent.filter(isNamed ? isRefreshToken : isPlainToken));
 }
 
-/** The sent tokens, if the answer has replaced them. A plain `token` needs a successor of its own length. */
-export function replacedTokens(request: SiteRequest, answer: SiteAnswer): string[] {
+/**
+ * The sent tokens, if the answer has replaced them. A plain `token` needs a successor of its own length, which may also
+ * be an access token. So it counts only if the state `before` did not show it: otherwise the storage tells.
+ */
+export function replacedTokens(request: SiteRequest, answer: SiteAnswer, before: StorageState): string[] {
   const [sent, got] = [sentTokens(request), answeredFields(answer)];
   const issued = got.filter(isRefreshToken);
   const hasSuccessor = sentFields(request).some(isRefreshToken)
     ? issued.length > 0
-    : firstFilled(issued, got.filter(isPlainToken)).some(({ value }) => value.length === sent[0]?.length);
+    : !hasValues(before, sent) &&
+      firstFilled(issued, got.filter(isPlainToken)).some(({ value }) => value.length === sent[0]?.length);
   return hasSuccessor && !firstFilled(issued, got).some(({ value }) => sent.includes(value)) ? sent : [];
 }
 

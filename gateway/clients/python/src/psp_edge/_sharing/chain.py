@@ -30,7 +30,7 @@ def stamped(
     answer: SiteAnswer, request: SiteRequest, *, stored: list[dict[str, Any]], before: State, now: float
 ) -> SiteAnswer:
     """An answer as it is stored: with its time, and with the hashes of spent tokens."""
-    spent, hidden, headers = replaced_tokens(request, answer), _hidden_in(stored), list(answer.headers)
+    spent, hidden, headers = replaced_tokens(request, answer, before), _hidden_in(stored), list(answer.headers)
     if "date" not in dict(headers):
         headers.append(("date", formatdate(now, usegmt=True)))
     if spent:

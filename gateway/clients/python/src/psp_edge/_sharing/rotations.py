@@ -226,7 +226,7 @@ class Rotations:
             token, site, stamped(sent, request.content, stored=stored, before=before, now=time.time())
         )
         state = await self._deliver(refresh, sent, refresh.generation + 1, before)
-        is_safe = self._settings.is_exclusive or (is_stored and replaced_tokens(request.content, sent))
+        is_safe = self._settings.is_exclusive or (is_stored and replaced_tokens(request.content, sent, before))
         if state and not is_safe and Step(request.content, sent, before).is_hidden_in(state):
             refresh.warning = (
                 f"A page of {site} seems to encrypt its token, so a spent one may be saved. {Advice.TAKE_TURNS}"

@@ -147,14 +147,18 @@ def sent_tokens(request: SiteRequest) -> set[str]:
     return _values(it for it in sent if (it.is_refresh_token if is_named else it.is_plain_token))
 
 
-def replaced_tokens(request: SiteRequest, answer: SiteAnswer) -> set[str]:
-    """The sent tokens, if the answer has replaced them. A plain `token` needs a successor of its own length."""
+def replaced_tokens(request: SiteRequest, answer: SiteAnswer, before: State) -> set[str]:
+    """The sent tokens, if the answer has replaced them.
+
+    A plain `token` needs a successor of its own length, which may also be an access token. So it counts only if the
+    state `before` did not show it: otherwise the storage tells.
+    """
     sent, got, issued = sent_tokens(request), _answered_fields(answer), issued_tokens(answer)
     if any(it.is_refresh_token for it in _sent_fields(request)):
         has_successor = bool(issued)
     else:
         candidates = issued or _values(it for it in got if it.is_plain_token)
-        has_successor = any(len(it) in map(len, sent) for it in candidates)
+        has_successor = not has_values(before, sent) and any(len(it) in map(len, sent) for it in candidates)
     return sent if has_successor and sent.isdisjoint(issued or _values(got)) else set()
 
 
