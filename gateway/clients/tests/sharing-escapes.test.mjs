@@ -141,7 +141,7 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
       await tab((first) => tab(async (second) => {
         await first.evaluate('getTokens("/api/refresh")');
         assert.ok(await second.evaluate('getTokens("/api/moved")'));
-        expect({ rotations: 1 });
+        expect({ rotations: mode === 'cookies' ? 2 : 1 });
         assert.ok(await second.evaluate('getTokens("/api/moved")'));
         await first.evaluate('getTokens("/api/moved")').catch(() => 'restored');
         for (const page of [first, second]) assert.ok(await (site.expire(), call(page)));
@@ -149,6 +149,30 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
       expect();
     });
   }
+
+  test('a request or frame that is behind never gets the answer to a refresh as its own', async (t) => {
+    const { site, tab, expect } = await loggedIn(t, 'cookies');
+    const frame = `new Promise((resolve) => document.body.append(Object.assign(document.createElement('iframe'),
+      { src: '/orders', onload: ({ target }) => resolve(target.contentWindow.location.href) })))`;
+    for (const script of ['fetch("/orders").then(({ url }) => url)', frame]) {
+      await tab((first) => tab(async (second) => {
+        assert.ok(await (site.expire(), call(first)));
+        assert.equal(await second.evaluate(script), `${site.url}/orders`);
+        assert.equal(await (site.expire(), second.evaluate(script)), `${site.url}/orders`);
+      }));
+    }
+    expect();
+  });
+
+  test('such a request fails if cookies cannot bring its page up to date', async (t) => {
+    const { site, tab, expect } = await loggedIn(t);
+    await tab((first) => tab(async (second) => {
+      assert.ok(await (site.expire(), call(first)));
+      await assert.rejects(second.evaluate('fetch("/orders", { method: "POST" }).then(({ ok }) => ok)'));
+      assert.ok(await call(second));
+    }));
+    expect({ rotations: 1 });
+  });
 
   test('tabs and agents whose navigations lead through the refresh URL take turns', async (t) => {
     const { site, tab, expect } = await loggedIn(t, 'cookies');

@@ -40,6 +40,9 @@ class Request:
     def is_alive(self) -> bool:
         return True
 
+    def accepts(self, answer: SiteAnswer) -> bool:
+        return True
+
     def advance(self, site: str, generation: int) -> None:
         pass
 

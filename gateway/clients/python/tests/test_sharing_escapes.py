@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 import test_sharing
 from playwright.async_api import async_playwright
-from playwright.sync_api import Browser
+from playwright.sync_api import Browser, Error
 from shop import Shop, until
 from test_sharing import CHROMIUM, MakeShop, sites
 
@@ -100,6 +100,27 @@ class TestSynchronous:
             for page in (first, second):
                 page.goto(f"{shop.url}/orders")
                 page.get_by_text("Sign out").wait_for()
+        shop.expect(logins=1, rotations=3)
+
+    def test_a_request_that_is_behind_gets_its_own_answer(self, browser: Browser, make_shop: MakeShop) -> None:
+        shop, psp = make_shop("cookies"), PSP(on_warning=print)
+        with psp.use(shop.name, browser, **shop.options()) as one, psp.use(shop.name, browser) as other:
+            first, second = shop.open(one), shop.open(other)
+            shop.control("expire")
+            assert first.evaluate("api()")
+            for _ in range(2):
+                assert second.evaluate("fetch('/orders').then(({ url }) => url)") == f"{shop.url}/orders"
+                shop.control("expire")
+        shop.expect(logins=1)
+
+    def test_such_a_request_fails_if_cookies_cannot_help_its_page(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser, refresh=REFRESH) as one, PSP().use(shop.name, browser) as other:
+            first, second = shop.open(one), shop.open(other)
+            assert first.evaluate('getTokens("/api/refresh")')
+            assert second.evaluate(REDIRECTED)
+            assert first.evaluate('getTokens("/api/refresh")')
+            with pytest.raises(Error, match=r"destroyed|Failed to fetch"):
+                second.evaluate("fetch('/orders', { method: 'POST' }).then(({ ok }) => ok)")
         shop.expect(logins=1, rotations=2)
 
     def test_a_refresh_that_could_outlive_its_agent_warns(self, browser: Browser, make_shop: MakeShop) -> None:

@@ -60,6 +60,7 @@ export class ScriptedDriver {
       url, method: 'POST', headers: {}, body: `${this.field}=${token}`, pageHost: host,
       generations: this.agent.generations(),
       isAlive: () => true,
+      accepts: () => true,
       advance() {},
       send: async () => this.site.answer(url, token),
       answer: async (answer) => {

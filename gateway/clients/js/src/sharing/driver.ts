@@ -32,6 +32,8 @@ interface Held extends SiteRequest {
   isUnguarded?: boolean;
   /** Whether that document is still loaded. */
   isAlive(): boolean;
+  /** Whether a stored answer can bring it up to date. */
+  accepts(answer: SiteAnswer): boolean;
   /** Notes that the document has reached a generation. */
   advance(site: string, generation: number): void;
   /** Gives the page an answer. `isOwnSite`: the page may read it, whatever its CORS headers say. */

@@ -173,7 +173,7 @@ export class Rotations {
     const answer = bridge(missed, request.url, { from: generation, to });
     // A page that refreshes only once would log out with an expired token. After a restore, its own request goes out.
     const isExpired = !refresh.isMisjudged && missed.slice(-1).some((it) => hasExpired(it, Date.now()));
-    if (answer && hasNewestToken(answer, missed) && !(isExpired && savedGeneration === to)) {
+    if (answer && hasNewestToken(answer, missed) && request.accepts(answer) && !(isExpired && savedGeneration === to)) {
       return { kind: 'replay', answer, to, isExpired };
     }
     return savedGeneration > generation ? { kind: 'restore' } : { kind: 'login', reason: REASONS.unsaved };

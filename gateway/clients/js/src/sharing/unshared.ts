@@ -4,6 +4,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { StorageState } from '../types.js';
+import type { SiteAnswer } from './answers.js';
 import type { WorkingCopy } from './copy.js';
 import type { Generations, UnsharedRequest } from './driver.js';
 import type { Parts } from './logins.js';
@@ -55,6 +56,13 @@ async function isOutdated(copy: WorkingCopy, spending: Spending, stored: Storage
   return history.generationOf(request.content, replacesStored ? copy.generation(site) : noticedAt) !== generation;
 }
 
+/** After the package has answered a redirect, Playwright gives the next answer the headers of an earlier one. */
+function withNewCookies(answer: SiteAnswer, state: StorageState, earlier: StorageState): SiteAnswer {
+  const added = state.cookies.filter(({ value }) => !earlier.cookies.some((it) => it.value === value));
+  const lines = added.map(({ name, value }) => ({ name: 'set-cookie', value: `${name}=${value}` }));
+  return { ...answer, headers: [...answer.headers, ...lines] };
+}
+
 /** Returns whether the stored token is known to be unspent. */
 async function settle({ api, copy, driver }: Parts, token: string, spending: Spending): Promise<boolean> {
   const { request, site } = spending;
@@ -90,7 +98,10 @@ async function settle({ api, copy, driver }: Parts, token: string, spending: Spe
     const { version, kept } = await api.save(token, state, { sites: group, isNewLogin: true });
     if (kept.length > 0) return false;
     copy.restored({ state, version, sites: await copy.inspect(), warnings: [] }, group);
-    if (step) copy.history(site).record(step, { from: generation, to: copy.generation(site) });
+    if (answer) {
+      const taken = new Step(request.content, withNewCookies(answer, state, stored), stored);
+      copy.history(site).record(taken, { from: generation, to: copy.generation(site) });
+    }
     return !copy.isBlocked(site);
   }
   return false;

@@ -4,9 +4,13 @@
 import type { BrowserContext, CDPSession, Page } from 'playwright-core';
 import { type SiteAnswer, headersFor } from '../answers.js';
 import type { Sent, UnsharedRequest } from '../driver.js';
-import { matches, wildcardOf } from '../patterns.js';
-import type { SiteRequest } from '../tokens.js';
+import { endpointOf, matches, wildcardOf } from '../patterns.js';
+import { EMPTY_STATE } from '../states.js';
+import { type SiteRequest, Step, replacedTokens } from '../tokens.js';
 import { bounded, ignore } from './routes.js';
+
+/** A redirect from another origin needs the headers of CORS, too. */
+const RETRY_HEADER = /^(set-cookie|access-control-allow-.*)$/;
 
 interface Paused {
   requestId: string;
@@ -47,17 +51,33 @@ export class Hop implements UnsharedRequest {
     await this.#end('Fetch.failRequest', { errorReason: 'Aborted' });
   }
 
-  /** A navigation gets only the cookies. */
-  async answer(answer: SiteAnswer, isOwnSite: boolean): Promise<void> {
-    if (this.retryUrl) return this.retry(answer.headers.filter(({ name }) => name === 'set-cookie'));
-    const responseHeaders = Object.entries(headersFor(answer, isOwnSite ? this.content.headers.origin : undefined))
-      .flatMap(([name, lines]) => lines.split('\n').map((value) => ({ name, value })));
-    await this.#end('Fetch.fulfillRequest', { responseCode: answer.status, responseHeaders, body: answer.body });
+  accepts(answer: SiteAnswer): boolean {
+    if (this.retryUrl || this.#isRefreshOfPage(answer)) return true;
+    return new Step(this.content, answer, EMPTY_STATE).isInCookies;
   }
 
-  async retry(cookies: SiteAnswer['headers'] = []): Promise<void> {
-    const responseHeaders = [...cookies, { name: 'location', value: this.retryUrl }];
+  /** Only the page's own refresh gets the body. Any other request would take it for its result, so it gets cookies. */
+  async answer(answer: SiteAnswer, isOwnSite: boolean): Promise<void> {
+    const headers = Object.entries(headersFor(answer, isOwnSite ? this.content.headers.origin : undefined))
+      .flatMap(([name, lines]) => lines.split('\n').map((value) => ({ name, value })));
+    if (this.retryUrl || !this.#isRefreshOfPage(answer)) {
+      return this.retry(headers.filter(({ name }) => RETRY_HEADER.test(name)));
+    }
+    const details = { responseCode: answer.status, responseHeaders: headers, body: answer.body };
+    await this.#end('Fetch.fulfillRequest', details);
+  }
+
+  /** Without `retryUrl`, the hop comes again with the newer cookies, and the site answers it. */
+  async retry(headers: SiteAnswer['headers'] = []): Promise<void> {
+    const responseHeaders = [...headers, { name: 'location', value: this.retryUrl ?? this.content.url }];
     await this.#end('Fetch.fulfillRequest', { responseCode: 307, responseHeaders, body: '' });
+  }
+
+  /** Whether the body has the token. Any request may have it in a header, and the site may put it into the URL. */
+  #isRefreshOfPage(answer: SiteAnswer): boolean {
+    const { url, headers: { cookie = '' } } = this.content;
+    const request = { ...this.content, url: endpointOf(url), headers: { cookie } };
+    return replacedTokens(request, answer, EMPTY_STATE).length > 0;
   }
 
   async #send(): Promise<Sent> {

@@ -174,6 +174,7 @@ export class Requests {
       pageHost: hop.pageHost,
       generations: new Map(document),
       isAlive,
+      accepts: (answer) => hop.accepts(answer),
       advance: (site, generation) => document.set(site, generation),
       answer: (answer, isOwnSite) => hop.answer(answer, isOwnSite),
       pass: () => hop.pass(),
@@ -222,6 +223,7 @@ export class Requests {
       generations,
       isUnguarded: this.isRefresh(request.url()) && !(PADDING_HEADER in request.headers()),
       isAlive: () => isLoaded() && !request.failure(),
+      accepts: () => true,
       advance: (site, generation) => document.set(site, generation),
       send: () => send(route, headers),
       answer: (answer, isOwnSite) => bounded(route.fulfill({

@@ -31,6 +31,9 @@ class HeldRequest(Protocol):
     def is_alive(self) -> bool:
         """Whether that document is still loaded."""
 
+    def accepts(self, answer: SiteAnswer) -> bool:
+        """Whether a stored answer can bring it up to date."""
+
     def advance(self, site: str, generation: int) -> None:
         """Notes that the document has reached a generation."""
 

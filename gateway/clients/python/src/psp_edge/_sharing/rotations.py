@@ -194,7 +194,7 @@ class Rotations:
         is_saved = status.saved_generation == status.generation
         # A page that refreshes only once would log out with an expired token. After a restore, its own request leaves.
         is_expired = not refresh.is_misjudged and any(has_expired(it, time.time()) for it in missed[-1:])
-        if answer and has_newest_token(answer, missed) and not (is_expired and is_saved):
+        if answer and has_newest_token(answer, missed) and request.accepts(answer) and not (is_expired and is_saved):
             return _Replay(answer, status.generation, is_expired)
         return "restore" if status.saved_generation > generation else _Login(Reason.UNSAVED)
 

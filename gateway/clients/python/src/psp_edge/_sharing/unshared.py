@@ -4,8 +4,10 @@ The new state is saved at once, and other agents restore it. If none appears, th
 """
 
 import time
+from dataclasses import replace
 
 from .._types import State
+from .answers import SiteAnswer
 from .api import Snapshot
 from .copy import WorkingCopy
 from .driver import Generations, UnsharedRequest
@@ -59,6 +61,13 @@ async def _is_outdated(copy: WorkingCopy, request: UnsharedRequest, site: str, n
     )
 
 
+def _with_new_cookies(answer: SiteAnswer, state: State, earlier: State) -> SiteAnswer:
+    """After the package has answered a redirect, Playwright gives the next answer the headers of an earlier one."""
+    old = {it["value"] for it in earlier["cookies"]}
+    lines = [("set-cookie", f"{it['name']}={it['value']}") for it in state["cookies"] if it["value"] not in old]
+    return replace(answer, headers=answer.headers + lines)
+
+
 async def _settle(parts: Parts, token: str, request: UnsharedRequest, site: str, noticed_at: int) -> bool:
     """Returns whether the stored token is known to be unspent."""
     api, copy = parts.api, parts.copy
@@ -99,6 +108,7 @@ async def _settle(parts: Parts, token: str, request: UnsharedRequest, site: str,
     if saved.kept:
         return False
     copy.restored(Snapshot(state, saved.version, await copy.inspect(), []), group)
-    if step:
-        copy.history(site).record(step, after=generation, to=copy.generation(site))
+    if answer:
+        taken = Step(request.content, _with_new_cookies(answer, state, stored), stored)
+        copy.history(site).record(taken, after=generation, to=copy.generation(site))
     return not copy.is_blocked(site)

@@ -8,17 +8,21 @@ import base64
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from ..._browser import done
 from ..answers import SiteAnswer, headers_for
 from ..driver import Sent, UnsharedRequest
-from ..patterns import matches, wildcard_of
+from ..patterns import endpoint_of, matches, wildcard_of
 from ..runtime import POLL, Runtime
-from ..tokens import SiteRequest
+from ..states import empty_state
+from ..tokens import SiteRequest, Step, replaced_tokens
 
 _EVENT_TIMEOUT = 30.0
+_RETRY_HEADERS = ("set-cookie", "access-control-allow-")
+"""A redirect from another origin needs the headers of CORS, too."""
 
 
 class Hop:
@@ -55,16 +59,28 @@ class Hop:
     async def abort(self) -> None:
         await self._end("Fetch.failRequest", errorReason="Aborted")
 
+    def accepts(self, answer: SiteAnswer) -> bool:
+        if self.retry_url or self._is_refresh_of_page(answer):
+            return True
+        return Step(self.content, answer, empty_state()).is_in_cookies
+
     async def answer(self, answer: SiteAnswer, is_own_site: bool) -> None:
-        """A navigation gets only the cookies."""
-        if self.retry_url:
-            return await self.retry(it for it in answer.headers if it[0] == "set-cookie")
+        """Only the page's own refresh gets the body. Any other request would take it for its result."""
         headers = headers_for(answer, self.content.headers.get("origin") if is_own_site else None)
         lines = [(name, line) for name, value in headers.items() for line in value.split("\n")]
+        if self.retry_url or not self._is_refresh_of_page(answer):
+            return await self.retry(it for it in lines if it[0].startswith(_RETRY_HEADERS))
         await self._fulfill(answer.status, lines, answer.body)
 
-    async def retry(self, cookies: Iterable[tuple[str, str]] = ()) -> None:
-        await self._fulfill(307, [*cookies, ("location", self.retry_url or "")], b"")
+    async def retry(self, headers: Iterable[tuple[str, str]] = ()) -> None:
+        """Without `retry_url`, the hop comes again with the newer cookies, and the site answers it."""
+        await self._fulfill(307, [*headers, ("location", self.retry_url or self.content.url)], b"")
+
+    def _is_refresh_of_page(self, answer: SiteAnswer) -> bool:
+        """Whether the body has the token. Any request may have it in a header, and the site may put it into the URL."""
+        content = self.content
+        request = replace(content, url=endpoint_of(content.url), headers={"cookie": content.headers.get("cookie", "")})
+        return bool(replaced_tokens(request, answer, empty_state()))
 
     async def _fulfill(self, status: int, lines: list[tuple[str, str]], body: bytes) -> None:
         headers, text = [{"name": name, "value": value} for name, value in lines], base64.b64encode(body).decode()

@@ -43,6 +43,9 @@ class _Held:
         )
         return not is_gone and not self._route.request.failure
 
+    def accepts(self, answer: SiteAnswer) -> bool:
+        return True
+
     def advance(self, site: str, generation: int) -> None:
         self._document[site] = generation
 
@@ -82,7 +85,7 @@ class _HeldHop:
         self._document = requests.document_of(None) if hop.retry_url else self._loaded
         self.content, self.page_host, self.generations = hop.content, hop.page_host, dict(self._document)
         self.send, self.answer, self.pass_on, self.abort = hop.outcome, hop.answer, hop.pass_on, hop.abort
-        self.is_unguarded = False
+        self.accepts, self.is_unguarded = hop.accepts, False
         self.redirect: UnsharedRequest | None = hop
 
     def is_alive(self) -> bool:
