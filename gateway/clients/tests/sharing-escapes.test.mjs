@@ -120,7 +120,7 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
   });
 
   test('context.request follows other redirects as Playwright does', async (t) => {
-    const [{ site, tab }, other] = [await loggedIn(t), await loggedIn(t)];
+    const [{ site, name, psp, warnings }, other] = [await loggedIn(t), await loggedIn(t)];
     const echoes = async (context) => {
       const seen = [];
       for (const headers of [{ Authorization: 'own' }, undefined]) {
@@ -129,10 +129,16 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
         }
         await context.setExtraHTTPHeaders({ Authorization: 'extra' });
       }
+      await context.setExtraHTTPHeaders({});
       await assert.rejects(context.request.get(`${site.url}/redirect/302?/orders`, { maxRedirects: 1 }), /Max redir/);
       return [...seen, (await context.request.get(`${site.url}/api/moved`, { maxRedirects: 0 })).status()];
     };
-    assert.deepEqual(await tab((page) => echoes(page.context())), await echoes(await browser.newContext()));
+    const httpCredentials = { username: 'ada', password: 'secret', send: 'always' };
+    for (const context of [{ httpCredentials }, { extraHTTPHeaders: { Authorization: 'first' } }, {}]) {
+      const seen = await psp.use(name, browser, { refresh: '**/api/refresh', context }, echoes);
+      assert.deepEqual(seen, await echoes(await browser.newContext(context)));
+    }
+    assert.match(warnings.join(), /cannot keep their redirects/);
   });
 
   for (const mode of ['localStorage', 'cookies']) {

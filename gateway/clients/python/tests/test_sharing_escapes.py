@@ -76,7 +76,7 @@ class TestSynchronous:
                     page.request.post(f"{shop.url}/api/{path}")
             send = "(to) => fetch('/redirect/307?' + to, { method: 'PUT', body: 'a' }).then((it) => it.text())"
             assert "would spend" in page.evaluate(send, "/api/refresh")
-            assert page.evaluate(send, "/echo") == '["PUT","a",""]'
+            assert page.evaluate(send, "/echo") == '["PUT","a",null]'
 
     def test_api_requests_follow_redirects_like_playwright(self, browser: Browser, shop: Shop) -> None:
         def echoes(context: Any) -> Iterator[object]:
@@ -86,9 +86,16 @@ class TestSynchronous:
                 context.set_extra_http_headers({"Authorization": "extra"})
             yield context.request.get(url=f"{shop.url}/api/moved", max_redirects=0).status
 
-        for options in list[Any]([{}, {"extra_http_headers": {"Authorization": "first"}}]):
+        password: Any = {"http_credentials": {"username": "ada", "password": "secret", "send": "always"}}
+        for options in list[Any]([{}, {"extra_http_headers": {"Authorization": "first"}}, password]):
             with browser.new_context(**options) as plain, PSP().use(shop.name, browser, context=options) as context:
                 assert list(echoes(context)) == list(echoes(plain))
+        with (
+            pytest.warns(PSPWarning, match="cannot keep their redirects"),
+            PSP().use(shop.name, browser, refresh=REFRESH) as context,
+        ):
+            context.set_http_credentials(password["http_credentials"])
+            context.request.get(f"{shop.url}/echo")
 
     def test_an_agent_that_is_behind_sends_no_token_by_a_redirect(self, browser: Browser, make_shop: MakeShop) -> None:
         shop, psp = make_shop("cookies"), PSP(on_warning=print)

@@ -122,7 +122,7 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
     } else if (path.startsWith('/redirect/')) {
       response.writeHead(Number(path.split('/')[2]), { Location: argument }).end();
     } else if (path === '/echo') {
-      json([request.method, body, request.headers.authorization ?? '']);
+      json([request.method, body, request.headers.authorization ?? null]);
     } else if (path === '/orders' && !accessTokens.has(cookies.access)) {
       response.writeHead(302, { Location: '/api/refresh?/orders' }).end();
     } else if (path === '/api/login') {

@@ -13,9 +13,18 @@ const MAX_REDIRECTS = 20;
 const REDIRECTS = [301, 302, 303, 307, 308];
 const BODY_HEADER = /^content-(encoding|language|length|location|type)$/i;
 const CREDENTIAL_HEADER = /^(authorization|cookie)$/i;
+const UNCHECKED = 'This context adds credentials to each call of context.request and route.fetch(), so the package ' +
+  'cannot keep their redirects from the refresh URL. Pass the header with each call, give `httpCredentials` an ' +
+  '`origin`, or use `exclusive` in every agent.';
 
 type Options = NonNullable<Parameters<APIRequestContext['fetch']>[1]>;
-type ContextOptions = { baseURL?: string; extraHTTPHeaders?: { name: string }[] };
+type Credentials = { origin?: string; send?: string };
+type ContextOptions = { baseURL?: string; extraHTTPHeaders?: { name: string }[]; httpCredentials?: Credentials };
+
+/** Whether each call gets the password, whatever its origin. Newer versions of Playwright take a list. */
+function isAlwaysSent(credentials?: Credentials | Credentials[] | null): boolean {
+  return [credentials ?? []].flat().some(({ origin, send }) => send === 'always' && !origin);
+}
 
 function without(headers: Options['headers'], names: RegExp): Record<string, string> {
   return Object.fromEntries(Object.entries(headers ?? {}).filter(([name]) => !names.test(name)));
@@ -47,9 +56,11 @@ export class ApiRequests {
   readonly #baseUrl: string;
   /** The names of the headers that the context adds to each call. */
   #extraHeaders: string[];
+  #sendsPassword: boolean;
 
   constructor(context: BrowserContext, interceptor: Interceptor) {
-    const { baseURL, extraHTTPHeaders = [] } = (context as { _options?: ContextOptions })._options ?? {};
+    const settings = (context as { _options?: ContextOptions })._options ?? {};
+    const { baseURL, extraHTTPHeaders = [], httpCredentials } = settings;
     this.#interceptor = interceptor;
     this.#fetch = context.request.fetch.bind(context.request);
     this.#baseUrl = baseURL ?? 'http://base.invalid';
@@ -58,6 +69,12 @@ export class ApiRequests {
     context.setExtraHTTPHeaders = (headers) => {
       this.#extraHeaders = Object.keys(headers);
       return setHeaders(headers);
+    };
+    this.#sendsPassword = isAlwaysSent(httpCredentials);
+    const setCredentials = context.setHTTPCredentials.bind(context);
+    context.setHTTPCredentials = (credentials) => {
+      this.#sendsPassword = isAlwaysSent(credentials as Credentials | null);
+      return setCredentials(credentials);
     };
     context.request.fetch = (target, options = {}) => (typeof target === 'string'
       ? this.#follow(target, options)
@@ -70,6 +87,11 @@ export class ApiRequests {
       this.#follow(url, withDefaults(request, { ...options, data: postData as unknown }));
   }
 
+  /** Playwright drops the context's credentials at a redirect, but a call of our own cannot leave them out. */
+  get #addsCredentials(): boolean {
+    return this.#sendsPassword || this.#extraHeaders.some((name) => CREDENTIAL_HEADER.test(name));
+  }
+
   async #follow<T>(url: string, options: Options): Promise<APIResponse<T>> {
     const first = new URL(url, this.#baseUrl);
     const params = new URLSearchParams(options.params as Record<string, string>);
@@ -77,6 +99,10 @@ export class ApiRequests {
     await this.#check(first.href, options, 'psp.refresh');
     const { maxRedirects = MAX_REDIRECTS, timeout } = options;
     if (maxRedirects <= 0 || this.#interceptor.isExclusive) return this.#fetch(url, options);
+    if (this.#addsCredentials) {
+      if (this.#interceptor.patterns().length > 0) this.#interceptor.warn(UNCHECKED);
+      return this.#fetch(url, options);
+    }
     const start = performance.now();
     for (let redirects = 0; ; redirects++) {
       const response = await this.#fetch<T>(url, { ...options, maxRedirects: 0 });
@@ -89,12 +115,6 @@ export class ApiRequests {
       if (timeout) options.timeout = Math.max(1, start + timeout - performance.now());
       if (new URL(url).origin !== new URL(response.url()).origin) {
         options.headers = without(options.headers, CREDENTIAL_HEADER);
-      }
-      if (new URL(url).origin !== first.origin) {
-        // A header of the context can be replaced, but not removed.
-        for (const name of this.#extraHeaders.filter((it) => CREDENTIAL_HEADER.test(it))) {
-          options.headers = { ...options.headers, [name]: '' };
-        }
       }
       await this.#check(url, options, `\`exclusive\` in every agent: ${redacted(response.url())} redirects there`);
     }

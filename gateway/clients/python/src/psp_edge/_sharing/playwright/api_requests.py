@@ -23,7 +23,18 @@ _MAX_REDIRECTS = 20
 _REDIRECTS = (301, 302, 303, 307, 308)
 _BODY_HEADER = "(?i)content-(encoding|language|length|location|type)"
 _CREDENTIAL_HEADER = "(?i)authorization|cookie"
+_UNCHECKED = (
+    "This context adds credentials to each call of context.request and route.fetch(), so the package cannot keep their "
+    "redirects from the refresh URL. Pass the header with each call, give `http_credentials` an `origin`, or use "
+    "`exclusive` in every agent."
+)
 _Options = dict[str, Any]
+
+
+def _is_always_sent(credentials: Any) -> bool:
+    """Whether each call gets the password, whatever its origin. Newer versions of Playwright take a list."""
+    listed = [credentials] if isinstance(credentials, dict) else credentials or []
+    return any(it.get("send") == "always" and not it.get("origin") for it in listed)
 
 
 def _without(headers: dict[str, str] | None, names: str) -> dict[str, str]:
@@ -52,7 +63,16 @@ class ApiRequests:
         self._base_url = settings.get("baseURL") or "http://base.invalid"
         self._extra_headers = [it["name"] for it in settings.get("extraHTTPHeaders") or []]
         """The names of the headers that the context adds to each call."""
+        self._sends_password = _is_always_sent(settings.get("httpCredentials"))
         set_headers = context.set_extra_http_headers
+        # Older versions of Playwright lack this method.
+        if set_credentials := getattr(context, "set_http_credentials", None):
+
+            def set_http_credentials(http_credentials: object) -> Any:
+                self._sends_password = _is_always_sent(http_credentials)
+                return set_credentials(http_credentials)
+
+            context.set_http_credentials = set_http_credentials
 
         def set_extra_http_headers(headers: dict[str, str]) -> Any:
             self._extra_headers = list(headers)
@@ -83,6 +103,11 @@ class ApiRequests:
         limit = _MAX_REDIRECTS if options.get("max_redirects") is None else options["max_redirects"]
         if limit <= 0 or self._interceptor.is_exclusive:
             return await done(self._fetch(url, **options))
+        # Playwright drops the context's credentials at a redirect, but a call of our own cannot leave them out.
+        if self._sends_password or any(re.fullmatch(_CREDENTIAL_HEADER, it) for it in self._extra_headers):
+            if self._interceptor.patterns():
+                self._interceptor.warn(_UNCHECKED)
+            return await done(self._fetch(url, **options))
         start, timeout = time.monotonic(), options.get("timeout")
         while True:
             response = await done(self._fetch(url, **options | {"max_redirects": 0}))
@@ -100,9 +125,6 @@ class ApiRequests:
                 options["timeout"] = max(1, timeout - (time.monotonic() - start) * 1000)
             if origins_of([url]) != origins_of([response.url]):
                 options["headers"] = _without(options["headers"], _CREDENTIAL_HEADER)
-            if origins_of([url]) != origins_of([first]):
-                # A header of the context can be replaced, but not removed.
-                options["headers"] |= {it: "" for it in self._extra_headers if re.fullmatch(_CREDENTIAL_HEADER, it)}
             await self._check(url, options, f"`exclusive` in every agent: {redacted(response.url)} redirects there")
 
     async def _check(self, url: str, options: _Options, advice: str) -> None:
