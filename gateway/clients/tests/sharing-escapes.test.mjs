@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { chromium } from 'playwright';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
@@ -323,6 +324,19 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
       expect({ rotations: 0 });
     });
   }
+
+  test('routeFromHAR replays a navigation that redirects', async (t) => {
+    const { site, tab } = await loggedIn(t);
+    const [path, url] = [join(cluster.folder, 'redirect.har'), `${site.url}/redirect/302?/echo`];
+    const recorder = await browser.newContext({ recordHar: { path } });
+    await (await recorder.newPage()).goto(url);
+    await recorder.close();
+    await tab(async (page) => {
+      await page.context().routeFromHAR(path);
+      await page.goto(url);
+      assert.equal(page.url(), `${site.url}/echo`);
+    });
+  });
 
   test('a mocked refresh raises no alarm, and unrouteAll keeps its behavior', async (t) => {
     const { tab, warnings } = await loggedIn(t);

@@ -5,6 +5,7 @@ import os
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
@@ -184,6 +185,16 @@ class TestSynchronous:
         with psp.use(shop.name, browser, exclusive=True) as context:
             shop.open(context)
         shop.expect(logins=1)
+
+    def test_a_har_replays_a_navigation_that_redirects(self, browser: Browser, shop: Shop, tmp_path: Path) -> None:
+        path, url = tmp_path / "redirect.har", f"{shop.url}/redirect/302?/echo"
+        with browser.new_context(record_har_path=path) as recorder:
+            recorder.new_page().goto(url)
+        with PSP().use(shop.name, browser, refresh=REFRESH) as context:
+            context.route_from_har(path)
+            page = context.new_page()
+            page.goto(url)
+            assert page.url == f"{shop.url}/echo"
 
     def test_a_check_that_returns_a_locator_is_refused(self, browser: Browser, shop: Shop) -> None:
         options = shop.options(check=lambda page: page.get_by_text("Absent"))

@@ -26,6 +26,16 @@ export async function unload(page: Page): Promise<void> {
 
 type Handler = Parameters<Page['route']>[1];
 
+/** A route with some methods replaced. Playwright's own handlers, as that of `routeFromHAR`, call private ones. */
+function withMethods(route: Route, methods: Partial<Route>): Route {
+  return new Proxy(route, {
+    get: (_route, name) => {
+      const member: unknown = Reflect.get(Object.hasOwn(methods, name) ? methods : route, name);
+      return typeof member === 'function' ? (member.bind(route) as unknown) : member;
+    },
+  });
+}
+
 /** A refresh request as the user's handlers get it: they can answer or abort it, but not send it past the protocol. */
 function guarded(route: Route, mocked: WeakSet<Request>): Route {
   const fallback: Route['fallback'] = async (options) => {
@@ -35,9 +45,7 @@ function guarded(route: Route, mocked: WeakSet<Request>): Route {
     return route.fallback({ ...options, headers });
   };
   const refusal = 'route.fetch() would spend the refresh token of all agents: call route.continue() for this request.';
-  return {
-    request: () => route.request(),
-    abort: (code) => route.abort(code),
+  return withMethods(route, {
     fulfill: (options) => {
       mocked.add(route.request());
       return route.fulfill(options);
@@ -45,19 +53,7 @@ function guarded(route: Route, mocked: WeakSet<Request>): Route {
     fetch: () => Promise.reject(invalid(refusal)),
     continue: fallback,
     fallback,
-  };
-}
-
-/** Any other request as the user's handlers get it. */
-function withFetch(route: Route, fetch: Route['fetch']): Route {
-  return {
-    request: () => route.request(),
-    abort: (code) => route.abort(code),
-    fulfill: (options) => route.fulfill(options),
-    continue: (options) => route.continue(options),
-    fallback: (options) => route.fallback(options),
-    fetch,
-  };
+  });
 }
 
 /** Wraps `page.close` and the methods for routes. */
@@ -117,7 +113,7 @@ export class HeldRoutes {
       const wrapper: Handler = wrappers.get(handler) ?? ((route, request) => {
         const given = this.#isRefresh(request.url())
           ? guarded(route, this.mocked)
-          : withFetch(route, this.#api.fetchFor(request));
+          : withMethods(route, { fetch: this.#api.fetchFor(request) });
         const call = Promise.resolve<unknown>(handler(given, request));
         calls.add(call);
         return call.then(() => calls.delete(call), (error: unknown) => {
