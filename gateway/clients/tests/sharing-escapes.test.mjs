@@ -338,6 +338,17 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
     });
   });
 
+  test('a page of exclusive work goes on after `refresh`', async (t) => {
+    const { site, name, psp, plain, tab, expect } = await loggedIn(t);
+    await tab(async (page) => {
+      assert.ok(await (site.expire(), call(page)));
+      await psp.refresh(name, plain.renew);
+      assert.ok(await (site.expire(), call(page)));
+    }, { exclusive: true });
+    await psp.refresh(name, plain.renew);
+    expect({ rotations: 4 });
+  });
+
   test('a mocked refresh raises no alarm, and unrouteAll keeps its behavior', async (t) => {
     const { tab, warnings } = await loggedIn(t);
     await tab(async (page) => {

@@ -419,6 +419,35 @@ test('an exclusive agent has a note also after its own rollback', async () => {
   }, { exclusive: true });
 });
 
+test('`refresh` inside exclusive work gets the token of the context, which gets the new one', async () => {
+  const { name, use, http, stored, health } = await loggedIn();
+  const seen = [];
+  const renew = (state) => {
+    seen.push(state.origins[0].localStorage[0].value);
+    return storage({ refresh: `renewed ${seen.length}` });
+  };
+  await use(async (page) => {
+    await psp.refresh(name, renew);
+    page.set({ refresh: 'rotated' });
+    await psp.lock(name, () => psp.refresh(name, renew));
+    assert.deepEqual([seen, page.entries], [[FIRST, 'rotated'], { refresh: 'renewed 2' }]);
+    assert.equal((await (await http('/sites')).json()).sites[SITE].refreshState, 'refreshing');
+    page.set({ refresh: 'last' });
+  }, { exclusive: true });
+  assert.match(await stored(), /last/);
+  assert.notEqual(await health(), 'needs_login');
+});
+
+test('a `refresh` that fails inside exclusive work leaves its note', { timeout: 20_000 }, async () => {
+  const { name, use, health } = await loggedIn();
+  await use(async () => {
+    const renew = () => assert.rejects(psp.refresh(name, assert.fail), /may be spent/).then(fail);
+    await assert.rejects(psp.refresh(name, renew), /mine/);
+    await assert.rejects(psp.refresh(name, assert.fail), /may be spent/);
+  }, { exclusive: true });
+  assert.equal(await health(), 'needs_login');
+});
+
 test('an exclusive agent whose `check` is false keeps a token that has not changed', async () => {
   const { use } = await loggedIn();
   const options = { exclusive: true, check: scripted };

@@ -196,6 +196,17 @@ class TestSynchronous:
             page.goto(url)
             assert page.url == f"{shop.url}/echo"
 
+    def test_exclusive_work_goes_on_after_refresh(self, browser: Browser, shop: Shop) -> None:
+        psp = PSP()
+        with psp.use(shop.name, browser, exclusive=True) as context:
+            shop.control("expire")
+            shop.open(context).close()
+            psp.refresh(shop.name, shop.renew)
+            shop.control("expire")
+            shop.open(context)
+        psp.refresh(shop.name, shop.renew)
+        shop.expect(logins=1, rotations=4)
+
     def test_a_check_that_returns_a_locator_is_refused(self, browser: Browser, shop: Shop) -> None:
         options = shop.options(check=lambda page: page.get_by_text("Absent"))
         with pytest.raises(PSPError, match="always true"), PSP().use(shop.name, browser, **options):

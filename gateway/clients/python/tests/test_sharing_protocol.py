@@ -509,6 +509,42 @@ async def test_an_exclusive_agent_has_a_note_also_after_its_own_rollback(login: 
 
 
 @awaited
+async def test_refresh_inside_exclusive_work_gets_the_token_of_the_context_and_renews_it(login: Login) -> None:
+    psp, name, seen = login.psp, login.name, list[str]()
+
+    def renew(state: Any) -> Any:
+        seen.extend(it["localStorage"][0]["value"] for it in state["origins"] if it["origin"].endswith(SITE))
+        return storage(refresh=f"renewed {len(seen)}")
+
+    async with login.use(exclusive=True) as page:
+        await psp.refresh(name, renew, site=SITE)
+        page.set(refresh="rotated")
+        async with psp.lock(name):
+            await psp.refresh(name, renew, site=SITE)
+        assert (seen, page.entries) == ([FIRST, "rotated"], {"refresh": "renewed 2"})
+        assert login.status()["refreshState"] == "refreshing"
+        page.set(refresh="last")
+    assert "last" in login.stored() and login.status()["refreshState"] == "idle"
+
+
+@awaited
+async def test_a_refresh_that_fails_inside_exclusive_work_leaves_its_note(login: Login) -> None:
+    async def refused() -> None:
+        with pytest.raises(NotLoggedInError, match="may be spent"):
+            await login.psp.refresh(login.name, fail, site=SITE)
+
+    async def renew(_state: object) -> NoReturn:
+        await refused()
+        fail()
+
+    async with login.use(exclusive=True):
+        with pytest.raises(KeyError, match="mine"):
+            await login.psp.refresh(login.name, renew, site=SITE)
+        await refused()
+    assert login.status()["refreshState"] == "interrupted"
+
+
+@awaited
 async def test_an_exclusive_agent_whose_check_is_false_keeps_a_token_that_has_not_changed(login: Login) -> None:
     with pytest.raises(NotLoggedInError, match="returned false"):
         await login.refresh({"is_logged_in": is_renewed}, exclusive=True, check=scripted)

@@ -37,6 +37,7 @@ export class Agent implements Interceptor {
   #isOpen = false;
   #isWorking = false;
   #isSealed = false;
+  #isHandedOver = false;
   /** Why a refresh request could not be served. Nothing is saved after that. */
   #failure?: Error;
 
@@ -46,7 +47,10 @@ export class Agent implements Interceptor {
     this.#good = new GoodVersions(parts, this.#logins);
     this.#late = new LatePatterns(parts);
     this.#rotations = new Rotations(parts, this.#logins);
-    if (parts.settings.isExclusive) parts.lock.onSave = (captured) => this.#followSave(captured);
+    if (parts.settings.isExclusive) {
+      parts.lock.onSave = (captured) => this.#followSave(captured);
+      parts.lock.onRefresh = (site, refresh) => this.#handOver(site, refresh);
+    }
   }
 
   /** Returns what the work returns. */
@@ -233,11 +237,41 @@ export class Agent implements Interceptor {
     copy.noted.add(home);
   }
 
+  /** Whether a call of the user can wait for the queue. Inside `login` or `refresh`, it would wait for itself. */
+  get #canFollow(): boolean {
+    return this.#isWorking && !this.#isSealed && !this.#logins.isRunning && !this.#isHandedOver;
+  }
+
+  /** The user's `refresh` sends the stored token. So the context is saved before it, and restored after it. */
+  async #handOver(site: string | undefined, refresh: () => Promise<StorageState>): Promise<StorageState> {
+    if (!this.#canFollow) return refresh();
+    const { copy, driver } = this.#parts;
+    let renewal: Promise<StorageState> | undefined;
+    await this.#serve(async () => {
+      await this.#rotations.saveLate();
+      await this.#adopt(await this.#saveUnlessLost());
+      const isHome = site !== undefined && copy.groupOf(site).some((it) => it === this.#logins.home);
+      // `refresh` makes its own note, which stays if it fails.
+      await (isHome ? this.#removeNotes() : this.#note());
+      this.#isHandedOver = true;
+      await Promise.allSettled([(renewal = refresh())]);
+      this.#isHandedOver = false;
+      const snapshot = await copy.load();
+      const sites = snapshot.sites.names.filter((it) => copy.isOutdatedBy(snapshot, it));
+      if (sites.length > 0) {
+        await driver.restore(snapshot.state, copy.within(sites), () => copy.restored(snapshot, sites));
+      }
+      for (const restored of sites) this.#rotations.unshown.delete(restored);
+      await this.#note();
+    });
+    if (this.#failure) throw this.#failure;
+    return renewal as Promise<StorageState>;
+  }
+
   /** A save by exclusive work raises the generation and removes the note, but the pages go on. */
   async #followSave(captured?: Capture): Promise<void> {
     const { driver } = this.#parts;
-    // A save inside `login` would wait for itself.
-    if (!this.#isWorking || this.#isSealed || this.#logins.isRunning) return;
+    if (!this.#canFollow) return;
     await this.#serve(async () => {
       // A page may have written since the capture.
       await this.#adopt(captured && captured.context === driver.context ? captured.state : await driver.read());
@@ -285,16 +319,22 @@ export class Agent implements Interceptor {
 
   /** After `check` has thrown, an exclusive agent may have the only cookie that still works. */
   async #saveUnchecked(): Promise<void> {
-    const { copy, driver, settings } = this.#parts;
     await this.#seal();
-    if (!settings.isExclusive || this.#failure) return;
+    if (!this.isExclusive || this.#failure) return;
+    await this.#saveUnlessLost();
+    await this.#removeNotes();
+  }
+
+  /** Saves without `check`, so it leaves out the sites that may have logged out. Returns the context's state. */
+  async #saveUnlessLost(): Promise<StorageState> {
+    const { copy, driver } = this.#parts;
     const state = await driver.read();
     const changed = changedSites(this.#parts, this.#logins, state);
     const lost = changed.filter((site) => mayLoseLogin(copy.part(copy.baseline, site), copy.part(state, site)));
     // Their notes stay on the server: the stored token may be spent.
     for (const site of lost) copy.noted.delete(site);
     await saveChanges(this.#parts, this.#logins, state, [...this.#rotations.unshown.keys(), ...copy.doubtful, ...lost]);
-    await this.#removeNotes();
+    return state;
   }
 
   /** A failure closes the context. The user needs its cause, and not the errors that follow from it. */

@@ -6,6 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, SessionNotFoundError, hasCode } from '../errors.js';
+import type { StorageState } from '../types.js';
 import type { SessionApi } from './api.js';
 import type { Capture } from './driver.js';
 import { checkSeconds } from './options.js';
@@ -22,10 +23,14 @@ interface Grant extends HeldLock {
   release: () => Promise<void>;
 }
 
+/** Runs the user's `refresh` of a site inside exclusive work. */
+type HandOver = (site: string | undefined, refresh: () => Promise<StorageState>) => Promise<StorageState>;
+
 /** One agent's lock. Inside the callback of an `outer` lock, it borrows that one: the borrowers take turns. */
 export class Lock {
   /** Called after the user's own save or rollback under this lock. */
   onSave?: (captured?: Capture) => Promise<void>;
+  onRefresh?: HandOver;
   readonly #api: SessionApi;
   readonly #settings: Required<LockOptions>;
   /** The locks that it may borrow while they are held, the innermost first. */
@@ -61,6 +66,11 @@ export class Lock {
   /** The sites whose last refresh a page, or a borrower of the same token, has begun. */
   get notedByOthers(): string[] {
     return [...this.#notes].filter(([, by]) => by === 'page' || !this.#isWithin(by)).map(([site]) => site);
+  }
+
+  /** The `onRefresh` of the exclusive work that this lock is in. */
+  get handOver(): HandOver | undefined {
+    return this.onRefresh ?? this.#outer?.handOver;
   }
 
   /** From now on, the site's note stands for a page's request. */

@@ -29,43 +29,61 @@ async function chooseSite(api: SessionApi, stored: Snapshot, host?: string): Pro
   throw invalid(`Session "${api.name}" has several sites: pass one of ${stored.sites.names.join(', ')} as \`site\`.`);
 }
 
+/** One call of `refresh` that has got the lock. */
+interface Turn {
+  token: string;
+  renew: Renew;
+  options: RefreshOptions;
+  /** The sites at the call, and when it got the lock. Their difference is the work of other callers. */
+  atCall: Sites;
+  atTurn: Sites;
+}
+
 /** Returns a state that is newer than the one that was stored at the call, unless `renew` changes nothing. */
 export async function refresh(api: SessionApi, lock: Lock, renew: Renew, options: RefreshOptions) {
   const atCall = await api.inspect();
-  return lock.hold(async ({ token }): Promise<StorageState> => {
+  return lock.hold(async ({ token }) => {
     const stored = await api.load();
-    const { sites } = stored;
-    api.id = sites.body.id;
-    const site = await chooseSite(api, stored, options.site);
-    const part = (state: StorageState, of: string) => partOf(state, within(sites.withGroups([of]), sites.names));
-    const save = async (state: StorageState, { isNewLogin = false } = {}) => {
-      const changed = sitesIn(state, sites.names).filter((it) => !isSame(part(state, it), part(stored.state, it)));
-      if (isEmpty(site !== undefined && api.id ? part(state, site) : state)) {
-        throw notLoggedIn(api.name, site, 'the callback returned no login, so nothing was saved', ADVICE.logIn);
-      }
-      const saved = sites.withGroups(site === undefined ? changed : [site, ...changed]);
-      const { kept } = await api.save(token, state, { sites: saved, isNewLogin });
-      if (kept.length > 0) throw notLoggedIn(api.name, site, REASONS.loginSpent, ADVICE.logIn);
-    };
-
-    const problem = site === undefined ? REASONS.missing : problemOf(sites, site);
-    if (site === undefined || problem !== undefined) {
-      const advice = problem === REASONS.unsaved ? `Open the site with \`use\`. Or: ${ADVICE.logIn}` : ADVICE.logIn;
-      if (!options.login) throw notLoggedIn(api.name, site, problem ?? REASONS.missing, advice);
-      await save(checked(await options.login()), { isNewLogin: true });
-      return (await api.load()).state;
-    }
-    const hasRisen = sites.anyInGroup(site, (status, it) => status.generation !== atCall.status(it).savedGeneration);
-    if (hasRisen || sites.body.id !== atCall.body.id) return stored.state;
-
-    await api.beginRefresh(token, site, sites.status(site).generation);
-    // After an error, the note stays: the site may have spent the token.
-    const state = checked(await renew(structuredClone(stored.state)));
-    if (hasRefreshToken(part(stored.state, site)) && !hasRefreshToken(part(state, site))) {
-      throw notLoggedIn(api.name, site, 'the callback returned no refresh token, so nothing was saved', ADVICE.logIn);
-    }
-    if (!isSame(state, stored.state) || isProlonged(state, stored.state)) await save(state);
-    if (isSame(part(state, site), part(stored.state, site))) await api.cancelRefresh(token, site);
-    return state;
+    const turn = { token, renew, options, atCall, atTurn: stored.sites };
+    const { handOver } = lock;
+    if (!handOver) return renewStored(api, stored, turn);
+    return handOver(await chooseSite(api, stored, options.site), async () => renewStored(api, await api.load(), turn));
   });
+}
+
+async function renewStored(api: SessionApi, stored: Snapshot, turn: Turn): Promise<StorageState> {
+  const { token, renew, options, atCall, atTurn } = turn;
+  const { sites } = stored;
+  api.id = sites.body.id;
+  const site = await chooseSite(api, stored, options.site);
+  const part = (state: StorageState, of: string) => partOf(state, within(sites.withGroups([of]), sites.names));
+  const save = async (state: StorageState, { isNewLogin = false } = {}) => {
+    const changed = sitesIn(state, sites.names).filter((it) => !isSame(part(state, it), part(stored.state, it)));
+    if (isEmpty(site !== undefined && api.id ? part(state, site) : state)) {
+      throw notLoggedIn(api.name, site, 'the callback returned no login, so nothing was saved', ADVICE.logIn);
+    }
+    const saved = sites.withGroups(site === undefined ? changed : [site, ...changed]);
+    const { kept } = await api.save(token, state, { sites: saved, isNewLogin });
+    if (kept.length > 0) throw notLoggedIn(api.name, site, REASONS.loginSpent, ADVICE.logIn);
+  };
+
+  const problem = site === undefined ? REASONS.missing : problemOf(sites, site);
+  if (site === undefined || problem !== undefined) {
+    const advice = problem === REASONS.unsaved ? `Open the site with \`use\`. Or: ${ADVICE.logIn}` : ADVICE.logIn;
+    if (!options.login) throw notLoggedIn(api.name, site, problem ?? REASONS.missing, advice);
+    await save(checked(await options.login()), { isNewLogin: true });
+    return (await api.load()).state;
+  }
+  const hasRisen = atTurn.anyInGroup(site, (status, it) => status.generation !== atCall.status(it).savedGeneration);
+  if (hasRisen || atTurn.body.id !== atCall.body.id) return stored.state;
+
+  await api.beginRefresh(token, site, sites.status(site).generation);
+  // After an error, the note stays: the site may have spent the token.
+  const state = checked(await renew(structuredClone(stored.state)));
+  if (hasRefreshToken(part(stored.state, site)) && !hasRefreshToken(part(state, site))) {
+    throw notLoggedIn(api.name, site, 'the callback returned no refresh token, so nothing was saved', ADVICE.logIn);
+  }
+  if (!isSame(state, stored.state) || isProlonged(state, stored.state)) await save(state);
+  if (isSame(part(state, site), part(stored.state, site))) await api.cancelRefresh(token, site);
+  return state;
 }

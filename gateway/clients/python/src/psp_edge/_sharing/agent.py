@@ -47,11 +47,11 @@ class Agent:
         self._rotations = Rotations(parts, self._logins)
         self._queue = Queue(parts.api.runtime)
         """Refreshes, restores and the last save of a context never overlap."""
-        self._is_open = self._is_working = self._is_sealed = False
+        self._is_open = self._is_working = self._is_sealed = self._is_handed_over = False
         self._failure: BaseException | None = None
         """Why a refresh request could not be served. Nothing is saved after that."""
         if parts.settings.is_exclusive:
-            parts.lock.on_save = self._follow_save
+            parts.lock.on_save, parts.lock.on_refresh = self._follow_save, self._hand_over
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
@@ -219,6 +219,43 @@ class Agent:
             copy.sites = await self._api.begin_refresh(token, home, status.generation)
             copy.noted.add(home)
 
+    @property
+    def _can_follow(self) -> bool:
+        """Whether a call of the user can wait for the queue. Inside `login` or `refresh`, it would wait for itself."""
+        return self._is_working and not (self._is_sealed or self._logins.is_running or self._is_handed_over)
+
+    async def _hand_over(self, site: str | None, refresh: Callable[[], Awaitable[State]]) -> State:
+        """The user's `refresh` sends the stored token. So the context is saved before it, and restored after it."""
+        if not self._can_follow:
+            return await refresh()
+        copy = self._copy
+        outcomes: list[State | BaseException] = []
+
+        async def lend() -> None:
+            await self._rotations.save_late()
+            await self._adopt(await self._save_unless_lost())
+            # `refresh` makes its own note, which stays if it fails.
+            await (self._remove_notes() if site and self._logins.home in copy.group_of(site) else self._note())
+            self._is_handed_over = True
+            try:
+                outcomes.append(await refresh())
+            except BaseException as error:
+                # Also after a cancellation, the stored login may be newer than the context's.
+                outcomes.append(error)
+            self._is_handed_over = False
+            snapshot = await copy.load()
+            if sites := [it for it in snapshot.sites.names if copy.is_outdated_by(snapshot, it)]:
+                await self._driver.restore(snapshot.state, copy.within(sites), lambda: copy.restored(snapshot, sites))
+            for restored in sites:
+                self._rotations.unshown.pop(restored, None)
+            await self._note()
+
+        await self._serve(lend)
+        outcome = self._failure or outcomes[0]
+        if isinstance(outcome, BaseException):
+            raise outcome
+        return outcome
+
     async def _follow_save(self, captured: Capture | None) -> None:
         """A save by exclusive work raises the generation and removes the note, but the pages go on."""
         driver = self._driver
@@ -229,8 +266,7 @@ class Agent:
             await self._adopt(own.state if own else await driver.read())
             await self._note()
 
-        # A save inside `login` would wait for itself.
-        if self._is_working and not self._is_sealed and not self._logins.is_running:
+        if self._can_follow:
             await self._serve(follow)
 
     async def _adopt(self, state: State) -> None:
@@ -270,15 +306,19 @@ class Agent:
     async def _save_unchecked(self) -> None:
         """After `check` has raised, an exclusive agent may have the only cookie that still works."""
         await self._seal()
-        if not self._settings.is_exclusive or self._failure:
-            return
+        if self._settings.is_exclusive and not self._failure:
+            await self._save_unless_lost()
+            await self._remove_notes()
+
+    async def _save_unless_lost(self) -> State:
+        """Saves without `check`, so it leaves out the sites that may have logged out. Returns the context's state."""
         copy, state = self._copy, await self._driver.read()
         changed = changed_sites(copy, self._logins, state)
         lost = [it for it in changed if may_lose_login(copy.part(copy.baseline, it), copy.part(state, it))]
         # Their notes stay on the server: the stored token may be spent.
         copy.noted.difference_update(lost)
         await save_changes(self._parts, self._logins, state, [*self._rotations.unshown, *copy.doubtful, *lost])
-        await self._remove_notes()
+        return state
 
     @contextmanager
     def _unless_failed(self) -> Iterator[None]:

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from .._errors import ADVICE, PSPError, SessionNotFoundError
-from .._types import HeldLock, LockOptions
+from .._types import HeldLock, LockOptions, State
 from .api import SessionApi
 from .driver import Capture
 from .options import check_seconds
@@ -25,6 +25,8 @@ _CALL_WAIT = 10
 _RENEWALS_PER_TTL = 3
 _TRUSTED_SHARE = 0.8
 """The part of a lock's time that its holder can count on: the server's time began before the answer came."""
+HandOver = Callable[[str | None, Callable[[], Awaitable[State]]], Awaitable[State]]
+"""Runs the user's `refresh` of a site inside exclusive work."""
 
 
 class Lock:
@@ -52,6 +54,7 @@ class Lock:
         """The lock that has last noted each site, or None for a page. A lender and its borrowers have one dict."""
         self.on_save: Callable[[Capture | None], Awaitable[None]] | None = None
         """Called after the user's own save or rollback under this lock."""
+        self.on_refresh: HandOver | None = None
         api.on_note = lambda site: self._notes.update({site: self})
         self._users = 0
         self._grant = AsyncExitStack()
@@ -66,6 +69,11 @@ class Lock:
     def noted_by_others(self) -> list[str]:
         """The sites whose last refresh a page, or a borrower of the same token, has begun."""
         return [site for site, lock in self._notes.items() if not lock or not self._is_within(lock)]
+
+    @property
+    def hand_over(self) -> HandOver | None:
+        """The `on_refresh` of the exclusive work that this lock is in."""
+        return self.on_refresh or (self._outer.hand_over if self._outer else None)
 
     def note_request(self, site: str) -> None:
         """From now on, the site's note stands for a page's request."""

@@ -2,10 +2,11 @@
 
 from collections.abc import Callable
 from copy import deepcopy
+from dataclasses import dataclass
 
 from .._errors import PSPError
 from .._types import State
-from .api import SessionApi, SiteStatus, Snapshot
+from .api import SessionApi, Sites, SiteStatus, Snapshot
 from .copy import only_site
 from .lock import Lock
 from .reasons import Advice, Reason, not_logged_in
@@ -37,6 +38,19 @@ async def _choose_site(api: SessionApi, stored: Snapshot, host: str | None) -> s
     raise PSPError(f'Session "{api.name}" has several sites: pass one of {", ".join(stored.sites.names)} as `site`.')
 
 
+@dataclass(frozen=True, repr=False)
+class _Turn:
+    """One call of `refresh` that has got the lock."""
+
+    token: str
+    renew: Callable[[State], object]
+    host: str | None
+    login: Callable[[], object] | None
+    at_call: Sites
+    at_turn: Sites
+    """The sites when it got the lock. Their difference from `at_call` is the work of other callers."""
+
+
 async def refresh(
     api: SessionApi, lock: Lock, renew: Callable[[State], object], host: str | None, login: Callable[[], object] | None
 ) -> State:
@@ -44,42 +58,53 @@ async def refresh(
     at_call = await api.inspect()
     async with lock.hold() as held:
         stored = await api.load()
-        sites = stored.sites
-        api.id = sites.id
-        site = await _choose_site(api, stored, host)
+        turn = _Turn(held.token, renew, host, login, at_call, stored.sites)
+        if not (hand_over := lock.hand_over):
+            return await _renew_stored(api, stored, turn)
 
-        def part(state: State, of: str) -> State:
-            return part_of(state, within(sites.with_groups([of]), sites.names))
+        async def load_and_renew() -> State:
+            return await _renew_stored(api, await api.load(), turn)
 
-        async def save(state: State, *, is_new_login: bool = False) -> None:
-            if is_empty(part(state, site) if site and api.id else state):
-                reason = "the callback returned no login, so nothing was saved"
-                raise not_logged_in(api.name, site, reason, Advice.LOG_IN)
-            found = sites_in(state, sites.names)
-            changed = [it for it in found if not is_same(part(state, it), part(stored.state, it))]
-            saved = sites.with_groups([site, *changed] if site else changed)
-            if (await api.save(held.token, state, saved, is_new_login=is_new_login)).kept:
-                raise not_logged_in(api.name, site, Reason.LOGIN_SPENT, Advice.LOG_IN)
+        return await hand_over(await _choose_site(api, stored, host), load_and_renew)
 
-        problem = site and _problem_of(sites.members(site))
-        if site is None or problem:
-            if not login:
-                first = "Open the site with `use`. Or: " if problem == Reason.UNSAVED else ""
-                raise not_logged_in(api.name, site, problem or Reason.MISSING, first + Advice.LOG_IN)
-            await save(_checked(await api.runtime.call(login)), is_new_login=True)
-            return (await api.load()).state
-        has_risen = any(it.generation != at_call.status(it.site).saved_generation for it in sites.members(site))
-        if has_risen or sites.id != at_call.id:
-            return stored.state
 
-        await api.begin_refresh(held.token, site, sites.status(site).generation)
-        # After an error, the note stays: the site may have spent the token.
-        state = _checked(await api.runtime.call(renew, deepcopy(stored.state)))
-        if has_refresh_token(part(stored.state, site)) and not has_refresh_token(part(state, site)):
-            reason = "the callback returned no refresh token, so nothing was saved"
+async def _renew_stored(api: SessionApi, stored: Snapshot, turn: _Turn) -> State:
+    sites, token, login = stored.sites, turn.token, turn.login
+    api.id = sites.id
+    site = await _choose_site(api, stored, turn.host)
+
+    def part(state: State, of: str) -> State:
+        return part_of(state, within(sites.with_groups([of]), sites.names))
+
+    async def save(state: State, *, is_new_login: bool = False) -> None:
+        if is_empty(part(state, site) if site and api.id else state):
+            reason = "the callback returned no login, so nothing was saved"
             raise not_logged_in(api.name, site, reason, Advice.LOG_IN)
-        if not is_same(state, stored.state) or is_prolonged(state, stored.state):
-            await save(state)
-        if is_same(part(state, site), part(stored.state, site)):
-            await api.cancel_refresh(held.token, site)
-        return state
+        found = sites_in(state, sites.names)
+        changed = [it for it in found if not is_same(part(state, it), part(stored.state, it))]
+        saved = sites.with_groups([site, *changed] if site else changed)
+        if (await api.save(token, state, saved, is_new_login=is_new_login)).kept:
+            raise not_logged_in(api.name, site, Reason.LOGIN_SPENT, Advice.LOG_IN)
+
+    problem = site and _problem_of(sites.members(site))
+    if site is None or problem:
+        if not login:
+            first = "Open the site with `use`. Or: " if problem == Reason.UNSAVED else ""
+            raise not_logged_in(api.name, site, problem or Reason.MISSING, first + Advice.LOG_IN)
+        await save(_checked(await api.runtime.call(login)), is_new_login=True)
+        return (await api.load()).state
+    has_risen = any(it.generation != turn.at_call.status(it.site).saved_generation for it in turn.at_turn.members(site))
+    if has_risen or turn.at_turn.id != turn.at_call.id:
+        return stored.state
+
+    await api.begin_refresh(token, site, sites.status(site).generation)
+    # After an error, the note stays: the site may have spent the token.
+    state = _checked(await api.runtime.call(turn.renew, deepcopy(stored.state)))
+    if has_refresh_token(part(stored.state, site)) and not has_refresh_token(part(state, site)):
+        reason = "the callback returned no refresh token, so nothing was saved"
+        raise not_logged_in(api.name, site, reason, Advice.LOG_IN)
+    if not is_same(state, stored.state) or is_prolonged(state, stored.state):
+        await save(state)
+    if is_same(part(state, site), part(stored.state, site)):
+        await api.cancel_refresh(token, site)
+    return state
