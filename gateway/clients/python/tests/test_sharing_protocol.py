@@ -95,7 +95,8 @@ async def test_check_marks_a_loaded_a_saved_and_a_refreshed_login_as_good(login:
     with pytest.warns(PSPWarning, match=MAIL):
         await login.psp.save(login.name, storage(guest="yes"))
     async with login.psp.lock(login.name):
-        assert (await login.psp.rollback(login.name, "last-good")).restored == {SITE: "1.3"}
+        with pytest.warns(PSPWarning, match=f"{MAIL}`: not restored"):
+            assert (await login.psp.rollback(login.name, "last-good")).restored == {SITE: "1.3"}
     with pytest.raises(PSPError, match="spent_token") as raised:
         await login.psp.rollback(login.name, "1.2")
     assert raised.value.sites == [SITE]
