@@ -150,11 +150,9 @@ fn any(members: &[Member<'_>], test: impl Fn(&Entry) -> bool) -> bool {
 /// Whether the stored login descends from the good one, and no agent has seen it fail.
 fn continues_good(entry: &Entry) -> bool {
     let details = entry.details();
-    match (details.good, details.report) {
-        (None, _) => false,
-        (Some(_), Some(report)) => report.is_ok,
-        (Some(good), None) => good >= Good::Older(entry.credentials_since),
-    }
+    // An `ok` alone proves nothing: it outlives a change of the credentials, also to those of a guest.
+    let has_good_credentials = details.good >= Some(Good::Older(entry.credentials_since));
+    has_good_credentials && details.report.is_none_or(|report| report.is_ok)
 }
 
 impl Merge<'_> {

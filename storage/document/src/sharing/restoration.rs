@@ -207,11 +207,18 @@ impl Restoration {
             );
             return Err(SharingRefusal::Invalid(why).into());
         }
-        if theirs != ours {
-            // The current document takes the place of a save, so that all else stays as it is now.
-            let stays = |site: &str| !sites.iter().any(|chosen| chosen == site);
-            self.document =
-                site::splice_with(old, self.document.clone(), &stays, &mut Siteless::new(true))?;
+        // The document takes the place of a save, so that all but the chosen sites stays as it is.
+        let stays = |site: &str| !sites.iter().any(|chosen| chosen == site);
+        let splice = |from: &Sections, into: &PreparedDocument| {
+            site::splice_with(from, into.clone(), &stays, &mut Siteless::new(true))
+        };
+        let restored = splice(old, &self.document)?;
+        // Digests leave out the flags of cookies, most expiry times and the schemas of databases. A splice reorders the
+        // sites, so only a second one shows whether these differ.
+        if theirs != ours
+            || splice(&self.document.sections, &restored)?.sections != restored.sections
+        {
+            self.document = restored;
         }
         Ok(())
     }

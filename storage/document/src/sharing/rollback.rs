@@ -57,6 +57,8 @@ impl SiteTable {
         restoration: Restoration,
         at: Circumstances,
     ) -> Result<(SiteSave, RollbackReport), SaveError> {
+        let present = site::digests(stored)?;
+        self.check_sites_are_known(&restoration, &present)?;
         if restoration.to.is_none() && restoration.sources.is_empty() {
             return Err(no_good_version(&restoration).into());
         }
@@ -64,7 +66,7 @@ impl SiteTable {
         let (before, sections) = (self.clone(), &restoration.document.sections);
         let mut merge = Merge {
             restoration: Some(&restoration),
-            stored: site::digests(stored)?,
+            stored: present,
             ..Merge::new(self, at)
         };
         let all = site::digests(sections)?;
@@ -101,6 +103,28 @@ impl SiteTable {
             changes_table: *self != before,
         };
         Ok((save, report))
+    }
+
+    /// Refuses a mistyped site, which would pass for one without a good version.
+    fn check_sites_are_known(
+        &self,
+        restoration: &Restoration,
+        present: &[SiteDigest],
+    ) -> Result<(), SharingRefusal> {
+        let is_unknown = |site: &&String| {
+            self.get(site).is_none()
+                && !restoration.left_behind.contains_key(*site)
+                && !present.iter().any(|digest| digest.site == **site)
+        };
+        let unknown: Vec<_> = restoration.without_good.iter().filter(is_unknown).collect();
+        if restoration.names_sites && !self.is_encrypted() && !unknown.is_empty() {
+            let why = format!(
+                "the session has nothing of {}: check `sites`",
+                list(&unknown)
+            );
+            return Err(SharingRefusal::Invalid(why));
+        }
+        Ok(())
     }
 
     fn rollback_warnings(

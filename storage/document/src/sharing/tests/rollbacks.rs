@@ -251,7 +251,9 @@ fn a_group_returns_as_a_whole() {
 fn a_missing_site_or_version_is_refused() {
     let mut kept = Kept::good(body("a=1"));
     kept.put("a=2");
-    assert_invalid(kept.roll_back(Some(2), &[B], false), "check `sites`");
+    for (to, sites) in [(Some(2), &[B][..]), (None, &[B]), (None, &[A, B])] {
+        assert_invalid(kept.roll_back(to, sites, false), "check `sites`");
+    }
     kept.versions.remove(&version(2));
     assert!(matches!(
         kept.last_good(),
@@ -357,5 +359,39 @@ fn only_a_rollback_without_sites_advises_to_name_them() {
         kept.roll_back(Some(2), sites, false).unwrap();
         assert!(kept.warnings.contains("so removed"));
         assert_eq!(kept.warnings.contains("use `sites`"), sites.is_empty());
+    }
+}
+
+#[test]
+fn the_mark_does_not_follow_the_refresh_of_a_guest_login() {
+    let mut kept = Kept::good(tokens("a=1"));
+    kept.write(tokens("a=guest"), Some(&base(2)));
+    kept.session.lock = LOCK;
+    kept.session.refresh(A, 1);
+    kept.write(tokens("a=guest2"), Some(&claim(3, 2)));
+    assert_eq!(kept.session.table.good_versions(), [version(2)]);
+}
+
+#[test]
+fn a_rollback_of_a_site_restores_what_its_hashes_leave_out() {
+    let good = body("a=1@900000 x.a=2@900000");
+    let broken = [
+        body("a=1@1 x.a=2@900000"),
+        good.replacen(r#""httpOnly""#, r#""sameSite":"Strict","httpOnly""#, 1),
+    ];
+    for broken in broken {
+        let mut kept = Kept::good(good.clone());
+        let cookies = |kept: &Kept| {
+            kept.session
+                .document
+                .text(Field::Cookies)
+                .map(<[u8]>::to_vec)
+        };
+        let before = cookies(&kept);
+        kept.write(broken, None);
+        assert_ne!(cookies(&kept), before);
+        assert!(!kept.roll_back(Some(2), &[A], false).unwrap().is_unchanged);
+        assert_eq!(cookies(&kept), before);
+        assert!(kept.roll_back(Some(2), &[A], false).unwrap().is_unchanged);
     }
 }
