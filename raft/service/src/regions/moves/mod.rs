@@ -2,9 +2,10 @@
 //! stopped.
 //!
 //! The leader of the session's shard drives the move. It holds the session's write lock while the session is prepared,
-//! so writes wait for about one and a half round trips. Reads continue. A large body is sent ahead, while the session
-//! is still written. The driver may stop at any point. Before the decision, the old home continues by itself. After it,
-//! the new home finds out, because it looks every half second ([`Moves::finish_moves`]).
+//! so writes wait for about one and a half round trips. Reads continue. Large bodies of the current and the good
+//! versions are sent ahead, while the session is still written. The driver may stop at any point. Before the decision,
+//! the old home continues by itself. After it, the new home finds out, because it looks every half second
+//! ([`Moves::finish_moves`]).
 
 mod follow_user;
 mod redirects;
@@ -20,13 +21,15 @@ use model::id::{ChunkId, GroupId, NodeId, SessionKey, Version};
 use model::limits::PREPARE_TIMEOUT;
 use model::placement;
 use model::shard::{
-    self, Command, Location, MoveStep, Outcome, Record, Rejection, SessionTransfer, TenantKeys,
+    self, Command, Live, Location, MoveStep, Outcome, Record, Rejection, SessionTransfer,
+    TenantKeys,
 };
-use model::state::{Key, StateRead as _};
+use model::state::{Key, StateError, StateRead as _};
+use model::time::UnixMillis;
 use tokio::time::Instant;
 
 use crate::core_parts::Core;
-use crate::encryption::content::{ContentError, load_body};
+use crate::encryption::content::ContentError;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::background::Job;
 use crate::node::local_node::LocalNode;
@@ -189,13 +192,9 @@ impl Moves {
         let until = deadline.min(Instant::now() + REACHABILITY_TIMEOUT);
         self.router.query(there, query, until).await?;
         let mut sent = BTreeSet::new();
-        if live.chunks > 0 {
-            let chunks = load_body(&view, relocation.session_key())?
-                .chunks()
-                .to_vec();
-            self.send_chunks(&view, there, relocation, &chunks, &mut sent, deadline)
-                .await?;
-        }
+        let ahead = chunks_ahead(&view, relocation.session_key(), &live, group.log_time())?;
+        self.send_chunks(&view, there, relocation, &ahead, &mut sent, deadline)
+            .await?;
         let write_lock = self.queues.lock(relocation.session_key(), deadline).await;
         let write_lock = write_lock.map_err(lock_error)?;
         write_lock.until_idle(deadline).await.map_err(lock_error)?;
@@ -437,6 +436,22 @@ impl Moves {
 /// Where the next page begins. `None` after a page that is not full.
 pub(crate) fn next_page(last: Option<SessionKey>, count: usize) -> Option<SessionKey> {
     last.filter(|_| count == PAGE_SIZE)?.next()
+}
+
+/// The chunks of the current version and of the good ones.
+fn chunks_ahead(
+    view: &View,
+    key: SessionKey,
+    live: &Live,
+    now: UnixMillis,
+) -> Result<Vec<ChunkId>, StateError> {
+    let mut chunks = Vec::new();
+    for stored in shard::stored_versions(view, key, live, now)? {
+        if stored.is_good || stored.replaced.is_none() {
+            chunks.extend_from_slice(stored.body.load(view)?.chunks());
+        }
+    }
+    Ok(chunks)
 }
 
 /// The error for a step that was not carried out.

@@ -199,8 +199,8 @@ pub(in crate::shard) fn older_for_transfer(
         let body: Option<Body> = state::load(state, &listed.place(key).0)?;
         let Some(body) = body else { break };
         let mut bytes = body.weight().saturating_add(listed.note_bytes());
-        if live.moving.is_some() {
-            // The session's writes wait until the chunks are sent, so chunks count, too.
+        if live.moving.is_some() && !listed.is_good(live) {
+            // The session's writes wait until these chunks are sent. Those of good versions are sent ahead.
             bytes = bytes.saturating_add(body.chunks().len().saturating_mul(MAX_CHUNK_BYTES));
         }
         if let Some(left) = room.checked_sub(bytes) {

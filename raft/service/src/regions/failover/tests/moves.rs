@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use document::sharing::SiteChange;
 use futures::future::join_all;
-use interface::{Failure, Sessions as _};
+use interface::{Failure, Rollback, RollbackTarget, Sessions as _, ShareOp, WriteOp};
+use model::codec::Blob;
 use model::id::{RegionId, SessionId};
 use model::meta::TenantChange;
 use model::state::Key;
@@ -165,4 +167,41 @@ async fn a_write_whose_answer_was_lost_is_not_refused_after_its_session_has_move
         matches!(written, Ok(()) | Err(Failure::Unknown)),
         "{written:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_good_version_is_sent_ahead_and_can_be_restored_in_the_new_region() {
+    let (users, ids) = Clients::new(NO_COPIES, &[]).await;
+    let mut noise = vec![0; 8 << 20];
+    blake3::Hasher::new().finalize_xof().fill(&mut noise);
+    let login = |name: &str, extra: &str| {
+        let cookie = format!(r#"{{"name":"sid","value":"{name}","domain":"a.test","path":"/"}}"#);
+        let body = format!(r#"{{"cookies":[{cookie}],"extra":"{extra}"}}"#);
+        WriteOp::Put(Blob(body.into()))
+    };
+    let send = async |from: RegionId, op: WriteOp| {
+        let mut request = users.request(ids[0], op);
+        request.policy.retention.revisions = Some(1);
+        users.send(from, request).await.unwrap()
+    };
+    let report = ShareOp::Change {
+        site: "a.test".to_owned(),
+        change: SiteChange::Report {
+            is_ok: true,
+            version: None,
+        },
+    };
+    send(EU, login("good-login", &hex::encode(noise))).await;
+    send(EU, WriteOp::Share(Box::new(report))).await;
+    for guest in ["one", "two"] {
+        send(EU, login(guest, "")).await;
+    }
+    users.relocate(EU, ids[0], US).await;
+    let rollback = Rollback {
+        to: RollbackTarget::LastGood,
+        sites: None,
+        force: false,
+    };
+    let reply = send(US, WriteOp::Rollback(Box::new(rollback))).await;
+    assert_eq!(reply.report.rollback.unwrap().restored.len(), 1);
 }

@@ -209,6 +209,24 @@ fn a_backup_that_cannot_take_all_versions_takes_the_good_one_and_the_newest() {
 }
 
 #[test]
+fn a_move_takes_a_good_version_of_any_size() {
+    let chunks: Vec<_> = (1..=9).map(|id| ChunkId([id; 16])).collect();
+    let mut shard = shard();
+    shard.put_chunks(&chunks);
+    let manifest = Blob::default();
+    let large = Content {
+        body: Body::Chunked { manifest, chunks },
+        ..content("")
+    };
+    shard.create(SESSION, large);
+    shard.replace_good(content("guest"), keeping(Some(5), None));
+    let prepare = MoveStep::Prepare(RegionId::FIRST);
+    shard.apply(Command::Move(TENANT, SESSION, prepare));
+    let sent = prepared_transfer(&shard.state, KEY).expect("reads");
+    assert_eq!(sent.expect("prepared").chunks().len(), 9);
+}
+
+#[test]
 fn a_version_whose_days_end_during_a_move_stays_until_the_move_is_decided() {
     let mut shard = shard();
     shard.create(SESSION, content("a"));
