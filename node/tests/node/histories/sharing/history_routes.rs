@@ -148,3 +148,24 @@ async fn the_version_that_names_a_session_has_its_writer() {
         json!(["1.2", "k"])
     );
 }
+
+#[tokio::test]
+async fn naming_a_session_pushes_out_no_version() {
+    let (owner, _) = Agent::start().await;
+    let made = owner.send("POST ", login("s1", "m1")).await;
+    let id = made.text("id");
+    for save in 2..10 {
+        let saved = owner
+            .send(&format!("PUT {id}"), login(&format!("s{save}"), "m1"))
+            .await;
+        saved.with_status(200);
+    }
+    let count = async || owner.ask(&format!("GET {id}/revisions")).await.body["count"].as_u64();
+    let before = count().await.unwrap();
+    assert!(before < 8, "the list is full");
+    let named = owner
+        .send(&format!("PUT {id}/name"), json!({"name": "late"}))
+        .await;
+    named.with_status(200);
+    assert_eq!(count().await, Some(before + 1));
+}

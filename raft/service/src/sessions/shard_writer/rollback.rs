@@ -19,6 +19,8 @@ use crate::encryption::content;
 use crate::encryption::sharing::open_note;
 use crate::error::TryError;
 use crate::node::view::{View, job_size};
+use crate::routing::deadline::time_left;
+use crate::routing::wire::name_check::NameAction;
 use crate::sessions::queue::SharingBase;
 
 const PARTIAL_REPORT: &str =
@@ -71,10 +73,14 @@ pub(super) fn find<'a>(
         .find(|stored| stored.has_content_of(live, version))
 }
 
-/// The retention in a write's command. A rollback pushes out no version, because its user may try that one next.
+/// The retention in a write's command. A rollback pushes out no version, because its user may try that one next. Neither
+/// does a naming, which is a step of the way back after a deletion.
 pub(super) fn retention_of(job: &WriteJob<'_>) -> Retention {
     let mut retention = job.request.policy.retention;
-    if matches!(job.request.op, WriteOp::Rollback(_)) && retention.revisions_kept() > 0 {
+    let action = job.name.map(|check| &check.action);
+    let keeps_all = matches!(job.request.op, WriteOp::Rollback(_))
+        || matches!(action, Some(NameAction::Give(_)));
+    if keeps_all && retention.revisions_kept() > 0 {
         retention.revisions = Some(MAX_REVISIONS);
     }
     retention
@@ -123,18 +129,14 @@ impl ShardWriter {
             false,
             now,
         );
-        let (view, scope) = (view.clone(), job.request.scope.clone());
+        let (view, scope, deadline) = (view.clone(), job.request.scope.clone(), job.deadline);
         let work = move || -> Result<Change, TryError> {
             for (version, place) in sources {
-                let old = match place {
-                    Some(place) => Some(content::open_body(
-                        &view,
-                        &plain.key,
-                        key,
-                        &place.load(&view)?,
-                    )?),
-                    None => None,
-                };
+                // Each source costs the whole document, and the thread goes on after its request has ended.
+                time_left(deadline)?;
+                let body = place.map(|place| place.load(&view)).transpose()?;
+                let open = |body| content::open_body(&view, &plain.key, key, &body);
+                let old = body.map(open).transpose()?;
                 let old = old.filter(|old| old.summary().is_in(scope.as_ref()));
                 restoration.add(&table, version, old.as_ref())?;
             }
