@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::{START, Shard, TENANT, session, shard};
 use crate::codec::{self, Blob};
 use crate::shard::webhooks::{
-    self, Attempt, AttemptResult, Endpoint, EndpointId, MAX_LISTED, MAX_PENDING, Place, Queue,
-    RETRY_PERIOD, Subject, Target, TenantWebhooks, WebhookEvent, WebhookKind, WebhookStep,
+    self, Attempt, AttemptResult, Delivery, Endpoint, EndpointId, MAX_LISTED, MAX_PENDING, Place,
+    Queue, RETRY_PERIOD, Subject, Target, TenantWebhooks, WebhookEvent, WebhookKind, WebhookStep,
 };
 use crate::shard::{BillingStep, Command, Erase, Outcome, Rejection, has_remains};
 use crate::state::Key;
@@ -184,6 +184,37 @@ fn alerts_pass_a_backlog_of_deletions_in_their_own_order() {
 }
 
 #[test]
+fn an_alert_that_has_failed_still_passes_a_backlog_of_deletions() {
+    let mut ledger = Ledger::with_events(1);
+    for _ in 0..20 {
+        ledger.0.now = ledger.0.now.plus(Duration::from_secs(1));
+        ledger.enqueue(WebhookKind::SessionDeleted, 100);
+    }
+    ledger.enqueue(WebhookKind::NeedsLogin, 1);
+    let alert = |ledger: &Ledger| {
+        let first = ledger.queue().first(&ledger.0.state, 256).unwrap();
+        let is_alert = |delivery: &Delivery| delivery.event.kind == WebhookKind::NeedsLogin;
+        let mut first = first.into_iter();
+        first.find(|(_, delivery)| is_alert(delivery))
+    };
+    let (place, result) = (alert(&ledger).unwrap().0, AttemptResult::Status(500));
+    for _repeated in 0..2 {
+        ledger.step(WebhookStep::Record(ID, vec![Attempt { place, result }]));
+        assert!(alert(&ledger).unwrap().0.due > place.due);
+    }
+}
+
+#[test]
+fn the_subscription_of_a_ledger_that_was_lost_is_newer_than_the_one_before() {
+    let mut old = Ledger::with_events(0);
+    old.step(WebhookStep::Remove(ID));
+    let mut new = Ledger(shard());
+    new.0.now = old.0.now.plus(Duration::from_mins(1));
+    new.step(WebhookStep::Add(endpoint()));
+    assert!(new.webhooks().subscription().version > old.webhooks().subscription().version);
+}
+
+#[test]
 fn a_silent_shard_pauses_no_endpoint_and_its_event_waits_for_ten_minutes() {
     let mut ledger = Ledger::with_events(1);
     let first = |ledger: &Ledger| ledger.queue().first(&ledger.0.state, 1).unwrap().remove(0);
@@ -246,17 +277,17 @@ fn the_stored_bytes_of_webhooks_stay() {
     ledger.step(record);
     let stored = |key| ledger.0.state.0.get(&key).unwrap().clone();
     same(
-        &stored(Key::WebhookResults(TENANT, 1)),
+        &stored(Key::WebhookResults(TENANT, 8)),
         "06 01 0101 02IDID 0305 0408 0501 06010800c8 00",
     );
-    let queue = format!("01{:02x} 0201 0301 0501 0808 00", TENANT.0);
+    let queue = format!("01{:02x} 0208 0301 0501 0808 00", TENANT.0);
     same(
         &stored(Key::Webhooks(TENANT)),
-        &format!("06 0101 0201 01ID 0200 0305 0407 00 {queue} 04010000 00"),
+        &format!("06 0108 0201 01ID 0200 0305 0407 00 {queue} 04010000 00"),
     );
     same(
         &codec::encode(&ledger.webhooks().subscription()),
-        "06 01 05",
+        "06 08 05",
     );
     let target = Target {
         url: "u".to_owned(),

@@ -24,6 +24,8 @@ pub const MAX_LISTED: usize = 100;
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// Most deliveries that one command gives up untried, or removes with their endpoint.
 const MAX_REMOVED: usize = 256;
+/// About so many deletions of a backlog are sent before an event of another kind is tried again: two batches.
+const MAX_AHEAD_OF_RETRY: usize = 128;
 
 /// The counters of an endpoint's queue. Each delivery has a key of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -186,6 +188,12 @@ impl Queue {
         now: UnixMillis,
     ) -> Result<(), StateError> {
         let (mut ended, mut was_called) = (Vec::new(), false);
+        let has_failure = attempts.iter().any(|attempt| !attempt.result.is_success());
+        let within_backlog = if has_failure {
+            self.time_within_backlog(state, now)?
+        } else {
+            None
+        };
         for &Attempt { place, result } in attempts {
             let Some(mut delivery): Option<Delivery> = state::load(state, &self.key(place))? else {
                 continue;
@@ -202,7 +210,12 @@ impl Queue {
             } else if delivery.is_over(now) {
                 self.failed = self.failed.saturating_add(1);
             } else {
-                let due = delivery.next_try(now);
+                let mut due = delivery.next_try(now);
+                if delivery.event.kind != WebhookKind::SessionDeleted
+                    && let Some(earlier) = within_backlog.filter(|time| *time > place.due)
+                {
+                    due = due.min(earlier);
+                }
                 self.put(state, Place { due, ..place }, &delivery);
                 continue;
             }
@@ -223,6 +236,19 @@ impl Queue {
             state.put(self.results_key(), codec::encode(&results));
         }
         Ok(())
+    }
+
+    /// If more than [`MAX_AHEAD_OF_RETRY`] deletions may be due: the time that sorts just behind so many deliveries.
+    fn time_within_backlog(
+        &self,
+        state: &impl StateRead,
+        now: UnixMillis,
+    ) -> Result<Option<UnixMillis>, StateError> {
+        let first = self.first(state, MAX_AHEAD_OF_RETRY + 1)?;
+        let deletion = first.get(MAX_AHEAD_OF_RETRY).filter(|(place, delivery)| {
+            place.due <= now && delivery.event.kind == WebhookKind::SessionDeleted
+        });
+        Ok(deletion.map(|(place, _)| place.due.plus(Duration::from_millis(1))))
     }
 
     /// Pauses an endpoint that has accepted nothing of a batch. One that is down gets too few attempts to end a long

@@ -146,7 +146,8 @@ impl TenantWebhooks {
             self.announced
                 .add_invoice(invoice_month(Month(0), now).previous());
         }
-        self.version = self.version.saturating_add(1);
+        // The meta group may know a version of a ledger that was lost since. Log time is later than that.
+        self.version = self.version.saturating_add(1).max(now.0);
         self.endpoints
             .push((endpoint.clone(), Queue::new(tenant, self.version)));
     }
