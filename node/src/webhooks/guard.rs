@@ -14,7 +14,7 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use tokio::sync::{Semaphore, oneshot};
 use url::{Host, Url};
 
-use super::public::is_public;
+use super::public::{destination, is_public};
 
 /// Most lookups of one purpose at once, with those that have timed out: the system's resolver cannot be cancelled.
 const MAX_LOOKUPS: usize = 1024;
@@ -52,12 +52,12 @@ impl AddressGuard {
     }
 
     fn permits(&self, address: IpAddr) -> bool {
-        let is_in = |ranges: &[AddressRange]| {
-            ranges
-                .iter()
-                .any(|range| range.contains(address.to_canonical()))
+        let is_in = |ranges: &[AddressRange], address: IpAddr| {
+            ranges.iter().any(|range| range.contains(address))
         };
-        (is_public(address) || is_in(&self.config.allow)) && !is_in(&self.config.deny)
+        let (WebhooksConfig { allow, deny, .. }, address) = (&*self.config, address.to_canonical());
+        let is_denied = is_in(deny, address) || is_in(deny, destination(address));
+        (is_public(address) || is_in(allow, address)) && !is_denied
     }
 
     /// Refuses a URL whose host is an address that may not be called. A name passes.
@@ -156,5 +156,7 @@ mod tests {
             addresses.map(|address| guard.permits(address.parse().unwrap())),
             [false, false, true, true]
         );
+        assert!(!guard.permits("64:ff9b::11.0.0.1".parse().unwrap()));
+        assert!(!guard.permits("64:ff9b::127.0.0.2".parse().unwrap()));
     }
 }

@@ -4,9 +4,20 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Whether an address belongs to the public internet.
 pub(super) fn is_public(address: IpAddr) -> bool {
-    match address.to_canonical() {
+    match destination(address) {
         IpAddr::V4(address) => is_public_v4(address),
         IpAddr::V6(address) => is_public_v6(address),
+    }
+}
+
+/// Where a connection to an address ends. IPv4-mapped and NAT64 addresses lead to the IPv4 address in their last 32 bits.
+pub(super) fn destination(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V6(address) if matches!(address.segments(), [0x64, 0xff9b, 0, 0, 0, 0, _, _]) => {
+            let [.., first, second, third, fourth] = address.octets();
+            IpAddr::from([first, second, third, fourth])
+        }
+        IpAddr::V4(_) | IpAddr::V6(_) => address.to_canonical(),
     }
 }
 
@@ -32,10 +43,6 @@ const fn is_public_v4(address: Ipv4Addr) -> bool {
 
 const fn is_public_v6(address: Ipv6Addr) -> bool {
     match address.segments() {
-        // NAT64 leads to the IPv4 address in the last 32 bits.
-        [0x64, 0xff9b, 0, 0, 0, 0, high, low] => {
-            is_public_v4(Ipv4Addr::from_bits(((high as u32) << 16) | low as u32))
-        }
         // Teredo and other protocols, 6to4, and documentation.
         [0x2001, 0..=0x1ff | 0xdb8, ..] | [0x2002 | 0x3fff, ..] => false,
         [first, ..] => matches!(first, 0x2000..=0x3fff),
