@@ -390,6 +390,11 @@ fn refusal(exit: Exit, status: StatusCode, body: &[u8]) -> Problem {
             "another client holds the session's lock: try again after its end, or break it with `pspd session unlock NAME`",
         );
     }
+    if problem.has_code("route_not_found") {
+        return problem.hint(
+            "the cluster may run an older version than this program, or the address is that of its other listener",
+        );
+    }
     let Some(request) = member("requestId") else {
         return problem;
     };
@@ -441,6 +446,13 @@ pub fn percent_encode(text: &str) -> String {
 #[test]
 fn a_filter_is_percent_encoded() {
     assert_eq!(percent_encode("a b&c=\u{e9}"), "a%20b%26c%3D%C3%A9");
+}
+
+#[test]
+fn a_missing_route_points_to_the_version_of_the_cluster() {
+    let body = br#"{"error": "No such route", "code": "route_not_found", "requestId": "1"}"#;
+    let problem = refusal(Exit::NotFound, StatusCode::NOT_FOUND, body);
+    assert!(problem.advice().unwrap().contains("older version"));
 }
 
 #[test]

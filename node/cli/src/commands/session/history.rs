@@ -31,17 +31,19 @@ pub(super) async fn show(
     if options.changes.is_some() {
         return print_changes(&typed(&answer)?);
     }
-    let Revisions {
-        current, revisions, ..
-    } = typed(&answer)?;
-    let current = current.map(|stored| row(stored, true));
-    let older = revisions
-        .into_iter()
-        .map(|revision| row(revision.stored, false));
-    table(
-        ["VERSION", "CHANGED", "BY", "SITES", "GOOD FOR", "NOTE"],
-        current.into_iter().chain(older),
-    )
+    let titles = ["VERSION", "CHANGED", "BY", "SITES", "GOOD FOR", "NOTE"];
+    table(titles, rows(typed(&answer)?))
+}
+
+/// The first row is always the current version, also for a cluster of an earlier format, which does not list it.
+fn rows(listed: Revisions) -> impl Iterator<Item = [String; 6]> {
+    let unlisted = "current; shown after `pspd cluster upgrade`";
+    let current = listed.current.map_or_else(
+        || ["-", "-", "-", "-", "-", unlisted].map(str::to_owned),
+        |stored| row(stored, true),
+    );
+    let older = listed.revisions.into_iter();
+    std::iter::once(current).chain(older.map(|revision| row(revision.stored, false)))
 }
 
 fn row(stored: StoredVersion, is_current: bool) -> [String; 6] {
@@ -124,4 +126,13 @@ pub(super) async fn roll_back(
         console::note(&printable(&format!("warning: {warning}")));
     }
     output::text(&printable(&done.version), &answer, output)
+}
+
+#[test]
+fn an_older_version_is_never_the_first_row() {
+    let older = serde_json::json!({"version": "1.2", "written": "a", "replaced": "b", "keptUntil": null, "bytes": 1});
+    let listed = serde_json::json!({"count": 1, "revisions": [older]});
+    let rows: Vec<_> = rows(typed(&listed).unwrap()).collect();
+    assert!(rows[0][5].starts_with("current"), "{rows:?}");
+    assert_eq!(rows[1][0], "1.2");
 }
