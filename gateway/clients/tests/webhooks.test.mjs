@@ -22,12 +22,13 @@ const PLANTED = 'a-value-that-no-event-has';
 
 describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
   let cluster, endpoint;
-  let [isFailing, requests, turn] = [true, 0, 0];
+  let [isFailing, requests, hanging, turn] = [true, 0, 0, 0];
   const [events, faults] = [new Map(), []];
 
   const receiver = createServer(async (request, response) => {
     requests++;
     const body = await text(request).catch(() => undefined);
+    if (request.url === '/hangs') hanging++;
     if (body === undefined || request.url === '/hangs') return;
     try {
       const event = new Webhook(endpoint.secret).verify(body, request.headers);
@@ -88,7 +89,7 @@ describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
 
   it('gets each event, while nodes are killed and it fails for a minute', async (t) => {
     await call('PATCH', 'tenant', { alertsMicroDollars: [20_000] });
-    await call('POST', `webhooks/${endpoint.id}/test`);
+    const { id: testId } = await call('POST', `webhooks/${endpoint.id}/test`);
     const expected = ['webhook.test', 'usage.mark', 'invoice.closed'];
     const recovery = performance.now() + 60_000;
     let round = 0;
@@ -98,7 +99,9 @@ describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
       expected.push(...caused, ...(await causeEvents(`${round}b`)));
       await node('start', round % 3);
     }
-    const received = () => [...events.values()].map(({ type, data }) => `${type} ${data?.name ?? ''}`.trim()).sort();
+    // A request for a test event that `call` has repeated may have queued another one.
+    const wanted = () => [...events.values()].filter(({ type, id }) => type !== 'webhook.test' || id === testId);
+    const received = () => wanted().map(({ type, data }) => `${type} ${data?.name ?? ''}`.trim()).sort();
     await until('each event has arrived', () => assert.deepEqual(received(), expected.sort()) ?? true);
     assert.deepEqual(faults, []);
     t.diagnostic(`${events.size} events in ${requests} requests; ${round} nodes killed`);
@@ -109,8 +112,9 @@ describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
       const { id } = await call('POST', 'webhooks', { url: url('127.0.0.1', '/hangs') }, { tenant });
       await call('POST', `webhooks/${id}/test`, undefined, { tenant });
     }
-    const began = performance.now();
+    await until('their requests hang', () => hanging >= 3);
     const { id } = await call('POST', `webhooks/${endpoint.id}/test`);
+    const began = performance.now();
     await until('the test event has arrived', () => events.has(id));
     assert.ok(performance.now() - began < 5000, 'half the time limit of one request');
   });
@@ -127,7 +131,7 @@ describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
         const { deliveries } = await call('GET', `webhooks/${registered.id}/deliveries`);
         return deliveries.find((delivery) => delivery.id === id)?.error;
       });
-      assert.match(error, /address/);
+      assert.match(error, /not public/);
     }
     assert.equal(requests, 0);
   });
