@@ -182,6 +182,7 @@ async fn a_large_good_version_is_sent_ahead_and_can_be_restored_in_the_new_regio
     let send = async |from: RegionId, op: WriteOp| {
         let mut request = users.request(ids[0], op);
         request.policy.retention.revisions = Some(1);
+        request.options.wants_report = true;
         users.send(from, request).await.unwrap()
     };
     let report = ShareOp::Change {
