@@ -483,3 +483,16 @@ test('a hidden token that cannot be recognized warns', async () => {
   await use(refresh, { script, by: client((it) => warnings.push(it)) });
   assert.match(warnings.join(), /encrypt.*`exclusive`/);
 });
+
+test('what the work sets just after a replayed answer is saved, and the time of the answer is no change', async () => {
+  for (const entries of [{ cart: 'tea' }, { theme: 'dark' }, { ends: '1790000001' }]) {
+    const { use, stored } = await loggedIn(storage({ refresh: FIRST, theme: 'light', ends: '1790000000' }));
+    const warnings = [];
+    const script = (page) => ({ store: (answer) => page.set({ refresh: answer.refresh, ...entries }) });
+    await use(async (page) => {
+      await use(refresh);
+      await page.refresh();
+    }, { script, by: client((warning) => warnings.push(warning)) });
+    assert.deepEqual([(await stored()).includes(Object.values(entries)[0]), warnings], [!entries.ends, []]);
+  }
+});

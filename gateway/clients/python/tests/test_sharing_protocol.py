@@ -579,3 +579,14 @@ async def test_a_hidden_token_that_cannot_be_recognized_warns(login: Login) -> N
         async with login.use({"field": "ticket", "token": str(uuid.uuid4())}) as page:
             page.set = lambda refresh: Page.set(page, log=refresh[::-1])
             await page.refresh()
+
+
+@pytest.mark.parametrize(("name", "value"), [("cart", "tea"), ("theme", "dark"), ("ends", "1790000001")])
+@awaited
+async def test_what_is_set_just_after_a_replay_is_saved_except_times(login: Login, name: str, value: str) -> None:
+    PSP().save(login.name, storage(refresh=FIRST, theme="light", ends="1790000000"), sites=[SITE])
+    async with login.use() as page:
+        await login.refresh()
+        page.on_answer = lambda: page.set(**{name: value})
+        await page.refresh()
+    assert (value in login.stored(), len(login.site.seen)) == (name != "ends", 1)

@@ -11,6 +11,7 @@ import type { HeldRequest } from './driver.js';
 import type { Logins, Parts } from './logins.js';
 import { matches } from './patterns.js';
 import { ADVICE, REASONS, notLoggedIn, redacted } from './reasons.js';
+import { resultOfAnswer } from './replayed.js';
 import { hostOf, isSame } from './states.js';
 import { NO_GENERATION, Step, hasExpired, replacedTokens, spendsNothing } from './tokens.js';
 import { containUnshared } from './unshared.js';
@@ -252,7 +253,10 @@ export class Rotations {
     // Only a page can turn an answer into a state. It must not try an expired token meanwhile, and log out.
     await (isExpired ? driver.paused(deliver) : deliver());
     if (!state) return;
-    if (isSame(before, copy.part(copy.baseline, site))) copy.rebase(copy.groupOf(site), state);
+    if (isSame(before, copy.part(copy.baseline, site))) {
+      const { answered } = new Step(refresh.request, answer, before);
+      copy.rebase(copy.groupOf(site), resultOfAnswer(before, state, answered));
+    }
     await this.#saveIfMissing(site, state);
   }
 

@@ -16,6 +16,7 @@ from .driver import HeldRequest
 from .logins import Logins, Parts
 from .patterns import matches
 from .reasons import Advice, Reason, not_logged_in, redacted
+from .replayed import result_of_answer
 from .states import host_of
 from .tokens import NO_GENERATION, Step, has_expired, replaced_tokens, spends_nothing
 from .unshared import contain_unshared
@@ -267,7 +268,8 @@ class Rotations:
         if not state:
             return
         if copy.is_unchanged(before, site):
-            copy.rebase(copy.group_of(site), state)
+            answered = Step(refresh.request.content, replay.answer, before).answered
+            copy.rebase(copy.group_of(site), result_of_answer(before, state, answered))
         await self._save_if_missing(site, state)
 
     async def _deliver(self, refresh: _Refresh, answer: SiteAnswer, to: int, before: State) -> State | None:
