@@ -89,7 +89,7 @@ describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
 
   it('gets each event, while nodes are killed and it fails for a minute', async (t) => {
     await call('PATCH', 'tenant', { alertsMicroDollars: [20_000] });
-    const { id: testId } = await call('POST', `webhooks/${endpoint.id}/test`);
+    await call('POST', `webhooks/${endpoint.id}/test`);
     const expected = ['webhook.test', 'usage.mark', 'invoice.closed'];
     const recovery = performance.now() + 60_000;
     let round = 0;
@@ -99,9 +99,7 @@ describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
       expected.push(...caused, ...(await causeEvents(`${round}b`)));
       await node('start', round % 3);
     }
-    // A request for a test event that `call` has repeated may have queued another one.
-    const wanted = () => [...events.values()].filter(({ type, id }) => type !== 'webhook.test' || id === testId);
-    const received = () => wanted().map(({ type, data }) => `${type} ${data?.name ?? ''}`.trim()).sort();
+    const received = () => [...events.values()].map(({ type, data }) => `${type} ${data?.name ?? ''}`.trim()).sort();
     await until('each event has arrived', () => assert.deepEqual(received(), expected.sort()) ?? true);
     assert.deepEqual(faults, []);
     t.diagnostic(`${events.size} events in ${requests} requests; ${round} nodes killed`);
@@ -113,8 +111,8 @@ describe("a tenant's webhook", { skip: !process.env.RARE }, () => {
       await call('POST', `webhooks/${id}/test`, undefined, { tenant });
     }
     await until('their requests hang', () => hanging >= 3);
-    const { id } = await call('POST', `webhooks/${endpoint.id}/test`);
     const began = performance.now();
+    const { id } = await call('POST', `webhooks/${endpoint.id}/test`);
     await until('the test event has arrived', () => events.has(id));
     assert.ok(performance.now() - began < 5000, 'half the time limit of one request');
   });

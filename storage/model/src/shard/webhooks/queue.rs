@@ -1,6 +1,7 @@
 //! The queue of one endpoint, in the order in which its deliveries are due, and the results of the last ones.
 //!
 //! A failed delivery moves behind those that are due, so an event that the endpoint always refuses blocks no other.
+//! In a backlog of deletions, an event of another kind moves behind only the first of them.
 
 use std::cmp::Reverse;
 use std::time::Duration;
