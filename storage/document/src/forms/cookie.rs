@@ -27,9 +27,9 @@ pub(crate) struct Cookie<'a> {
     /// A JSON number: seconds, or [`NO_END`].
     pub(crate) expires: String,
     pub(crate) http_only: bool,
-    pub(super) secure: bool,
+    pub(crate) secure: bool,
     /// `None` for a word that no tool uses.
-    pub(super) same_site: Option<&'static str>,
+    pub(crate) same_site: Option<&'static str>,
     pub(crate) partition: Option<Partition>,
     /// The other members, as sent.
     pub(super) rest: Vec<(Text<'a>, &'a [u8])>,

@@ -1,6 +1,8 @@
 //! The two marks of a site that a rollback needs: its last good state, and the last version whose token a refresh may
 //! have spent. Both outlive the site's removal and any number of saves. A group has the latest marks of its sites.
 
+use std::collections::BTreeSet;
+
 use primitives::id::Version;
 use primitives::sharing::MAX_GOOD_VERSIONS;
 
@@ -9,6 +11,9 @@ use super::entry::{Entry, Good, Report};
 use super::merge::{Merge, Verdict};
 use super::restoration::Restoration;
 use super::table::SiteTable;
+use crate::error::DocumentError;
+use crate::sections::Sections;
+use crate::site;
 
 impl SiteTable {
     /// Notes that a site worked in a version, unless a later one is marked. `is_kept`: whether that version's content is
@@ -34,7 +39,7 @@ impl SiteTable {
         } else {
             Some(Good::Current)
         };
-        // A save that only shortens the login leaves `since`, so the version itself must be later than the mark.
+        // A save that only changes attributes leaves `since`, so the version itself must be later than the mark.
         if good.min(Some(Good::Older(version))) <= self.good_of(entry) {
             return false;
         }
@@ -84,6 +89,20 @@ impl SiteTable {
         self.entries.iter().filter_map(move |entry| {
             Some((entry.site.as_str(), self.good_of(entry)?.version(current)))
         })
+    }
+
+    /// The sites of which a write changes what the hashes leave out. Empty unless the document has a good state.
+    pub(super) fn altered_good_sites(
+        &self,
+        stored: &Sections,
+        saved: &Sections,
+    ) -> Result<BTreeSet<String>, DocumentError> {
+        let is_good = |entry: &Entry| entry.details().good == Some(Good::Current);
+        if self.entries.iter().any(is_good) && !self.is_encrypted() && !site::is_encrypted(saved) {
+            site::sites_with_other_attributes(stored, saved)
+        } else {
+            Ok(BTreeSet::new())
+        }
     }
 
     /// Moves the marks for a rollback of the version `current`, whose table is `before`.
@@ -190,12 +209,8 @@ impl Merge<'_> {
             && !difference.removes
             && !loses_token
             && any(members, continues_good);
-        // Hashes leave out expiry times.
-        let shortens = |member: &Member<'_>| {
-            let (before, after) = (member.entry.login.ends, member.offered.ends);
-            after.is_some() && (before.is_none() || after < before)
-        };
-        let changes = difference.changes_content || members.iter().any(shortens);
+        let changes =
+            difference.changes_content || any(members, |entry| self.altered.contains(&entry.site));
         for Member { entry, .. } in members {
             let before = entry.details().good;
             let good = match before {

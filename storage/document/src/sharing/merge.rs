@@ -1,6 +1,8 @@
 //! Decides whether a save changes one site, or one group as a whole, and notes the result in the entries. It sees only
 //! hashes and generations.
 
+use std::collections::BTreeSet;
+
 use primitives::id::Version;
 use primitives::sharing::SharingRefusal;
 
@@ -56,6 +58,8 @@ pub(super) struct Merge<'a> {
     pub(super) forgotten_refresh: Version,
     /// The sites of the stored document, if one of them is in a refresh.
     pub(super) stored: Vec<SiteDigest>,
+    /// See [`SiteTable::altered_good_sites`].
+    pub(super) altered: BTreeSet<String>,
     pub(super) outcome: Outcome,
 }
 
@@ -72,6 +76,7 @@ impl Merge<'_> {
             forgotten_generation: table.forgotten_generation,
             forgotten_refresh: table.forgotten_refresh,
             stored: Vec::new(),
+            altered: BTreeSet::new(),
             outcome: Outcome::default(),
         }
     }

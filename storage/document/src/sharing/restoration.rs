@@ -19,6 +19,8 @@ pub struct Restoration {
     pub(super) to: Option<Version>,
     pub(super) names_sites: bool,
     pub(super) force: bool,
+    /// The table may lack the refreshes of earlier versions.
+    pub(super) chosen: Version,
     /// The versions that are still to be added, each with its sites.
     pending: BTreeMap<Version, Vec<String>>,
     /// The version of each site that is chosen by its name, its group or its mark, once that version is added.
@@ -74,6 +76,7 @@ impl SiteTable {
             to,
             names_sites: sites.is_some(),
             force,
+            chosen: Version::ZERO,
             pending,
             sources: BTreeMap::new(),
             whole: None,
@@ -85,6 +88,11 @@ impl SiteTable {
 }
 
 impl Restoration {
+    /// Notes that the table came with the choice of a lost version, before `chosen`. It lacks the other branch's refreshes.
+    pub const fn note_choice(&mut self, chosen: Version) {
+        self.chosen = chosen;
+    }
+
     /// The versions that [`Self::add`] needs, in that order: newest first.
     #[must_use]
     pub fn versions(&self) -> Vec<Version> {

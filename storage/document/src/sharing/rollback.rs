@@ -67,6 +67,7 @@ impl SiteTable {
         let mut merge = Merge {
             restoration: Some(&restoration),
             stored: present,
+            altered: self.altered_good_sites(stored, sections)?,
             ..Merge::new(self, at)
         };
         let all = site::digests(sections)?;
@@ -81,7 +82,12 @@ impl SiteTable {
             stored: replaced,
             ..
         } = merge;
+        let pairs = pair(&replaced, &all);
+        outcome
+            .spent
+            .extend(self.unseen_refreshes(&restoration, &pairs));
         outcome.spent.sort_unstable();
+        outcome.spent.dedup();
         if !outcome.spent.is_empty() && !restoration.force {
             return Err(SharingRefusal::SpentToken {
                 sites: outcome.spent,
@@ -91,7 +97,6 @@ impl SiteTable {
         self.restore_marks(&before, &restoration, at.version);
         self.resolve_alerts(&at);
         let drops_answers = self.trim() || outcome.drops_answers;
-        let pairs = pair(&replaced, &all);
         let mut report = report(&restoration, &pairs);
         report.is_unchanged = sections == stored && outcome.spent.is_empty();
         let save = SiteSave {
@@ -103,6 +108,23 @@ impl SiteTable {
             changes_table: *self != before,
         };
         Ok((save, report))
+    }
+
+    /// The sites whose restored token a refresh may have spent on the branch that the choice of a lost version has ended.
+    fn unseen_refreshes(&self, restoration: &Restoration, pairs: &Pairs<'_>) -> Vec<String> {
+        let is_unseen = |(site, pair): &(&&String, &[Option<&SiteDigest>; 2])| {
+            let [Some(present), Some(restored)] = pair else {
+                return false;
+            };
+            let source = restoration.source_of(site);
+            let differs = match restored.refresh_tokens {
+                Some(_) => restored.refresh_tokens != present.refresh_tokens,
+                None => self.is_shared && restored.credentials != present.credentials,
+            };
+            differs && source.is_some_and(|source| source < restoration.chosen)
+        };
+        let unseen = pairs.iter().filter(is_unseen);
+        unseen.map(|(site, _)| (*site).clone()).collect()
     }
 
     /// Refuses a mistyped site, which would pass for one without a good version.

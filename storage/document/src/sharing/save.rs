@@ -42,6 +42,7 @@ impl SiteTable {
             } else {
                 Vec::new()
             },
+            altered: self.altered_good_sites(stored, &saved.sections)?,
             ..Merge::new(self, at)
         };
         let mut warnings = Vec::new();

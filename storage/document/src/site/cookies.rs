@@ -100,12 +100,12 @@ impl<'a> CookieFields<'a> {
 }
 
 /// An unusual cookie as an export understands it.
-fn understood(cookie: &[u8]) -> Option<Cookie<'_>> {
+pub(super) fn understood(cookie: &[u8]) -> Option<Cookie<'_>> {
     Cookie::read(&members(cookie).ok()?).ok()
 }
 
 /// The site of the partition, or else of the domain.
-fn owner(cookie: &Cookie<'_>) -> Option<String> {
+pub(super) fn owner(cookie: &Cookie<'_>) -> Option<String> {
     let partition = cookie
         .partition
         .as_ref()

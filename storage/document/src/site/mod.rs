@@ -6,6 +6,7 @@
 //! | `tally` | sums of hashes, and the cache that a parse leaves in a document |
 //! | `cookies`, `storage`, `databases`, `notes` | what counts of each part of a login |
 //! | `addresses` | cookies whose address is in their note |
+//! | `attributes` | changes of what does not count: flags, ends and schemas |
 //! | `tokens` | finds JWTs and other tokens in values |
 //! | `json` | lists, strings and hashes of stored JSON |
 //! | `splice` | combines the sites of two documents |
@@ -15,6 +16,7 @@
 //! they do not resist a writer that looks for a collision.
 
 mod addresses;
+mod attributes;
 mod changes;
 mod cookies;
 mod databases;
@@ -40,6 +42,7 @@ use crate::save::LOGIN;
 use crate::sections::Sections;
 use crate::tokenizer::Reader;
 
+pub(crate) use attributes::sites_with_other_attributes;
 pub use changes::{Changes, Difference, EntryChange, changes};
 pub(crate) use cookies::{CookieFields, CookieTallies};
 pub use entries::EntryKind;

@@ -115,6 +115,7 @@ impl ShardWriter {
             rollback.sites.as_deref(),
             rollback.force,
         );
+        restoration.note_choice(Version::new(live.sharing().chosen_epoch, 0));
         let (mut sources, mut bytes) = (Vec::new(), live.plain_bytes);
         for version in restoration.versions() {
             let stored = find(&versions, live, version);

@@ -10,6 +10,7 @@ struct Kept {
     versions: BTreeMap<Version, Sections>,
     /// Those of the last rollback.
     warnings: String,
+    chosen: Version,
 }
 
 const fn version(revision: u64) -> Version {
@@ -34,6 +35,7 @@ impl Kept {
             session: Session::with(""),
             versions: BTreeMap::new(),
             warnings: String::new(),
+            chosen: Version::ZERO,
         };
         kept.write(body, None);
         kept.report_ok(A);
@@ -79,6 +81,7 @@ impl Kept {
         let sites = (!sites.is_empty()).then(|| names(sites));
         let mut restoration =
             table.begin_rollback(stored, at.version, to.map(version), sites.as_deref(), force);
+        restoration.note_choice(self.chosen);
         for version in restoration.versions() {
             restoration
                 .add(&table, version, self.versions.get(&version))
@@ -316,6 +319,69 @@ fn a_shortened_login_is_not_the_good_one_even_after_a_late_report() {
         kept.put("a=1@1");
         assert!(!kept.session.table.mark_good(A, version(2), true));
         assert_eq!(kept.last_good().unwrap().to, Some(version(2)));
+    }
+}
+
+#[test]
+fn a_save_that_changes_only_flags_an_end_or_a_schema_leaves_the_good_version_behind() {
+    let login = |cookie: &str, database: &str| {
+        format!(
+            r#"{{"cookies":[{{"name":"sid","value":"1","domain":"{A}",{cookie}}},
+                {{"name":"long","value":"1","domain":"{A}","httpOnly":true}}],
+              "indexedDB":[{{"origin":"https://{A}","name":"auth",{database},
+                "objectStores":[{{"name":"s","records":[{{"key":"k","value":"v"}}]}}]}}]}}"#
+        )
+    };
+    let (cookie, database) = (r#""expires":2000000000"#, r#""version":1"#);
+    for (saved, is_good) in [
+        (
+            login(r#""expires":2000000000,"secure":true"#, database),
+            false,
+        ),
+        (
+            login(r#""expires":2000000000,"httpOnly":true"#, database),
+            false,
+        ),
+        (
+            login(r#""expires":2000000000,"sameSite":"Strict""#, database),
+            false,
+        ),
+        (login(r#""expires":1"#, database), false),
+        (login(cookie, r#""version":2"#), false),
+        // A browser gives these back.
+        (
+            login(
+                r#""expires":1999999999.9,"secure":false,"sameSite":"Lax""#,
+                database,
+            ),
+            true,
+        ),
+        (login(r#""expires":2100000000"#, database), true),
+    ] {
+        let mut kept = Kept::good(login(cookie, database));
+        kept.write(saved.clone(), None);
+        assert_eq!(kept.session.status(A).is_last_good, is_good, "{saved}");
+        kept.last_good().unwrap();
+        let expected = &kept.versions[&version(if is_good { 3 } else { 2 })];
+        for field in crate::save::LOGIN {
+            assert_eq!(
+                kept.session.document.text(field),
+                expected.text(field),
+                "{saved}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_rollback_across_the_choice_of_a_lost_version_needs_force_for_another_token() {
+    for (words, refusal) in [("a=2", Some(spent(&[A]))), ("a=1 b~dark", None)] {
+        let mut kept = Kept::good(tokens("a=1"));
+        kept.write(tokens(words), None);
+        kept.chosen = version(3);
+        let result = kept.roll_back(Some(2), &[], false);
+        assert_eq!(result.is_err().then_some(result), refusal);
+        kept.roll_back(Some(2), &[], true).unwrap();
     }
 }
 
