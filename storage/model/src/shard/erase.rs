@@ -273,7 +273,7 @@ pub(super) fn undelete(
     {
         return Ok(Outcome::Rejected(Rejection::SessionLimit { cap }));
     }
-    retained.remove(state)?;
+    retained.remove_deleted(state)?;
     kept.remember_first_write(state.format());
     let epoch = kept
         .highest_epoch

@@ -1,7 +1,7 @@
 //! Limits the bytes of a tenant's older versions and deleted sessions in a shard.
 //!
 //! Each deleted session that can be restored has a row, and so has each list of older versions, or before format 15 each
-//! older version ([`Key::Retained`]). They are ordered by the time of deletion or replacement; good versions come last.
+//! older version ([`Key::Retained`]). They are ordered by rank, then by the time of deletion or replacement.
 //! Another value has the sum of their bytes before compression ([`Key::RetainedBytes`]).
 //!
 //! The leader compares the sum with the budget of the tenant's plan and proposes `TrimRetained` with that budget.
@@ -24,6 +24,12 @@ use crate::time::UnixMillis;
 const MAX_TRIMMED: usize = 16;
 /// Most rows that one command examines since format 15, in which many are too early and only move.
 const MAX_EXAMINED: usize = 256;
+
+/// Added to the time in the row of a daily version or a deleted session since format 15. So they come after the versions
+/// that any number of saves makes.
+pub(super) const LASTING_RANK: u64 = 1 << 61;
+/// Added for a good version, which comes after everything else of its tenant.
+pub(super) const GOOD_RANK: u64 = 1 << 62;
 
 /// A change of a tenant's retained bytes.
 #[derive(Clone, Copy, Default)]
@@ -64,7 +70,7 @@ pub(super) struct Retained {
     pub(super) tenant: TenantId,
     pub(super) session: SessionId,
     pub(super) version: Version,
-    /// Log time of the replacement or deletion.
+    /// Log time of the replacement or deletion. A stored row may have a rank added.
     pub(super) since: UnixMillis,
 }
 
@@ -87,10 +93,33 @@ impl Retained {
         Key::Retained(self.tenant, self.since, self.session, self.version)
     }
 
+    const fn lasting(self) -> Self {
+        let since = UnixMillis(self.since.0 | LASTING_RANK);
+        Self { since, ..self }
+    }
+
     /// Adds the row and its bytes, in place of the same row if that exists.
     pub(super) fn replace(self, state: &mut impl StateWrite, bytes: u64) -> Result<(), StateError> {
         self.remove(state)?;
         self.add(state, bytes)
+    }
+
+    /// As [`Self::replace`], for a deleted session.
+    pub(super) fn replace_deleted(
+        self,
+        state: &mut impl StateWrite,
+        bytes: u64,
+    ) -> Result<(), StateError> {
+        self.remove_deleted(state)?;
+        let has_ranks = state.format() >= Format::VERSION_LISTS;
+        let row = if has_ranks { self.lasting() } else { self };
+        row.add(state, bytes)
+    }
+
+    /// As [`Self::remove`], for a session that was deleted in any format.
+    pub(super) fn remove_deleted(self, state: &mut impl StateWrite) -> Result<(), StateError> {
+        self.remove(state)?;
+        self.lasting().remove(state)
     }
 
     /// Adds the row and its bytes. The row must not exist.
@@ -129,7 +158,7 @@ pub fn retained_bytes(state: &impl StateRead, tenant: TenantId) -> Result<u64, S
     counter(state, &Key::RetainedBytes(tenant))
 }
 
-/// Removes older versions and deleted sessions of a tenant, the oldest first, until they have at most `budget` bytes or
+/// Removes older versions and deleted sessions of a tenant, the lowest rows first, until they have at most `budget` bytes or
 /// [`MAX_TRIMMED`] are removed. Versions of a session that is prepared for a move stay. The outcome counts the removals.
 /// It is 1 if rows have only moved, so that the leader continues.
 pub(super) fn trim(
@@ -245,7 +274,8 @@ pub(super) fn assert_consistent(state: &crate::testing::MemoryState) {
             && let Some(row) = Retained::of_deleted(SessionKey::new(*tenant, *session), &tombstone)
         {
             let bytes = tombstone.restorable.map_or(0, |live| live.plain_bytes);
-            retained.insert(row.key(), bytes);
+            let is_ranked = state.0.contains_key(&row.lasting().key());
+            retained.insert(if is_ranked { row.lasting() } else { row }.key(), bytes);
         }
     }
     named.sort_unstable();

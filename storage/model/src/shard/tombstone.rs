@@ -53,7 +53,7 @@ pub(super) fn write_tombstone(
         restorable: keep.then(|| Box::new(live)),
     };
     if let Some(retained) = Retained::of_deleted(key, &tombstone) {
-        retained.replace(state, bytes)?;
+        retained.replace_deleted(state, bytes)?;
     }
     Record::Tombstone(tombstone).put(state, key);
     let end = now.plus(TOMBSTONE_TTL);
@@ -101,7 +101,7 @@ pub(super) fn remove_deleted_content(
     tombstone: &Tombstone,
 ) -> Result<(), StateError> {
     if let Some(retained) = Retained::of_deleted(key, tombstone) {
-        retained.remove(state)?;
+        retained.remove_deleted(state)?;
     }
     match &tombstone.restorable {
         Some(kept) => remove_content(state, key, kept),

@@ -5,6 +5,7 @@
 use super::list::{self, Listed};
 use crate::calendar::Day;
 use crate::id::Version;
+use crate::shard::retained::{GOOD_RANK, LASTING_RANK};
 use crate::shard::{EqualVersions, Live};
 use crate::state::StateError;
 use crate::tenant::{MAX_REVISIONS, Retention};
@@ -18,9 +19,6 @@ pub const KEPT_DAYS: u32 = 7;
 pub const MAX_OLDER_VERSIONS: usize = (MAX_REVISIONS + KEPT_DAYS) as usize + MAX_GOOD_VERSIONS;
 
 const _: () = assert!(MAX_OLDER_VERSIONS < u8::MAX as usize, "a slot is a byte");
-
-/// Added to the time by which a good version is trimmed, so that it comes after everything else of its tenant.
-const GOOD_RANK: u64 = 1 << 62;
 
 impl Live {
     /// Whether a write of equal content would leave the older versions as they are.
@@ -73,14 +71,22 @@ impl Listed {
 
     /// Whether it was the current version at the end of one of the past [`KEPT_DAYS`].
     pub(super) fn is_last_of_day(&self, now: UnixMillis) -> bool {
-        let replaced = Day::of(self.replaced);
-        Day::of(self.equal_versions.first_written(self.written)) < replaced
-            && Day::of(now).0 < replaced.0.saturating_add(KEPT_DAYS)
+        self.ends_a_day() && Day::of(now).0 < Day::of(self.replaced).0.saturating_add(KEPT_DAYS)
+    }
+
+    fn ends_a_day(&self) -> bool {
+        Day::of(self.equal_versions.first_written(self.written)) < Day::of(self.replaced)
     }
 
     /// Its place among all that its tenant retains. The lowest is trimmed first.
     pub(super) fn rank(&self, live: &Live) -> UnixMillis {
-        let later = if self.is_good(live) { GOOD_RANK } else { 0 };
+        let later = if self.is_good(live) {
+            GOOD_RANK
+        } else if self.ends_a_day() {
+            LASTING_RANK
+        } else {
+            0
+        };
         UnixMillis(self.replaced.0.saturating_add(later))
     }
 }

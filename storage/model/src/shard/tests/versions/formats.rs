@@ -78,9 +78,12 @@ impl World {
         match (dice[0], home) {
             (0, _) => self.erase(id),
             (1..16, _) => {
-                // With more versions, another budget would take other ones.
-                let budget = if self.keeps_more { 0 } else { dice[4] % 40 };
-                while self.shards[usize::from(dice[5] % 2)].trim(budget.into()) > 0 {}
+                // Another budget would take other things: format 15 keeps more, and deleted sessions for longer.
+                let shard = &mut self.shards[usize::from(dice[5] % 2)];
+                let is_restorable = |id: &SessionId| matches!(shard.record(*id), Some(Record::Tombstone(it)) if it.restorable.is_some());
+                let differs = self.keeps_more || ids().iter().any(is_restorable);
+                let budget = if differs { 0 } else { dice[4] % 40 };
+                while shard.trim(budget.into()) > 0 {}
             }
             (_, None) if self.shards.iter().all(|shard| shard.record(id).is_none()) => {
                 self.outcomes

@@ -190,6 +190,26 @@ fn a_trim_takes_good_versions_after_those_of_other_sessions_until_they_are_no_lo
 }
 
 #[test]
+fn a_trim_takes_the_versions_of_many_saves_before_daily_ones_and_deleted_sessions() {
+    let policy = keeping(Some(5), None);
+    let mut shard = shard();
+    shard.create(session(1), content("d"));
+    shard.delete(session(1));
+    shard.create(SESSION, content("a"));
+    shard.sweep_after(DAY);
+    for _ in 0..10 {
+        shard.now = shard.now.plus(Duration::from_secs(1));
+        shard.rewrite(content("b"), policy);
+    }
+    assert_eq!((shard.trim(2), shard.kept()), (5, vec![1]));
+    assert_written(&shard.undelete(session(1)));
+    shard.now = shard.now.plus(Duration::from_secs(1));
+    shard.delete(session(1));
+    assert_eq!((shard.trim(1), shard.kept()), (1, vec![]));
+    assert_eq!((shard.trim(0), shard.retains()), (1, 0));
+}
+
+#[test]
 fn a_backup_that_cannot_take_all_versions_takes_the_good_one_and_the_newest() {
     let policy = keeping(Some(20), None);
     let large = Content {
