@@ -3,51 +3,18 @@
 import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
-import { PSP, PSPError } from '../js/dist/index.js';
+import { PSPError } from '../js/dist/index.js';
 import { bridge, textOf } from '../js/dist/sharing/answers.js';
-import { Lent, PlaywrightDriver } from '../js/dist/sharing/playwright/driver.js';
+import { Lent } from '../js/dist/sharing/playwright/driver.js';
 import { unshared } from '../js/dist/sharing/playwright/exchanges.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
 import { Step } from '../js/dist/sharing/tokens.js';
-import { SITE, ScriptedDriver, ScriptedSite, storage } from './sharing/scripted.mjs';
-import { startCluster } from './support/cluster.mjs';
+import { SITE, ScriptedDriver, storage } from './sharing/scripted.mjs';
+import { EXPIRED, FIRST, base64, client, loggedIn, psp, refresh, scripted } from './sharing/scripted-logins.mjs';
 
-const { env, stop } = await startCluster(1);
-after(stop);
-const client = (onWarning = () => {}) => new PSP({ endpoint: env.PSP_ENDPOINT, apiKey: env.PSP_API_KEY, onWarning });
-const psp = client();
-const FIRST = randomUUID();
-const EXPIRED = `eyJhbGc.${Buffer.from('{"exp": 60}').toString('base64url')}.signature`;
-/** The scripted driver does the work of `check` and `login`. */
-const scripted = () => true;
 const fail = () => Promise.reject(new Error('mine'));
-const base64 = (text) => Buffer.from(text).toString('base64');
-
-// Each driver of this process passes its calls to the page of the `use` that has begun last.
-let newest;
-for (const method of ['open', 'read', 'restore', 'paused', 'check', 'logIn', 'unload', 'close']) {
-  PlaywrightDriver.prototype[method] = function (...values) {
-    return (this.page ??= newest)[method](...values);
-  };
-}
-Object.defineProperty(PlaywrightDriver.prototype, 'context', { get() { return this.page; } });
-
-async function loggedIn(state = storage({ refresh: FIRST })) {
-  const [name, site] = [randomUUID(), new ScriptedSite()];
-  await psp.save(name, state);
-  const use = (work, { script, by = psp, browser = { newContext: assert.fail }, ...options } = {}) => {
-    newest = new ScriptedDriver(site);
-    Object.assign(newest, script?.(newest));
-    return by.use(name, browser, { sites: [SITE], refresh: '**/refresh', ...options }, work);
-  };
-  const http = (path, method) => fetch(`${env.PSP_ENDPOINT}/api/v2/sessions/@${name}${path}`,
-    { method, headers: { Authorization: `Bearer ${env.PSP_API_KEY}` } });
-  const health = async () => (await (await http('/sites')).json()).sites[SITE].health;
-  return { name, site, use, http, health, stored: async () => JSON.stringify(await psp.load(name)) };
-}
-const refresh = (page) => page.refresh();
 
 test('`check` marks a loaded, a saved and a refreshed login as good, and no state that it has not seen', async () => {
   const { name, use } = await loggedIn();
@@ -482,17 +449,4 @@ test('a hidden token that cannot be recognized warns', async () => {
   const script = (page) => ({ field: 'ticket', token: () => FIRST, store: () => page.set({ log: randomUUID() }) });
   await use(refresh, { script, by: client((it) => warnings.push(it)) });
   assert.match(warnings.join(), /encrypt.*`exclusive`/);
-});
-
-test('what the work sets just after a replayed answer is saved, and the time of the answer is no change', async () => {
-  for (const entries of [{ cart: 'tea' }, { theme: 'dark' }, { ends: '1790000001' }]) {
-    const { use, stored } = await loggedIn(storage({ refresh: FIRST, theme: 'light', ends: '1790000000' }));
-    const warnings = [];
-    const script = (page) => ({ store: (answer) => page.set({ refresh: answer.refresh, ...entries }) });
-    await use(async (page) => {
-      await use(refresh);
-      await page.refresh();
-    }, { script, by: client((warning) => warnings.push(warning)) });
-    assert.deepEqual([(await stored()).includes(Object.values(entries)[0]), warnings], [!entries.ends, []]);
-  }
 });

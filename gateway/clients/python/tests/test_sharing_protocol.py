@@ -1,9 +1,11 @@
 """Orders of events in `use`, `lock` and `refresh`, with a real node and a scripted page in the place of a browser."""
 
 import asyncio
+import base64
 import functools
 import json
 import os
+import re
 import time
 import uuid
 from collections.abc import Awaitable, Callable
@@ -586,7 +588,161 @@ async def test_a_hidden_token_that_cannot_be_recognized_warns(login: Login) -> N
 async def test_what_is_set_just_after_a_replay_is_saved_except_times(login: Login, name: str, value: str) -> None:
     PSP().save(login.name, storage(refresh=FIRST, theme="light", ends="1790000000"), sites=[SITE])
     async with login.use() as page:
-        await login.refresh()
+        async with login.use() as other:
+            if name == "ends":
+                other.on_answer = lambda: other.set(ends="1790000002")
+            await other.refresh()
         page.on_answer = lambda: page.set(**{name: value})
         await page.refresh()
     assert (value in login.stored(), len(login.site.seen)) == (name != "ends", 1)
+
+
+TEA, NO_TEA = "2031-01-01T00:00:00Z", "2030-01-01T00:00:00Z"
+
+
+def in_database(token: str, ends: int, due: str) -> dict[str, Any]:
+    values = [{"id": "due", "due": due}] * (due != NO_TEA) + [{"id": "login", "refresh": token, "ends": ends}]
+    records = [{"value": it} for it in values]
+    stores = [{"name": "all", "keyPath": "id", "autoIncrement": False, "indexes": [], "records": records}]
+    databases = [{"name": "app", "version": 1, "stores": stores}]
+    return {"cookies": [], "origins": [storage()["origins"][0] | {"indexedDB": databases}]}
+
+
+LAYOUTS: dict[str, Callable[[str, int, str], dict[str, Any]]] = {
+    "time": lambda token, ends, due: storage(refresh=token, ends=f"at {ends}", due=due),
+    "json": lambda token, ends, due: storage(app=json.dumps({"refresh": token, "ends": ends, "due": due})),
+    "database": in_database,
+    "hidden": lambda token, ends, due: storage(sealed=base64.b64encode(token.encode()).decode(), due=due),
+}
+"""Pages by where they keep a token, its end, and a value of the work."""
+
+
+@pytest.mark.parametrize("place", LAYOUTS)
+@awaited
+async def test_a_change_just_after_a_replay_is_saved_in_any_place(login: Login, place: str) -> None:
+    layout, now = LAYOUTS[place], int(time.time() * 1000)
+    PSP().save(login.name, layout(FIRST, now - 900_000, NO_TEA), sites=[SITE])
+    async with login.use({"token": FIRST}) as page:
+        async with login.use({"token": FIRST}) as other:
+            other.set = lambda refresh: setattr(other, "state", layout(refresh, now, NO_TEA))
+            await other.refresh()
+        page.set = lambda refresh: setattr(page, "state", layout(refresh, now + 1, TEA))
+        await page.refresh()
+    assert TEA in login.stored()
+
+
+@pytest.mark.parametrize("theirs", ["due", "cart"])
+@awaited
+async def test_a_change_just_after_a_replay_warns_if_another_agent_has_saved_one(login: Login, theirs: str) -> None:
+    PSP().save(login.name, storage(refresh=FIRST, due=NO_TEA), sites=[SITE])
+    with pytest.warns(PSPWarning, match="changes to shop.example were not saved"):
+        async with login.use() as page:
+            async with login.use() as other:
+                other.set(**{theirs: TEA})
+                await other.refresh()
+            page.on_answer = lambda: page.set(due="2032-01-01T00:00:00Z")
+            await page.refresh()
+    assert TEA in login.stored()
+
+
+def note_ends(*pages: Page) -> None:
+    """Makes the pages note another time with each answer."""
+    ends = iter(range(1_790_000_000, 1_790_000_010))
+    for page in pages:
+        page.on_answer = functools.partial(lambda it: it.set(ends=str(next(ends))), page)
+
+
+@pytest.mark.parametrize("is_early", [True, False])
+@awaited
+async def test_changes_before_and_long_after_a_replay_are_saved_beside_times(login: Login, is_early: bool) -> None:
+    async with login.use() as page:
+        async with login.use() as other:
+            note_ends(page, other)
+            await other.refresh()
+        if is_early:
+            page.set(cart="tea")
+        await page.refresh()
+        page.set(cart="tea")
+    assert "tea" in login.stored()
+
+
+@awaited
+async def test_a_repeated_or_overtaken_replay_is_no_change(login: Login) -> None:
+    async with login.use() as page, login.use() as other:
+        note_ends(page, other)
+        await asyncio.gather(other.refresh(), other.refresh())
+
+        async def overtaken() -> Any:
+            del page.read
+            await asyncio.gather(other.refresh(), other.refresh())
+            return page.state
+
+        page.read = overtaken
+        await page.refresh()
+    assert (await login.psp.history(login.name))[0].version == "1.3"
+
+
+@awaited
+async def test_a_tab_that_keeps_a_replayed_token_over_a_restore_does_not_send_it(login: Login) -> None:
+    async with login.use() as page:
+        page.set(cart="tea")
+        async with login.use() as other:
+            other.set(cart="milk")
+            await other.refresh()
+        await page.refresh()
+        page.token = page.entries["refresh"]
+        await login.refresh()
+        PSP().save(login.name, storage(refresh=str(uuid.uuid4())), sites=[SITE])
+        await page.refresh()
+        await page.refresh()
+    assert login.site.seen == [FIRST, page.token]
+
+
+LASTING = {"field": "token", "token": str(uuid.uuid4())}
+WAY_OUT = "hidden `token`.*never changes.*PATCH"
+
+
+async def refresh_lasting(login: Login, *, stores: bool = True, **members: str) -> None:
+    """Refreshes with a hidden `token` that stays valid. The answer's `token` is an access token."""
+    login.site.members = {"refresh": None, "token": str(uuid.uuid4()), **members}
+    async with login.use(LASTING) as page:
+        if stores:
+            page.on_answer = lambda: page.set(access=login.site.members["token"])
+        await page.refresh()
+
+
+@pytest.mark.parametrize("stores", [True, False])
+@awaited
+async def test_a_hidden_token_that_comes_again_after_an_expired_answer_logs_in(login: Login, stores: bool) -> None:
+    with pytest.warns(PSPWarning) as warned:
+        await refresh_lasting(login, stores=stores, id=EXPIRED)
+        async with login.use(LASTING, login=scripted) as page:
+            await page.refresh()
+            await page.refresh()
+    assert page.events == ["paused answer", "reload", "restore"]
+    assert any(re.search(WAY_OUT, str(it.message)) for it in warned)
+    assert (login.site.seen, login.site.logins) == ([LASTING["token"]], 1)
+
+
+@awaited
+async def test_without_login_a_hidden_token_that_comes_again_warns_and_then_fails(login: Login) -> None:
+    await refresh_lasting(login)
+    with pytest.warns(PSPWarning, match=WAY_OUT):
+        assert (await login.refresh(LASTING)).events == ["answer"]
+    later = patch("time.time", return_value=time.time() + 31)
+    with later, pytest.warns(PSPWarning, match=WAY_OUT), pytest.raises(NotLoggedInError, match=WAY_OUT):
+        async with login.use(LASTING) as page:
+            await page.refresh()
+            await page.refresh()
+    assert login.site.seen == [LASTING["token"]]
+
+
+@awaited
+async def test_a_hidden_token_that_does_rotate_needs_no_login_after_an_expired_answer(login: Login) -> None:
+    await refresh_lasting(login, id=EXPIRED)
+    with pytest.warns(PSPWarning, match=WAY_OUT):
+        async with login.use(LASTING) as page:
+            await page.refresh()
+            page.token = login.site.members["token"]
+            await page.refresh()
+    assert login.site.seen == [LASTING["token"], page.token]

@@ -21,7 +21,7 @@ const TRANSFER = /^(content-(encoding|length|md5|digest)|transfer-encoding|conne
 
 /** A header of a stored answer, with the hash of the token that the answer has replaced. No page gets it. */
 export const SPENT_HEADER = 'psp-spent';
-const STRING_OR_NUMBER = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
+export const STRING_OR_NUMBER = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
 
 /** An answer as it is replayed. */
 export function portable(answer: SiteAnswer): SiteAnswer {

@@ -50,8 +50,17 @@ export function spentAt(stored: StoredAnswer[], request: SiteRequest): number | 
   return answer && answer.generation - 1;
 }
 
+/** Whether only the length of a plain `token` in these answers says that they have replaced a request's token. */
+export function isSpentByGuess(missed: StoredAnswer[], request: SiteRequest): boolean {
+  return spentAt(missed, request) !== undefined && newestTokens(missed).length === 0;
+}
+
+function newestTokens(answers: SiteAnswer[]): string[] {
+  const issued = answers.map((answer) => issuedTokens({ ...answer, headers: answer.headers ?? [] }));
+  return issued.findLast((tokens) => tokens.length > 0) ?? [];
+}
+
 /** Whether a joined answer has the last token that its parts have issued. A later `null` can hide that one. */
 export function hasNewestToken(joined: SiteAnswer, parts: SiteAnswer[]): boolean {
-  const issued = parts.map((part) => issuedTokens({ ...part, headers: part.headers ?? [] }));
-  return (issued.findLast((tokens) => tokens.length > 0) ?? []).every((token) => issuedTokens(joined).includes(token));
+  return newestTokens(parts).every((token) => issuedTokens(joined).includes(token));
 }

@@ -10,6 +10,9 @@ export const REASONS = {
   end: 'its cookies and tokens have expired',
   interrupted: 'a refresh ended without a stored answer, so its token may be spent',
   unsaved: 'the stored login lacks the newest answer to a refresh, so its token is spent',
+  repeated: 'a page repeats a hidden `token` that a refresh may have spent, so it cannot be sent. ' +
+    'If that token never changes, omit `refresh`, and clear the stored pattern ' +
+    'by PATCH /api/v2/sessions/{id}/sites with `"refresh": []`',
   unanswered: 'the site did not answer the refresh request, so its token may be spent',
   refused: (status: number) => `the site answered the refresh request with status ${status}`,
   loginFailed: '`check` returned false after `login`, so nothing was saved',

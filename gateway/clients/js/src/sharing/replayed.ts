@@ -1,38 +1,102 @@
-// Tells what a replayed answer has changed in a state from what the work has changed meanwhile. It has no I/O.
+// After a replay, compares the context with the state that another agent has saved for that answer. It has no I/O.
 
-import type { Cookie, StorageState } from '../types.js';
+import type { StorageState } from '../types.js';
+import { STRING_OR_NUMBER } from './answers.js';
+import { contentOf } from './states.js';
 
 /** Shorter values of an answer, such as `true`, occur by chance. */
 const MIN_VALUE_LENGTH = 8;
-/** A Unix time or a date. Pages note the end of a token beside it. */
-const TIME = /\d{10}|\d{4}-\d\d-\d\dT/;
+const MAX_DEPTH = 24;
+/** A Unix time in seconds or milliseconds, or a date. Pages note the end of a token beside it. */
+const TIME = /(\d{13}|\d{10}(?:\.\d+)?|\d{4}-\d\d-\d\dT[\d:.]+)/;
+const CLOCK_SKEW_MS = 60_000;
 
-interface Entry {
+interface Database {
   name: string;
-  value: string;
+  stores?: { name: string; keyPath?: string; records?: { key?: unknown; value?: Record<string, unknown> }[] }[];
 }
 
-/**
- * `state` without the entries that were set since `before` and do not come from the answer. Another agent saves the
- * answer's entries, but not those. If the answer cannot be read in the state, all changes count as its own.
- */
-export function resultOfAnswer(before: StorageState, state: StorageState, answered: Set<string>): StorageState {
-  const values = [...answered].filter(({ length }) => length >= MIN_VALUE_LENGTH);
-  const hasAnswer = ({ value }: Entry) => values.some((it) => value.includes(it));
-  if (![...state.cookies, ...state.origins.flatMap((it) => it.localStorage)].some(hasAnswer)) return state;
+/** The states of a site's group around a replay. */
+export interface Replayed {
+  /** What the context has last loaded or saved. */
+  baseline: StorageState;
+  /** The baseline before any page of the context got the answer. */
+  prior: StorageState;
+  /** The context just before and just after the replay. */
+  before: StorageState;
+  ours: StorageState;
+  /** What is stored. */
+  theirs: StorageState;
+  /** The age of the answer. */
+  ageMs: number;
+  /** The values of the answer, if `theirs` has those of a later one. */
+  outdated: Set<string>;
+}
 
-  const undo = <T extends Entry>(entries: T[], earlier: T[], keyOf: (entry: T) => string): T[] => {
-    const byKey = new Map(earlier.map((it) => [keyOf(it), it]));
-    return entries.flatMap((entry) => {
-      const old = byKey.get(keyOf(entry));
-      if (hasAnswer(entry) || old?.value === entry.value) return [entry];
-      return old ? [TIME.test(old.value) ? entry : old] : [];
-    });
+function parsed(value: unknown): unknown {
+  if (typeof value !== 'string' || !/^[[{]/.test(value)) return value;
+  try {
+    // JavaScript rounds large numbers.
+    return JSON.parse(value.replace(STRING_OR_NUMBER, (literal) => (literal[0] === '"' ? literal : `"${literal}"`)));
+  } catch {
+    return value;
+  }
+}
+
+/** The values of a state by their places, down to the members of JSON and of records. */
+function leavesOf({ cookies, origins }: StorageState): Map<string, string> {
+  const leaves = new Map<string, string>();
+  const add = (path: unknown[], value: unknown) => {
+    const inner = parsed(value);
+    const members = typeof inner === 'object' && path.length < MAX_DEPTH ? Object.entries(inner ?? {}) : [];
+    for (const [name, member] of members) add([...path, name], member);
+    if (members.length > 0) return;
+    leaves.set(JSON.stringify(path), typeof inner === 'string' ? inner : JSON.stringify(inner));
   };
-  const addressOf = ({ name, domain, path }: Cookie) => JSON.stringify([name, domain, path]);
-  const origins = state.origins.map((it) => {
-    const earlier = before.origins.find(({ origin }) => origin === it.origin)?.localStorage ?? [];
-    return { ...it, localStorage: undo(it.localStorage, earlier, ({ name }) => name) };
+  const entries = contentOf({ cookies, origins: origins.map((it) => ({ ...it, indexedDB: [] })) });
+  for (const [place, value] of entries) add([place], value);
+  for (const { origin, indexedDB } of origins) {
+    for (const { stores = [], ...database } of (indexedDB ?? []) as Database[]) {
+      add([origin, database.name], database);
+      for (const { records = [], ...store } of stores) {
+        const path = [origin, [database.name, store.name]];
+        add(path, store);
+        for (const [index, record] of records.entries()) {
+          add([...path, [record.key ?? record.value?.[store.keyPath ?? ''] ?? { index }]], record);
+        }
+      }
+    }
+  }
+  return leaves;
+}
+
+function millisecondsOf(time: string): number {
+  if (time.includes('T')) return Date.parse(`${time}Z`);
+  return Number(time) * (/^\d{13}/.test(time) ? 1 : 1000);
+}
+
+/** Whether two texts differ only in times, and these by at most `spanMs`. */
+function isShifted(one: string, other: string, spanMs: number): boolean {
+  const [ones, others] = [one.split(TIME), other.split(TIME)];
+  return ones.length === others.length && ones.every((piece, index) => {
+    const match = others[index] ?? '';
+    return piece === match || (index % 2 === 1 && Math.abs(millisecondsOf(piece) - millisecondsOf(match)) <= spanMs);
   });
-  return { ...state, cookies: undo(state.cookies, before.cookies, addressOf), origins };
+}
+
+/** Whether the context and the stored state each have a change that the other lacks, apart from the answer's. */
+export function divergence(replayed: Replayed): { isOursAhead: boolean; isTheirsAhead: boolean } {
+  const [baseline, prior, before] = [leavesOf(replayed.baseline), leavesOf(replayed.prior), leavesOf(replayed.before)];
+  const [ours, theirs] = [leavesOf(replayed.ours), leavesOf(replayed.theirs)];
+  const isFromAnswer = (place: string) => {
+    const [our, their] = [ours.get(place), theirs.get(place)];
+    if (our === undefined || their === undefined) return false;
+    if (our === before.get(place) || their === prior.get(place)) return false;
+    const isOutdated = our.length >= MIN_VALUE_LENGTH && replayed.outdated.has(our);
+    return isOutdated || isShifted(our, their, Math.max(replayed.ageMs, 0) + CLOCK_SKEW_MS);
+  };
+  const places = [...ours.keys(), ...theirs.keys()]
+    .filter((it) => ours.get(it) !== theirs.get(it) && !isFromAnswer(it));
+  const isAhead = (leaves: Map<string, string>) => places.some((it) => leaves.get(it) !== baseline.get(it));
+  return { isOursAhead: isAhead(ours), isTheirsAhead: isAhead(theirs) };
 }

@@ -6,14 +6,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { PSPError, hasCode } from '../errors.js';
 import type { StorageState } from '../types.js';
 import { type SiteAnswer, bridge, portable } from './answers.js';
-import { hasHiddenSpent, hasNewestToken, spentAt, stamped } from './chain.js';
+import { hasHiddenSpent, hasNewestToken, isSpentByGuess, spentAt, stamped } from './chain.js';
 import type { HeldRequest } from './driver.js';
 import type { Logins, Parts } from './logins.js';
 import { matches } from './patterns.js';
 import { ADVICE, REASONS, notLoggedIn, redacted } from './reasons.js';
-import { resultOfAnswer } from './replayed.js';
+import { divergence } from './replayed.js';
 import { hostOf, isSame } from './states.js';
-import { NO_GENERATION, Step, hasExpired, replacedTokens, spendsNothing } from './tokens.js';
+import { NO_GENERATION, Step, dateOf, hasExpired, replacedTokens, spendsNothing } from './tokens.js';
 import { containUnshared } from './unshared.js';
 
 /** How long a page may take to store an answer. After that, other agents go on with the stored answer. */
@@ -46,6 +46,8 @@ interface Replay {
   answer: SiteAnswer;
   to: number;
   isExpired: boolean;
+  /** Whether the request's token may have stayed valid. Then the page has no other one to send. */
+  isGuess: boolean;
 }
 
 type Plan =
@@ -60,6 +62,10 @@ export class Rotations {
   readonly unshown = new Map<string, { step: Step; to: number }>();
   readonly #parts: Parts;
   readonly #logins: Logins;
+  /** The baseline of each site before a page first got its newest answer. */
+  readonly #priors = new Map<string, StorageState>();
+  /** The generation of each site's expired answer that was replayed for a token that is spent by a guess. */
+  readonly #tried = new Map<string, number>();
   /** The times of the last repairs. */
   #repairs: number[] = [];
 
@@ -173,9 +179,14 @@ export class Rotations {
     const missed = answers.filter((it) => it.generation > generation);
     const answer = bridge(missed, request.url, { from: generation, to });
     // A page that refreshes only once would log out with an expired token. After a restore, its own request goes out.
-    const isExpired = !refresh.isMisjudged && missed.slice(-1).some((it) => hasExpired(it, Date.now()));
-    if (answer && hasNewestToken(answer, missed) && request.accepts(answer) && !(isExpired && savedGeneration === to)) {
-      return { kind: 'replay', answer, to, isExpired };
+    const isGuess = isSpentByGuess(missed, request);
+    const isExpired = (isGuess || !refresh.isMisjudged) && missed.slice(-1).some((it) => hasExpired(it, Date.now()));
+    if (isExpired && savedGeneration === to && !refresh.isMisjudged) return { kind: 'restore' };
+    const isTried = isGuess && this.#tried.get(site) === to;
+    if (isTried || (isGuess && refresh.isMisjudged)) refresh.warning = `At ${site}, ${REASONS.repeated}.`;
+    if (isTried) return { kind: 'login', reason: REASONS.repeated };
+    if (answer && hasNewestToken(answer, missed) && request.accepts(answer)) {
+      return { kind: 'replay', answer, to, isExpired, isGuess };
     }
     return savedGeneration > generation ? { kind: 'restore' } : { kind: 'login', reason: REASONS.unsaved };
   }
@@ -240,24 +251,37 @@ export class Rotations {
     }
   }
 
-  async #replay(refresh: Refresh, { answer, to, isExpired }: Replay): Promise<void> {
+  async #replay(refresh: Refresh, { answer, to, isExpired, isGuess }: Replay): Promise<void> {
     const { copy, driver } = this.#parts;
     const { site } = refresh;
     const before = await this.#read(site);
     copy.replayed.add(site);
+    if (isExpired && isGuess) this.#tried.set(site, to);
     let state: StorageState | undefined;
     const deliver = async () => {
       state = await this.#deliver(refresh, answer, to, before);
-      if (state && isExpired) await refresh.request.reload();
+      if (isExpired && (state || isGuess)) await refresh.request.reload();
     };
     // Only a page can turn an answer into a state. It must not try an expired token meanwhile, and log out.
     await (isExpired ? driver.paused(deliver) : deliver());
     if (!state) return;
-    if (isSame(before, copy.part(copy.baseline, site))) {
-      const { answered } = new Step(refresh.request, answer, before);
-      copy.rebase(copy.groupOf(site), resultOfAnswer(before, state, answered));
-    }
     await this.#saveIfMissing(site, state);
+    await this.#rebase(refresh, answer, before, state);
+  }
+
+  /** Leaves to the last save only what the stored state lacks. If both have changes of their own, that save warns. */
+  async #rebase({ request, site }: Refresh, answer: SiteAnswer, before: StorageState, ours: StorageState) {
+    const { copy } = this.#parts;
+    const baseline = copy.part(copy.baseline, site);
+    if (isSame(ours, baseline)) return;
+    const { state, version, sites } = await copy.load();
+    const [theirs, prior, nowMs] = [copy.part(state, site), this.#priors.get(site) ?? baseline, Date.now()];
+    const isOvertaken = sites.status(site).savedGeneration > copy.generation(site);
+    const outdated = isOvertaken ? new Step(request, answer, before).answered : new Set<string>();
+    const ageMs = nowMs - (dateOf(answer) ?? nowMs);
+    const { isOursAhead, isTheirsAhead } = divergence({ baseline, prior, before, ours, theirs, ageMs, outdated });
+    if (!isTheirsAhead && !isOvertaken) copy.rebase(copy.groupOf(site), isOursAhead ? theirs : ours, version);
+    else if (!isOursAhead) copy.rebase(copy.groupOf(site), ours);
   }
 
   /** Gives the page an answer. Returns the state of the site's group once it shows the answer, or else nothing. */
@@ -266,7 +290,10 @@ export class Rotations {
     const { request, site, generation: from } = refresh;
     const [step, history] = [new Step(request, answer, before), copy.history(site)];
     history.record(step, { from, to });
-    if (copy.generation(site) < to) this.unshown.set(site, { step, to });
+    if (copy.generation(site) < to) {
+      this.unshown.set(site, { step, to });
+      this.#priors.set(site, copy.part(copy.baseline, site));
+    }
     this.#repairs = [];
     await request.answer(answer, refresh.isOwnSite);
     const start = performance.now();

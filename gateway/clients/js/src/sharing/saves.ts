@@ -61,10 +61,8 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
         kept.push(...group);
         continue;
       }
-      // After a replay, the baseline is a state that another agent has saved.
-      const merged = isSame(theirs, earlier) ? stored.version : copy.base(site);
       // Any change by an exclusive agent may be a rotation. A save without a base raises the generation.
-      const base = settings.isExclusive ? undefined : merged;
+      const base = settings.isExclusive ? undefined : copy.base(site);
       byBase.set(base, [...(byBase.get(base) ?? []), ...group]);
     }
     for (const [base, sites] of byBase) {

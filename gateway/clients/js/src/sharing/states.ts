@@ -57,7 +57,7 @@ function sortedMembers(_: string, value: unknown): unknown {
 }
 
 /** The values of a state by their places. A browser drops expired cookies, so they do not count. */
-function contentOf(state: StorageState): Map<string, string> {
+export function contentOf(state: StorageState): Map<string, string> {
   const live = state.cookies.filter(({ expires }) => !(expires >= 0 && expires * 1000 < Date.now()));
   const content = new Map(live.map((cookie) => [cookieKey(cookie), cookie.value]));
   for (const { origin, localStorage = [], indexedDB } of state.origins) {

@@ -6,7 +6,7 @@
 import { members } from '../errors.js';
 import type { StorageState } from '../types.js';
 import { type SiteAnswer, textOf } from './answers.js';
-import { isEmpty, newValues } from './states.js';
+import { EMPTY_STATE, isEmpty, newValues } from './states.js';
 
 const REFRESH_NAME = /refresh[_.-]?(token)?$|^rt$/i;
 const SECRET_NAME = /(token|refresh|access|session|auth|authorization|sid|jwt)$|^[ar]t$/i;
@@ -145,16 +145,25 @@ function jwtEnd(value: string): number {
   return Number(members(Buffer.from(claims, 'base64url').toString()).exp ?? NaN) * 1000;
 }
 
+function headerOf(answer: SiteAnswer, wanted: string): string[] {
+  return valuesOf(answer.headers.filter(({ name }) => name.toLowerCase() === wanted));
+}
+
+/** When the site has sent an answer, if it says so. */
+export function dateOf(answer: SiteAnswer): number | undefined {
+  const dateMs = Date.parse(headerOf(answer, 'date')[0] ?? '');
+  return Number.isNaN(dateMs) ? undefined : dateMs;
+}
+
 /** Whether a token of an answer has expired: by a JWT's `exp`, `expires_in`, a cookie's `Max-Age`, or else its age. */
 export function hasExpired(answer: SiteAnswer, nowMs: number): boolean {
-  const header = (wanted: string) => valuesOf(answer.headers.filter(({ name }) => name.toLowerCase() === wanted));
-  const lines = header('set-cookie').filter((line) => pairFields([cookiePair(line)]).some(isSecret));
+  const lines = headerOf(answer, 'set-cookie').filter((line) => pairFields([cookiePair(line)]).some(isSecret));
   const fields = [...bodyFields(textOf(answer)), ...pairFields(lines.map(cookiePair))];
   const lifetimes = [
     ...valuesOf(fields.filter(({ name }) => /^expires_?in$/i.test(name))),
     ...lines.map((line) => /;\s*max-age=(\d+)/i.exec(line)?.[1]),
   ].map(Number).filter((seconds) => seconds > 0);
-  const issued = Date.parse(header('date')[0] ?? '');
+  const issued = dateOf(answer) ?? NaN;
   const ends = [...valuesOf(fields).map(jwtEnd), ...lifetimes.map((seconds) => issued + seconds * 1000)];
   return ends.every(Number.isNaN) ? issued + ASSUMED_LIFE_MS <= nowMs : ends.some((end) => end <= nowMs);
 }
@@ -295,6 +304,8 @@ export const NO_GENERATION = -1;
 export class TokenHistory {
   readonly #spent = new Map<string, number>();
   readonly #issued = new Map<string, number>();
+  /** The state after the last answer or restore. It may not be saved. */
+  #latest = EMPTY_STATE;
 
   /** Notes an answer that leads from one generation to another. A cookie can return to an earlier value. */
   record(step: Step, gap: { from: number; to: number }): void {
@@ -312,11 +323,12 @@ export class TokenHistory {
     const stored = storedValues(state);
     const tokens = stateFields(earlier).filter((field) => isRefreshToken(field) || this.#issued.has(field.value));
     this.spend(valuesOf(tokens).filter((value) => !stored.has(value)), generation);
+    this.#latest = state;
   }
 
   /** A tab can keep a token over a restore, in sessionStorage. */
   restore(earlier: StorageState, state: StorageState): void {
-    this.spendDropped(earlier, state, NO_GENERATION);
+    for (const dropped of [this.#latest, earlier]) this.spendDropped(dropped, state, NO_GENERATION);
     this.#issued.clear();
     for (const value of storedValues(state)) this.#spent.delete(value);
   }

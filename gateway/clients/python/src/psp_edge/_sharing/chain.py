@@ -6,7 +6,7 @@ from email.utils import formatdate
 from typing import Any
 
 from .._types import State
-from .answers import SPENT_HEADER, SiteAnswer
+from .answers import SPENT_HEADER, SiteAnswer, from_json
 from .tokens import SiteRequest, has_values, issued_tokens, replaced_tokens, sent_tokens
 
 _HIDDEN = "hidden "
@@ -53,6 +53,11 @@ def spent_at(stored: list[dict[str, Any]], request: SiteRequest) -> int | None:
     """The generation of a request whose token a stored answer has replaced."""
     header = {"name": SPENT_HEADER, "value": _hash_of(sent_tokens(request))}
     return next((it["generation"] - 1 for it in stored if header in it.get("headers", [])), None)
+
+
+def is_spent_by_guess(missed: list[dict[str, Any]], request: SiteRequest) -> bool:
+    """Whether only the length of a plain `token` in these answers says that they have replaced a request's token."""
+    return spent_at(missed, request) is not None and not any(issued_tokens(from_json(it)) for it in missed)
 
 
 def has_newest_token(joined: SiteAnswer, parts: list[SiteAnswer]) -> bool:

@@ -13,6 +13,11 @@ class Reason:
     END = "its cookies and tokens have expired"
     INTERRUPTED = "a refresh ended without a stored answer, so its token may be spent"
     UNSAVED = "the stored login lacks the newest answer to a refresh, so its token is spent"
+    REPEATED = (
+        "a page repeats a hidden `token` that a refresh may have spent, so it cannot be sent. "
+        "If that token never changes, omit `refresh`, and clear the stored pattern "
+        'by PATCH /api/v2/sessions/{id}/sites with `"refresh": []`'
+    )
     UNANSWERED = "the site did not answer the refresh request, so its token may be spent"
     REFUSED = "the site answered the refresh request with status {status}"
     LOGIN_FAILED = "`check` returned false after `login`, so nothing was saved"

@@ -1,49 +1,109 @@
-"""Tells what a replayed answer has changed in a state from what the work has changed meanwhile. It has no I/O."""
+"""After a replay, compares the context with the state that another agent has saved for that answer. It has no I/O."""
 
+import json
+import math
 import re
-from typing import Any
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from typing import Any, NamedTuple
 
 from .._types import State
+from .states import content_of
 
 _MIN_VALUE_LENGTH = 8
 """Shorter values of an answer, such as `true`, occur by chance."""
-_TIME = re.compile(r"\d{10}|\d{4}-\d\d-\d\dT")
-"""A Unix time or a date. Pages note the end of a token beside it."""
+_MAX_DEPTH = 24
+_TIME = re.compile(r"(\d{13}|\d{10}(?:\.\d+)?|\d{4}-\d\d-\d\dT[\d:.]+)")
+"""A Unix time in seconds or milliseconds, or a date. Pages note the end of a token beside it."""
+_CLOCK_SKEW = 60.0
 
-_Entry = dict[str, Any]
-
-
-def _key_of(entry: _Entry) -> tuple[Any, ...]:
-    return entry["name"], entry.get("domain"), entry.get("path")
+_Place = tuple[object, ...]
 
 
-def result_of_answer(before: State, state: State, answered: set[str]) -> State:
-    """`state` without the entries that were set since `before` and do not come from the answer.
+@dataclass(frozen=True, repr=False)
+class Replayed:
+    """The states of a site's group around a replay."""
 
-    Another agent saves the answer's entries, but not those. If the answer cannot be read in the state, all changes
-    count as its own.
-    """
-    values = [it for it in answered if len(it) >= _MIN_VALUE_LENGTH]
+    baseline: State
+    """What the context has last loaded or saved."""
+    prior: State
+    """The baseline before any page of the context got the answer."""
+    before: State
+    """The context just before the replay."""
+    ours: State
+    """The context just after the replay."""
+    theirs: State
+    """What is stored."""
+    age: float
+    """The age of the answer."""
+    outdated: set[str]
+    """The values of the answer, if `theirs` has those of a later one."""
 
-    def has_answer(entry: _Entry) -> bool:
-        return any(it in entry["value"] for it in values)
 
-    def undo(entries: list[_Entry], earlier: list[_Entry]) -> list[_Entry]:
-        by_key = {_key_of(it): it for it in earlier}
-        result: list[_Entry] = []
-        for entry in entries:
-            old = by_key.get(_key_of(entry))
-            if has_answer(entry) or (old and (old["value"] == entry["value"] or _TIME.search(old["value"]))):
-                result.append(entry)
-            elif old:
-                result.append(old)
-        return result
+class Divergence(NamedTuple):
+    is_ours_ahead: bool
+    is_theirs_ahead: bool
 
-    stored = [entry for it in state["origins"] for entry in it["localStorage"]]
-    if not any(map(has_answer, state["cookies"] + stored)):
-        return state
-    earlier = {it["origin"]: it["localStorage"] for it in before["origins"]}
-    origins = [
-        it | {"localStorage": undo(it["localStorage"], earlier.get(it["origin"], []))} for it in state["origins"]
-    ]
-    return state | {"cookies": undo(state["cookies"], before["cookies"]), "origins": origins}
+
+def _leaves_of(state: State) -> dict[_Place, str]:
+    """The values of a state by their places, down to the members of JSON and of records."""
+    leaves: dict[_Place, str] = {}
+
+    def add(path: _Place, value: Any) -> None:
+        if isinstance(value, str) and value.startswith(("[", "{")):
+            with suppress(ValueError, RecursionError):
+                value = json.loads(value)
+        if value and isinstance(value, dict | list) and len(path) < _MAX_DEPTH:
+            for name, member in value.items() if isinstance(value, dict) else enumerate(value):
+                add((*path, name), member)
+        else:
+            leaves[path] = value if isinstance(value, str) else json.dumps(value)
+
+    for place, value in content_of(state | {"origins": [it | {"indexedDB": []} for it in state["origins"]]}).items():
+        add((place,), value)
+    for origin in state["origins"]:
+        for database in origin.get("indexedDB") or []:
+            add((origin["origin"], database.get("name")), database | {"stores": []})
+            for store in database.get("stores", []):
+                path = (origin["origin"], (database.get("name"), store.get("name")))
+                add(path, store | {"records": []})
+                for index, record in enumerate(store.get("records", [])):
+                    members = record["value"] if isinstance(record.get("value"), dict) else {}
+                    key = record.get("key", members.get(store.get("keyPath"), {"index": index}))
+                    add((*path, (json.dumps(key),)), record)
+    return leaves
+
+
+def _seconds_of(time: str) -> float:
+    if "T" not in time:
+        return float(time) / (1000 if re.match(r"\d{13}", time) else 1)
+    try:
+        return datetime.fromisoformat(time.partition(".")[0]).replace(tzinfo=timezone.utc).timestamp()
+    except ValueError:
+        return math.nan
+
+
+def _is_shifted(one: str, other: str, span: float) -> bool:
+    """Whether two texts differ only in times, and these by at most `span`."""
+    ones, others = _TIME.split(one), _TIME.split(other)
+    return ones[::2] == others[::2] and all(
+        time == match or abs(_seconds_of(time) - _seconds_of(match)) <= span
+        for time, match in zip(ones[1::2], others[1::2], strict=True)
+    )
+
+
+def divergence(replayed: Replayed) -> Divergence:
+    """Whether the context and the stored state each have a change that the other lacks, apart from the answer's."""
+    baseline, prior, before = map(_leaves_of, [replayed.baseline, replayed.prior, replayed.before])
+    ours, theirs = _leaves_of(replayed.ours), _leaves_of(replayed.theirs)
+
+    def is_from_answer(place: _Place) -> bool:
+        our, their = ours.get(place), theirs.get(place)
+        if our is None or their is None or our == before.get(place) or their == prior.get(place):
+            return False
+        is_outdated = len(our) >= _MIN_VALUE_LENGTH and our in replayed.outdated
+        return is_outdated or _is_shifted(our, their, max(replayed.age, 0) + _CLOCK_SKEW)
+
+    places = [it for it in ours | theirs if ours.get(it) != theirs.get(it) and not is_from_answer(it)]
+    return Divergence(*(any(side.get(it) != baseline.get(it) for it in places) for side in (ours, theirs)))

@@ -11,14 +11,14 @@ from typing import Literal
 from .._errors import PSPError
 from .._types import State
 from .answers import SiteAnswer, bridge, from_json
-from .chain import has_hidden_spent, has_newest_token, spent_at, stamped
+from .chain import has_hidden_spent, has_newest_token, is_spent_by_guess, spent_at, stamped
 from .driver import HeldRequest
 from .logins import Logins, Parts
 from .patterns import matches
 from .reasons import Advice, Reason, not_logged_in, redacted
-from .replayed import result_of_answer
+from .replayed import Replayed, divergence
 from .states import host_of
-from .tokens import NO_GENERATION, Step, has_expired, replaced_tokens, spends_nothing
+from .tokens import NO_GENERATION, Step, date_of, has_expired, replaced_tokens, spends_nothing
 from .unshared import contain_unshared
 
 _STORE_TIMEOUT = 5.0
@@ -55,6 +55,8 @@ class _Replay:
     answer: SiteAnswer
     to: int
     is_expired: bool
+    is_guess: bool
+    """Whether the request's token may have stayed valid. Then the page has no other one to send."""
 
 
 @dataclass(frozen=True)
@@ -80,6 +82,10 @@ class Rotations:
         self._parts = parts
         self._api, self._lock, self._copy = parts.api, parts.lock, parts.copy
         self._driver, self._settings, self._logins = parts.driver, parts.settings, logins
+        self._priors: dict[str, State] = {}
+        """The baseline of each site before a page first got its newest answer."""
+        self._tried: dict[str, int] = {}
+        """The generation of each site's expired answer that was replayed for a token that is spent by a guess."""
         self._repairs: list[float] = []
         """The times of the last repairs."""
 
@@ -190,13 +196,20 @@ class Rotations:
             if has_hidden_spent(stored, request.content):
                 return _Login(Reason.UNSAVED)
             return _Login(Reason.INTERRUPTED) if refresh.is_sent else "send"
-        missed = [from_json(it) for it in stored if it["generation"] > generation]
+        later = [it for it in stored if it["generation"] > generation]
+        missed, is_guess = list(map(from_json, later)), is_spent_by_guess(later, request.content)
         answer = bridge(stored, request.content.url, after=generation, to=status.generation)
-        is_saved = status.saved_generation == status.generation
         # A page that refreshes only once would log out with an expired token. After a restore, its own request leaves.
-        is_expired = not refresh.is_misjudged and any(has_expired(it, time.time()) for it in missed[-1:])
-        if answer and has_newest_token(answer, missed) and request.accepts(answer) and not (is_expired and is_saved):
-            return _Replay(answer, status.generation, is_expired)
+        is_expired = (is_guess or not refresh.is_misjudged) and any(has_expired(it, time.time()) for it in missed[-1:])
+        if is_expired and status.saved_generation == status.generation and not refresh.is_misjudged:
+            return "restore"
+        is_tried = is_guess and self._tried.get(site) == status.generation
+        if is_tried or (is_guess and refresh.is_misjudged):
+            refresh.warning = f"At {site}, {Reason.REPEATED}."
+        if is_tried:
+            return _Login(Reason.REPEATED)
+        if answer and has_newest_token(answer, missed) and request.accepts(answer):
+            return _Replay(answer, status.generation, is_expired, is_guess)
         return "restore" if status.saved_generation > generation else _Login(Reason.UNSAVED)
 
     async def _send(self, refresh: _Refresh, token: str) -> _Plan:
@@ -260,17 +273,40 @@ class Rotations:
         copy, site = self._copy, refresh.site
         before = await self._read(site)
         copy.replayed.add(site)
+        if replay.is_expired and replay.is_guess:
+            self._tried[site] = replay.to
         # Only a page can turn an answer into a state. It must not try an expired token meanwhile, and log out.
         async with self._driver.paused() if replay.is_expired else nullcontext():
             state = await self._deliver(refresh, replay.answer, replay.to, before)
-            if state and replay.is_expired:
+            if replay.is_expired and (state or replay.is_guess):
                 await refresh.request.reload()
         if not state:
             return
-        if copy.is_unchanged(before, site):
-            answered = Step(refresh.request.content, replay.answer, before).answered
-            copy.rebase(copy.group_of(site), result_of_answer(before, state, answered))
         await self._save_if_missing(site, state)
+        await self._rebase(refresh, replay.answer, before, state)
+
+    async def _rebase(self, refresh: _Refresh, answer: SiteAnswer, before: State, ours: State) -> None:
+        """Leaves to the last save only what the stored state lacks. If both have their own changes, that save warns."""
+        copy, site = self._copy, refresh.site
+        if copy.is_unchanged(ours, site):
+            return
+        baseline, stored, now = copy.part(copy.baseline, site), await copy.load(), time.time()
+        theirs = copy.part(stored.state, site)
+        is_overtaken = stored.sites.status(site).saved_generation > copy.generation(site)
+        replayed = Replayed(
+            baseline=baseline,
+            prior=self._priors.get(site, baseline),
+            before=before,
+            ours=ours,
+            theirs=theirs,
+            age=now - (date_of(answer) or now),
+            outdated=Step(refresh.request.content, answer, before).answered if is_overtaken else set(),
+        )
+        is_ours_ahead, is_theirs_ahead = divergence(replayed)
+        if not is_theirs_ahead and not is_overtaken:
+            copy.rebase(copy.group_of(site), theirs if is_ours_ahead else ours, stored.version)
+        elif not is_ours_ahead:
+            copy.rebase(copy.group_of(site), ours)
 
     async def _deliver(self, refresh: _Refresh, answer: SiteAnswer, to: int, before: State) -> State | None:
         """Gives the page an answer. Returns the state of the site's group once it shows the answer, or else None."""
@@ -279,6 +315,7 @@ class Rotations:
         history.record(step, after=refresh.generation, to=to)
         if copy.generation(site) < to:
             self.unshown[site] = _Unshown(step, to)
+            self._priors[site] = copy.part(copy.baseline, site)
         self._repairs.clear()
         await request.answer(answer, refresh.is_own_site)
         start, pause = time.monotonic(), _FIRST_POLL

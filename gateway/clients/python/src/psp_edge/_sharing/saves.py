@@ -67,10 +67,8 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
             if is_unsafe or copy.is_behind(site) or copy.is_blocked(site):
                 kept += group
                 continue
-            # After a replay, the baseline is a state that another agent has saved.
-            merged = stored.version if copy.is_unchanged(stored.state, site) else copy.base(site)
             # Any change by an exclusive agent may be a rotation. A save without a base raises the generation.
-            by_base.setdefault(None if settings.is_exclusive else merged, []).extend(group)
+            by_base.setdefault(None if settings.is_exclusive else copy.base(site), []).extend(group)
         new_group = settings.group if is_first and len(settings.group) > 1 else []
         for base, sites in by_base.items():
             saved = await api.save(

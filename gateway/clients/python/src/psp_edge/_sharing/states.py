@@ -68,7 +68,7 @@ def _cookie_key(cookie: dict[str, Any]) -> tuple[str, ...]:
     return (_owner_of(cookie), cookie.get("domain", ""), cookie.get("path", "/"), cookie["name"])
 
 
-def _content_of(state: State) -> dict[tuple[str, ...], str]:
+def content_of(state: State) -> dict[tuple[str, ...], str]:
     """The values of a state by their places. A browser drops expired cookies, so they do not count."""
     now = time.time()
     content = {_cookie_key(it): it["value"] for it in state["cookies"] if not 0 <= (it.get("expires") or -1) < now}
@@ -81,22 +81,22 @@ def _content_of(state: State) -> dict[tuple[str, ...], str]:
 
 
 def is_empty(state: State) -> bool:
-    return not _content_of(state)
+    return not content_of(state)
 
 
 def is_same(one: State, other: State) -> bool:
     """Whether two states have the same names and values."""
-    return _content_of(one) == _content_of(other)
+    return content_of(one) == content_of(other)
 
 
 def new_values(state: State, earlier: State) -> set[str]:
     """The values of the entries that `earlier` lacks, or has with another value."""
-    return {value for _place, value in _content_of(state).items() - _content_of(earlier).items()}
+    return {value for _place, value in content_of(state).items() - content_of(earlier).items()}
 
 
 def supersedes(state: State, earlier: State) -> bool:
     """Whether `state` has a value in each place in which `earlier` has one."""
-    return _content_of(earlier).keys() <= _content_of(state).keys()
+    return content_of(earlier).keys() <= content_of(state).keys()
 
 
 def is_prolonged(state: State, earlier: State) -> bool:

@@ -16,7 +16,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from .._types import State
 from .answers import SiteAnswer
-from .states import is_empty, new_values
+from .states import empty_state, is_empty, new_values
 
 _REFRESH_NAME = re.compile(r"refresh[_.-]?(token)?$|^rt$", re.IGNORECASE)
 _SECRET_NAME = re.compile(r"(token|refresh|access|session|auth|authorization|sid|jwt)$|^[ar]t$", re.IGNORECASE)
@@ -171,6 +171,14 @@ def has_refresh_token(state: State) -> bool:
     return any(it.is_refresh_token for it in _state_fields(state))
 
 
+def date_of(answer: SiteAnswer) -> float | None:
+    """When the site has sent an answer, if it says so."""
+    with suppress(ValueError, OverflowError):
+        if date := parsedate_tz(dict(answer.headers).get("date", "")):
+            return mktime_tz(date)
+    return None
+
+
 def has_expired(answer: SiteAnswer, now: float) -> bool:
     """Whether a token of an answer has expired: by a JWT's `exp`, `expires_in`, `Max-Age`, or else its age."""
     lines = [line for name, line in answer.headers if name == "set-cookie"]
@@ -178,19 +186,18 @@ def has_expired(answer: SiteAnswer, now: float) -> bool:
     fields = _body_fields(answer.body.decode(errors="replace")) + _pair_fields(map(_cookie_pair, lines))
     lifetimes = [it.value for it in fields if re.fullmatch(r"(?i)expires_?in", it.name)]
     lifetimes += [age for line in lines for age in re.findall(r"(?i);\s*max-age=(\d+)", line)]
-    issued = parsedate_tz(dict(answer.headers).get("date", ""))
+    issued = date_of(answer)
     ends = []
     for lifetime in lifetimes:
         with suppress(ValueError, OverflowError):
-            if issued and float(lifetime) > 0:
-                ends.append(mktime_tz(issued) + float(lifetime))
+            if issued is not None and float(lifetime) > 0:
+                ends.append(issued + float(lifetime))
     for field in fields:
         with suppress(ValueError, TypeError, KeyError, OverflowError):
             if jwt := re.match(r"eyJ[\w-]*\.([\w-]+)\.", field.value):
                 ends.append(float(json.loads(base64.urlsafe_b64decode(jwt[1] + "=="))["exp"]))
-    if issued and not ends:
-        with suppress(ValueError, OverflowError):
-            ends.append(mktime_tz(issued) + _ASSUMED_LIFE)
+    if issued is not None and not ends:
+        ends.append(issued + _ASSUMED_LIFE)
     return any(end <= now for end in ends)
 
 
@@ -323,6 +330,8 @@ class TokenHistory:
     def __init__(self) -> None:
         self._spent: dict[str, int] = {}
         self._issued: dict[str, int] = {}
+        self._latest = empty_state()
+        """The state after the last answer or restore. It may not be saved."""
 
     def record(self, step: Step, *, after: int, to: int) -> None:
         """Notes an answer that leads from one generation to another. A cookie can return to an earlier value."""
@@ -338,10 +347,12 @@ class TokenHistory:
         """Notes the tokens that have left the storage. Another tab may still have one in its memory."""
         tokens = _values(it for it in _state_fields(earlier) if it.is_refresh_token or it.value in self._issued)
         self.spend(tokens - _stored_values(state), generation)
+        self._latest = state
 
     def restore(self, earlier: State, state: State) -> None:
         """A tab can keep a token over a restore, in sessionStorage."""
-        self.spend_dropped(earlier, state, NO_GENERATION)
+        for dropped in (self._latest, earlier):
+            self.spend_dropped(dropped, state, NO_GENERATION)
         self._issued.clear()
         for value in _stored_values(state):
             self._spent.pop(value, None)

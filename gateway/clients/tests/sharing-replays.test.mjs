@@ -1,0 +1,155 @@
+// What follows a replayed answer, with a real node and a scripted page in the place of a browser.
+
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { test } from 'node:test';
+import { storage } from './sharing/scripted.mjs';
+import { EXPIRED, FIRST, base64, client, loggedIn, psp, refresh, scripted } from './sharing/scripted-logins.mjs';
+
+/** A page that sets these entries together with its new token. */
+const storing = (entries) =>
+  ({ script: (page) => ({ store: (answer) => page.set({ refresh: answer.refresh, ...entries }) }) });
+
+test('what the work sets just after a replayed answer is saved, and the time of the answer is no change', async () => {
+  for (const entries of [{ cart: 'tea' }, { theme: 'dark' }, { ends: '1790000001' }]) {
+    const { use, stored } = await loggedIn(storage({ refresh: FIRST, theme: 'light', ends: '1790000000' }));
+    const warnings = [];
+    const script = (page) => ({ store: (answer) => page.set({ refresh: answer.refresh, ...entries }) });
+    await use(async (page) => {
+      await use(refresh, storing(entries.ends && { ends: '1790000002' }));
+      await page.refresh();
+    }, { script, by: client((warning) => warnings.push(warning)) });
+    assert.deepEqual([(await stored()).includes(Object.values(entries)[0]), warnings], [!entries.ends, []]);
+  }
+});
+
+/** One page stores a refresh as `theirs` does, and another its replay as `ours` does. Returns the result. */
+async function replayed(first, theirs, ours, work = refresh) {
+  const [{ use, stored }, warnings] = [await loggedIn(first), []];
+  const script = (stateOf) => (page) => ({ token: () => FIRST, store: (it) => (page.state = stateOf(it.refresh)) });
+  await use(async (page) => {
+    await use(refresh, { script: script(theirs) });
+    await work(page, use);
+  }, { script: script(ours), by: client((warning) => warnings.push(warning)) });
+  return { stored: await stored(), warnings: warnings.join() };
+}
+
+const database = (...values) => {
+  const records = values.map((value) => ({ value }));
+  const stores = [{ name: 'all', keyPath: 'id', autoIncrement: false, indexes: [], records }];
+  return { cookies: [], origins: [{ ...storage({}).origins[0], indexedDB: [{ name: 'app', version: 1, stores }] }] };
+};
+const TEA = '2031-01-01T00:00:00Z';
+const NO_TEA = '2030-01-01T00:00:00Z';
+/** Pages by where they keep a token, its end, and a value of the work. */
+const LAYOUTS = {
+  'a time': (refresh, ends, due) => storage({ refresh, ends: `at ${ends}`, due }),
+  'the entry of the token': (refresh, ends, due) => storage({ app: JSON.stringify({ refresh, ends, due }) }),
+  'a database': (refresh, ends, due) =>
+    database(...(due === NO_TEA ? [] : [{ id: 'due', due }]), { id: 'login', refresh, ends }),
+  'an entry beside a hidden token': (refresh, ends, due) => storage({ sealed: base64(refresh), ends: `${ends}`, due }),
+};
+
+for (const [place, layout] of Object.entries(LAYOUTS)) {
+  test(`a change of ${place} just after a replayed answer is saved`, async () => {
+    const now = Date.now();
+    const { stored, warnings } = await replayed(layout(FIRST, now - 900_000, NO_TEA),
+      (token) => layout(token, now, NO_TEA), (token) => layout(token, now + 1, TEA));
+    assert.deepEqual([stored.includes(TEA), warnings], [true, '']);
+  });
+}
+
+test('a change just after a replayed answer warns if another agent has saved one, which stays', async () => {
+  const pairs = [[{ due: TEA }, { due: '2032-01-01T00:00:00Z' }], [{ cart: TEA }, { due: 'soon' }]];
+  for (const [theirs, ours] of pairs) {
+    const page = (entries) => (refresh) => storage({ refresh, due: NO_TEA, ...entries });
+    const { stored, warnings } = await replayed(page({})(FIRST), page(theirs), page(ours));
+    assert.ok(stored.includes(TEA));
+    assert.match(warnings, /changes to shop.example were not saved/);
+  }
+});
+
+test('changes before and long after a replayed answer are saved, although each page notes its own time', async () => {
+  const page = (ends, entries) => (refresh) => storage({ refresh, ends, ...entries });
+  const early = (it) => (it.set({ cart: 'tea' }), it.refresh());
+  const late = (it) => it.refresh().then(() => it.set({ cart: 'tea' }));
+  for (const [work, entries] of [[early, { cart: 'tea' }], [late, {}]]) {
+    const { stored, warnings } =
+      await replayed(page('1790000000')(FIRST), page('1790000900'), page('1790000901', entries), work);
+    assert.deepEqual([stored.includes('tea'), warnings], [true, '']);
+  }
+});
+
+test('a replay is no change if the context has the answer already, or the next one overtakes it', async () => {
+  const [{ name, use }, warnings] = [await loggedIn(), []];
+  let ends = 1_790_000_000;
+  const script = (page) => ({ store: (answer) => page.set({ refresh: answer.refresh, ends: `${ends++}` }) });
+  const options = { script, by: client((warning) => warnings.push(warning)) };
+  await use((page) => Promise.all([page.refresh(), page.refresh()]), options);
+  await use(async (page) => {
+    await use(refresh, options);
+    page.read = async () => {
+      delete page.read;
+      await use(refresh, options);
+      return page.state;
+    };
+    await page.refresh();
+  }, options);
+  assert.deepEqual([(await psp.history(name))[0].version, warnings], ['1.4', []]);
+});
+
+test('a tab that keeps a replayed token over a restore does not send it', async () => {
+  const { name, site, use } = await loggedIn();
+  await use(async (page) => {
+    page.set({ cart: 'tea' });
+    await use(refresh, storing({ cart: 'milk' }));
+    await page.refresh();
+    const { refresh: token } = page.entries;
+    await use(refresh);
+    await psp.save(name, storage({ refresh: randomUUID() }));
+    page.token = () => token;
+    await page.refresh();
+    await page.refresh();
+    assert.deepEqual(site.seen, [FIRST, token]);
+  });
+});
+
+/** A login whose hidden `token` stays valid, after one refresh. The answer's `token` is an access token. */
+async function withLastingToken(members, store = (page, token) => page.set({ access: token })) {
+  const [login, warnings] = [await loggedIn(storage({ sealed: base64(FIRST) })), []];
+  login.site.members = { refresh: undefined, token: randomUUID(), ...members };
+  const script = (page) => ({ field: 'token', token: () => FIRST, store: ({ token }) => store(page, token) });
+  await login.use(refresh, { script });
+  return { ...login, warnings, options: { script, by: client((warning) => warnings.push(warning)) } };
+}
+const twice = (page) => page.refresh().then(() => page.refresh()).then(() => page.events);
+const WAY_OUT = /hidden `token`.*never changes.*PATCH/;
+
+test('a hidden `token` that comes again after an expired answer leads to a new login', async () => {
+  for (const store of [undefined, () => {}]) {
+    const { site, use, options, warnings } = await withLastingToken({ id: EXPIRED }, store);
+    assert.deepEqual(await use(twice, { ...options, login: scripted }), ['paused answer', 'reload', 'restore']);
+    assert.deepEqual([site.seen, site.logins], [[FIRST], 1]);
+    assert.match(warnings.join(), WAY_OUT);
+  }
+});
+
+test('without `login`, a hidden `token` that comes again warns, and fails once its answer has expired', async (t) => {
+  const { site, use, options, warnings } = await withLastingToken({});
+  assert.deepEqual(await use(twice, options), ['answer', 'answer']);
+  assert.match(warnings.join(), WAY_OUT);
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 31_000 });
+  await assert.rejects(use(twice, options), { code: 'needs_login', message: WAY_OUT });
+  assert.deepEqual(site.seen, [FIRST]);
+});
+
+test('a hidden `token` that does rotate needs no login after an expired answer', async () => {
+  const { site, use, options } = await withLastingToken({ id: EXPIRED });
+  const { token } = site.members;
+  await use(async (page) => {
+    await page.refresh();
+    page.token = () => token;
+    await page.refresh();
+  }, options);
+  assert.deepEqual(site.seen, [FIRST, token]);
+});
