@@ -60,7 +60,8 @@ for (const [place, layout] of Object.entries(LAYOUTS)) {
 }
 
 test('a change just after a replayed answer warns if another agent has saved one, which stays', async () => {
-  const pairs = [[{ due: TEA }, { due: '2032-01-01T00:00:00Z' }], [{ cart: TEA }, { due: 'soon' }]];
+  const pairs = [[{ due: TEA }, { due: '2032-01-01T00:00:00Z' }], [{ cart: TEA }, { due: 'soon' }],
+    [{ cart: TEA, order: '4000000001' }, { cart: TEA, order: '4000000002' }]];
   for (const [theirs, ours] of pairs) {
     const page = (entries) => (refresh) => storage({ refresh, due: NO_TEA, ...entries });
     const { stored, warnings } = await replayed(page({})(FIRST), page(theirs), page(ours));
@@ -96,6 +97,74 @@ test('a replay is no change if the context has the answer already, or the next o
     await page.refresh();
   }, options);
   assert.deepEqual([(await psp.history(name))[0].version, warnings], ['1.4', []]);
+});
+
+test('an overtaken replay is no change, however the page writes its token and its time', async () => {
+  let ends = Date.now();
+  const encoded = (access) => encodeURIComponent(JSON.stringify({ access, ends: new Date(ends += 1000) }));
+  for (const form of [JSON.stringify, (access) => `Bearer ${access}`, encoded]) {
+    const [{ use }, warnings] = [await loggedIn(), []];
+    const script = (page) => ({ store: (answer) => page.set({ refresh: answer.refresh, app: form(answer.refresh) }) });
+    await use(async (page) => {
+      await use(refresh, { script });
+      page.read = async () => {
+        delete page.read;
+        await use(refresh, { script });
+        return page.state;
+      };
+      await page.refresh();
+    }, { script, by: client((warning) => warnings.push(warning)) });
+    assert.deepEqual(warnings, []);
+  }
+});
+
+/** Runs `change` and a restore twice, in the work or else in the first `check`. Returns the warnings. */
+async function restoredAfter(change, { isInCheck = false } = {}) {
+  const fresh = () => storage({ refresh: randomUUID(), theme: 'light', ends: '1790000000' });
+  const [{ name, use }, warnings] = [await loggedIn(fresh()), []];
+  const work = async (page) => {
+    for (let count = 0; count < 2; count++) {
+      await change(page, use);
+      await psp.save(name, fresh());
+      await page.refresh();
+      assert.equal(page.events.at(-1), 'restore');
+    }
+    return (page.isLoggedIn = () => true)();
+  };
+  const options = isInCheck ? { check: scripted, script: (page) => ({ isLoggedIn: () => work(page) }) } : {};
+  await use(isInCheck ? () => {} : work, { ...options, by: client((warning) => warnings.push(warning)) });
+  return warnings;
+}
+
+test('a restore warns once of the changes that the work loses', async () => {
+  const removeTheme = (page) => (page.state = storage({ refresh: page.entries.refresh }));
+  for (const change of [(page) => page.set({ cart: 'tea' }), (page) => page.set({ tel: '4155550123' }), removeTheme]) {
+    const warnings = await restoredAfter(change);
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /unsaved changes to shop.example are lost.*restored/);
+  }
+});
+
+test('a restore does not warn of tokens, times, a logout, or changes before the work', async () => {
+  const noise = (page) => page.set({ csrfToken: randomUUID(), ends: '1790000900', seen: TEA });
+  for (const change of [() => {}, noise, (page) => ((page.token = () => FIRST), (page.state = storage({})))]) {
+    assert.deepEqual(await restoredAfter(change), []);
+  }
+  assert.deepEqual(await restoredAfter((page) => page.set({ cart: 'tea' }), { isInCheck: true }), []);
+});
+
+test('a restore does not warn of a replayed answer that the page has encrypted', async () => {
+  const [{ name, use }, warnings] = [await loggedIn(storage({ sealed: base64(FIRST) })), []];
+  const script = (page) =>
+    ({ token: () => FIRST, store: (it) => page.set({ sealed: base64(randomUUID() + it.refresh) }) });
+  await use(async (page) => {
+    await use(refresh, { script });
+    await page.refresh();
+    await psp.save(name, storage({ sealed: base64(randomUUID()) }));
+    await page.refresh();
+    assert.equal(page.events.at(-1), 'restore');
+  }, { script, by: client((warning) => warnings.push(warning)) });
+  assert.deepEqual(warnings, []);
 });
 
 test('a tab that keeps a replayed token over a restore does not send it', async () => {

@@ -13,9 +13,10 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from types import SimpleNamespace
 from typing import Any, NoReturn
 from unittest.mock import patch
+from urllib.parse import quote
 
 import pytest
-from scripted import SITE, Page, Site, storage
+from scripted import SITE, Page, Request, Site, storage
 from shop import until
 from test_sharing import ask, cluster  # noqa: F401 (a fixture)
 
@@ -483,8 +484,9 @@ async def test_an_exclusive_agent_follows_its_own_save_while_it_serves_a_request
         await asyncio.to_thread(until, lambda: "second" in login.stored())
         await login.psp.load(login.name)
 
-    preflight = SimpleNamespace(content=SiteRequest(f"https://{SITE}", "OPTIONS", {}, ""), pass_on=pass_on)
     async with login.use(exclusive=True) as page:
+        preflight = Request(page, SITE)
+        vars(preflight).update(content=SiteRequest(f"https://{SITE}", "OPTIONS", {}, ""), pass_on=pass_on)
         page.set(refresh="second")
         await asyncio.gather(page.agent.handle(preflight), login.psp.save(login.name, page.state))
         page.set(refresh="third")
@@ -645,6 +647,16 @@ async def test_a_change_just_after_a_replay_warns_if_another_agent_has_saved_one
     assert TEA in login.stored()
 
 
+@awaited
+async def test_two_close_numbers_after_a_replay_are_no_times(login: Login) -> None:
+    with pytest.warns(PSPWarning, match="changes to shop.example were not saved"):
+        async with login.use() as page, login.use() as other:
+            other.set(order="4000000001")
+            await other.refresh()
+            page.on_answer = lambda: page.set(order="4000000002")
+            await page.refresh()
+
+
 def note_ends(*pages: Page) -> None:
     """Makes the pages note another time with each answer."""
     ends = iter(range(1_790_000_000, 1_790_000_010))
@@ -682,6 +694,89 @@ async def test_a_repeated_or_overtaken_replay_is_no_change(login: Login) -> None
     assert (await login.psp.history(login.name))[0].version == "1.3"
 
 
+FORMS: dict[str, Callable[[str, int], str]] = {
+    "quoted": lambda token, _second: json.dumps(token),
+    "bearer": lambda token, _second: f"Bearer {token}",
+    "encoded": lambda token, second: quote(json.dumps({"access": token, "ends": f"2031-01-01T00:00:0{second}Z"})),
+}
+
+
+@pytest.mark.parametrize("form", FORMS)
+@awaited
+async def test_an_overtaken_replay_is_no_change_in_any_form(login: Login, form: str) -> None:
+    seconds = iter(range(10))
+
+    def store(page: Page, refresh: str) -> None:
+        page.state = storage(refresh=refresh, app=FORMS[form](refresh, next(seconds)))
+
+    async with login.use() as page, login.use() as other:
+        page.set, other.set = functools.partial(store, page), functools.partial(store, other)
+        await other.refresh()
+
+        async def overtaken() -> Any:
+            del page.read
+            await other.refresh()
+            return page.state
+
+        page.read = overtaken
+        await page.refresh()
+
+
+def save_new_login(login: Login) -> None:
+    PSP().save(login.name, storage(refresh=str(uuid.uuid4()), theme="light", ends="1790000000"), sites=[SITE])
+
+
+async def restore_after(login: Login, page: Page, change: Callable[[Page], object]) -> None:
+    change(page)
+    save_new_login(login)
+    await page.refresh()
+    assert page.events[-1] == "restore"
+
+
+CHANGES: dict[str, Callable[[Page], object]] = {
+    "entry": lambda page: page.set(cart="tea"),
+    "number": lambda page: page.set(tel="4155550123"),
+    "removal": lambda page: setattr(page, "state", storage(refresh=page.entries["refresh"])),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+@awaited
+async def test_a_restore_warns_once_of_the_changes_that_the_work_loses(login: Login, change: str) -> None:
+    save_new_login(login)
+    with pytest.warns(PSPWarning, match="unsaved changes to shop.example are lost.*restored") as warned:
+        async with login.use() as page:
+            for _ in range(2):
+                await restore_after(login, page, CHANGES[change])
+    assert len(warned) == 1
+
+
+@awaited
+async def test_a_restore_does_not_warn_of_tokens_times_a_logout_or_changes_before_the_work(login: Login) -> None:
+    async def check(page: Page) -> bool:
+        page.is_logged_in = None
+        await restore_after(login, page, CHANGES["entry"])
+        return True
+
+    async with login.use({"is_logged_in": check}, check=scripted) as page:
+        await restore_after(login, page, lambda _page: None)
+        await restore_after(login, page, lambda it: it.set(csrfToken=str(uuid.uuid4()), ends="1790000900", seen=TEA))
+        await restore_after(login, page, lambda it: vars(it).update(token=FIRST, state=storage()))
+
+
+@awaited
+async def test_a_restore_does_not_warn_of_a_replayed_answer_that_the_page_has_encrypted(login: Login) -> None:
+    def store(page: Page, refresh: str) -> None:
+        page.state = storage(sealed=base64.b64encode(os.urandom(8) + refresh.encode()).decode())
+
+    PSP().save(login.name, storage(sealed=base64.b64encode(FIRST.encode()).decode()), sites=[SITE])
+    async with login.use({"token": FIRST}) as page, login.use({"token": FIRST}) as other:
+        page.set, other.set = functools.partial(store, page), functools.partial(store, other)
+        await other.refresh()
+        await page.refresh()
+        await restore_after(login, page, lambda _page: None)
+
+
 @awaited
 async def test_a_tab_that_keeps_a_replayed_token_over_a_restore_does_not_send_it(login: Login) -> None:
     async with login.use() as page:
@@ -693,7 +788,8 @@ async def test_a_tab_that_keeps_a_replayed_token_over_a_restore_does_not_send_it
         page.token = page.entries["refresh"]
         await login.refresh()
         PSP().save(login.name, storage(refresh=str(uuid.uuid4())), sites=[SITE])
-        await page.refresh()
+        with pytest.warns(PSPWarning, match="unsaved changes to shop.example are lost"):
+            await page.refresh()
         await page.refresh()
     assert login.site.seen == [FIRST, page.token]
 

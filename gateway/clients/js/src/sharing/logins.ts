@@ -39,6 +39,8 @@ export class Logins {
   count = 0;
   /** Whether the user's `login` is running. */
   isRunning = false;
+  /** Whether the user's `check` is running. */
+  isChecking = false;
   readonly #parts: Parts;
   #namedHost?: string;
   #guessedSite?: string;
@@ -98,7 +100,10 @@ export class Logins {
     const { copy, driver, settings } = this.#parts;
     if (!settings.hasCheck) return undefined;
     const start = performance.now();
-    const { isLoggedIn, host, url } = await driver.check(this.#guessPage(copy.baseline));
+    this.isChecking = true;
+    const { isLoggedIn, host, url } = await driver.check(this.#guessPage(copy.baseline)).finally(() => {
+      this.isChecking = false;
+    });
     this.#namedHost ??= host;
     const seconds = Math.round((performance.now() - start) / 1000);
     return isLoggedIn ? undefined : `${REASONS.check} for ${seconds} s ${checkedAt(url)}`;

@@ -1,14 +1,15 @@
-// After a replay, compares the context with the state that another agent has saved for that answer. It has no I/O.
+// Tells the work's changes from those of a refresh, after a replay and before a restore. It has no I/O.
 
 import type { StorageState } from '../types.js';
 import { STRING_OR_NUMBER } from './answers.js';
 import { contentOf } from './states.js';
+import { bare, losesLogin, tokensOf } from './tokens.js';
 
 /** Shorter values of an answer, such as `true`, occur by chance. */
 const MIN_VALUE_LENGTH = 8;
 const MAX_DEPTH = 24;
 /** A Unix time in seconds or milliseconds, or a date. Pages note the end of a token beside it. */
-const TIME = /(\d{13}|\d{10}(?:\.\d+)?|\d{4}-\d\d-\d\dT[\d:.]+)/;
+const TIME = /((?<!\d)[12]\d{9}(?:\d{3})?(?:\.\d+)?(?!\d)|\d{4}-\d\d-\d\dT[\d:.]+)Z?/g;
 const CLOCK_SKEW_MS = 60_000;
 
 interface Database {
@@ -34,12 +35,14 @@ export interface Replayed {
 }
 
 function parsed(value: unknown): unknown {
-  if (typeof value !== 'string' || !/^[[{]/.test(value)) return value;
+  if (typeof value !== 'string') return value;
+  const text = bare(value);
+  if (!/^["[{]/.test(text)) return text;
   try {
     // JavaScript rounds large numbers.
-    return JSON.parse(value.replace(STRING_OR_NUMBER, (literal) => (literal[0] === '"' ? literal : `"${literal}"`)));
+    return parsed(JSON.parse(text.replace(STRING_OR_NUMBER, (it) => (it[0] === '"' ? it : `"${it}"`))));
   } catch {
-    return value;
+    return text;
   }
 }
 
@@ -99,4 +102,17 @@ export function divergence(replayed: Replayed): { isOursAhead: boolean; isTheirs
     .filter((it) => ours.get(it) !== theirs.get(it) && !isFromAnswer(it));
   const isAhead = (leaves: Map<string, string>) => places.some((it) => leaves.get(it) !== baseline.get(it));
   return { isOursAhead: isAhead(ours), isTheirsAhead: isAhead(theirs) };
+}
+
+/** Whether a restore of `theirs` drops a change. Tokens, times, a logout and the `answered` values do not count. */
+export function dropsChanges(states: Pick<Replayed, 'baseline' | 'ours' | 'theirs'>, answered: string[]): boolean {
+  const [baseline, ours, theirs] = [leavesOf(states.baseline), leavesOf(states.ours), leavesOf(states.theirs)];
+  const long = answered.filter(({ length }) => length >= MIN_VALUE_LENGTH);
+  const ignored = new Set([...long, ...tokensOf(states.baseline), ...tokensOf(states.ours)]);
+  const places = [...ours.keys(), ...(losesLogin(states.baseline, states.ours) ? [] : baseline.keys())];
+  return places.some((place) => {
+    const [our = '', old = ''] = [ours.get(place), baseline.get(place)];
+    const isChanged = our.replace(TIME, '') !== old.replace(TIME, '');
+    return isChanged && ours.get(place) !== theirs.get(place) && !ignored.has(our || old);
+  });
 }

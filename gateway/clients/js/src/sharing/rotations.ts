@@ -11,8 +11,8 @@ import type { HeldRequest } from './driver.js';
 import type { Logins, Parts } from './logins.js';
 import { matches } from './patterns.js';
 import { ADVICE, REASONS, notLoggedIn, redacted } from './reasons.js';
-import { divergence } from './replayed.js';
-import { hostOf, isSame } from './states.js';
+import { divergence, dropsChanges } from './replayed.js';
+import { hostOf, isSame, partOf } from './states.js';
 import { NO_GENERATION, Step, dateOf, hasExpired, replacedTokens, spendsNothing } from './tokens.js';
 import { containUnshared } from './unshared.js';
 
@@ -64,6 +64,8 @@ export class Rotations {
   readonly #logins: Logins;
   /** The baseline of each site before a page first got its newest answer. */
   readonly #priors = new Map<string, StorageState>();
+  /** The values of the last answer that each site's pages have got. */
+  readonly #answered = new Map<string, string[]>();
   /** The generation of each site's expired answer that was replayed for a token that is spent by a guess. */
   readonly #tried = new Map<string, number>();
   /** The times of the last repairs. */
@@ -294,6 +296,7 @@ export class Rotations {
       this.unshown.set(site, { step, to });
       this.#priors.set(site, copy.part(copy.baseline, site));
     }
+    this.#answered.set(site, [...step.answered]);
     this.#repairs = [];
     await request.answer(answer, refresh.isOwnSite);
     const start = performance.now();
@@ -304,6 +307,7 @@ export class Rotations {
       if (step.isShownBy(state, elapsed, request.isAlive()) && !history.hasSpent(state)) {
         history.spendDropped(before, state, from);
         history.spend(step.droppedBy(state), from);
+        this.#answered.set(site, step.valuesIn(state));
         request.advance(site, to);
         copy.generations.set(site, to);
         copy.doubtful.delete(site);
@@ -353,15 +357,33 @@ export class Rotations {
   }
 
   async #restore(site: string): Promise<void> {
-    const { copy, driver } = this.#parts;
+    const { api, copy, driver } = this.#parts;
     const snapshot = await this.#logins.load();
     if (snapshot.version === copy.base(site)) this.#countRepair(site, REASONS.notRestored);
     // A new login may have replaced sites that are in no group with this one.
     const replaced = (this.#logins.wanted ?? snapshot.sites.names).filter((it) =>
       snapshot.sites.status(it).savedGeneration > copy.generation(it));
     const sites = copy.sites.withGroups([site, ...replaced]);
+    const lost = await this.#withOwnChanges(sites, snapshot.state);
     await driver.restore(snapshot.state, copy.within(sites), () => copy.restored(snapshot, sites));
     for (const member of sites) this.unshown.delete(member);
+    for (const member of lost) {
+      api.warn(`The work's unsaved changes to ${member} are lost: a page needed a newer login, so the stored cookies ` +
+        `and storage were restored. Repeat the changes. ${ADVICE.takeTurns}`);
+    }
+  }
+
+  /** The sites of which the work has changes that it would save, and that `stored` lacks. */
+  async #withOwnChanges(sites: string[], stored: StorageState): Promise<string[]> {
+    const { copy, driver } = this.#parts;
+    // A `check` before the end of the work precedes the work.
+    if (this.#logins.isChecking && !this.isEnding) return [];
+    const [state, answered] = [await driver.read(), [...this.#answered.values()].flat()];
+    return sites.filter((site) => {
+      const part = (whole: StorageState) => partOf(whole, copy.within([site]));
+      const states = { baseline: part(copy.baseline), ours: part(state), theirs: part(stored) };
+      return (this.#logins.wanted?.includes(site) ?? true) && dropsChanges(states, answered);
+    });
   }
 
   #countRepair(site: string, reason: string): void {

@@ -41,12 +41,17 @@ function decoded(text: string): string {
   }
 }
 
+/** A value without the encoding and the prefix that a page may add. */
+export function bare(text: string): string {
+  return decoded(text).trim().replace(/^Bearer /i, '');
+}
+
 /** The strings and numbers in a value, also in JSON that a string holds. */
 function leaves(name: string, value: unknown, depth = 0): Field[] {
   if (depth > MAX_DEPTH || value === null) return [];
   if (typeof value === 'object') return Object.entries(value).flatMap(([key, it]) => leaves(key, it, depth + 1));
   if (typeof value !== 'string' && typeof value !== 'number') return [];
-  const text = decoded(String(value)).trim().replace(/^Bearer /i, '');
+  const text = bare(String(value));
   try {
     if (/^["[{]/.test(text)) return leaves(name, JSON.parse(text), depth + 1);
   } catch {
@@ -138,6 +143,11 @@ export function issuedTokens(answer: SiteAnswer): string[] {
 
 export function hasRefreshToken(state: StorageState): boolean {
   return stateFields(state).some(isRefreshToken);
+}
+
+/** The values of a state that are named like tokens. */
+export function tokensOf(state: StorageState): string[] {
+  return valuesOf(stateFields(state).filter((it) => isRefreshToken(it) || (isSecret(it) && SECRET_NAME.test(it.name))));
 }
 
 function jwtEnd(value: string): number {
@@ -277,6 +287,13 @@ export class Step {
   /** Whether the answer has a new token that cannot be read in a state. */
   isHiddenIn(state: StorageState): boolean {
     return this.#hasSuccessor && !this.#expected.some((value) => hasValues(state, [value]));
+  }
+
+  /** The values that the answer has put into a state. If its token is hidden, any new secret may be that one. */
+  valuesIn(state: StorageState): string[] {
+    const old = storedValues(this.#before);
+    const secrets = this.isHiddenIn(state) ? stateFields(state).filter(isSecret) : [];
+    return [...this.answered, ...valuesOf(secrets).filter((value) => !old.has(value))];
   }
 
   /** Whether a state has a new entry that is long enough to be the new token, encrypted. */

@@ -59,6 +59,8 @@ class Logins:
         """How often this agent has logged in."""
         self.is_running = False
         """Whether the user's `login` is running."""
+        self.is_checking = False
+        """Whether the user's `check` is running."""
         self._api, self._copy, self._driver, self._settings = parts.api, parts.copy, parts.driver, parts.settings
         self._named_host = parts.settings.host or next(iter(parts.settings.sites), None)
         self._guessed_site: str | None = None
@@ -112,7 +114,11 @@ class Logins:
         if not self._settings.has_check:
             return None
         start = time.monotonic()
-        checked = await self._driver.check(self._guess_page(self._copy.baseline))
+        self.is_checking = True
+        try:
+            checked = await self._driver.check(self._guess_page(self._copy.baseline))
+        finally:
+            self.is_checking = False
         self._named_host = self._named_host or checked.host
         seconds = round(time.monotonic() - start)
         return None if checked.is_logged_in else f"{Reason.CHECK} for {seconds} s {checked_at(checked.url)}"

@@ -1,4 +1,4 @@
-"""After a replay, compares the context with the state that another agent has saved for that answer. It has no I/O."""
+"""Tells the work's changes from those of a refresh, after a replay and before a restore. It has no I/O."""
 
 import json
 import math
@@ -10,11 +10,12 @@ from typing import Any, NamedTuple
 
 from .._types import State
 from .states import content_of
+from .tokens import bare, loses_login, tokens_of
 
 _MIN_VALUE_LENGTH = 8
 """Shorter values of an answer, such as `true`, occur by chance."""
 _MAX_DEPTH = 24
-_TIME = re.compile(r"(\d{13}|\d{10}(?:\.\d+)?|\d{4}-\d\d-\d\dT[\d:.]+)")
+_TIME = re.compile(r"((?<!\d)[12]\d{9}(?:\d{3})?(?:\.\d+)?(?!\d)|\d{4}-\d\d-\d\dT[\d:.]+)Z?")
 """A Unix time in seconds or milliseconds, or a date. Pages note the end of a token beside it."""
 _CLOCK_SKEW = 60.0
 
@@ -46,14 +47,22 @@ class Divergence(NamedTuple):
     is_theirs_ahead: bool
 
 
+def _parsed(value: object) -> object:
+    if not isinstance(value, str):
+        return value
+    text = bare(value)
+    if text.startswith(('"', "[", "{")):
+        with suppress(ValueError, RecursionError):
+            return _parsed(json.loads(text))
+    return text
+
+
 def _leaves_of(state: State) -> dict[_Place, str]:
     """The values of a state by their places, down to the members of JSON and of records."""
     leaves: dict[_Place, str] = {}
 
     def add(path: _Place, value: Any) -> None:
-        if isinstance(value, str) and value.startswith(("[", "{")):
-            with suppress(ValueError, RecursionError):
-                value = json.loads(value)
+        value = _parsed(value)
         if value and isinstance(value, dict | list) and len(path) < _MAX_DEPTH:
             for name, member in value.items() if isinstance(value, dict) else enumerate(value):
                 add((*path, name), member)
@@ -107,3 +116,16 @@ def divergence(replayed: Replayed) -> Divergence:
 
     places = [it for it in ours | theirs if ours.get(it) != theirs.get(it) and not is_from_answer(it)]
     return Divergence(*(any(side.get(it) != baseline.get(it) for it in places) for side in (ours, theirs)))
+
+
+def drops_changes(*, baseline: State, ours: State, theirs: State, answered: set[str]) -> bool:
+    """Whether a restore of `theirs` drops a change. Tokens, times, a logout and the `answered` values do not count."""
+    earlier, present, stored = map(_leaves_of, [baseline, ours, theirs])
+    ignored = {it for it in answered if len(it) >= _MIN_VALUE_LENGTH} | tokens_of(baseline) | tokens_of(ours)
+
+    def is_dropped(place: _Place) -> bool:
+        our, old = present.get(place, ""), earlier.get(place, "")
+        is_changed = _TIME.sub("", our) != _TIME.sub("", old)
+        return is_changed and present.get(place) != stored.get(place) and (our or old) not in ignored
+
+    return any(map(is_dropped, present if loses_login(baseline, ours) else present | earlier))

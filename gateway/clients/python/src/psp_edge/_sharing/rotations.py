@@ -16,8 +16,8 @@ from .driver import HeldRequest
 from .logins import Logins, Parts
 from .patterns import matches
 from .reasons import Advice, Reason, not_logged_in, redacted
-from .replayed import Replayed, divergence
-from .states import host_of
+from .replayed import Replayed, divergence, drops_changes
+from .states import host_of, part_of
 from .tokens import NO_GENERATION, Step, date_of, has_expired, replaced_tokens, spends_nothing
 from .unshared import contain_unshared
 
@@ -84,6 +84,8 @@ class Rotations:
         self._driver, self._settings, self._logins = parts.driver, parts.settings, logins
         self._priors: dict[str, State] = {}
         """The baseline of each site before a page first got its newest answer."""
+        self._answered: dict[str, set[str]] = {}
+        """The values of the last answer that each site's pages have got."""
         self._tried: dict[str, int] = {}
         """The generation of each site's expired answer that was replayed for a token that is spent by a guess."""
         self._repairs: list[float] = []
@@ -316,6 +318,7 @@ class Rotations:
         if copy.generation(site) < to:
             self.unshown[site] = _Unshown(step, to)
             self._priors[site] = copy.part(copy.baseline, site)
+        self._answered[site] = step.answered
         self._repairs.clear()
         await request.answer(answer, refresh.is_own_site)
         start, pause = time.monotonic(), _FIRST_POLL
@@ -326,6 +329,7 @@ class Rotations:
             if step.is_shown_by(state, elapsed, is_page_alive=request.is_alive()) and not history.has_spent(state):
                 history.spend_dropped(before, state, refresh.generation)
                 history.spend(step.dropped_by(state), refresh.generation)
+                self._answered[site] = step.values_in(state)
                 request.advance(site, to)
                 copy.generations[site] = to
                 copy.doubtful.discard(site)
@@ -386,9 +390,29 @@ class Rotations:
         candidates = self._logins.wanted or snapshot.sites.names
         replaced = [it for it in candidates if snapshot.sites.status(it).saved_generation > copy.generation(it)]
         sites = copy.sites.with_groups([site, *replaced])
+        lost = await self._with_own_changes(sites, snapshot.state)
         await self._driver.restore(snapshot.state, copy.within(sites), lambda: copy.restored(snapshot, sites))
         for member in sites:
             self.unshown.pop(member, None)
+        for member in lost:
+            self._api.warn(
+                f"The work's unsaved changes to {member} are lost: a page needed a newer login, so the stored cookies "
+                f"and storage were restored. Repeat the changes. {Advice.TAKE_TURNS}"
+            )
+
+    async def _with_own_changes(self, sites: list[str], stored: State) -> list[str]:
+        """The sites of which the work has changes that it would save, and that `stored` lacks."""
+        # A `check` before the end of the work precedes the work.
+        if self._logins.is_checking and not self.is_ending:
+            return []
+        copy, state = self._copy, await self._driver.read()
+        answered = {value for values in self._answered.values() for value in values}
+
+        def has_changes(site: str) -> bool:
+            baseline, ours, theirs = (part_of(it, copy.within([site])) for it in (copy.baseline, state, stored))
+            return drops_changes(baseline=baseline, ours=ours, theirs=theirs, answered=answered)
+
+        return [it for it in sites if it in (self._logins.wanted or sites) and has_changes(it)]
 
     def _count_repair(self, site: str, reason: str) -> None:
         now = time.monotonic()

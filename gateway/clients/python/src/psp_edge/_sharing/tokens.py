@@ -66,6 +66,13 @@ class _Field(NamedTuple):
         return len(self.value) >= _SECRET_LENGTH or (bool(_SECRET_NAME.search(self.name)) and self.is_distinct)
 
 
+def bare(text: str) -> str:
+    """A value without the encoding and the prefix that a page may add."""
+    with suppress(ValueError):
+        text = unquote(text, errors="strict")
+    return re.sub(r"(?i)^Bearer ", "", text.strip())
+
+
 def _leaves(name: str, value: object, depth: int = 0) -> list[_Field]:
     """The strings and numbers in a value, also in JSON that a string holds."""
     if depth > _MAX_DEPTH or value is None or isinstance(value, bool):
@@ -73,10 +80,7 @@ def _leaves(name: str, value: object, depth: int = 0) -> list[_Field]:
     if isinstance(value, dict | list):
         members = value.items() if isinstance(value, dict) else enumerate(value)
         return [leaf for key, member in members for leaf in _leaves(str(key), member, depth + 1)]
-    text = str(value)
-    with suppress(ValueError):
-        text = unquote(text, errors="strict")
-    text = re.sub(r"(?i)^Bearer ", "", text.strip())
+    text = bare(str(value))
     if text.startswith(('"', "[", "{")):
         with suppress(ValueError, RecursionError):
             return _leaves(name, json.loads(text), depth + 1)
@@ -165,6 +169,12 @@ def replaced_tokens(request: SiteRequest, answer: SiteAnswer, before: State) -> 
 def issued_tokens(answer: SiteAnswer) -> set[str]:
     """The refresh tokens that an answer has for the page's script."""
     return _values(it for it in _answered_fields(answer) if it.is_refresh_token)
+
+
+def tokens_of(state: State) -> set[str]:
+    """The values of a state that are named like tokens."""
+    fields = _state_fields(state)
+    return _values(it for it in fields if it.is_refresh_token or (it.is_secret and _SECRET_NAME.search(it.name)))
 
 
 def has_refresh_token(state: State) -> bool:
@@ -307,6 +317,11 @@ class Step:
     def is_hidden_in(self, state: State) -> bool:
         """Whether the answer has a new token that cannot be read in a state."""
         return self._has_successor and self._expected.isdisjoint(_stored_values(state))
+
+    def values_in(self, state: State) -> set[str]:
+        """The values that the answer has put into a state. If its token is hidden, any new secret may be that one."""
+        secrets = _values(it for it in _state_fields(state) if it.is_secret) if self.is_hidden_in(state) else set()
+        return self.answered | (secrets - _stored_values(self._before))
 
     def _may_hide(self, state: State) -> bool:
         """Whether a state has a new entry that is long enough to be the new token, encrypted."""
