@@ -2,20 +2,19 @@
 
 import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
-import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { chromium } from 'playwright';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
-import { PSP } from '../js/dist/index.js';
 import { Lock } from '../js/dist/sharing/lock.js';
 import { matches } from '../js/dist/sharing/patterns.js';
 import { passes } from '../js/dist/sharing/playwright/callbacks.js';
-import { call, open, withoutBrowser } from './sharing/visitors.mjs';
+import { logInAtNewSite } from './sharing/logged-in.mjs';
+import { call, open } from './sharing/visitors.mjs';
 import { startCluster } from './support/cluster.mjs';
 import './support/programs.mjs';
-import { startRotatingSite } from './support/rotating-site.mjs';
 
 test('the path of a pattern is not found in a query, and its origin is read as a browser does', () => {
   assert.ok(!matches('**/api/refresh', 'https://shop.example/log?failed=/api/refresh'));
@@ -46,18 +45,7 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
     await cluster?.stop();
   });
 
-  async function loggedIn(t, mode = 'localStorage') {
-    const site = await startRotatingSite(mode);
-    t.after(site.stop);
-    const [name, warnings, plain] = [randomUUID(), [], withoutBrowser(site)];
-    const { PSP_ENDPOINT: endpoint, PSP_API_KEY: apiKey } = cluster.env;
-    const psp = new PSP({ endpoint, apiKey, onWarning: (warning) => warnings.push(warning) });
-    await psp.save(name, await plain.login());
-    const tab = (work, options = { refresh: '**/api/refresh' }) =>
-      psp.use(name, browser, options, async (context) => work(await open(context, site)));
-    const expect = (counts) => assert.deepEqual(site.counts, { ...site.counts, logins: 1, reuses: 0, ...counts });
-    return { site, name, psp, plain, warnings, tab, expect };
-  }
+  const loggedIn = (t, mode) => logInAtNewSite(t, { cluster, browser }, mode);
 
   test('an agent that began before the pattern was stored shares its refresh', async (t) => {
     const { site, tab, warnings, expect } = await loggedIn(t);
@@ -139,7 +127,48 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
       const seen = await psp.use(name, browser, { refresh: '**/api/refresh', context }, echoes);
       assert.deepEqual(seen, await echoes(await browser.newContext(context)));
     }
-    assert.match(warnings.join(), /cannot keep their redirects/);
+    assert.deepEqual(warnings, []);
+  });
+
+  const CREDENTIALS = [
+    { httpCredentials: { username: 'ada', password: 'secret', send: 'always' } },
+    { extraHTTPHeaders: { Authorization: 'extra' } },
+    { extraHTTPHeaders: { Cookie: 'extra=1' } },
+  ];
+
+  test('a context that adds credentials refuses a redirect to the refresh URL, also by another origin', async (t) => {
+    const [{ site, name, psp, expect }, other] = [await loggedIn(t, 'cookies'), await loggedIn(t)];
+    for (const context of CREDENTIALS) {
+      await psp.use(name, browser, { refresh: '**/api/refresh', context }, async ({ request }) => {
+        for (const detour of ['', `${site.url}/redirect/307?${other.site.url}/redirect/307?`]) {
+          await assert.rejects(request.post(`${detour}${site.url}/api/moved`), /would spend/);
+        }
+      });
+    }
+    expect({ rotations: 0 });
+  });
+
+  test('the redirects of such a context send and set cookies as Playwright does', async (t) => {
+    const { site, name, psp } = await loggedIn(t);
+    const echoes = async (context) => {
+      const seen = [];
+      for (const origin of [site.url, site.url.replace('127.0.0.1', 'localhost')]) {
+        for (const line of ['a=1', 'b=2', 'a=3', 'b=;Max-Age=0', 'a=;Max-Age=0']) {
+          const response = await context.request.get(`${site.url}/redirect/302?${origin}/cookie?${line}`);
+          seen.push(await response.json(), await context.cookies());
+        }
+      }
+      return seen;
+    };
+    for (const context of CREDENTIALS) {
+      const seen = await psp.use(name, browser, { refresh: '**/api/refresh', context }, async (shared) => {
+        const contexts = browser.contexts().length;
+        const result = await echoes(shared);
+        assert.ok(browser.contexts().length <= contexts + 1);
+        return result;
+      });
+      assert.deepEqual(seen, await echoes(await browser.newContext(context)));
+    }
   });
 
   for (const mode of ['localStorage', 'cookies']) {
@@ -324,6 +353,34 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
       expect({ rotations: 0 });
     });
   }
+
+  test('`refresh` in exclusive work fails at once if its callback waits for the refresh of a page', async (t) => {
+    const { site, name, psp, tab, expect } = await loggedIn(t);
+    await tab(async (page) => {
+      const refreshing = psp.refresh(name, async () => {
+        await page.evaluate('getTokens("/api/refresh")');
+        return page.context().storageState();
+      });
+      const outcome = await Promise.race([refreshing.catch(String), sleep(10_000, 'hangs', { ref: false })]);
+      if (outcome === 'hangs') await page.close();
+      assert.match(outcome, /callback of `refresh`.*page/);
+      await page.waitForURL(site.url);
+    }, { refresh: '**/api/refresh', exclusive: true });
+    expect({ rotations: 0 });
+  });
+
+  test('a page that refreshes by itself during that callback goes on with the new state', async (t) => {
+    const { site, name, psp, plain, tab, expect } = await loggedIn(t);
+    await tab(async (page) => {
+      await psp.refresh(name, async (state) => {
+        await Promise.all([page.waitForRequest('**/api/refresh'), page.evaluate('void getTokens("/api/refresh")')]);
+        await sleep(500);
+        return plain.renew(state);
+      });
+      assert.ok(await (site.expire(), call(page)));
+    }, { refresh: '**/api/refresh', exclusive: true });
+    expect({ rotations: 2 });
+  });
 
   test('routeFromHAR replays a navigation that redirects', async (t) => {
     const { site, tab } = await loggedIn(t);

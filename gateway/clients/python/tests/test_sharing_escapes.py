@@ -4,13 +4,14 @@ import asyncio
 import os
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import pytest
 import test_sharing
+from playwright.async_api import BrowserContext as AsyncContext
 from playwright.async_api import async_playwright
 from playwright.sync_api import Browser, Error
 from shop import Shop, until
@@ -25,6 +26,14 @@ browser, cluster = test_sharing.browser, test_sharing.cluster
 make_shop, shop = test_sharing.make_shop, test_sharing.shop
 REFRESH = "**/api/refresh"
 REDIRECTED = 'getTokens("/api/moved")'
+REFRESH_OR_GIVE_UP = "Promise.race([getTokens('/api/refresh'), new Promise((end) => setTimeout(end, 10_000))])"
+BEACONS = """navigator.sendBeacon('/api/later'); void fetch('/api/later?1', { keepalive: true });
+document.body.appendChild(document.createElement('iframe')).contentWindow.navigator.sendBeacon('/api/later')"""
+CREDENTIALS = [
+    {"http_credentials": {"username": "ada", "password": "secret", "send": "always"}},
+    {"extra_http_headers": {"Authorization": "extra"}},
+    {"extra_http_headers": {"Cookie": "extra=1"}},
+]
 
 
 @contextmanager
@@ -91,12 +100,94 @@ class TestSynchronous:
         for options in list[Any]([{}, {"extra_http_headers": {"Authorization": "first"}}, password]):
             with browser.new_context(**options) as plain, PSP().use(shop.name, browser, context=options) as context:
                 assert list(echoes(context)) == list(echoes(plain))
-        with (
-            pytest.warns(PSPWarning, match="cannot keep their redirects"),
-            PSP().use(shop.name, browser, refresh=REFRESH) as context,
-        ):
+        with PSP().use(shop.name, browser, refresh=REFRESH) as context:
             context.set_http_credentials(password["http_credentials"])
-            context.request.get(f"{shop.url}/echo")
+            other = shop.url.replace("127.0.0.1", "localhost")
+            assert context.request.get(f"{shop.url}/redirect/302?{other}/echo").json() == ["GET", "", None]
+
+    @pytest.mark.parametrize("options", CREDENTIALS)
+    def test_a_context_that_adds_credentials_refuses_a_redirect(
+        self, browser: Browser, shop: Shop, options: Any
+    ) -> None:
+        other = shop.url.replace("127.0.0.1", "localhost")
+        with PSP(on_warning=print).use(shop.name, browser, refresh=REFRESH, context=options) as context:
+            for detour in ("", f"{shop.url}/redirect/307?{other}/redirect/307?"):
+                with pytest.raises(PSPError, match="would spend"):
+                    context.request.post(f"{detour}{shop.url}/api/moved")
+
+    @pytest.mark.parametrize("options", CREDENTIALS)
+    def test_its_redirects_have_the_cookies_of_playwright(self, browser: Browser, shop: Shop, options: Any) -> None:
+        def echoes(context: Any) -> Iterator[object]:
+            for origin in (shop.url, shop.url.replace("127.0.0.1", "localhost")):
+                for line in ("a=1", "b=2", "a=3", "b=;Max-Age=0", "a=;Max-Age=0"):
+                    yield context.request.get(f"{shop.url}/redirect/302?{origin}/cookie?{line}").json()
+                    yield context.cookies()
+
+        contexts = len(browser.contexts)
+        with browser.new_context(**options) as plain, PSP().use(shop.name, browser, context=options) as context:
+            assert list(echoes(context)) == list(echoes(plain))
+        assert len(browser.contexts) == contexts
+
+    @pytest.mark.parametrize("exclusive", [False, True])
+    @pytest.mark.parametrize("closer", ["work", "script"])
+    def test_a_beacon_of_a_closed_tab_is_not_redirected_to_the_refresh_url(
+        self, browser: Browser, make_shop: MakeShop, closer: str, exclusive: bool
+    ) -> None:
+        shop = make_shop("cookies")
+        with PSP().use(shop.name, browser, **shop.options(check=None, exclusive=exclusive)) as context:
+            page = shop.open(context)
+            with page.expect_popup() as popup:
+                page.evaluate('void (window.popup = open("/"))')
+            popup.value.get_by_text("Sign out").wait_for()
+            shop.control("hold")
+            popup.value.evaluate(BEACONS)
+            until(lambda: page.evaluate("true") and len(shop.control("counts")["held"]) == 3)
+            with popup.value.expect_event("close"):
+                popup.value.close() if closer == "work" else page.evaluate("popup.close()")
+            shop.control("release")
+            # Nothing shows that a request has not come.
+            page.wait_for_timeout(1_000)
+        shop.expect(logins=1, rotations=0)
+
+    def test_a_redirect_that_needs_a_preflight_has_no_padding(self, browser: Browser, shop: Shop) -> None:
+        with PSP().use(shop.name, browser, refresh=REFRESH, exclusive=True) as context:
+            page = shop.open(context)
+            body = page.evaluate("JSON.stringify({ token: tokens().refresh })")
+            page.goto(f"{shop.url.replace('127.0.0.1', 'localhost')}/echo")
+            send = "([url, body]) => fetch(url, { method: 'POST', headers: { 'X-App': '1' }, body }).then(() => 0)"
+            page.evaluate(send, [f"/redirect/307?{shop.url}/api/refresh", body])
+        shop.expect(rotations=1, refused=0)
+
+    def test_refresh_in_exclusive_work_fails_at_once_if_it_waits_for_a_page(self, browser: Browser, shop: Shop) -> None:
+        psp = PSP()
+
+        def renew(_state: object) -> Any:
+            page.evaluate(REFRESH_OR_GIVE_UP)
+            return context.storage_state()
+
+        with psp.use(shop.name, browser, refresh=REFRESH, exclusive=True) as context:
+            page = shop.open(context)
+            with pytest.raises(PSPError, match=r"callback of `refresh`.*page.*destroyed"):
+                psp.refresh(shop.name, renew)
+            page.get_by_text("Sign out").wait_for()
+        shop.expect(rotations=0)
+
+    @pytest.mark.parametrize("path", ["/api/refresh", "/api/moved"])
+    def test_a_page_that_refreshes_during_that_callback_goes_on(self, browser: Browser, shop: Shop, path: str) -> None:
+        psp = PSP()
+
+        def renew(state: Any) -> Any:
+            page.evaluate(f"void setTimeout(getTokens, 100, '{path}')")
+            idle.wait_for_timeout(1_000)
+            return shop.renew(state)
+
+        with psp.use(shop.name, browser, refresh=REFRESH, exclusive=True) as context:
+            page, idle = shop.open(context), context.new_page()
+            psp.refresh(shop.name, renew)
+            page.get_by_text("Sign out").wait_for()
+            shop.control("expire")
+            assert page.evaluate("api()")
+        shop.expect(rotations=2)
 
     def test_an_agent_that_is_behind_sends_no_token_by_a_redirect(self, browser: Browser, make_shop: MakeShop) -> None:
         shop, psp = make_shop("cookies"), PSP(on_warning=print)
@@ -255,6 +346,55 @@ def test_a_redirect_that_waits_for_the_lock_ends_with_its_tab(make_shop: MakeSho
                         await page.close()
                         # A request that has escaped arrives before that of a new tab.
                         await (await context.new_page()).goto(f"{shop.url}/echo")
+
+    asyncio.run(run())
+    shop.expect(logins=1, rotations=0)
+
+
+@pytest.mark.parametrize(
+    "send",
+    [
+        "location.href = '/api/refresh'",
+        "location.href = '/api/moved'",
+        "fetch('/api/moved')",
+        "self.worker = new Worker(URL.createObjectURL(new Blob([`fetch('${origin}/api/refresh')`])))",
+    ],
+)
+def test_a_request_that_waits_when_its_agent_dies_spends_no_token(make_shop: MakeShop, send: str) -> None:
+    shop, sessions = make_shop("cookies"), []
+
+    def recording(owner: Any, name: str) -> Any:
+        attach = getattr(owner, name)
+
+        async def record(*given: Any) -> Any:
+            sessions.append(session := await attach(*given))
+            return session
+
+        return patch.object(owner, name, record)
+
+    async def die(context: Any) -> None:
+        for session in sessions:
+            with suppress(Error):
+                await session.send("Fetch.disable")
+        await type(context).unroute_all(context, behavior="ignoreErrors")
+        # A guarded request ends in the browser.
+        await asyncio.sleep(1)
+
+    async def run() -> None:
+        async with async_playwright() as playwright:
+            browser = await playwright.chromium.launch(executable_path=CHROMIUM)
+            with recording(browser, "new_browser_cdp_session"), recording(AsyncContext, "new_cdp_session"):
+                async with AsyncPSP(on_warning=print).use(shop.name, browser, **shop.options(check=None)) as context:
+                    page = await context.new_page()
+                    await page.goto(f"{shop.url}/echo")
+                    # As the lock of another agent, it keeps the package from sending the request.
+                    with patch.object(Lock, "borrow_from"):
+                        async with AsyncPSP().lock(shop.name):
+                            with patch.object(Lock, "hold", autospec=True, side_effect=Lock.hold) as hold:
+                                await page.evaluate(f"void ({send})")
+                                await asyncio.to_thread(until, lambda: hold.called)
+                            await die(context)
+                            await page.close()
 
     asyncio.run(run())
     shop.expect(logins=1, rotations=0)

@@ -7,7 +7,8 @@
 //
 // / shows "Sign out" or a button "Sign in". Its `api()` says whether a call has worked, and refreshes if it must.
 // /api/moved redirects to /api/refresh. So does /orders without a valid cookie, and /api/refresh then redirects back.
-// /redirect/STATUS?URL redirects to any URL, and /echo shows a request.
+// /api/later redirects there after `release`. /redirect/STATUS?URL redirects to any URL, and /echo shows a request.
+// /cookie?LINE shows a request's cookies, and sets one.
 // `node rotating-site.mjs MODE [HOST]` prints the address. /control/NAME calls a control and returns the counts.
 
 import { randomUUID } from 'node:crypto';
@@ -114,13 +115,22 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
       .writeHead(status, { 'Content-Type': 'application/json', 'Content-Encoding': 'gzip' })
       .end(gzipSync(JSON.stringify(value ?? {})));
     response.setHeader('Cache-Control', 'no-store').setHeader('Access-Control-Allow-Origin', '*');
-    if (path.startsWith('/control/')) {
+    if (request.method === 'OPTIONS') {
+      response.writeHead(204, { 'Access-Control-Allow-Headers': '*' }).end();
+    } else if (path.startsWith('/control/')) {
       controls[path.slice('/control/'.length)]?.(argument);
       response.end(JSON.stringify(counts));
     } else if (path === '/api/moved') {
       response.writeHead(307, { Location: '/api/refresh' }).end();
+    } else if (path === '/api/later') {
+      counts.held.push(request.headers['user-agent']);
+      await gate;
+      response.writeHead(307, { Location: '/api/refresh' }).end();
     } else if (path.startsWith('/redirect/')) {
-      response.writeHead(Number(path.split('/')[2]), { Location: argument }).end();
+      response.writeHead(Number(path.split('/')[2]), { Location: request.url.slice(path.length + 1) }).end();
+    } else if (path === '/cookie') {
+      if (argument) response.setHeader('Set-Cookie', argument);
+      json([request.headers.cookie ?? '', request.headers.authorization ?? null]);
     } else if (path === '/echo') {
       json([request.method, body, request.headers.authorization ?? null]);
     } else if (path === '/orders' && !accessTokens.has(cookies.access)) {

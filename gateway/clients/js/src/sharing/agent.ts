@@ -7,6 +7,7 @@ import type { Capture, Generations, HeldRequest, Interceptor, UnsharedRequest } 
 import { GoodVersions } from './good-versions.js';
 import { LatePatterns } from './late-patterns.js';
 import { Logins, type Parts } from './logins.js';
+import { Parking } from './parking.js';
 import { Queue } from './queue.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Rotations } from './rotations.js';
@@ -34,10 +35,10 @@ export class Agent implements Interceptor {
   readonly #late: LatePatterns;
   /** Refreshes, restores and the last save of a context never overlap. */
   readonly #queue = new Queue();
+  readonly #parking = new Parking();
   #isOpen = false;
   #isWorking = false;
   #isSealed = false;
-  #isHandedOver = false;
   /** Why a refresh request could not be served. Nothing is saved after that. */
   #failure?: Error;
 
@@ -99,7 +100,11 @@ export class Agent implements Interceptor {
 
   async handle(request: HeldRequest): Promise<void> {
     if (this.#queue.length >= MAX_HELD_REQUESTS) return request.abort();
+    // An exclusive agent is alone, and saves before the next one loads.
+    if (this.isExclusive && 'redirect' in request && !this.#parking.isActive) return request.pass();
+    await this.#parking.enter(request);
     await this.#serve(async () => {
+      this.#parking.leave(request);
       // The request stays unanswered: an error could make the page log out, also at the site.
       if (this.#isSealed) return;
       await this.#rotations.handle(request);
@@ -239,7 +244,7 @@ export class Agent implements Interceptor {
 
   /** Whether a call of the user can wait for the queue. Inside `login` or `refresh`, it would wait for itself. */
   get #canFollow(): boolean {
-    return this.#isWorking && !this.#isSealed && !this.#logins.isRunning && !this.#isHandedOver;
+    return this.#isWorking && !this.#isSealed && !this.#logins.isRunning && !this.#parking.isActive;
   }
 
   /** The user's `refresh` sends the stored token. So the context is saved before it, and restored after it. */
@@ -253,9 +258,7 @@ export class Agent implements Interceptor {
       const isHome = site !== undefined && copy.groupOf(site).some((it) => it === this.#logins.home);
       // `refresh` makes its own note, which stays if it fails.
       await (isHome ? this.#removeNotes() : this.#note());
-      this.#isHandedOver = true;
-      await Promise.allSettled([(renewal = refresh())]);
-      this.#isHandedOver = false;
+      await Promise.allSettled([(renewal = this.#parking.run(refresh))]);
       const snapshot = await copy.load();
       const sites = snapshot.sites.names.filter((it) => copy.isOutdatedBy(snapshot, it));
       if (sites.length > 0) {
@@ -263,6 +266,7 @@ export class Agent implements Interceptor {
       }
       for (const restored of sites) this.#rotations.unshown.delete(restored);
       await this.#note();
+      this.#parking.resume();
     });
     if (this.#failure) throw this.#failure;
     return renewal as Promise<StorageState>;

@@ -43,6 +43,8 @@ interface Held extends SiteRequest {
   abort(): Promise<void>;
   /** Loads its tab again. */
   reload(): Promise<void>;
+  /** Unloads its tab, and returns the function that loads it again. */
+  unload(): Promise<() => void>;
 }
 
 /** A request that matches a pattern, and that the browser sends by itself. */

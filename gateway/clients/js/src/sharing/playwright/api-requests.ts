@@ -8,23 +8,16 @@ import type { Interceptor } from '../driver.js';
 import { matches } from '../patterns.js';
 import { redacted } from '../reasons.js';
 import { hostOf } from '../states.js';
+import { BareRequests, type Opener, type Options } from './bare-requests.js';
 
 const MAX_REDIRECTS = 20;
 const REDIRECTS = [301, 302, 303, 307, 308];
 const BODY_HEADER = /^content-(encoding|language|length|location|type)$/i;
 const CREDENTIAL_HEADER = /^(authorization|cookie)$/i;
-const UNCHECKED = 'This context adds credentials to each call of context.request and route.fetch(), so the package ' +
-  'cannot keep their redirects from the refresh URL. Pass the header with each call, give `httpCredentials` an ' +
-  '`origin`, or use `exclusive` in every agent.';
 
-type Options = NonNullable<Parameters<APIRequestContext['fetch']>[1]>;
-type Credentials = { origin?: string; send?: string };
-type ContextOptions = { baseURL?: string; extraHTTPHeaders?: { name: string }[]; httpCredentials?: Credentials };
-
-/** Whether each call gets the password, whatever its origin. Newer versions of Playwright take a list. */
-function isAlwaysSent(credentials?: Credentials | Credentials[] | null): boolean {
-  return [credentials ?? []].flat().some(({ origin, send }) => send === 'always' && !origin);
-}
+type Password = { origin?: string; send?: string };
+type Header = { name: string; value: string };
+type ContextOptions = { baseURL?: string; extraHTTPHeaders?: Header[]; httpCredentials?: Password };
 
 function without(headers: Options['headers'], names: RegExp): Record<string, string> {
   return Object.fromEntries(Object.entries(headers ?? {}).filter(([name]) => !names.test(name)));
@@ -51,29 +44,34 @@ function redirected(options: Options, status: number): Options {
 }
 
 export class ApiRequests {
+  readonly #context: BrowserContext;
   readonly #interceptor: Interceptor;
   readonly #fetch: APIRequestContext['fetch'];
+  readonly #bare: BareRequests;
   readonly #baseUrl: string;
-  /** The names of the headers that the context adds to each call. */
-  #extraHeaders: string[];
-  #sendsPassword: boolean;
+  /** The headers that the context adds to each call. */
+  #extraHeaders: Record<string, string>;
+  /** Whether each call gets a password, whatever its origin. */
+  #sendsPassword = false;
 
-  constructor(context: BrowserContext, interceptor: Interceptor) {
+  constructor(context: BrowserContext, interceptor: Interceptor, opener: Opener) {
     const settings = (context as { _options?: ContextOptions })._options ?? {};
     const { baseURL, extraHTTPHeaders = [], httpCredentials } = settings;
+    this.#context = context;
     this.#interceptor = interceptor;
     this.#fetch = context.request.fetch.bind(context.request);
+    this.#bare = new BareRequests(context, opener);
     this.#baseUrl = baseURL ?? 'http://base.invalid';
-    this.#extraHeaders = extraHTTPHeaders.map(({ name }) => name);
+    this.#extraHeaders = Object.fromEntries(extraHTTPHeaders.map(({ name, value }) => [name, value]));
     const setHeaders = context.setExtraHTTPHeaders.bind(context);
     context.setExtraHTTPHeaders = (headers) => {
-      this.#extraHeaders = Object.keys(headers);
+      this.#extraHeaders = { ...headers };
       return setHeaders(headers);
     };
-    this.#sendsPassword = isAlwaysSent(httpCredentials);
+    this.#notePasswords(httpCredentials);
     const setCredentials = context.setHTTPCredentials.bind(context);
     context.setHTTPCredentials = (credentials) => {
-      this.#sendsPassword = isAlwaysSent(credentials as Credentials | null);
+      this.#notePasswords(credentials as Password | null);
       return setCredentials(credentials);
     };
     context.request.fetch = (target, options = {}) => (typeof target === 'string'
@@ -87,9 +85,23 @@ export class ApiRequests {
       this.#follow(url, withDefaults(request, { ...options, data: postData as unknown }));
   }
 
-  /** Playwright drops the context's credentials at a redirect, but a call of our own cannot leave them out. */
-  get #addsCredentials(): boolean {
-    return this.#sendsPassword || this.#extraHeaders.some((name) => CREDENTIAL_HEADER.test(name));
+  /** Newer versions of Playwright take a list. */
+  #notePasswords(credentials?: Password | Password[] | null): void {
+    const passwords = [credentials ?? []].flat();
+    this.#sendsPassword = passwords.some(({ origin, send }) => send === 'always' && !origin);
+    this.#bare.setPasswords(passwords);
+  }
+
+  /** Playwright drops a context's Cookie header at any redirect, and its Authorization at one to another origin. */
+  async #fetchTarget<T>(url: string, options: Options, hasLeftOrigin: boolean): Promise<APIResponse<T>> {
+    const adds = (header: string) => Object.keys(this.#extraHeaders).some((name) => name.toLowerCase() === header);
+    if (hasLeftOrigin && (this.#sendsPassword || adds('authorization'))) {
+      const headers = { ...without(this.#extraHeaders, CREDENTIAL_HEADER), ...options.headers };
+      return this.#bare.fetch(url, { ...options, headers });
+    }
+    if (!adds('cookie')) return this.#fetch(url, options);
+    const cookie = (await this.#context.cookies(url)).map(({ name, value }) => `${name}=${value}`).join('; ');
+    return this.#fetch(url, { ...options, headers: { ...options.headers, cookie } });
   }
 
   async #follow<T>(url: string, options: Options): Promise<APIResponse<T>> {
@@ -99,13 +111,10 @@ export class ApiRequests {
     await this.#check(first.href, options, 'psp.refresh');
     const { maxRedirects = MAX_REDIRECTS, timeout } = options;
     if (maxRedirects <= 0 || this.#interceptor.isExclusive) return this.#fetch(url, options);
-    if (this.#addsCredentials) {
-      if (this.#interceptor.patterns().length > 0) this.#interceptor.warn(UNCHECKED);
-      return this.#fetch(url, options);
-    }
     const start = performance.now();
-    for (let redirects = 0; ; redirects++) {
-      const response = await this.#fetch<T>(url, { ...options, maxRedirects: 0 });
+    options = { ...options, maxRedirects: 0 };
+    let response = await this.#fetch<T>(url, options);
+    for (let redirects = 0, hasLeftOrigin = false; ; redirects++) {
       const { location } = response.headers();
       if (!REDIRECTS.includes(response.status()) || !location) return response;
       await response.dispose();
@@ -113,10 +122,10 @@ export class ApiRequests {
       url = new URL(Buffer.from(location, 'latin1').toString(), response.url()).href;
       options = redirected(options, response.status());
       if (timeout) options.timeout = Math.max(1, start + timeout - performance.now());
-      if (new URL(url).origin !== new URL(response.url()).origin) {
-        options.headers = without(options.headers, CREDENTIAL_HEADER);
-      }
+      hasLeftOrigin ||= new URL(url).origin !== new URL(response.url()).origin;
+      if (hasLeftOrigin) options.headers = without(options.headers, CREDENTIAL_HEADER);
       await this.#check(url, options, `\`exclusive\` in every agent: ${redacted(response.url())} redirects there`);
+      response = await this.#fetchTarget<T>(url, options, hasLeftOrigin);
     }
   }
 

@@ -64,7 +64,7 @@ export class PlaywrightDriver implements Driver {
     // `rewrite` reads databases back, since Playwright can lose their records.
     const isPlain = !lent && !state.origins.some(({ indexedDB }) => indexedDB?.length);
     const context = lent ?? (await this.#newContext(isPlain ? state : undefined));
-    const requests = new Requests(context, interceptor);
+    const requests = new Requests(context, interceptor, (changes) => this.#newContext(undefined, changes));
     const close = context.close.bind(context);
     this.#opened = { context, interceptor, requests, traffic: new Traffic(context), close };
     // Work that closes its context would cut off a running refresh, and leave nothing to save.
@@ -169,8 +169,9 @@ export class PlaywrightDriver implements Driver {
   }
 
   /** An undefined `storageState` is named, so that Playwright Test does not put its own in. */
-  #newContext(storageState: StorageState | undefined): Promise<BrowserContext> {
-    const opening = this.#browser.newContext({ ...this.#options.context, storageState, serviceWorkers: 'block' });
+  #newContext(storageState: StorageState | undefined, changes: BrowserContextOptions = {}): Promise<BrowserContext> {
+    const options = { ...this.#options.context, ...changes };
+    const opening = this.#browser.newContext({ ...options, storageState, serviceWorkers: 'block' });
     return step('open a context', this.#timeoutMs, opening);
   }
 }

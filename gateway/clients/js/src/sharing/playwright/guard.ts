@@ -10,6 +10,8 @@ import { compile } from '../patterns.js';
  * has this header with `offline`. In other refreshes, the header has over 1 MiB, for which web servers refuse them.
  */
 export const PADDING_HEADER = 'psp-held';
+/** The same padding, for a request that this script cannot change. A CDP session adds it before the request waits. */
+export const LATE_PADDING = { name: 'psp-waiting', value: 'x'.repeat(1088 * 1024) };
 
 const GUARD = `(sources, padding) => {
   const patterns = sources.map((source) => new RegExp('^(?:' + source + ')$'));
@@ -65,5 +67,11 @@ export function guardScript(patterns: string[], { pads = false } = {}): string {
 
 /** The headers as the page has meant them. */
 export function unpadded(headers: Record<string, string>): Record<string, string> {
-  return Object.fromEntries(Object.entries(headers).filter(([name]) => name !== PADDING_HEADER));
+  const paddings = [PADDING_HEADER, LATE_PADDING.name];
+  return Object.fromEntries(Object.entries(headers).filter(([name]) => !paddings.includes(name)));
+}
+
+/** The headers for a CDP session that lets a request go on. The browser adds the cookies. */
+export function entriesOf(headers: Record<string, string>): { name: string; value: string }[] {
+  return Object.entries(headers).flatMap(([name, value]) => (name.toLowerCase() === 'cookie' ? [] : { name, value }));
 }

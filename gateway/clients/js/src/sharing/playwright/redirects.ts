@@ -1,5 +1,7 @@
 // Holds a redirect to the refresh URL before it leaves. Playwright continues redirects without asking a route, but a
 // CDP session of our own sees them first. It misses frames of other sites, and a popup's first moments.
+//
+// Chromium sends all waiting requests when its agent dies. So a second session pads each before it begins to wait.
 
 import type { BrowserContext, CDPSession, Page } from 'playwright-core';
 import { type SiteAnswer, headersFor } from '../answers.js';
@@ -7,6 +9,8 @@ import type { Sent, UnsharedRequest } from '../driver.js';
 import { endpointOf, matches, wildcardOf } from '../patterns.js';
 import { EMPTY_STATE } from '../states.js';
 import { type SiteRequest, Step, replacedTokens } from '../tokens.js';
+import { ClosedTabs } from './closed-tabs.js';
+import { LATE_PADDING, PADDING_HEADER, entriesOf, unpadded } from './guard.js';
 import { bounded, ignore } from './routes.js';
 
 /** A redirect from another origin needs the headers of CORS, too. */
@@ -29,14 +33,17 @@ export class Hop implements UnsharedRequest {
   onSent?: (request: UnsharedRequest) => void;
   readonly #session: CDPSession;
   readonly #id: { requestId: string };
+  readonly #unpadded: { headers: SiteAnswer['headers'] };
   #outcome?: Promise<Sent>;
 
   constructor(readonly page: Page, session: CDPSession, { requestId, request }: Paused) {
-    const headers = Object.entries(request.headers).map(([name, value]) => [name.toLowerCase(), value] as const);
+    const meant = unpadded(request.headers);
+    const headers = Object.entries(meant).map(([name, value]) => [name.toLowerCase(), value] as const);
     const { url, method, postData: body = '' } = request;
     this.content = { url, method, body, headers: Object.fromEntries(headers) };
     this.#session = session;
     this.#id = { requestId };
+    this.#unpadded = { headers: entriesOf(meant) };
   }
 
   outcome(): Promise<Sent> {
@@ -44,7 +51,7 @@ export class Hop implements UnsharedRequest {
   }
 
   async pass(): Promise<void> {
-    await this.#end('Fetch.continueRequest');
+    await this.#end('Fetch.continueRequest', this.#unpadded);
   }
 
   async abort(): Promise<void> {
@@ -83,7 +90,7 @@ export class Hop implements UnsharedRequest {
   async #send(): Promise<Sent> {
     const sending = new Promise<UnsharedRequest>((resolve) => (this.onSent = resolve));
     // Chromium forgets the request of a document that is gone.
-    if (/Invalid InterceptionId/.test(await this.#end('Fetch.continueRequest'))) return 'not_sent';
+    if (/Invalid InterceptionId/.test(await this.#end('Fetch.continueRequest', this.#unpadded))) return 'not_sent';
     const request = await bounded(sending);
     this.redirectedFrom = request.redirectedFrom;
     return request.outcome();
@@ -102,13 +109,16 @@ type Handler = (hop: Hop, isNavigation: boolean) => Promise<void>;
 export class Redirects {
   readonly #context: BrowserContext;
   readonly #handle: Handler;
-  readonly #sessions = new WeakMap<Page, Promise<CDPSession>>();
+  readonly #sessions = new WeakMap<Page, Promise<CDPSession[]>>();
+  readonly #closedTabs: ClosedTabs;
+  #watching?: Promise<void>;
   readonly #hops = new Set<Hop>();
   #patterns: string[] = [];
 
   constructor(context: BrowserContext, handle: Handler) {
     this.#context = context;
     this.#handle = handle;
+    this.#closedTabs = new ClosedTabs(context, (url) => this.#isRefresh(url));
     const enabling = new WeakMap<Page, Promise<void>>();
     context.on('page', (page) => void enabling.set(page, this.#enable(page)));
     const newPage = context.newPage.bind(context);
@@ -121,6 +131,7 @@ export class Redirects {
 
   hold(patterns: string[]): void {
     this.#patterns = patterns;
+    this.#watching = bounded(this.#closedTabs.watch(patterns)).catch(ignore);
     // A tab may be waiting for the request that has led here.
     for (const page of this.#context.pages()) void this.#enable(page);
   }
@@ -144,19 +155,43 @@ export class Redirects {
     const attaching = this.#sessions.get(page) ?? this.#attach(page);
     this.#sessions.set(page, attaching);
     const patterns = this.#patterns.map((pattern) => ({ urlPattern: wildcardOf(pattern) }));
-    await bounded(attaching.then((session) => session.send('Fetch.enable', { patterns }))).catch(ignore);
+    const enable = (session: CDPSession) => session.send('Fetch.enable', { patterns });
+    const enabling = Promise.all([attaching, this.#watching]).then(([sessions]) => Promise.all(sessions.map(enable)));
+    await bounded(enabling).catch(ignore);
   }
 
-  async #attach(page: Page): Promise<CDPSession> {
+  #isRefresh(url: string): boolean {
+    return this.#patterns.some((pattern) => matches(pattern, url));
+  }
+
+  /** A later session sees a request first. */
+  async #attach(page: Page): Promise<CDPSession[]> {
+    return [await this.#attachHolder(page), await this.#attachPadder(page)];
+  }
+
+  async #attachHolder(page: Page): Promise<CDPSession> {
     const session = await this.#context.newCDPSession(page);
     const { targetId } = (await session.send('Target.getTargetInfo')).targetInfo;
+    this.#closedTabs.follow(session, targetId);
     session.on('Fetch.requestPaused', (paused) => {
+      if (!paused.redirectedRequestId || !this.#isRefresh(paused.request.url)) {
+        return void session.send('Fetch.continueRequest', { requestId: paused.requestId }).catch(ignore);
+      }
       const hop = new Hop(page, session, paused);
-      const isRefresh = this.#patterns.some((pattern) => matches(pattern, hop.content.url));
-      if (!paused.redirectedRequestId || !isRefresh) return void hop.pass();
       this.#hops.add(hop);
       const isNavigation = paused.resourceType === 'Document' && paused.frameId === targetId;
       void this.#handle(hop, isNavigation).catch(() => hop.abort()).finally(() => this.#hops.delete(hop));
+    });
+    return session;
+  }
+
+  /** A hop or the package's route removes the padding. */
+  async #attachPadder(page: Page): Promise<CDPSession> {
+    const session = await this.#context.newCDPSession(page);
+    session.on('Fetch.requestPaused', ({ requestId, request }) => {
+      const pads = request.method !== 'OPTIONS' && !(PADDING_HEADER in request.headers) && this.#isRefresh(request.url);
+      const headers = pads ? [...entriesOf(request.headers), LATE_PADDING] : undefined;
+      session.send('Fetch.continueRequest', { requestId, headers }).catch(ignore);
     });
     return session;
   }

@@ -6,10 +6,11 @@ import type { Generations, HeldRequest, Interceptor } from '../driver.js';
 import { endpointOf, matches } from '../patterns.js';
 import { hostOf } from '../states.js';
 import { ApiRequests } from './api-requests.js';
+import type { Opener } from './bare-requests.js';
 import { pass, send, unshared } from './exchanges.js';
 import { PADDING_HEADER, guardScript, unpadded } from './guard.js';
 import { type Hop, Redirects } from './redirects.js';
-import { HeldRoutes, bounded, ignore, unload } from './routes.js';
+import { HeldRoutes, bounded, ignore, isUnloaded, unload } from './routes.js';
 import { frameOf, pageHostOf } from './traffic.js';
 
 /** Playwright cannot replace the storage while a navigation waits. After this time, its tab is loaded again, too. */
@@ -34,7 +35,7 @@ export class Requests {
   /** The patterns that documents have a guard for. */
   readonly #guarded = new Set<string>();
 
-  constructor(context: BrowserContext, interceptor: Interceptor) {
+  constructor(context: BrowserContext, interceptor: Interceptor, opener: Opener) {
     this.#context = context;
     this.#interceptor = interceptor;
     context.on('page', (page) => this.#follow(page));
@@ -48,7 +49,7 @@ export class Requests {
     // A route of the user may have sent it.
     context.on('response', (response) => void this.#watch(response.request()).catch(ignore));
     this.redirects = new Redirects(context, (hop, isNavigation) => this.#redirect(hop, isNavigation));
-    const api = new ApiRequests(context, interceptor);
+    const api = new ApiRequests(context, interceptor, opener);
     this.#held = new HeldRoutes(context, (url) => this.isRefresh(url), api, this.redirects);
   }
 
@@ -63,7 +64,7 @@ export class Requests {
       await this.#held.activate(isHeld, handler);
     }
     if (added.length === 0) return;
-    if (this.#isChromium && !this.#interceptor.isExclusive) this.redirects.hold([...this.#guarded]);
+    if (this.#isChromium) this.redirects.hold([...this.#guarded]);
     const script = guardScript(added, { pads: this.#isChromium });
     await bounded(this.#context.addInitScript(script));
     // A frame may be waiting for the request that has led here.
@@ -96,10 +97,19 @@ export class Requests {
       this.#pause = undefined;
       resume();
     }
-    for (const [page, url] of tabs) {
-      // The work may have sent the tab elsewhere. The load is not awaited, because it may need a refresh.
-      if (this.nextUrl(page) === undefined) void page.goto(url, { waitUntil: 'commit' }).catch(ignore);
-    }
+    for (const [page, url] of tabs) this.#load(page, url);
+  }
+
+  /** The work may have sent the tab elsewhere. The load is not awaited, because it may need a refresh. */
+  #load(page: Page, url: string): void {
+    if (this.nextUrl(page) === undefined) void page.goto(url, { waitUntil: 'commit' }).catch(ignore);
+  }
+
+  async #park(page: Page | undefined): Promise<() => void> {
+    if (!page) return ignore;
+    const url = this.nextUrl(page) ?? page.url();
+    await unload(page);
+    return () => isUnloaded(page) && this.#load(page, url);
   }
 
   get #isChromium(): boolean {
@@ -161,6 +171,8 @@ export class Requests {
 
   async #redirect(hop: Hop, isNavigation: boolean): Promise<void> {
     const { page, content } = hop;
+    // A beacon has outlived its document, and the last save may be over.
+    if (!isNavigation && isUnloaded(page)) return hop.abort();
     const frame = page.mainFrame();
     const [loaded, previous] = [this.#documentOf(frame), this.#navigations.get(frame)];
     // A navigation has the context's cookies, and nothing of its tab's document.
@@ -180,6 +192,7 @@ export class Requests {
       pass: () => hop.pass(),
       abort: () => hop.abort(),
       reload: () => (isNavigation ? hop.retry() : this.reload([page], () => Promise.resolve())),
+      unload: () => this.#park(page),
     });
     if (isNavigation) return hop.retry();
     // An error could make the page log out.
@@ -234,6 +247,7 @@ export class Requests {
       pass: () => pass(route, headers),
       abort: () => bounded(route.abort()).catch(ignore),
       reload: () => this.reload(frame ? [frame.page()] : [], () => Promise.resolve()),
+      unload: () => this.#park(frame?.page()),
     };
   }
 

@@ -16,8 +16,14 @@ export const bounded = <T>(call: Promise<T>, timeoutMs = CALL_TIMEOUT_MS) => ste
 /** For calls that fail only because their page is gone. */
 export const ignore = () => undefined;
 
+const unloaded = new WeakSet<Page>();
+
+/** Whether a tab has no document since `unload`. */
+export const isUnloaded = (page: Page) => unloaded.has(page) && page.url() === 'about:blank';
+
 /** Ends a tab's document. Its requests end with it, except those with `keepalive`. */
 export async function unload(page: Page): Promise<void> {
+  unloaded.add(page);
   // Chromium can hang if a tab closes before its `load`.
   const leave = () => page.goto('about:blank', { timeout: UNLOAD_TIMEOUT_MS });
   // Another navigation can overtake the first attempt.

@@ -12,6 +12,7 @@ from .driver import Capture, Generations, HeldRequest, UnsharedRequest
 from .good_versions import GoodVersions
 from .late_patterns import LatePatterns
 from .logins import Logins, Parts
+from .parking import Parking
 from .queue import Queue
 from .reasons import Advice, Reason, not_logged_in
 from .rotations import Rotations
@@ -47,7 +48,8 @@ class Agent:
         self._rotations = Rotations(parts, self._logins)
         self._queue = Queue(parts.api.runtime)
         """Refreshes, restores and the last save of a context never overlap."""
-        self._is_open = self._is_working = self._is_sealed = self._is_handed_over = False
+        self._parking = Parking(parts.api.runtime)
+        self._is_open = self._is_working = self._is_sealed = False
         self._failure: BaseException | None = None
         """Why a refresh request could not be served. Nothing is saved after that."""
         if parts.settings.is_exclusive:
@@ -91,8 +93,12 @@ class Agent:
     async def handle(self, request: HeldRequest) -> None:
         if self._queue.length >= _MAX_HELD_REQUESTS:
             return await request.abort()
+        # An exclusive agent is alone, and saves before the next one loads.
+        if self.is_exclusive and request.redirect and not self._parking.is_active:
+            return await request.pass_on()
 
         async def decide() -> None:
+            self._parking.leave(request)
             # The request stays unanswered: an error could make the page log out, also at the site.
             if self._is_sealed:
                 return
@@ -100,6 +106,7 @@ class Agent:
             if self._is_working:
                 await self._note()
 
+        await self._parking.enter(request)
         await self._serve(decide)
 
     async def contain(self, request: UnsharedRequest) -> None:
@@ -222,7 +229,7 @@ class Agent:
     @property
     def _can_follow(self) -> bool:
         """Whether a call of the user can wait for the queue. Inside `login` or `refresh`, it would wait for itself."""
-        return self._is_working and not (self._is_sealed or self._logins.is_running or self._is_handed_over)
+        return self._is_working and not (self._is_sealed or self._logins.is_running or self._parking.is_active)
 
     async def _hand_over(self, site: str | None, refresh: Callable[[], Awaitable[State]]) -> State:
         """The user's `refresh` sends the stored token. So the context is saved before it, and restored after it."""
@@ -236,19 +243,18 @@ class Agent:
             await self._adopt(await self._save_unless_lost())
             # `refresh` makes its own note, which stays if it fails.
             await (self._remove_notes() if site and self._logins.home in copy.group_of(site) else self._note())
-            self._is_handed_over = True
             try:
-                outcomes.append(await refresh())
+                outcomes.append(await self._parking.run(refresh))
             except BaseException as error:
                 # Also after a cancellation, the stored login may be newer than the context's.
                 outcomes.append(error)
-            self._is_handed_over = False
             snapshot = await copy.load()
             if sites := [it for it in snapshot.sites.names if copy.is_outdated_by(snapshot, it)]:
                 await self._driver.restore(snapshot.state, copy.within(sites), lambda: copy.restored(snapshot, sites))
             for restored in sites:
                 self._rotations.unshown.pop(restored, None)
             await self._note()
+            self._parking.resume()
 
         await self._serve(lend)
         outcome = self._failure or outcomes[0]

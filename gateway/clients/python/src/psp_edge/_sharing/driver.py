@@ -51,6 +51,9 @@ class HeldRequest(Protocol):
     async def reload(self) -> None:
         """Loads its tab again."""
 
+    async def unload(self) -> Callable[[], None]:
+        """Unloads its tab, and returns the function that loads it again."""
+
 
 class UnsharedRequest(Protocol):
     """A request that matches a pattern, and that the browser sends by itself."""

@@ -18,23 +18,13 @@ from ..patterns import matches
 from ..reasons import redacted
 from ..runtime import Runtime
 from ..states import host_of
+from .bare_requests import BareRequests, Opener
 
 _MAX_REDIRECTS = 20
 _REDIRECTS = (301, 302, 303, 307, 308)
 _BODY_HEADER = "(?i)content-(encoding|language|length|location|type)"
 _CREDENTIAL_HEADER = "(?i)authorization|cookie"
-_UNCHECKED = (
-    "This context adds credentials to each call of context.request and route.fetch(), so the package cannot keep their "
-    "redirects from the refresh URL. Pass the header with each call, give `http_credentials` an `origin`, or use "
-    "`exclusive` in every agent."
-)
 _Options = dict[str, Any]
-
-
-def _is_always_sent(credentials: Any) -> bool:
-    """Whether each call gets the password, whatever its origin. Newer versions of Playwright take a list."""
-    listed = [credentials] if isinstance(credentials, dict) else credentials or []
-    return any(it.get("send") == "always" and not it.get("origin") for it in listed)
 
 
 def _without(headers: dict[str, str] | None, names: str) -> dict[str, str]:
@@ -57,25 +47,26 @@ def _redirected(options: _Options, status: int) -> _Options:
 
 
 class ApiRequests:
-    def __init__(self, runtime: Runtime, context: Any, interceptor: Interceptor) -> None:
+    def __init__(self, runtime: Runtime, context: Any, interceptor: Interceptor, opener: Opener) -> None:
+        self.bare, self._context = BareRequests(runtime, context, opener), context
         self._runtime, self._interceptor, self._fetch = runtime, interceptor, context.request.fetch
         settings = context._impl_obj._options
         self._base_url = settings.get("baseURL") or "http://base.invalid"
-        self._extra_headers = [it["name"] for it in settings.get("extraHTTPHeaders") or []]
-        """The names of the headers that the context adds to each call."""
-        self._sends_password = _is_always_sent(settings.get("httpCredentials"))
+        self._extra_headers = {it["name"]: it["value"] for it in settings.get("extraHTTPHeaders") or []}
+        """The headers that the context adds to each call."""
+        self._note_passwords(settings.get("httpCredentials"))
         set_headers = context.set_extra_http_headers
         # Older versions of Playwright lack this method.
         if set_credentials := getattr(context, "set_http_credentials", None):
 
             def set_http_credentials(http_credentials: object) -> Any:
-                self._sends_password = _is_always_sent(http_credentials)
+                self._note_passwords(http_credentials)
                 return set_credentials(http_credentials)
 
             context.set_http_credentials = set_http_credentials
 
         def set_extra_http_headers(headers: dict[str, str]) -> Any:
-            self._extra_headers = list(headers)
+            self._extra_headers = dict(headers)
             return set_headers(headers)
 
         async def fetch(url_or_request: Any, **options: Any) -> Any:
@@ -95,6 +86,24 @@ class ApiRequests:
 
         return self._runtime.expose(fetch)
 
+    def _note_passwords(self, credentials: Any) -> None:
+        """Newer versions of Playwright take a list."""
+        passwords = [credentials] if isinstance(credentials, dict) else credentials or []
+        self._sends_password = any(it.get("send") == "always" and not it.get("origin") for it in passwords)
+        """Whether each call gets a password, whatever its origin."""
+        self.bare.set_passwords(passwords)
+
+    async def _fetch_target(self, url: str, options: _Options, has_left_origin: bool) -> Any:
+        """Playwright drops a context's Cookie at any redirect, and its Authorization at one to another origin."""
+        added, headers = {name.lower() for name in self._extra_headers}, options["headers"]
+        if has_left_origin and (self._sends_password or "authorization" in added):
+            headers = _without(self._extra_headers, _CREDENTIAL_HEADER) | headers
+            return await self.bare.fetch(url, **options | {"headers": headers})
+        if "cookie" in added:
+            cookies = await self._runtime.bounded(partial(self._context.cookies, url))
+            headers = headers | {"cookie": "; ".join(f"{it['name']}={it['value']}" for it in cookies)}
+        return await done(self._fetch(url, **options | {"headers": headers}))
+
     async def _follow(self, url: str, **options: Any) -> Any:
         first = urljoin(self._base_url, url)
         if params := options.get("params"):
@@ -103,14 +112,10 @@ class ApiRequests:
         limit = _MAX_REDIRECTS if options.get("max_redirects") is None else options["max_redirects"]
         if limit <= 0 or self._interceptor.is_exclusive:
             return await done(self._fetch(url, **options))
-        # Playwright drops the context's credentials at a redirect, but a call of our own cannot leave them out.
-        if self._sends_password or any(re.fullmatch(_CREDENTIAL_HEADER, it) for it in self._extra_headers):
-            if self._interceptor.patterns():
-                self._interceptor.warn(_UNCHECKED)
-            return await done(self._fetch(url, **options))
-        start, timeout = time.monotonic(), options.get("timeout")
+        start, timeout, has_left_origin = time.monotonic(), options.get("timeout"), False
+        options["max_redirects"] = 0
+        response = await done(self._fetch(url, **options))
         while True:
-            response = await done(self._fetch(url, **options | {"max_redirects": 0}))
             location = response.headers.get("location")
             if response.status not in _REDIRECTS or not location:
                 return response
@@ -123,9 +128,11 @@ class ApiRequests:
             options = _redirected(options, response.status)
             if timeout and isinstance(timeout, int | float):
                 options["timeout"] = max(1, timeout - (time.monotonic() - start) * 1000)
-            if origins_of([url]) != origins_of([response.url]):
+            has_left_origin |= origins_of([url]) != origins_of([response.url])
+            if has_left_origin:
                 options["headers"] = _without(options["headers"], _CREDENTIAL_HEADER)
             await self._check(url, options, f"`exclusive` in every agent: {redacted(response.url)} redirects there")
+            response = await self._fetch_target(url, options, has_left_origin)
 
     async def _check(self, url: str, options: _Options, advice: str) -> None:
         await self._interceptor.learn((options.get("method") or "GET").upper(), [host_of(url)])

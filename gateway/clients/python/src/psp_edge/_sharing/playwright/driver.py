@@ -60,7 +60,7 @@ class PlaywrightDriver:
         # `rewrite` reads databases back, since Playwright can lose their records.
         is_plain = not lent and not any(it.get("indexedDB") for it in state["origins"])
         context = lent or await self._new_context(state if is_plain else None)
-        self._requests = Requests(self._runtime, context, interceptor)
+        self._requests = Requests(self._runtime, context, interceptor, functools.partial(self._new_context, None))
         self.context, self._interceptor, self._traffic = context, interceptor, Traffic(self._runtime, context)
         self._close, context.close = context.close, self._runtime.expose(_stay_open)
         if lent:
@@ -141,7 +141,7 @@ class PlaywrightDriver:
         if self.context:
             self.context.close = self._close
             await self.close()
-            await self._requests.held.abort()
+            await self._requests.close()
 
     async def _check_page(self, page: Any, guess: str | None) -> bool:
         traffic = Traffic(self._runtime, page)
@@ -162,6 +162,6 @@ class PlaywrightDriver:
     async def _rewrite(self, change: Callable[[State], State]) -> None:
         await self._runtime.step(self.context, lambda target: rewrite(target.context, change), self._timeout)
 
-    async def _new_context(self, state: State | None) -> Any:
-        options = {**self._options.context, "storage_state": state, "service_workers": "block"}
+    async def _new_context(self, state: State | None, **changes: object) -> Any:
+        options = {**self._options.context, **changes, "storage_state": state, "service_workers": "block"}
         return await self._runtime.bounded(lambda: self._browser.new_context(**options), self._timeout)

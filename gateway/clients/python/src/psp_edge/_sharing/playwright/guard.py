@@ -11,6 +11,8 @@ from ..patterns import compile_glob
 PADDING_HEADER = "psp-held"
 """Chromium outlives its agent for a moment, without routes. So a `fetch` within its origin may use only the cache, and
 has this header with `offline`. In other refreshes, the header has over 1 MiB, for which web servers refuse them."""
+LATE_PADDING = {"name": "psp-waiting", "value": "x" * 1088 * 1024}
+"""The same padding, for a request that the script cannot change. A CDP session adds it before the request waits."""
 
 _GUARD = """(sources, padding) => {
   const patterns = sources.map((source) => new RegExp('^(?:' + source + ')$'));
@@ -67,4 +69,9 @@ def guard_script(patterns: list[str], *, pads: bool = False) -> str:
 
 def unpadded(headers: dict[str, str]) -> dict[str, str]:
     """The headers as the page has meant them."""
-    return {name: value for name, value in headers.items() if name != PADDING_HEADER}
+    return {name: value for name, value in headers.items() if name not in (PADDING_HEADER, LATE_PADDING["name"])}
+
+
+def entries_of(headers: dict[str, str]) -> list[dict[str, str]]:
+    """The headers for a CDP session that lets a request go on. The browser adds the cookies."""
+    return [{"name": name, "value": value} for name, value in headers.items() if name.lower() != "cookie"]

@@ -2,6 +2,8 @@
 
 Playwright continues redirects without asking a route, but a CDP session of our own sees them first. It misses frames of
 other sites, and a popup's first moments.
+
+Chromium sends all waiting requests when its agent dies. So a second session pads each before it begins to wait.
 """
 
 import base64
@@ -19,6 +21,8 @@ from ..patterns import endpoint_of, matches, wildcard_of
 from ..runtime import POLL, Runtime
 from ..states import empty_state
 from ..tokens import SiteRequest, Step, replaced_tokens
+from .closed_tabs import ClosedTabs
+from .guard import LATE_PADDING, PADDING_HEADER, entries_of, unpadded
 
 _EVENT_TIMEOUT = 30.0
 _RETRY_HEADERS = ("set-cookie", "access-control-allow-")
@@ -30,7 +34,8 @@ class Hop:
 
     def __init__(self, runtime: Runtime, page: Any, session: Any, paused: dict[str, Any]) -> None:
         request = paused["request"]
-        headers = {name.lower(): value for name, value in request["headers"].items()}
+        meant = unpadded(request["headers"])
+        headers = {name.lower(): value for name, value in meant.items()}
         self.content = SiteRequest(request["url"], request["method"], headers, request.get("postData", ""))
         self.page, self.page_host, self.has_ended, self.has_left = page, "", False, False
         self.redirected_from: str | None = None
@@ -39,11 +44,12 @@ class Hop:
         self.sent: UnsharedRequest | None = None
         """Playwright's request, which comes after the hop has left."""
         self._runtime, self._session, self._id = runtime, session, paused["requestId"]
+        self._unpadded = entries_of(meant)
 
     async def outcome(self) -> Sent:
         self.has_left = True
         # Chromium forgets the request of a document that is gone.
-        if "Invalid InterceptionId" in await self._end("Fetch.continueRequest"):
+        if "Invalid InterceptionId" in await self._end("Fetch.continueRequest", headers=self._unpadded):
             return "not_sent"
         end = time.monotonic() + _EVENT_TIMEOUT
         while not self.sent:
@@ -54,7 +60,7 @@ class Hop:
         return await self.sent.outcome()
 
     async def pass_on(self) -> None:
-        await self._end("Fetch.continueRequest")
+        await self._end("Fetch.continueRequest", headers=self._unpadded)
 
     async def abort(self) -> None:
         await self._end("Fetch.failRequest", errorReason="Aborted")
@@ -100,7 +106,8 @@ class Hop:
 class Redirects:
     def __init__(self, runtime: Runtime, context: Any, handle: Callable[[Hop, bool], Awaitable[None]]) -> None:
         self._runtime, self._context, self._handle = runtime, context, handle
-        self._sessions: dict[Any, Any] = {}
+        self.closed_tabs = ClosedTabs(runtime, context, self._is_refresh)
+        self._sessions: dict[Any, list[Any]] = {}
         self._hops: set[Hop] = set()
         self._patterns: list[str] = []
         context.on("page", lambda page: runtime.spawn(partial(self._enable, page)))
@@ -115,6 +122,7 @@ class Redirects:
 
     def hold(self, patterns: list[str]) -> None:
         self._patterns = patterns
+        self._runtime.spawn(partial(self.closed_tabs.watch, patterns))
         # A tab may be waiting for the request that has led here.
         for page in self._context.pages:
             self._runtime.spawn(partial(self._enable, page))
@@ -136,18 +144,31 @@ class Redirects:
         if not self._patterns:
             return
         with suppress(Exception):
-            session = self._sessions.get(page) or await self._attach(page)
+            sessions = self._sessions.get(page) or await self._attach(page)
+            await self.closed_tabs.watch(self._patterns)
             patterns = [{"urlPattern": wildcard_of(it)} for it in self._patterns]
-            await self._runtime.bounded(partial(session.send, "Fetch.enable", {"patterns": patterns}))
+            for session in sessions:
+                await self._runtime.bounded(partial(session.send, "Fetch.enable", {"patterns": patterns}))
 
-    async def _attach(self, page: Any) -> Any:
+    def _is_refresh(self, url: str) -> bool:
+        return any(matches(pattern, url) for pattern in self._patterns)
+
+    async def _attach(self, page: Any) -> list[Any]:
+        """A later session sees a request first."""
+        sessions = [await self._attach_holder(page), await self._attach_padder(page)]
+        page.on("close", lambda _page: self._sessions.pop(page, None))
+        # Of two pairs that attach at once, only the first is enabled.
+        return self._sessions.setdefault(page, sessions)
+
+    async def _attach_holder(self, page: Any) -> Any:
         session = await self._runtime.bounded(partial(self._context.new_cdp_session, page))
         target = (await self._runtime.bounded(partial(session.send, "Target.getTargetInfo")))["targetInfo"]
+        self.closed_tabs.follow(session, target["targetId"])
 
         async def decide(paused: dict[str, Any]) -> None:
+            if "redirectedRequestId" not in paused or not self._is_refresh(paused["request"]["url"]):
+                return await self._continue(session, paused)
             hop = Hop(self._runtime, page, session, paused)
-            if "redirectedRequestId" not in paused or not any(matches(it, hop.content.url) for it in self._patterns):
-                return await hop.pass_on()
             self._hops.add(hop)
             try:
                 await self._handle(
@@ -159,6 +180,22 @@ class Redirects:
                 self._hops.discard(hop)
 
         session.on("Fetch.requestPaused", lambda paused: self._runtime.spawn(partial(decide, paused)))
-        page.on("close", lambda _page: self._sessions.pop(page, None))
-        # Of two sessions that attach at once, only the first is enabled.
-        return self._sessions.setdefault(page, session)
+        return session
+
+    async def _attach_padder(self, page: Any) -> Any:
+        """A hop or the package's route removes the padding."""
+        session = await self._runtime.bounded(partial(self._context.new_cdp_session, page))
+
+        async def pad(paused: dict[str, Any]) -> None:
+            url, method, headers = (paused["request"][it] for it in ("url", "method", "headers"))
+            if method == "OPTIONS" or PADDING_HEADER in headers or not self._is_refresh(url):
+                return await self._continue(session, paused)
+            await self._continue(session, paused, headers=[*entries_of(headers), LATE_PADDING])
+
+        session.on("Fetch.requestPaused", lambda paused: self._runtime.spawn(partial(pad, paused)))
+        return session
+
+    async def _continue(self, session: Any, paused: dict[str, Any], **changes: object) -> None:
+        details = {"requestId": paused["requestId"], **changes}
+        with suppress(Exception):
+            await self._runtime.bounded(partial(session.send, "Fetch.continueRequest", details))

@@ -1,7 +1,7 @@
 """Holds a context's refresh requests for the protocol, and knows which document has made each."""
 
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
@@ -14,10 +14,11 @@ from ..patterns import endpoint_of, matches
 from ..runtime import POLL, Runtime
 from ..states import host_of
 from .api_requests import ApiRequests
+from .bare_requests import Opener
 from .exchanges import Unshared, content_of, send
 from .guard import PADDING_HEADER, guard_script, unpadded
 from .redirects import Hop, Redirects
-from .routes import HeldRoutes, attempt, unload
+from .routes import HeldRoutes, attempt, is_unloaded, unload
 from .traffic import frame_of, page_host_of
 
 _STALL = 10.0
@@ -75,6 +76,9 @@ class _Held:
         async with self._requests.unloaded([self._frame.page] if self._frame else []):
             pass
 
+    async def unload(self) -> Callable[[], None]:
+        return await self._requests.park(self._frame.page) if self._frame else lambda: None
+
 
 class _HeldHop:
     """The protocol's `HeldRequest` for the target of a redirect."""
@@ -101,14 +105,17 @@ class _HeldHop:
         async with self._requests.unloaded([self._hop.page]):
             pass
 
+    async def unload(self) -> Callable[[], None]:
+        return await self._requests.park(self._hop.page)
+
 
 class Requests:
-    def __init__(self, runtime: Runtime, context: Any, interceptor: Interceptor) -> None:
+    def __init__(self, runtime: Runtime, context: Any, interceptor: Interceptor, opener: Opener) -> None:
         self.reloads = 0
         """How often tabs were loaded again."""
         self.redirects = Redirects(runtime, context, self._redirect)
-        api = ApiRequests(runtime, context, interceptor)
-        self.held = HeldRoutes(runtime, context, self.is_refresh, api, self.redirects)
+        self._api = ApiRequests(runtime, context, interceptor, opener)
+        self.held = HeldRoutes(runtime, context, self.is_refresh, self._api, self.redirects)
         self._runtime, self._context, self._interceptor = runtime, context, interceptor
         self._is_chromium = bool(context.browser and context.browser.browser_type.name == "chromium")
         self._documents: WeakKeyDictionary[Any, Generations] = WeakKeyDictionary()
@@ -137,7 +144,7 @@ class Requests:
         if not self.held.is_active and (added or self._is_expecting):
             await self.held.activate(self._is_held, runtime.expose(self._route))
         if added:
-            if self._is_chromium and not self._interceptor.is_exclusive:
+            if self._is_chromium:
                 self.redirects.hold(list(self._guarded))
             script = guard_script(added, pads=self._is_chromium)
             await runtime.bounded(partial(context.add_init_script, script))
@@ -179,9 +186,19 @@ class Requests:
         while is_watching:
             await self._runtime.sleep(POLL)
         for page, url in urls.items():
-            # The work may have sent the tab elsewhere. The load is not awaited, because it may need a refresh.
-            if self.next_url(page) is None:
-                self._runtime.spawn(partial(attempt, page.goto, url, wait_until="commit"))
+            self._load(page, url)
+
+    async def park(self, page: Any) -> Callable[[], None]:
+        """Unloads a tab, and returns the function that loads it again."""
+        url = self.next_url(page) or page.url
+        await unload(page)
+        return lambda: self._load(page, url) if is_unloaded(page) else None
+
+    async def close(self) -> None:
+        """Ends what outlasts the context."""
+        await self.held.abort()
+        await self.redirects.closed_tabs.close()
+        await self._api.bare.close()
 
     def document_of(self, frame: Any) -> Generations:
         generations = self._interceptor.generations()
@@ -194,6 +211,11 @@ class Requests:
 
     def is_refresh(self, url: str) -> bool:
         return any(matches(pattern, url) for pattern in self._guarded.union(self._interceptor.patterns()))
+
+    def _load(self, page: Any, url: str) -> None:
+        """The work may have sent the tab elsewhere. The load is not awaited, because it may need a refresh."""
+        if self.next_url(page) is None:
+            self._runtime.spawn(partial(attempt, page.goto, url, wait_until="commit"))
 
     def _is_held(self, url: str) -> bool:
         return self._is_expecting or self._is_paused or self.is_refresh(url)
@@ -250,6 +272,9 @@ class Requests:
             self._runtime.spawn(partial(attempt, worker.evaluate, guard_script(patterns, pads=True)))
 
     async def _redirect(self, hop: Hop, is_navigation: bool) -> None:
+        # A beacon has outlived its document, and the last save may be over.
+        if not is_navigation and is_unloaded(hop.page):
+            return await hop.abort()
         if is_navigation:
             previous = self._navigations.get(hop.page.main_frame)
             hop.retry_url = previous.url if previous and previous.method == hop.content.method else hop.content.url

@@ -14,6 +14,7 @@ from .redirects import Redirects
 from .traffic import frame_of
 
 _UNLOAD_TIMEOUT_MS = 10_000
+_unloaded: WeakSet[Any] = WeakSet()
 
 
 async def attempt(call: Callable[..., Any], *arguments: object, **options: object) -> bool:
@@ -25,8 +26,14 @@ async def attempt(call: Callable[..., Any], *arguments: object, **options: objec
     return True
 
 
+def is_unloaded(page: Any) -> bool:
+    """Whether a tab has no document since `unload`."""
+    return page in _unloaded and page.url == "about:blank"
+
+
 async def unload(page: Any) -> None:
     """Ends a tab's document. Its requests end with it, except those with `keepalive`."""
+    _unloaded.add(page)
     # Another navigation can overtake the first attempt. It waits for the load: Chromium can lose an earlier `close`.
     for _ in range(2):
         if await attempt(page.goto, "about:blank", timeout=_UNLOAD_TIMEOUT_MS):

@@ -1,0 +1,110 @@
+// Refresh requests that outlive their tab or their agent. These tests are rare: `.ci/clients rare`.
+
+import assert from 'node:assert/strict';
+import { AsyncResource } from 'node:async_hooks';
+import { after, before, describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { chromium } from 'playwright';
+import { until } from '../../../chaos-tests/browser/cluster.mjs';
+import { Lock } from '../js/dist/sharing/lock.js';
+import { logInAtNewSite } from './sharing/logged-in.mjs';
+import { startCluster } from './support/cluster.mjs';
+import './support/programs.mjs';
+
+describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' }, () => {
+  let cluster, browser;
+  before(async () => {
+    cluster = await startCluster(1);
+    browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
+  });
+  after(async () => {
+    await browser?.close();
+    await cluster?.stop();
+  });
+
+  const loggedIn = (t, mode) => logInAtNewSite(t, { cluster, browser }, mode);
+
+  const ENDINGS = {
+    'the work closes': (page) => page.close(),
+    'a script closes': (page) => Promise.all([page.waitForEvent('close'), page.evaluate('void setTimeout(close)')]),
+    'ends with the work': () => undefined,
+  };
+  for (const [ending, end] of Object.entries(ENDINGS)) {
+    for (const exclusive of [false, true]) {
+      test(`no beacon reaches the refresh URL from a tab that ${ending}, exclusive: ${exclusive}`, async (t) => {
+        const { site, tab, expect } = await loggedIn(t, 'cookies');
+        // Nothing shows that a request has not come.
+        const release = () => (site.release(), sleep(1_000));
+        await tab(async (page) => {
+          const [popup] = await Promise.all([page.waitForEvent('popup'), page.evaluate('void open("/")')]);
+          await popup.getByText('Sign out').waitFor();
+          site.hold();
+          await popup.evaluate(`navigator.sendBeacon('/api/later'); void fetch('/api/later?1', { keepalive: true });
+            document.body.append(document.createElement('iframe'));
+            frames[0].navigator.sendBeacon('/api/later')`);
+          await until('all three have arrived', () => site.counts.held.length === 3);
+          await end(popup);
+          if (popup.isClosed()) await release();
+        }, { refresh: '**/api/refresh', exclusive });
+        await release();
+        expect({ rotations: 0 });
+      });
+    }
+  }
+
+  test('a beacon of a closed tab follows other redirects, and those of other contexts', async (t) => {
+    const { site, tab } = await loggedIn(t, 'cookies');
+    await tab(async (page) => {
+      await page.evaluate('void (onpagehide = () => navigator.sendBeacon("/redirect/307?/api/login"))');
+      await page.close();
+      await until('the beacon has arrived', () => site.counts.logins === 2);
+      const plain = await browser.newPage();
+      await plain.goto(`${site.url}/api/login`);
+      await plain.evaluate('fetch("/api/moved").then(() => 0)');
+      await plain.close();
+    });
+    assert.equal(site.counts.rotations, 1);
+  });
+
+  test('a redirect that needs a preflight reaches the site without padding', async (t) => {
+    const [{ site, tab, expect }, other] = [await loggedIn(t), await loggedIn(t)];
+    await tab(async (page) => {
+      const body = await page.evaluate('JSON.stringify({ token: tokens().refresh })');
+      await page.goto(`${other.site.url}/echo`);
+      const send = ([url, body]) => fetch(url, { method: 'POST', headers: { 'X-App': '1' }, body }).then(Boolean);
+      assert.ok(await page.evaluate(send, [`/redirect/307?${site.url}/api/refresh`, body]));
+    }, { refresh: '**/api/refresh', exclusive: true });
+    expect({ rotations: 1, refused: 0 });
+  });
+
+  const UNGUARDED = {
+    'a navigation': 'location.href = "/api/refresh"',
+    'a navigation that is redirected': 'location.href = "/api/moved"',
+    'a redirect': 'fetch("/api/moved")',
+    '`no-cors` to another origin': 'fetch(other + "/api/refresh", { mode: "no-cors", credentials: "include" })',
+    'the first request of a worker':
+      'self.worker = new Worker(URL.createObjectURL(new Blob([`fetch("${origin}/api/refresh")`])))',
+  };
+  for (const [kind, send] of Object.entries(UNGUARDED)) {
+    test(`${kind} spends no token if it waits when its agent dies`, async (t) => {
+      const [{ site, name, psp, tab, expect }, other] = [await loggedIn(t, 'cookies'), await loggedIn(t)];
+      const lockOutsideWork = AsyncResource.bind(psp.lock.bind(psp));
+      const { constructor: { prototype } } = await browser.newContext();
+      const openers = [t.mock.method(browser, 'newBrowserCDPSession'), t.mock.method(prototype, 'newCDPSession')];
+      await tab((page) => lockOutsideWork(name, async () => {
+        const hold = t.mock.method(Lock.prototype, 'hold');
+        if (send.includes('other')) await page.goto(`${other.site.url}/echo`);
+        await page.evaluate(`self.other = '${site.url}'; void (${send})`);
+        await until('the request waits', () => hold.mock.callCount() > 0);
+        // So it is when the agent's process dies.
+        const sessions = await Promise.all(openers.flatMap(({ mock }) => mock.calls.map(({ result }) => result)));
+        for (const session of sessions) await session.send('Fetch.disable').catch(() => 'its tab is closed');
+        await prototype.unrouteAll.call(page.context(), { behavior: 'ignoreErrors' });
+        // A guarded request ends in the browser.
+        for (let i = 0; i < 40 && site.counts.refused + site.counts.rotations === 0; i++) await sleep(50);
+        await page.close();
+      }));
+      expect({ rotations: 0 });
+    });
+  }
+});
