@@ -11,6 +11,7 @@ import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { Lock } from '../js/dist/sharing/lock.js';
 import { matches } from '../js/dist/sharing/patterns.js';
 import { passes } from '../js/dist/sharing/playwright/callbacks.js';
+import { PlaywrightDriver } from '../js/dist/sharing/playwright/driver.js';
 import { logInAtNewSite } from './sharing/logged-in.mjs';
 import { call, open } from './sharing/visitors.mjs';
 import { startCluster } from './support/cluster.mjs';
@@ -377,6 +378,49 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
         await sleep(500);
         return plain.renew(state);
       });
+      assert.ok(await (site.expire(), call(page)));
+    }, { refresh: '**/api/refresh', exclusive: true });
+    expect({ rotations: 2 });
+  });
+
+  test('`refresh` in shared work fails at once if its callback waits for the refresh of a page', async (t) => {
+    const { site, name, psp, tab, expect } = await loggedIn(t);
+    await tab(async (page) => {
+      const refreshing = psp.refresh(name, async () => {
+        await page.evaluate('getTokens("/api/refresh")');
+        return page.context().storageState();
+      });
+      const outcome = await Promise.race([refreshing.catch(String), sleep(10_000, 'hangs', { ref: false })]);
+      if (outcome === 'hangs') await page.close();
+      assert.match(outcome, /callback of `refresh`.*page/);
+      await page.waitForURL(site.url);
+    });
+    expect({ rotations: 0 });
+  });
+
+  test('a page of shared work that refreshes during that callback goes on with the new state', async (t) => {
+    const { site, name, psp, plain, tab, expect } = await loggedIn(t);
+    await tab(async (page) => {
+      await psp.refresh(name, async (state) => {
+        await Promise.all([page.waitForRequest('**/api/refresh'), page.evaluate('void getTokens("/api/refresh")')]);
+        await sleep(500);
+        return plain.renew(state);
+      });
+      assert.ok(await (site.expire(), call(page)));
+    });
+    expect({ rotations: 2 });
+  });
+
+  test('a redirect between that callback and the restore of exclusive work sends no token', async (t) => {
+    const { site, name, psp, plain, tab, expect } = await loggedIn(t);
+    const { restore } = PlaywrightDriver.prototype;
+    await tab(async (page) => {
+      t.mock.method(PlaywrightDriver.prototype, 'restore', async function (...given) {
+        await page.evaluate('getTokens("/api/moved")').catch(() => 'the page is unloaded');
+        return restore.apply(this, given);
+      }, { times: 1 });
+      await psp.refresh(name, plain.renew);
+      expect({ rotations: 1 });
       assert.ok(await (site.expire(), call(page)));
     }, { refresh: '**/api/refresh', exclusive: true });
     expect({ rotations: 2 });

@@ -7,9 +7,20 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { chromium } from 'playwright';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { Lock } from '../js/dist/sharing/lock.js';
+import { BareRequests } from '../js/dist/sharing/playwright/bare-requests.js';
+import { ClosedTabs } from '../js/dist/sharing/playwright/closed-tabs.js';
 import { logInAtNewSite } from './sharing/logged-in.mjs';
 import { startCluster } from './support/cluster.mjs';
 import './support/programs.mjs';
+
+/** Fails unless each CDP session that a mocked method has opened ends soon. */
+async function untilDetached({ mock }) {
+  for (const session of await Promise.all(mock.calls.map(({ result }) => result))) {
+    await assert.rejects(async () => {
+      for (let i = 0; i < 100; i++) await Promise.all([session.send('Browser.getVersion'), sleep(50)]);
+    });
+  }
+}
 
 describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' }, () => {
   let cluster, browser;
@@ -75,6 +86,86 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
       assert.ok(await page.evaluate(send, [`/redirect/307?${site.url}/api/refresh`, body]));
     }, { refresh: '**/api/refresh', exclusive: true });
     expect({ rotations: 1, refused: 0 });
+  });
+
+  for (const options of [{ exclusive: true }, { refresh: '**/api/refresh' }]) {
+    test(`the browser's request for an icon spends no cookie, with ${Object.keys(options)}`, async (t) => {
+      const { site, name, psp, expect } = await loggedIn(t, 'cookies');
+      const opener = t.mock.method(browser, 'newBrowserCDPSession');
+      await psp.use(name, browser, options, async (context) => {
+        // So it is when the tab in which Playwright reads storage closes.
+        await context.constructor.prototype.unrouteAll.call(context);
+        await (await context.newPage()).goto(`${site.url}/echo`);
+        // Nothing shows that a request has not come.
+        await sleep(1_000);
+        expect({ icons: 0 });
+        const plain = await browser.newPage();
+        await plain.goto(`${site.url}/echo`);
+        assert.ok(await plain.evaluate('fetch("/favicon.ico").then(({ ok }) => ok)'));
+        await plain.close();
+      });
+      await untilDetached(opener);
+    });
+  }
+
+  test('a CDP session of the browser that opens after the work has ended is closed', async (t) => {
+    const { name, psp } = await loggedIn(t);
+    const { watch } = ClosedTabs.prototype;
+    const opener = t.mock.method(browser, 'newBrowserCDPSession');
+    let late;
+    t.mock.method(ClosedTabs.prototype, 'watch', async function (globs) {
+      late = () => watch.call(this, globs);
+    });
+    await psp.use(name, browser, { refresh: '**/api/refresh' }, () => undefined);
+    await late().catch(() => 'its session is closed');
+    await untilDetached(opener);
+  });
+
+  test('a second context that opens while the shared one closes is closed, too', async () => {
+    const [shared, bare] = [await browser.newContext(), await browser.newContext()];
+    const requests = new BareRequests(shared, () => shared.close().then(() => bare));
+    await assert.rejects(requests.fetch('/', {}));
+    await until('it is closed', () => !browser.contexts().includes(bare));
+  });
+
+  test('the running requests of an agent and of another context outlast a second agent', async (t) => {
+    const [{ site, tab }, second] = [await loggedIn(t), await loggedIn(t)];
+    await tab(async (page) => {
+      const pages = [page, await browser.newPage()];
+      await second.tab(async () => {
+        site.hold();
+        for (const each of pages) {
+          await each.goto(`${site.url}/echo`);
+          await each.evaluate('void (self.answer = fetch("/api/later").then(({ status }) => status))');
+          await until('it has arrived', () => site.counts.held.length > pages.indexOf(each));
+        }
+      });
+      site.release();
+      // Neither request has a token.
+      for (const each of pages) assert.equal(await each.evaluate('answer'), 401);
+      await pages[1].close();
+    }, { refresh: '**/api/refresh', exclusive: true });
+  });
+
+  test('a padded redirect takes no Authorization to another origin', async (t) => {
+    const [{ site, tab }, other] = [await loggedIn(t), await loggedIn(t)];
+    await tab(async (page) => {
+      const send = (url) => fetch(url, { headers: { Authorization: 'own' } }).then((it) => it.json());
+      assert.deepEqual(await page.evaluate(send, `/redirect/307?${site.url}/echo`), ['GET', '', 'own']);
+      assert.deepEqual(await page.evaluate(send, `/redirect/307?${other.site.url}/echo`), ['GET', '', null]);
+    }, { refresh: '**/echo', exclusive: true });
+  });
+
+  test('neither does the redirect of a request that matches the pattern and passes', async (t) => {
+    const [{ tab }, other] = [await loggedIn(t), await loggedIn(t)];
+    const body = 'grant_type=authorization_code';
+    const echo = await tab((page) => page.evaluate(`new Promise((resolve) => {
+      const request = Object.assign(new XMLHttpRequest(), { onloadend: () => resolve(request.responseText) });
+      request.open('POST', '/redirect/307?${other.site.url}/echo');
+      request.setRequestHeader('Authorization', 'own');
+      request.send('${body}');
+    })`), { refresh: '**/redirect/307' });
+    assert.deepEqual(JSON.parse(echo), ['POST', body, null]);
   });
 
   const UNGUARDED = {

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 import test_sharing
@@ -20,6 +20,9 @@ from test_sharing import CHROMIUM, MakeShop, sites
 from psp_edge import PSP, AsyncPSP, NotLoggedInError, PSPError, PSPWarning
 from psp_edge._sharing.lock import Lock
 from psp_edge._sharing.patterns import matches
+from psp_edge._sharing.playwright.bare_requests import BareRequests
+from psp_edge._sharing.playwright.driver import PlaywrightDriver
+from psp_edge._sharing.runtime import AsyncRuntime
 
 pytestmark = [pytest.mark.rare, *test_sharing.pytestmark]
 browser, cluster = test_sharing.browser, test_sharing.cluster
@@ -51,6 +54,19 @@ def test_a_path_is_not_found_in_a_query_and_an_origin_is_read_as_a_browser_does(
     assert matches("**/rpc?to=*/refresh", "https://shop.example/rpc?to=api/refresh")
     assert matches("**/graphql*Refresh", "https://shop.example/graphql?op=Refresh")
     assert matches("https://Shop.example:443/Refresh", "https://shop.example/Refresh")
+
+
+def test_a_second_context_that_opens_while_the_shared_one_closes_is_closed() -> None:
+    shared, bare = AsyncMock(**{"cookies.side_effect": Error("closed")}), AsyncMock()
+
+    async def open_late(**_changes: object) -> object:
+        await requests.close()
+        return bare
+
+    requests = BareRequests(AsyncRuntime(), shared, open_late)
+    with pytest.raises(Error):
+        asyncio.run(requests.fetch("/"))
+    bare.close.assert_awaited()
 
 
 class TestSynchronous:
@@ -149,6 +165,18 @@ class TestSynchronous:
             page.wait_for_timeout(1_000)
         shop.expect(logins=1, rotations=0)
 
+    def test_a_request_that_passes_takes_no_authorization_to_another_origin(self, browser: Browser, shop: Shop) -> None:
+        send = """([url, body]) => new Promise((resolve) => {
+          const request = new XMLHttpRequest();
+          request.onloadend = () => resolve(JSON.parse(request.response || 'null'));
+          request.open('POST', url);
+          request.setRequestHeader('Authorization', 'own');
+          request.send(body);
+        })"""
+        url, body = f"/redirect/307?{shop.url.replace('127.0.0.1', 'localhost')}/echo", "grant_type=authorization_code"
+        with PSP().use(shop.name, browser, refresh="**/redirect/307") as context:
+            assert shop.open(context).evaluate(send, [url, body]) == ["POST", body, None]
+
     def test_a_redirect_that_needs_a_preflight_has_no_padding(self, browser: Browser, shop: Shop) -> None:
         with PSP().use(shop.name, browser, refresh=REFRESH, exclusive=True) as context:
             page = shop.open(context)
@@ -158,14 +186,69 @@ class TestSynchronous:
             page.evaluate(send, [f"/redirect/307?{shop.url}/api/refresh", body])
         shop.expect(rotations=1, refused=0)
 
-    def test_refresh_in_exclusive_work_fails_at_once_if_it_waits_for_a_page(self, browser: Browser, shop: Shop) -> None:
+    @pytest.mark.parametrize("options", [{"exclusive": True}, {"refresh": REFRESH}])
+    def test_the_request_for_an_icon_spends_no_cookie(self, browser: Browser, shop: Shop, options: Any) -> None:
+        with PSP().use(shop.name, browser, sites=["127.0.0.1"], **options) as context:
+            # So it is when the tab in which Playwright reads storage closes.
+            type(context).unroute_all(context)
+            page = context.new_page()
+            page.goto(f"{shop.url}/echo")
+            # Nothing shows that a request has not come.
+            page.wait_for_timeout(1_000)
+            shop.expect(icons=0)
+            with browser.new_page() as plain:
+                plain.goto(f"{shop.url}/echo")
+                assert plain.evaluate("fetch('/favicon.ico').then(({ ok }) => ok)")
+        with browser.new_page() as plain:
+            plain.goto(f"{shop.url}/echo")
+            until(lambda: plain.evaluate("true") and shop.control("counts")["icons"] == 2)
+
+    def test_a_redirect_between_refresh_and_its_restore_sends_no_token(self, browser: Browser, shop: Shop) -> None:
+        psp, restore = PSP(), PlaywrightDriver.restore
+
+        def redirect_first(*given: Any) -> Any:
+            with suppress(Error):
+                page.evaluate(REDIRECTED)
+            return restore(*given)
+
+        with psp.use(shop.name, browser, refresh=REFRESH, exclusive=True) as context:
+            page = shop.open(context)
+            with patch.object(PlaywrightDriver, "restore", redirect_first):
+                psp.refresh(shop.name, shop.renew)
+            shop.expect(rotations=1)
+            page.get_by_text("Sign out").wait_for()
+            shop.control("expire")
+            assert page.evaluate("api()")
+        shop.expect(rotations=2)
+
+    @pytest.mark.parametrize("path", ["/api/refresh", "/api/moved"])
+    def test_a_page_of_shared_work_goes_on_after_refresh(self, browser: Browser, shop: Shop, path: str) -> None:
+        psp = PSP()
+
+        def renew(state: Any) -> Any:
+            page.evaluate(f"void setTimeout(getTokens, 100, '{path}')")
+            idle.wait_for_timeout(1_000)
+            shop.control("expire")
+            return shop.renew(state)
+
+        with psp.use(shop.name, browser, refresh=REFRESH) as context:
+            page, idle = shop.open(context), context.new_page()
+            psp.refresh(shop.name, renew)
+            page.get_by_text("Sign out").wait_for()
+            assert page.evaluate("api()")
+        shop.expect(rotations=1)
+
+    @pytest.mark.parametrize("exclusive", [False, True])
+    def test_refresh_in_the_work_fails_at_once_if_it_waits_for_a_page(
+        self, browser: Browser, shop: Shop, exclusive: bool
+    ) -> None:
         psp = PSP()
 
         def renew(_state: object) -> Any:
             page.evaluate(REFRESH_OR_GIVE_UP)
             return context.storage_state()
 
-        with psp.use(shop.name, browser, refresh=REFRESH, exclusive=True) as context:
+        with psp.use(shop.name, browser, refresh=REFRESH, exclusive=exclusive) as context:
             page = shop.open(context)
             with pytest.raises(PSPError, match=r"callback of `refresh`.*page.*destroyed"):
                 psp.refresh(shop.name, renew)

@@ -67,7 +67,7 @@ export function optionsFor(url) {
 
 /** Starts the site. `held` has the user agent of each refresh whose answer waits for `release`. */
 export async function startRotatingSite(mode, host = '127.0.0.1') {
-  const counts = { logins: 0, rotations: 0, reuses: 0, refused: 0, held: [] };
+  const counts = { logins: 0, rotations: 0, reuses: 0, refused: 0, icons: 0, held: [] };
   const [accessTokens, refreshTokens] = [new Map(), new Map()];
   let gate, open, nextStatus, padding, announced;
   const controls = {
@@ -151,6 +151,7 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
       if (answer && argument === '/orders') response.writeHead(302, { Location: argument }).end();
       else json(answer);
     } else {
+      if (path === '/favicon.ico') counts.icons++;
       if (mode === 'page') rotate(cookies.refresh, response);
       response.setHeader('Content-Type', 'text/html').end(app(mode));
     }

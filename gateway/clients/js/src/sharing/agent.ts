@@ -104,12 +104,21 @@ export class Agent implements Interceptor {
     if (this.isExclusive && 'redirect' in request && !this.#parking.isActive) return request.pass();
     await this.#parking.enter(request);
     await this.#serve(async () => {
-      this.#parking.leave(request);
       // The request stays unanswered: an error could make the page log out, also at the site.
       if (this.#isSealed) return;
       await this.#rotations.handle(request);
       if (this.#isWorking) await this.#note();
     });
+    this.#parking.leave(request);
+  }
+
+  /** Runs the callback of `refresh` inside shared work. It has the lock, for which a page's refresh would wait. */
+  async renew<T>(callback: () => T | Promise<T>): Promise<T> {
+    try {
+      return await this.#parking.run(() => this.#parking.explain(callback));
+    } finally {
+      this.#parking.resume();
+    }
   }
 
   async contain(request: UnsharedRequest): Promise<void> {
@@ -252,19 +261,23 @@ export class Agent implements Interceptor {
     if (!this.#canFollow) return refresh();
     const { copy, driver } = this.#parts;
     let renewal: Promise<StorageState> | undefined;
-    await this.#serve(async () => {
+    const lend = async () => {
       await this.#rotations.saveLate();
       await this.#adopt(await this.#saveUnlessLost());
       const isHome = site !== undefined && copy.groupOf(site).some((it) => it === this.#logins.home);
       // `refresh` makes its own note, which stays if it fails.
       await (isHome ? this.#removeNotes() : this.#note());
-      await Promise.allSettled([(renewal = this.#parking.run(refresh))]);
+      await Promise.allSettled([(renewal = this.#parking.explain(refresh))]);
       const snapshot = await copy.load();
       const sites = snapshot.sites.names.filter((it) => copy.isOutdatedBy(snapshot, it));
       if (sites.length > 0) {
         await driver.restore(snapshot.state, copy.within(sites), () => copy.restored(snapshot, sites));
       }
       for (const restored of sites) this.#rotations.unshown.delete(restored);
+    };
+    await this.#serve(async () => {
+      // From the save to the restore, a redirect that passed would send the same token as the callback.
+      await this.#parking.run(lend);
       await this.#note();
       this.#parking.resume();
     });

@@ -28,6 +28,7 @@ interface Scope {
   owner: Sharing | string;
   name: string;
   lock: Lock;
+  agent?: Agent;
 }
 
 /** The locks whose callbacks the present code runs in, the innermost last. */
@@ -68,14 +69,14 @@ export class Sharing {
     const inLock = login && ((page: Page) => this.#inside(name, lock, () => login(page)));
     const { timeoutMs, identity } = this.#connection.transport;
     const driver = new PlaywrightDriver(browser as Browser, { ...options, login: inLock }, timeoutMs);
-    const scope = { owner: identity, name, lock };
+    const agent = new Agent({ api, lock, copy: new WorkingCopy(api), driver, settings });
+    const scope = { owner: identity, name, lock, agent };
     const registered = exclusive ? fixtures.exclusive : fixtures.shared;
     const run = () => {
       if (browser instanceof Lent) registered.add(scope);
       return work(driver.context);
     };
     try {
-      const agent = new Agent({ api, lock, copy: new WorkingCopy(api), driver, settings });
       const working = [...(agents.getStore() ?? []), scope];
       return await agent.run(() => (exclusive ? this.#inside(name, lock, run) : agents.run(working, run)));
     } finally {
@@ -91,9 +92,7 @@ export class Sharing {
     const { lock } = this.#session(name, options);
     return await lock.holdThroughout((held) => {
       // The callback may wait for a page whose refresh needs the lock.
-      for (const agent of new Set([...fixtures.shared, ...(agents.getStore() ?? [])])) {
-        if (this.#isOwn(agent, name)) agent.lock.borrowFrom(lock);
-      }
+      for (const scope of this.#sharedWork(name)) scope.lock.borrowFrom(lock);
       return this.#inside(name, lock, () => work(held));
     });
   }
@@ -103,7 +102,12 @@ export class Sharing {
     checkOptions(options, { site: 'string', login: 'function', lock: 'object' });
     const [site] = options.site === undefined ? [] : hostsIn('site', [options.site]);
     const { api, lock } = this.#session(name, options.lock);
-    return this.#inside(name, lock, () => refresh(api, lock, renew, { ...options, site }));
+    let callback = renew;
+    for (const { agent } of this.#sharedWork(name)) {
+      const inner = callback;
+      if (agent) callback = (state) => agent.renew(() => inner(state));
+    }
+    return this.#inside(name, lock, () => refresh(api, lock, callback, { ...options, site }));
   }
 
   async report(name: string, report: Report): Promise<Reported> {
@@ -155,6 +159,10 @@ export class Sharing {
   #enclosing(name: string): Lock | undefined {
     const enclosing = [...fixtures.exclusive, ...(scopes.getStore() ?? [])];
     return enclosing.findLast((it) => this.#isOwn(it, name) && it.lock.token)?.lock;
+  }
+
+  #sharedWork(name: string): Scope[] {
+    return [...new Set([...fixtures.shared, ...(agents.getStore() ?? [])])].filter((it) => this.#isOwn(it, name));
   }
 
   #isOwn(scope: Scope, name: string): boolean {

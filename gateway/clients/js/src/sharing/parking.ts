@@ -1,4 +1,4 @@
-// Unloads the tabs whose refresh requests wait for the user's `refresh` inside exclusive work.
+// Unloads the tabs whose refresh requests wait for the user's `refresh` inside the work.
 //
 // Its callback may send the token, so no page may. If the callback waited for such a page, neither would ever end.
 
@@ -11,12 +11,13 @@ const EXPLANATION = 'The callback of `refresh` failed after a page had begun its
   'they refresh without `refresh`.';
 
 export class Parking {
-  /** The requests that wait for their turn. */
+  /** The requests that wait for their turn or for the lock. */
   readonly #waiting = new Set<HeldRequest>();
   readonly #unloads = new Queue();
   /** Each loads a tab again. */
   readonly #loaders: (() => void)[] = [];
   #isActive = false;
+  #hasParked = false;
 
   /** Whether the user's `refresh` runs. */
   get isActive(): boolean {
@@ -32,28 +33,38 @@ export class Parking {
     this.#waiting.delete(request);
   }
 
-  async run<T>(refresh: () => Promise<T>): Promise<T> {
+  async run<T>(task: () => Promise<T>): Promise<T> {
     this.#isActive = true;
+    this.#hasParked = false;
     try {
       for (const request of [...this.#waiting]) await this.#park(request);
-      return await refresh();
-    } catch (cause) {
-      if (this.#waiting.size === 0) throw cause;
-      throw Object.assign(invalid(`${EXPLANATION} ${String(cause)}`), { cause });
+      return await task();
     } finally {
       this.#isActive = false;
       await this.#unloads.run(() => undefined);
     }
   }
 
-  /** Loads the tabs again, once the context has the new state. */
+  /** Within `run`, adds its likely cause to an error of the user's code. */
+  async explain<T>(callback: () => T | Promise<T>): Promise<T> {
+    try {
+      return await callback();
+    } catch (cause) {
+      if (!this.#hasParked) throw cause;
+      throw Object.assign(invalid(`${EXPLANATION} ${String(cause)}`), { cause });
+    }
+  }
+
+  /** Loads the tabs again. */
   resume(): void {
     for (const load of this.#loaders.splice(0)) load();
   }
 
   #park(request: HeldRequest): Promise<void> {
     return this.#unloads.run(async () => {
-      if (request.isAlive()) this.#loaders.push(await request.unload());
+      if (!request.isAlive()) return;
+      this.#hasParked = true;
+      this.#loaders.push(await request.unload());
     });
   }
 }

@@ -12,12 +12,14 @@ const keyOf = ({ name, domain, path }: Cookie) => JSON.stringify([name, domain, 
 export class BareRequests {
   readonly #context: BrowserContext;
   readonly #opener: Opener;
+  readonly #closed: Promise<unknown>;
   #passwords: BrowserContextOptions['httpCredentials'];
   #idle: BrowserContext[] = [];
 
   constructor(context: BrowserContext, opener: Opener) {
     this.#context = context;
     this.#opener = opener;
+    this.#closed = new Promise((resolve) => context.once('close', resolve));
   }
 
   /** Sets the passwords, which only a server that asks for one gets. */
@@ -31,8 +33,10 @@ export class BareRequests {
   async fetch<T>(url: string, options: Options): Promise<APIResponse<T>> {
     const idle = this.#idle;
     const bare = idle.pop() ?? (await this.#open());
+    // This fails if both contexts are closing. Chromium may then never answer `clearCookies`.
+    const cookies = await this.#context.cookies();
     await bare.clearCookies();
-    await bare.addCookies(await this.#context.cookies());
+    await bare.addCookies(cookies);
     const before = await bare.cookies();
     try {
       return await bare.request.fetch<T>(url, options);
@@ -44,7 +48,7 @@ export class BareRequests {
 
   async #open(): Promise<BrowserContext> {
     const bare = await this.#opener({ extraHTTPHeaders: {}, httpCredentials: this.#passwords, recordHar: undefined });
-    this.#context.once('close', () => void bare.close().catch(() => 'the browser has ended'));
+    this.#closed.then(() => bare.close()).catch(() => 'the browser has ended');
     return bare;
   }
 

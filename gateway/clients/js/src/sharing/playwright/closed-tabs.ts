@@ -14,11 +14,13 @@ export class ClosedTabs {
   readonly #isRefresh: (url: string) => boolean;
   /** The session of each frame's tab, by frame id. Other frames belong to other contexts. */
   readonly #tabs = new Map<string, CDPSession>();
+  readonly #closed: Promise<unknown>;
   #session?: Promise<CDPSession | undefined>;
 
   constructor(context: BrowserContext, isRefresh: (url: string) => boolean) {
     this.#context = context;
     this.#isRefresh = isRefresh;
+    this.#closed = new Promise((resolve) => context.once('close', resolve));
   }
 
   /** It holds for documents that load afterwards, and for tabs whose own session begins to intercept afterwards. */
@@ -43,7 +45,7 @@ export class ClosedTabs {
 
   async #attach(): Promise<CDPSession | undefined> {
     const session = await this.#context.browser()?.newBrowserCDPSession();
-    this.#context.once('close', () => void session?.detach().catch(ignore));
+    this.#closed.then(() => session?.detach()).catch(ignore);
     session?.on('Fetch.requestPaused', ({ requestId, request, frameId }) => {
       const tab = this.#isRefresh(request.url) ? this.#tabs.get(frameId) : undefined;
       // After a preflight, a redirect begins as a new request. Neither a hop nor a route has removed its padding.

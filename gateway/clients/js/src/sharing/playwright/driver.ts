@@ -9,6 +9,7 @@ import type { Driver, Interceptor, NewLogin } from '../driver.js';
 import { type HostFilter, hostOf, isSame, splice } from '../states.js';
 import type { UseOptions } from '../types.js';
 import { QUIET_MS, frontPageOf, logIn, passes, visit, visitsOf } from './callbacks.js';
+import { Icons } from './icons.js';
 import { Requests } from './requests.js';
 import { bounded, ignore, unload } from './routes.js';
 import { Traffic } from './traffic.js';
@@ -39,6 +40,7 @@ export class PlaywrightDriver implements Driver {
   readonly #browser: Browser | Lent;
   readonly #options: UseOptions<Page, BrowserContextOptions>;
   readonly #timeoutMs: number;
+  readonly #icons: Icons;
   #opened?: Opened;
   /** The front page of the site at which `login` has ended. */
   #loginPage?: string;
@@ -48,6 +50,7 @@ export class PlaywrightDriver implements Driver {
     this.#browser = browser;
     this.#options = { ...options, url: url ?? options.context?.baseURL };
     this.#timeoutMs = timeoutMs;
+    this.#icons = new Icons(browser instanceof Lent ? browser.browser : browser, timeoutMs);
   }
 
   get context(): BrowserContext {
@@ -60,6 +63,7 @@ export class PlaywrightDriver implements Driver {
   }
 
   async open(state: StorageState, interceptor: Interceptor): Promise<void> {
+    await this.#blockIcons(interceptor.patterns());
     const lent = this.#browser instanceof Lent ? this.#browser.context : undefined;
     // `rewrite` reads databases back, since Playwright can lose their records.
     const isPlain = !lent && !state.origins.some(({ indexedDB }) => indexedDB?.length);
@@ -75,6 +79,7 @@ export class PlaywrightDriver implements Driver {
   }
 
   async read(): Promise<StorageState> {
+    await this.#blockIcons(this.#open.interceptor.patterns());
     const state = await capture({ context: this.context }, [], this.#timeoutMs);
     for (const warning of lostOnCapture(JSON.stringify(state))) this.#open.interceptor.warn(warning);
     return state;
@@ -125,6 +130,7 @@ export class PlaywrightDriver implements Driver {
   }
 
   async logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | { failedAt: string }> {
+    await this.#blockIcons(patterns);
     const context = await this.#newContext(undefined);
     try {
       const login = await logIn(context, this.#options, { guess, patterns, timeoutMs: this.#timeoutMs });
@@ -149,6 +155,11 @@ export class PlaywrightDriver implements Driver {
   async dispose(): Promise<void> {
     if (this.#opened) this.context.close = this.#opened.close;
     if (!(this.#browser instanceof Lent)) await this.close();
+    await this.#icons.close();
+  }
+
+  async #blockIcons(patterns: string[]): Promise<void> {
+    if (this.#options.exclusive || patterns.length > 0) await this.#icons.block();
   }
 
   async #checkPage(page: Page, guess: string | undefined): Promise<boolean> {

@@ -45,7 +45,11 @@ export async function send(route: Route, given: Record<string, string>): Promise
 /** Lets a request go on that spends no token. The browser cannot send one that the guard has kept offline. */
 export async function pass(route: Route, headers: Record<string, string>): Promise<void> {
   const given = route.request().headers();
-  if (given[PADDING_HEADER] !== 'offline') return route.fallback({ headers: unpadded(given) }).catch(ignore);
+  // Playwright repeats changed headers after each redirect in the browser, also to another origin.
+  const mayLeak = 'authorization' in given && !route.request().isNavigationRequest();
+  if (given[PADDING_HEADER] !== 'offline' && !mayLeak) {
+    return route.fallback({ headers: unpadded(given) }).catch(ignore);
+  }
   await route.fetch({ headers }).then((response) => route.fulfill({ response }), () => route.abort()).catch(ignore);
 }
 

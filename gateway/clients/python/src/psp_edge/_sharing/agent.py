@@ -98,7 +98,6 @@ class Agent:
             return await request.pass_on()
 
         async def decide() -> None:
-            self._parking.leave(request)
             # The request stays unanswered: an error could make the page log out, also at the site.
             if self._is_sealed:
                 return
@@ -108,6 +107,16 @@ class Agent:
 
         await self._parking.enter(request)
         await self._serve(decide)
+        self._parking.leave(request)
+
+    async def renew(self, callback: Callable[[State], object], state: State) -> object:
+        """Runs the callback of `refresh` inside shared work. It has the lock, for which a page's refresh would wait."""
+        try:
+            async with self._parking.run():
+                with self._parking.explain():
+                    return await self._api.runtime.call(callback, state)
+        finally:
+            self._parking.resume()
 
     async def contain(self, request: UnsharedRequest) -> None:
         # An exclusive agent is alone, and saves before the next one loads.
@@ -244,7 +253,8 @@ class Agent:
             # `refresh` makes its own note, which stays if it fails.
             await (self._remove_notes() if site and self._logins.home in copy.group_of(site) else self._note())
             try:
-                outcomes.append(await self._parking.run(refresh))
+                with self._parking.explain():
+                    outcomes.append(await refresh())
             except BaseException as error:
                 # Also after a cancellation, the stored login may be newer than the context's.
                 outcomes.append(error)
@@ -253,10 +263,15 @@ class Agent:
                 await self._driver.restore(snapshot.state, copy.within(sites), lambda: copy.restored(snapshot, sites))
             for restored in sites:
                 self._rotations.unshown.pop(restored, None)
+
+        async def park_and_lend() -> None:
+            # From the save to the restore, a redirect that passed would send the same token as the callback.
+            async with self._parking.run():
+                await lend()
             await self._note()
             self._parking.resume()
 
-        await self._serve(lend)
+        await self._serve(park_and_lend)
         outcome = self._failure or outcomes[0]
         if isinstance(outcome, BaseException):
             raise outcome

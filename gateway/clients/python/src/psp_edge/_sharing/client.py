@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from .._base import check_name
@@ -29,6 +30,7 @@ class _Scope:
     """One client, or the identity of all clients with the same nodes and key."""
     name: str
     lock: Lock
+    agent: Agent | None
 
     def is_for(self, cluster: Cluster, name: str) -> bool:
         return self.name == name and self.owner in (cluster, cluster.identity)
@@ -74,12 +76,13 @@ class Sharing:
 
             options = replace(options, login=self.runtime.expose(log_in))
         driver = PlaywrightDriver(self.runtime, browser, options, self.cluster.timeout)
+        agent = Agent(Parts(api, lock, WorkingCopy(api), driver, settings))
         with self.runtime.using(browser.browser if is_lent else browser):
             try:
-                async with Agent(Parts(api, lock, WorkingCopy(api), driver, settings)).run():
+                async with agent.run():
                     # A test cannot reach the client of its fixture.
                     is_for_all = is_lent or not options.exclusive
-                    with self._inside(name, lock, _scopes if options.exclusive else _agents, is_for_all=is_for_all):
+                    with self._inside(name, lock, None if options.exclusive else agent, is_for_all=is_for_all):
                         yield driver.context
             finally:
                 await driver.dispose()
@@ -109,6 +112,9 @@ class Sharing:
         check_callbacks(login=login)
         host = None if site is None else hosts_in("site", [site])[0]
         lock = self._lock(api, locking)
+        for scope in _agents.get():
+            if scope.agent and scope.is_for(self.cluster, name):
+                renew = self.runtime.expose(partial(scope.agent.renew, renew))
         with self._inside(name, lock):
             return await refresh(api, lock, renew, host, login)
 
@@ -161,10 +167,9 @@ class Sharing:
         return next((lock for lock in own if lock.token), None)
 
     @contextmanager
-    def _inside(
-        self, name: str, lock: Lock, scopes: ContextVar[tuple[_Scope, ...]] = _scopes, *, is_for_all: bool = False
-    ) -> Iterator[None]:
-        scope = _Scope(self.cluster.identity if is_for_all else self.cluster, name, lock)
+    def _inside(self, name: str, lock: Lock, agent: Agent | None = None, *, is_for_all: bool = False) -> Iterator[None]:
+        scope = _Scope(self.cluster.identity if is_for_all else self.cluster, name, lock, agent)
+        scopes = _agents if agent else _scopes
         scopes.set((scope, *scopes.get()))
         try:
             yield

@@ -25,6 +25,7 @@ class BareRequests:
         self._passwords: object = None
         self._idle: list[Any] = []
         self._opened: list[Any] = []
+        self._is_closed = False
 
     def set_passwords(self, passwords: list[dict[str, str]]) -> None:
         """Only a server that asks for a password gets it."""
@@ -46,6 +47,7 @@ class BareRequests:
             idle.append(bare)
 
     async def close(self) -> None:
+        self._is_closed = True
         for bare in self._opened:
             with suppress(Exception):
                 await self._runtime.bounded(bare.close)
@@ -53,6 +55,8 @@ class BareRequests:
     async def _open(self) -> Any:
         bare = await self._opener(extra_http_headers={}, http_credentials=self._passwords, record_har_path=None)
         self._opened.append(bare)
+        if self._is_closed:
+            await self.close()
         return bare
 
     async def _copy_changes(self, before: list[_Cookie], after: list[_Cookie]) -> None:

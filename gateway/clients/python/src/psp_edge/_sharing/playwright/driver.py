@@ -17,6 +17,7 @@ from ..options import UseOptions
 from ..runtime import Runtime
 from ..states import HostFilter, host_of, is_same, splice
 from .callbacks import QUIET, Callbacks, visits_of
+from .icons import Icons
 from .requests import Requests
 from .routes import unload
 from .traffic import Traffic
@@ -54,8 +55,10 @@ class PlaywrightDriver:
     def __init__(self, runtime: Runtime, browser: Any, options: UseOptions, timeout: float) -> None:
         self._runtime, self._browser, self._options, self._timeout = runtime, browser, options, timeout
         self._callbacks = Callbacks(runtime, options, timeout)
+        self._icons = Icons(runtime, browser.browser if isinstance(browser, Lent) else browser, timeout)
 
     async def open(self, state: State, interceptor: Interceptor) -> None:
+        await self._block_icons(interceptor.patterns())
         lent = self._browser.context if isinstance(self._browser, Lent) else None
         # `rewrite` reads databases back, since Playwright can lose their records.
         is_plain = not lent and not any(it.get("indexedDB") for it in state["origins"])
@@ -70,6 +73,7 @@ class PlaywrightDriver:
         await self._requests.intercept()
 
     async def read(self) -> State:
+        await self._block_icons(self._interceptor.patterns())
         state = await self._runtime.step(self.context, lambda target: capture(target, []), self._timeout)
         for warning in lost_on_capture(encode(state), _playwright_version()):
             self._interceptor.warn(warning)
@@ -124,6 +128,7 @@ class PlaywrightDriver:
         return Checked(outcome, next(iter(visited), None), url)
 
     async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | str:
+        await self._block_icons(patterns)
         return await self._callbacks.log_in(await self._new_context(None), guess, patterns)
 
     async def unload(self) -> None:
@@ -142,6 +147,11 @@ class PlaywrightDriver:
             self.context.close = self._close
             await self.close()
             await self._requests.close()
+        await self._icons.close()
+
+    async def _block_icons(self, patterns: list[str]) -> None:
+        if self._options.exclusive or patterns:
+            await self._icons.block()
 
     async def _check_page(self, page: Any, guess: str | None) -> bool:
         traffic = Traffic(self._runtime, page)

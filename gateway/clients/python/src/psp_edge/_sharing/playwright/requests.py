@@ -60,7 +60,9 @@ class _Held:
 
     async def pass_on(self) -> None:
         route = self._route
-        if route.request.headers.get(PADDING_HEADER) != "offline":
+        # Playwright repeats changed headers after each redirect in the browser, also to another origin.
+        may_leak = "authorization" in route.request.headers and not route.request.is_navigation_request()
+        if route.request.headers.get(PADDING_HEADER) != "offline" and not may_leak:
             await attempt(route.fallback, headers=unpadded(route.request.headers))
             return
         # The browser cannot send a request that the guard has kept offline.
