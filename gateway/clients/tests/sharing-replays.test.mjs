@@ -222,3 +222,53 @@ test('a hidden `token` that does rotate needs no login after an expired answer',
   }, options);
   assert.deepEqual(site.seen, [FIRST, token]);
 });
+
+test("a refresh warns if its save replaces another agent's changes, and names their version", async () => {
+  for (const isReplayed of [false, true]) {
+    const [{ use, http, stored }, warnings] = [await loggedIn(), []];
+    await use(async (page) => {
+      await use((other) => (other.set({ cart: 'tea' }), isReplayed && other.refresh()));
+      if (isReplayed) await page.refresh();
+      await page.refresh();
+      await page.refresh();
+    }, { by: client((warning) => warnings.push(warning)) });
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /another agent's changes to shop.example.*Version 1\.2 .*`exclusive`/);
+    assert.match(await (await http('/revisions/1.2')).text(), /tea/);
+    assert.doesNotMatch(await stored(), /tea/);
+  }
+});
+
+test('a refresh does not warn of the tokens, times and ciphertexts that it replaces, or of other sites', async () => {
+  const [{ name, use }, warnings] = [await loggedIn(), []];
+  const script = (page) => ({ store: (it) => page.set({ refresh: it.refresh, sealed: base64(randomUUID()) }) });
+  await use(async (page) => {
+    await use((other) => other.set({ csrfToken: randomUUID(), seen: TEA }));
+    await psp.save(name, storage({ cart: 'tea' }, 'mail.example'), { sites: ['mail.example'] });
+    await page.refresh();
+    await use(refresh, { script });
+    await page.refresh();
+    await page.refresh();
+  }, { script, by: client((warning) => warnings.push(warning)) });
+  assert.deepEqual(warnings, []);
+});
+
+test('an agent that has a pattern and loses its changes is advised only of `exclusive`', async () => {
+  const [{ use }, warnings] = [await loggedIn(), []];
+  await use(async (page) => {
+    await use((other) => other.set({ cart: 'tea' }));
+    page.set({ cart: 'milk' });
+  }, { by: client((warning) => warnings.push(warning)) });
+  assert.match(warnings.join(), /were not saved.*`exclusive`/);
+  assert.doesNotMatch(warnings.join(), /`refresh`/);
+});
+
+test('the errors after a deletion name the way back', async () => {
+  const { name, use, http } = await loggedIn();
+  const { id } = await (await http('/sites')).json();
+  await psp.delete(name);
+  await assert.rejects(use(assert.fail, { check: scripted }), /no login is stored.*`undelete`.*`last-good`.*`login`/);
+  await psp.save(name, storage({ refresh: FIRST }));
+  await assert.rejects(psp.undelete(name), { code: 'name_taken', message: /run these commands in order\.$/ });
+  await assert.rejects(psp.undelete(id), new RegExp(`takes a name.*pspd session undelete ${id}`));
+});

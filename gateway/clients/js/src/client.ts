@@ -217,7 +217,7 @@ export class PSP {
     this.#sharing.noteDeletion(name);
   }
 
-  /** Brings a deleted login back, and returns the warnings. If a live session has the name, it only warns. */
+  /** Brings a deleted login back, and returns the warnings. It fails if a save has taken the name since. */
   async undelete(name: string): Promise<string[]> {
     checkName(name);
     const answer = await this.#transport.send({ method: 'POST', name, route: '/undelete' });

@@ -83,6 +83,7 @@ const ADVICE: Record<string, string> = {
 };
 const NOT_PSP = 'Check that PSP_ENDPOINT names the client port of a node, with the right one of http and https.';
 const NOT_KEPT = 'A deleted session is kept for at most 7 days, an erased one not at all. Names are case-sensitive.';
+const SESSION_ID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 const NO_NAMES = 'The cluster must run 0.6.0 or later, and the key must be allowed to see this session.';
 
 /** An error in the caller's arguments or settings. */
@@ -128,7 +129,11 @@ export function refusal(
   if (code === 'version_mismatch') kind = VersionMismatchError;
   else if (code === 'session_not_found' && request.method === 'PUT' && !request.id && !request.path) advice = NO_NAMES;
   else if (code === 'session_not_found' || code === 'session_expired') kind = SessionNotFoundError;
-  if (code === 'session_not_found' && request.route === '/undelete') advice = NOT_KEPT;
+  if (code === 'session_not_found' && request.route === '/undelete') {
+    const byId = `\`undelete\` takes a name. If this is an id, run \`pspd session undelete ${request.name}\`. `;
+    advice = (SESSION_ID.test(request.name) ? byId : '') + NOT_KEPT;
+  }
+  if (code === 'name_taken' && request.route === '/undelete') advice = 'To do so, run these commands in order.';
   const held = typeof holder === 'string' && `held by ${JSON.stringify(holder)} until ${String(expires)}`;
   const facts = [`${status} ${code}`, path, details, held].filter((fact) => typeof fact === 'string').join(', ');
   const requestId = response.headers.get('x-request-id') ?? undefined;

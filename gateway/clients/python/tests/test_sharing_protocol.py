@@ -842,3 +842,56 @@ async def test_a_hidden_token_that_does_rotate_needs_no_login_after_an_expired_a
             page.token = login.site.members["token"]
             await page.refresh()
     assert login.site.seen == [LASTING["token"], page.token]
+
+
+@pytest.mark.parametrize("is_replayed", [False, True])
+@awaited
+async def test_a_refresh_warns_if_it_replaces_the_changes_of_another_agent(login: Login, is_replayed: bool) -> None:
+    with pytest.warns(PSPWarning, match=r"another agent's changes to shop.example.*Version 1\.2 .*`exclusive`") as told:
+        async with login.use() as page:
+            async with login.use() as other:
+                other.set(cart="tea")
+                if is_replayed:
+                    await other.refresh()
+            for _ in range(3):
+                await page.refresh()
+    assert len(told) == 1
+    assert "tea" in ask("GET", f"{login.name}/revisions/1.2").text
+    assert "tea" not in login.stored()
+
+
+@awaited
+async def test_a_refresh_does_not_warn_of_tokens_times_ciphertexts_or_other_sites(login: Login) -> None:
+    async with login.use() as page:
+        page.on_answer = lambda: page.set(sealed=os.urandom(24).hex())
+        async with login.use() as other:
+            other.set(csrfToken=str(uuid.uuid4()), seen=TEA)
+        PSP().save(login.name, storage(MAIL, refresh="mail", cart="tea"), sites=[MAIL])
+        await page.refresh()
+        async with login.use() as other:
+            other.on_answer = lambda: other.set(sealed=os.urandom(24).hex())
+            await other.refresh()
+        await page.refresh()
+        await page.refresh()
+
+
+@awaited
+async def test_an_agent_that_has_a_pattern_and_loses_its_changes_is_advised_only_of_exclusive(login: Login) -> None:
+    with pytest.warns(PSPWarning, match="were not saved.*`exclusive`") as warned:
+        async with login.use() as page, login.use() as other:
+            other.set(cart="tea")
+            page.set(cart="milk")
+    assert "`refresh`" not in str(warned[0].message)
+
+
+@awaited
+async def test_the_errors_after_a_deletion_name_the_way_back(login: Login) -> None:
+    deleted = ask("GET", f"{login.name}/sites").json()["id"]
+    await login.psp.delete(login.name)
+    with pytest.raises(NotLoggedInError, match=r"no login is stored.*`undelete`.*`last-good`.*`login`"):
+        await login.refresh(check=scripted)
+    await login.psp.save(login.name, storage(refresh=FIRST))
+    with pytest.raises(PSPError, match=r"name_taken.*run these commands in order\.$"):
+        await login.psp.undelete(login.name)
+    with pytest.raises(PSPError, match=f"takes a name.*pspd session undelete {deleted}"):
+        await login.psp.undelete(deleted)

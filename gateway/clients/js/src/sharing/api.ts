@@ -146,6 +146,13 @@ export class SessionApi {
     }
   }
 
+  /** Loads an older version. It does not wait for a cluster that fails. */
+  async loadVersion(version: string): Promise<StorageState> {
+    const query = { format: 'playwright', version: this.connection.playwrightVersion() };
+    const answer = await this.#send({ method: 'GET', route: `/revisions/${version}`, query }, 0);
+    return { ...EMPTY_STATE, ...members(answer.text) };
+  }
+
   /** Saves some sites of a state. */
   async save(token: string, state: StorageState, save: SiteSave): Promise<{ version: string; kept: string[] }> {
     // Without `sites`, the save would replace all of them.

@@ -25,6 +25,9 @@ export const ADVICE = {
   logIn: 'Pass `login` for this site, or log in and save the session again.',
   wait: 'Pass `login` for this site, or log in and save the session again. `waitForLogin` waits for that.',
   takeTurns: 'To be safe, use `exclusive` in every agent.',
+  keepAll: 'To keep the changes of all agents, use `exclusive` in each.',
+  goBack: 'If it was deleted, `undelete` it before a new login takes its name. ' +
+    'After a logged-out save, `rollback` to `last-good`.',
   mendLogin: 'Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`.',
   mendSites: 'Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared.',
 };
@@ -40,6 +43,7 @@ export function checkedAt(url: string): string {
 }
 
 export function notLoggedIn(name: string, site: string | undefined, reason: string, advice: string): NotLoggedInError {
-  const message = `Session "${name}" is not logged in${site ? ` to ${site}` : ''}: ${reason}. ${advice}`;
+  const ways = reason === REASONS.missing ? `${ADVICE.goBack} Otherwise: ${advice}` : advice;
+  const message = `Session "${name}" is not logged in${site ? ` to ${site}` : ''}: ${reason}. ${ways}`;
   return new NotLoggedInError(message, { code: 'needs_login' });
 }

@@ -104,13 +104,21 @@ export function divergence(replayed: Replayed): { isOursAhead: boolean; isTheirs
   return { isOursAhead: isAhead(ours), isTheirsAhead: isAhead(theirs) };
 }
 
-/** Whether a restore of `theirs` drops a change. Tokens, times, a logout and the `answered` values do not count. */
-export function dropsChanges(states: Pick<Replayed, 'baseline' | 'ours' | 'theirs'>, answered: string[]): boolean {
+/**
+ * Whether `theirs` in the place of `ours` drops a change. Tokens, times, a logout and the `answered` values do not
+ * count. If a refresh has led from `before` to `theirs`, the places that it has written do not count either.
+ */
+export function dropsChanges(
+  states: Pick<Replayed, 'baseline' | 'ours' | 'theirs'> & { before?: StorageState },
+  answered: string[],
+): boolean {
   const [baseline, ours, theirs] = [leavesOf(states.baseline), leavesOf(states.ours), leavesOf(states.theirs)];
+  const before = states.before ? leavesOf(states.before) : theirs;
   const long = answered.filter(({ length }) => length >= MIN_VALUE_LENGTH);
   const ignored = new Set([...long, ...tokensOf(states.baseline), ...tokensOf(states.ours)]);
   const places = [...ours.keys(), ...(losesLogin(states.baseline, states.ours) ? [] : baseline.keys())];
   return places.some((place) => {
+    if (before.get(place) !== theirs.get(place)) return false;
     const [our = '', old = ''] = [ours.get(place), baseline.get(place)];
     const isChanged = our.replace(TIME, '') !== old.replace(TIME, '');
     return isChanged && ours.get(place) !== theirs.get(place) && !ignored.has(our || old);

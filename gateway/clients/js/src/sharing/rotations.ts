@@ -50,6 +50,14 @@ interface Replay {
   isGuess: boolean;
 }
 
+/** A refresh's save over a version that the context has not loaded. */
+interface Overwrite {
+  site: string;
+  version: string;
+  baseline: StorageState;
+  saved: StorageState;
+}
+
 type Plan =
   | { kind: 'send' | 'restore' | 'done' }
   | Replay
@@ -64,6 +72,9 @@ export class Rotations {
   readonly #logins: Logins;
   /** The baseline of each site before a page first got its newest answer. */
   readonly #priors = new Map<string, StorageState>();
+  /** The state of each site's group just before its pages got the last answer. */
+  readonly #befores = new Map<string, StorageState>();
+  readonly #overwrites: Overwrite[] = [];
   /** The values of the last answer that each site's pages have got. */
   readonly #answered = new Map<string, string[]>();
   /** The generation of each site's expired answer that was replayed for a token that is spent by a guess. */
@@ -93,6 +104,7 @@ export class Rotations {
       }
     }
     if (refresh.warning) this.#parts.api.warn(refresh.warning);
+    await this.#warnOfOverwrites();
   }
 
   /** Saves the answers that pages have stored late, as some do when they unload. */
@@ -104,6 +116,28 @@ export class Rotations {
       this.unshown.delete(site);
       copy.generations.set(site, to);
       await this.#saveIfMissing(site, state);
+    }
+    await this.#warnOfOverwrites();
+  }
+
+  /** Call it after a refresh's save, and before the working copy takes that save as its base. */
+  #noteOverwrite(site: string, version: string, saved: StorageState): void {
+    const { copy } = this.#parts;
+    if (version === copy.base(site)) return;
+    this.#overwrites.push({ site, version, baseline: copy.part(copy.baseline, site), saved });
+  }
+
+  /** It reads the replaced versions only after the save and the release, so that it delays neither. */
+  async #warnOfOverwrites(): Promise<void> {
+    const { api, copy } = this.#parts;
+    for (const { site, version, baseline, saved } of this.#overwrites.splice(0)) {
+      // The version may not be kept. A failed read must not end the work.
+      const replaced = await api.loadVersion(version).catch(() => undefined);
+      if (!replaced) continue;
+      const states = { baseline, ours: copy.part(replaced, site), theirs: saved, before: this.#befores.get(site) };
+      if (!dropsChanges(states, this.#answered.get(site) ?? [])) continue;
+      api.warn(`The save of a refresh has replaced another agent's changes to ${site}. Version ${version} has them ` +
+        `(see \`history\`), but a \`rollback\` would restore its spent token, so repeat them. ${ADVICE.keepAll}`);
     }
   }
 
@@ -233,7 +267,9 @@ export class Rotations {
     if (!state) return { kind: 'login', reason: REASONS.interrupted };
     // Without a stored answer, the other agents restore this state as a new login.
     const group = copy.groupOf(site);
-    copy.rebase(group, state, (await api.save(token, state, { sites: group, isNewLogin: true })).version);
+    const { version } = await api.save(token, state, { sites: group, isNewLogin: true });
+    this.#noteOverwrite(site, copy.sites.body.version, state);
+    copy.rebase(group, state, version);
     const sites = await copy.inspect();
     for (const member of group) {
       copy.generations.set(member, sites.status(member).savedGeneration);
@@ -296,6 +332,7 @@ export class Rotations {
       this.unshown.set(site, { step, to });
       this.#priors.set(site, copy.part(copy.baseline, site));
     }
+    this.#befores.set(site, before);
     this.#answered.set(site, [...step.answered]);
     this.#repairs = [];
     await request.answer(answer, refresh.isOwnSite);
@@ -340,7 +377,9 @@ export class Rotations {
     // The higher generation wins over any base, and the present version cannot be too old.
     const save = { sites, base: copy.sites.body.version, generations: copy.claims(sites) };
     const { version, kept } = await api.save(token, state, save);
-    if (kept.length === 0) copy.rebase(sites, state, version);
+    if (kept.length > 0) return;
+    this.#noteOverwrite(site, save.base, state);
+    copy.rebase(sites, state, version);
   }
 
   async #awaitLogin(site: string, reason: string): Promise<void> {

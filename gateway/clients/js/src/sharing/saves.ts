@@ -2,6 +2,7 @@
 
 import type { StorageState } from '../types.js';
 import type { Logins, Parts } from './logins.js';
+import { ADVICE } from './reasons.js';
 import { isProlonged, isSame, sitesIn } from './states.js';
 import { keepsLogin, losesLogin, losesSecret, mayLoseLogin, rotates } from './tokens.js';
 
@@ -86,7 +87,8 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
     }
     if (kept.length > 0) {
       const why = 'another agent or a refresh has changed the login';
-      warnings.push(`The changes to ${kept.join(', ')} were not saved: ${why}. ${ROTATION}`);
+      const advice = logins.patterns.length > 0 ? `Repeat them. ${ADVICE.keepAll}` : ROTATION;
+      warnings.push(`The changes to ${kept.join(', ')} were not saved: ${why}. ${advice}`);
     }
   });
   for (const warning of warnings) api.warn(warning);

@@ -116,7 +116,7 @@ class AsyncPSP(Base):
         check_deleted(await self._sharing.write(delete_request(name)))
 
     async def undelete(self, name: str) -> list[str]:
-        """Brings a deleted login back, and returns the warnings. If a live session has the name, it only warns."""
+        """Brings a deleted login back, and returns the warnings. It fails if a save has taken the name since."""
         answer = await send_async(self._cluster, _history.undelete_request(name))
         return self._warn(name, _history.undelete_warnings_in(answer))
 

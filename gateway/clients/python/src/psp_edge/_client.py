@@ -114,7 +114,7 @@ class PSP(Base):
         check_deleted(drive(self._sharing.write(delete_request(name))))
 
     def undelete(self, name: str) -> list[str]:
-        """Brings a deleted login back, and returns the warnings. If a live session has the name, it only warns."""
+        """Brings a deleted login back, and returns the warnings. It fails if a save has taken the name since."""
         answer = send(self._cluster, _history.undelete_request(name))
         return self._warn(name, _history.undelete_warnings_in(answer))
 

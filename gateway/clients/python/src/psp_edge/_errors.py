@@ -81,6 +81,7 @@ ADVICE = {
 }
 _NOT_PSP = "Check that PSP_ENDPOINT names the client port of a node, with the right one of http and https."
 _NOT_KEPT = "A deleted session is kept for at most 7 days, an erased one not at all. Names are case-sensitive."
+_SESSION_ID = re.compile(r"(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _NO_NAMES = "The cluster must run 0.6.0 or later, and the key must be allowed to see this session."
 
 
@@ -134,6 +135,10 @@ class Answer:
             advice = _NO_NAMES
         elif code == "session_not_found" and is_undeletion:
             kind, advice = SessionNotFoundError, _NOT_KEPT
+            if _SESSION_ID.fullmatch(name):
+                advice = f"`undelete` takes a name. If this is an id, run `pspd session undelete {name}`. {advice}"
+        elif code == "name_taken" and is_undeletion:
+            advice = "To do so, run these commands in order."
         elif code in ("session_not_found", "session_expired"):
             kind = SessionNotFoundError
         held = "holder" in members and f"held by {json.dumps(members['holder'])} until {members.get('expires')}"

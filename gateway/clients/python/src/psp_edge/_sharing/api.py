@@ -142,6 +142,15 @@ class SessionApi:
         except ValueError:
             raise answer.unexpected() from None
 
+    async def load_version(self, version: str) -> State:
+        """Loads an older version. It does not wait for a cluster that fails."""
+        request = load_request(self.name, format="playwright", url=None, version=None)
+        answer = await self.runtime.send(self.cluster, replace(request, id=self.id, route=f"/revisions/{version}"))
+        try:
+            return whole_state(json.loads(answer.body), answer)
+        except ValueError:
+            raise answer.unexpected() from None
+
     async def save(
         self,
         token: str,

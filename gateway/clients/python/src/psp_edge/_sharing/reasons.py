@@ -30,6 +30,11 @@ class Advice:
     LOG_IN = "Pass `login` for this site, or log in and save the session again."
     WAIT = f"{LOG_IN} `wait_for_login` waits for that."
     TAKE_TURNS = "To be safe, use `exclusive` in every agent."
+    KEEP_ALL = "To keep the changes of all agents, use `exclusive` in each."
+    GO_BACK = (
+        "If it was deleted, `undelete` it before a new login takes its name. "
+        "After a logged-out save, `rollback` to `last-good`."
+    )
     MEND_LOGIN = "Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`."
     MEND_SITES = "Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared."
 
@@ -45,5 +50,7 @@ def checked_at(url: str) -> str:
 
 
 def not_logged_in(name: str, site: str | None, reason: str, advice: str) -> NotLoggedInError:
+    if reason == Reason.MISSING:
+        advice = f"{Advice.GO_BACK} Otherwise: {advice}"
     where = f" to {site}" if site else ""
     return NotLoggedInError(f'Session "{name}" is not logged in{where}: {reason}. {advice}', code="needs_login")

@@ -118,12 +118,21 @@ def divergence(replayed: Replayed) -> Divergence:
     return Divergence(*(any(side.get(it) != baseline.get(it) for it in places) for side in (ours, theirs)))
 
 
-def drops_changes(*, baseline: State, ours: State, theirs: State, answered: set[str]) -> bool:
-    """Whether a restore of `theirs` drops a change. Tokens, times, a logout and the `answered` values do not count."""
+def drops_changes(
+    *, baseline: State, ours: State, theirs: State, answered: set[str], before: State | None = None
+) -> bool:
+    """Whether `theirs` in the place of `ours` drops a change.
+
+    Tokens, times, a logout and the `answered` values do not count. If a refresh has led from `before` to `theirs`, the
+    places that it has written do not count either.
+    """
     earlier, present, stored = map(_leaves_of, [baseline, ours, theirs])
+    unrefreshed = _leaves_of(before) if before else stored
     ignored = {it for it in answered if len(it) >= _MIN_VALUE_LENGTH} | tokens_of(baseline) | tokens_of(ours)
 
     def is_dropped(place: _Place) -> bool:
+        if unrefreshed.get(place) != stored.get(place):
+            return False
         our, old = present.get(place, ""), earlier.get(place, "")
         is_changed = _TIME.sub("", our) != _TIME.sub("", old)
         return is_changed and present.get(place) != stored.get(place) and (our or old) not in ignored

@@ -70,6 +70,16 @@ class _Unshown:
     to: int
 
 
+@dataclass(frozen=True, repr=False)
+class _Overwrite:
+    """A refresh's save over a version that the context has not loaded."""
+
+    site: str
+    version: str
+    baseline: State
+    saved: State
+
+
 _Plan = Literal["send", "restore", "done"] | _Replay | _Login
 
 
@@ -84,6 +94,9 @@ class Rotations:
         self._driver, self._settings, self._logins = parts.driver, parts.settings, logins
         self._priors: dict[str, State] = {}
         """The baseline of each site before a page first got its newest answer."""
+        self._befores: dict[str, State] = {}
+        """The state of each site's group just before its pages got the last answer."""
+        self._overwrites: list[_Overwrite] = []
         self._answered: dict[str, set[str]] = {}
         """The values of the last answer that each site's pages have got."""
         self._tried: dict[str, int] = {}
@@ -110,6 +123,7 @@ class Rotations:
                     raise
         if refresh.warning:
             self._api.warn(refresh.warning)
+        await self._warn_of_overwrites()
 
     async def save_late(self) -> None:
         """Saves the answers that pages have stored late, as some do when they unload."""
@@ -121,6 +135,36 @@ class Rotations:
                 del self.unshown[site]
                 self._copy.generations[site] = unshown.to
                 await self._save_if_missing(site, state)
+        await self._warn_of_overwrites()
+
+    def _note_overwrite(self, site: str, version: str, saved: State) -> None:
+        """Call it after a refresh's save, and before the working copy takes that save as its base."""
+        copy = self._copy
+        if version != copy.base(site):
+            self._overwrites.append(_Overwrite(site, version, copy.part(copy.baseline, site), saved))
+
+    async def _warn_of_overwrites(self) -> None:
+        """It reads the replaced versions only after the save and the release, so that it delays neither."""
+        while self._overwrites:
+            overwrite = self._overwrites.pop(0)
+            site, version = overwrite.site, overwrite.version
+            try:
+                replaced = self._copy.part(await self._api.load_version(version), site)
+            except PSPError:
+                # The version may not be kept. A failed read must not end the work.
+                continue
+            if drops_changes(
+                baseline=overwrite.baseline,
+                ours=replaced,
+                theirs=overwrite.saved,
+                answered=self._answered.get(site, set()),
+                before=self._befores.get(site),
+            ):
+                self._api.warn(
+                    f"The save of a refresh has replaced another agent's changes to {site}. Version {version} has them "
+                    "(see `history`), but a `rollback` would restore its spent token, so repeat them. "
+                    f"{Advice.KEEP_ALL}"
+                )
 
     async def _identify(self, request: HeldRequest) -> _Refresh | None:
         """Finds a request's site, and stores pattern and group. Returns None if it spends no token of the session."""
@@ -255,7 +299,9 @@ class Rotations:
             return _Login(Reason.INTERRUPTED)
         # Without a stored answer, the other agents restore this state as a new login.
         group = copy.group_of(site)
-        copy.rebase(group, state, (await api.save(token, state, group, is_new_login=True)).version)
+        saved = await api.save(token, state, group, is_new_login=True)
+        self._note_overwrite(site, copy.sites.version, state)
+        copy.rebase(group, state, saved.version)
         for member in (await copy.inspect()).members(site):
             copy.generations[member.site] = member.saved_generation
             request.advance(member.site, member.saved_generation)
@@ -314,6 +360,7 @@ class Rotations:
         """Gives the page an answer. Returns the state of the site's group once it shows the answer, or else None."""
         copy, request, site = self._copy, refresh.request, refresh.site
         step, history = Step(request.content, answer, before), copy.history(site)
+        self._befores[site] = before
         history.record(step, after=refresh.generation, to=to)
         if copy.generation(site) < to:
             self.unshown[site] = _Unshown(step, to)
@@ -361,16 +408,17 @@ class Rotations:
                 await self._save(held.token, site, state)
 
     async def _save(self, token: str, site: str, state: State) -> None:
-        copy, sites = self._copy, self._copy.group_of(site)
+        copy, sites, base = self._copy, self._copy.group_of(site), self._copy.sites.version
         try:
             # The higher generation wins over any base, and the present version cannot be too old.
-            saved = await self._api.save(token, state, sites, base=copy.sites.version, generations=copy.claims(sites))
+            saved = await self._api.save(token, state, sites, base=base, generations=copy.claims(sites))
         except PSPError as error:
             # The page has its answer, so the request must not be decided again. Another agent can save in its place.
             if error.code == "lock_lost":
                 return
             raise
         if not saved.kept:
+            self._note_overwrite(site, base, state)
             copy.rebase(sites, state, saved.version)
 
     async def _await_login(self, site: str, reason: str) -> None:

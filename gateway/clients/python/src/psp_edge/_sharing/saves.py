@@ -3,6 +3,7 @@
 from .._types import State
 from .copy import WorkingCopy
 from .logins import Logins, Parts
+from .reasons import Advice
 from .states import is_prolonged, is_same, sites_in, unique
 from .tokens import keeps_login, loses_login, loses_secret, may_lose_login, rotates
 
@@ -94,6 +95,7 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
             await logins.report("needs_login", (await copy.inspect()).version, site)
     if kept:
         fact = f"The changes to {', '.join(kept)} were not saved: another agent or a refresh has changed the login."
-        warnings.append(f"{fact} {_ROTATION}")
+        advice = f"Repeat them. {Advice.KEEP_ALL}" if logins.patterns else _ROTATION
+        warnings.append(f"{fact} {advice}")
     for warning in warnings:
         api.warn(warning)
