@@ -21,7 +21,7 @@ use crate::etag::Format;
 use crate::respond::{Answer, append_warning};
 use crate::tenancy;
 
-/// Longest wait for the id of a name's earlier session, which only a warning needs.
+/// Longest wait for the id of a name's earlier session, which only an undeletion of a live name needs.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Looks up the session that has the name in the path, or had it last. Returns whether an earlier request with this
@@ -175,20 +175,26 @@ pub(super) async fn show(call: Call) -> Result<Response, ApiError> {
     answer(&call, &erased).await
 }
 
-/// What to do after an undeletion that found a live session. A save may have taken the name of the deleted one.
-async fn advice_for_live(call: &Call) -> String {
+/// The warning of an undeletion that found a live session. Fails if a save has taken the name of a deleted one.
+async fn advice_for_live(call: &Call, version: Version) -> Result<String, ApiError> {
     let (Some(name), Ok(store)) = (call.name(), by_name(&*call.app.sessions)) else {
-        return "its older versions are at its /revisions".to_owned();
+        return Ok("its older versions are at its /revisions".to_owned());
     };
     let found = store.deleted_predecessor(call.caller.tenant, name, PREDECESSOR_TIMEOUT);
     let found = call.wait_for_regions(found).await;
     let Some(old) = found.filter(|old| visible(&call.caller, *old).is_ok()) else {
-        return "its older versions are at its /revisions; if a deleted session had this name before, the audit log has its id under `session.delete` (`pspd audit ls`)".to_owned();
+        return Ok("its older versions are at its /revisions; if a deleted session had this name before, the audit log has its id under `session.delete` (`pspd audit ls`)".to_owned());
     };
     let name = name.as_str();
-    format!(
+    let advice = format!(
         "the deleted session {old} had this name before; to bring it back in place of the present one: `pspd session undelete {old}`, `pspd session rm @{name}`, `pspd session name {old} {name}`"
-    )
+    );
+    // An undeletion begins an epoch. In a later one, this request may be the repeat of one that has succeeded.
+    if version.epoch > Version::FIRST.epoch {
+        return Ok(advice);
+    }
+    let text = format!("Nothing was restored, because another session has the name: {advice}");
+    Err(ApiError::new(Code::NameTaken, text))
 }
 
 pub(super) async fn undelete(call: Call) -> Result<Response, ApiError> {
@@ -205,7 +211,7 @@ pub(super) async fn undelete(call: Call) -> Result<Response, ApiError> {
     let undeleted = back.await?;
     let mut answer = Answer::ok(&outcome(session, Status::Undeleted));
     if undeleted.was_live {
-        let advice = advice_for_live(&call).await;
+        let advice = advice_for_live(&call, undeleted.version).await?;
         let text = format!("the session is not deleted, so nothing was restored; {advice}");
         append_warning(&mut answer.headers, &text);
     } else {

@@ -116,18 +116,18 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
 }
 
 #[tokio::test]
-async fn a_deleted_session_gets_its_name_back_by_the_steps_of_a_warning() {
+async fn a_deleted_session_gets_its_name_back_by_the_steps_of_the_refusal() {
     let cluster = start().await;
     let user = User::of(&cluster);
     user.write("cookies.txt", COOKIES_TXT);
     let id = user.text("session save shop cookies.txt");
     user.complains("session undelete @shop", 0, "audit log");
 
-    // A save takes the name of the deleted session, and the warning has the way back.
+    // A save takes the name of the deleted session, and the refusal has the way back.
     user.text("session rm @shop");
     user.complains("session history shop", 6, "pspd session undelete @shop");
     assert_ne!(user.text("session save shop cookies.txt"), id);
-    let said = user.ends("session undelete @shop", 0);
+    let said = user.ends("session undelete @shop", 7);
     for step in said.split('`').filter_map(|it| it.strip_prefix("pspd ")) {
         user.text(step);
     }

@@ -60,6 +60,8 @@ struct Player {
     ids: Vec<String>,
     /// The session that has each name, or had it last.
     last: BTreeMap<&'static str, String>,
+    /// The one that had it before.
+    previous: BTreeMap<&'static str, String>,
     done: Vec<Done>,
     watched: BTreeMap<&'static str, Watched>,
     past: Vec<String>,
@@ -75,6 +77,7 @@ pub(super) async fn play(seed: u64) {
         sessions: BTreeMap::new(),
         ids: Vec::new(),
         last: BTreeMap::new(),
+        previous: BTreeMap::new(),
         done: Vec::new(),
         watched: BTreeMap::new(),
         past: Vec::new(),
@@ -128,6 +131,12 @@ impl Player {
     fn holder(&self, name: &str) -> Option<String> {
         let last = self.last.get(name)?;
         (self.sessions[last].life == SessionState::Lives).then(|| last.clone())
+    }
+
+    fn bind(&mut self, name: &'static str, id: String) {
+        if let Some(before) = self.last.insert(name, id.clone()).filter(|it| *it != id) {
+            self.previous.insert(name, before);
+        }
     }
 
     fn session(&mut self, id: &str) -> &mut Session {
@@ -209,7 +218,7 @@ impl Player {
             is_expired: false,
         };
         self.sessions.insert(id.clone(), session);
-        self.last.insert(name, id);
+        self.bind(name, id);
         Ok(())
     }
 
@@ -270,6 +279,17 @@ impl Player {
 
     async fn undelete_by_name(&mut self, name: &str) -> Checked {
         let request = Request::new(&format!("POST /@{name}/undelete"));
+        let previous = self.previous.get(name).map(|id| self.sessions[id].life);
+        if let Some(id) = self
+            .holder(name)
+            .filter(|_| previous == Some(SessionState::Deleted))
+        {
+            let by_id = Request::new(&format!("POST /{id}/undelete"));
+            let answer = self.regions.send(self.from, &by_id).await;
+            if answer.etag.starts_with("\"1.") {
+                return self.send(&request, 409, None).await.map(drop);
+            }
+        }
         match self.last.get(name).cloned() {
             Some(id) => self.undelete(&request, &id).await,
             None => self.send(&request, 404, None).await.map(drop),
@@ -296,7 +316,7 @@ impl Player {
             return Ok(());
         }
         match name.filter(|name| self.holder(name).is_none()) {
-            Some(name) => drop(self.last.insert(name, id.to_owned())),
+            Some(name) => self.bind(name, id.to_owned()),
             None => self.session(id).name = None,
         }
         self.session(id).life = SessionState::Lives;
@@ -347,7 +367,7 @@ impl Player {
         self.send(&request, status, Some(&id)).await?;
         if status == 200 {
             self.session(&id).name = Some(name);
-            self.last.insert(name, id);
+            self.bind(name, id);
         }
         Ok(())
     }

@@ -57,7 +57,8 @@ async fn call(user: &User<'_>, route: &Route, session: &str, token: &str) -> Ans
     } else {
         answer.text().await.unwrap()
     };
-    Answer { status, text }
+    let etag = String::new();
+    Answer { status, etag, text }
 }
 
 /// The status and the body of a refusal, without the request's id.
