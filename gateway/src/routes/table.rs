@@ -189,7 +189,7 @@ pub const ROUTES: &[Route] = rows! {
         showErasure "Returns the receipt of a session's erasure.".ok(json::<SessionReceipt>);
     POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting plain!(erase::undelete),
         undeleteSession "Restores a session that was deleted in the last 7 days. Keys limited to a tag or a prefix cannot use it."
-        .answer(200, outcome!(Outcome, Undeleted), &[ETAG, WARNING]).errors(&[412]);
+        .answer(200, outcome!(Outcome, Undeleted), &[ETAG, WARNING]).errors(&[409, 412]);
     // The name is not resolved first: a repeated request must find the session of its first try.
     POST "/api/v2/sessions/{id}/clean" WRITE_SESSION Direct plain!(sessions::clean),
         cleanSession "Removes the cookies that have expired.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK])
@@ -288,7 +288,7 @@ pub const ROUTES: &[Route] = rows! {
         .ok(json::<RemovedWebhook>);
     POST "/api/v2/webhooks/{webhook}/test" MANAGE_TENANT Control plain!(webhooks::send_test),
         testWebhook "Queues a test event for a webhook endpoint.".since(Format::WEBHOOKS)
-        .answer(202, json::<WebhookTest>, &[]);
+        .parameters(&[IDEMPOTENCY]).answer(202, json::<WebhookTest>, &[]);
     POST "/api/v2/webhooks/{webhook}/resume" MANAGE_TENANT Control plain!(webhooks::resume),
         resumeWebhook "Resumes a webhook endpoint that a restore has paused.".since(Format::WEBHOOKS)
         .ok(json::<Webhook>);

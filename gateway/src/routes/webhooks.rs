@@ -10,6 +10,7 @@ use model::shard::webhooks::{Endpoint, EndpointId, Queue, Target, TenantWebhooks
 use model::shard::{IdempotencyTag, Rejection};
 
 use super::tenants::send_json;
+use crate::body::ReceivedBody;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::tenancy::{AuditedAdmin, parse_json};
@@ -179,7 +180,13 @@ pub(super) async fn remove(call: Call) -> Result<Response, ApiError> {
 
 pub(super) async fn send_test(call: Call) -> Result<Response, ApiError> {
     let webhooks = load(&call).await?;
-    let (id, event) = (named(&call, &webhooks)?.0.id, rand::random());
+    let id = named(&call, &webhooks)?.0.id;
+    // A repeated request gets the same event id, so the receiver takes it for a repeated delivery.
+    let tag = call.idempotency(&ReceivedBody::default()).await?;
+    let event = tag.map_or_else(rand::random, |tag| {
+        let hash = blake3::keyed_hash(&tag.key, &tag.fingerprint);
+        *hash.as_bytes().first_chunk().expect("a hash has 32 bytes")
+    });
     let (admin, step) = (call.audited_admin()?, WebhookStep::Test(id, event));
     grant(
         &call,

@@ -135,6 +135,22 @@ fn text(value: &Value) -> String {
 }
 
 #[tokio::test]
+async fn a_repeated_request_for_a_test_event_has_the_same_event_id() {
+    let owner = Owner::start().await;
+    let made = owner.add("add", json!({"url": URL})).await.json();
+    let path = format!("webhooks/{}/test", text(&made["id"]));
+    let mut ids = Vec::new();
+    for key in ["one", "one", "two"] {
+        let headers = [("idempotency-key", key.to_owned())];
+        let sent = owner
+            .served
+            .ask(&owner.key, Method::POST, &path, &headers, &Value::Null);
+        ids.push(text(&sent.await.json()["id"]));
+    }
+    assert!(ids[0] == ids[1] && ids[1] != ids[2], "{ids:?}");
+}
+
+#[tokio::test]
 async fn an_owner_registers_tests_and_removes_an_endpoint_and_each_step_is_audited() {
     let owner = Owner::start().await;
     let made = owner
