@@ -113,13 +113,15 @@ impl SiteTable {
     /// The sites whose restored token a refresh may have spent on the branch that the choice of a lost version has ended.
     fn unseen_refreshes(&self, restoration: &Restoration, pairs: &Pairs<'_>) -> Vec<String> {
         let is_unseen = |(site, pair): &(&&String, &[Option<&SiteDigest>; 2])| {
-            let [Some(present), Some(restored)] = pair else {
+            let [present, Some(restored)] = pair else {
                 return false;
             };
             let source = restoration.source_of(site);
             let differs = match restored.refresh_tokens {
-                Some(_) => restored.refresh_tokens != present.refresh_tokens,
-                None => self.is_shared && restored.credentials != present.credentials,
+                Some(_) => restored.refresh_tokens != present.and_then(|it| it.refresh_tokens),
+                None => {
+                    self.is_shared && restored.credentials != present.and_then(|it| it.credentials)
+                }
             };
             differs && source.is_some_and(|source| source < restoration.chosen)
         };

@@ -18,6 +18,7 @@ use crate::sections::Sections;
 
 /// Tools round the end of a cookie by up to this many milliseconds.
 const ROUNDING: u64 = 1000;
+const NO_END: UnixMillis = UnixMillis(u64::MAX);
 
 /// Of one cookie or database.
 struct Attributes {
@@ -63,18 +64,23 @@ fn cookies(sections: &Sections) -> Result<Index, DocumentError> {
             && let Some(site) = owner(&cookie)
         {
             let host = cookie.domain.trim_start_matches('.');
-            let id = [host, &cookie.path, cookie.name()]
+            let id = [host, &cookie.path, cookie.name(), cookie.value()]
                 .iter()
                 .fold(hash(Seed::Host, site.as_bytes()), |id, part| {
                     chain(id, part.as_bytes())
                 });
             let flags = hash(Seed::Json, &[cookie.http_only.into(), cookie.secure.into()]);
-            let attributes = Attributes {
+            let settings = chain(flags, cookie.same_site.unwrap_or("Lax").as_bytes());
+            // Twins that differ in the leading dot or the partition share an entry, in any order.
+            let twins = index.entry(id).or_insert(Attributes {
                 site,
-                settings: chain(flags, cookie.same_site.unwrap_or("Lax").as_bytes()),
-                end: moment(cookie.expires.as_bytes()).unwrap_or(UnixMillis(u64::MAX)),
-            };
-            index.insert(id, attributes);
+                settings: 0,
+                end: NO_END,
+            });
+            twins.settings = twins.settings.wrapping_add(settings);
+            twins.end = twins
+                .end
+                .min(moment(cookie.expires.as_bytes()).unwrap_or(NO_END));
         }
         Ok(())
     })?;
@@ -99,7 +105,7 @@ fn databases(sections: &Sections) -> Result<Index, DocumentError> {
         let attributes = Attributes {
             site,
             settings,
-            end: UnixMillis(u64::MAX),
+            end: NO_END,
         };
         index.insert(chain(origin_hash(&origin), name.as_bytes()), attributes);
         Ok(())

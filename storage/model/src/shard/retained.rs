@@ -25,9 +25,11 @@ const MAX_TRIMMED: usize = 16;
 /// Most rows that one command examines since format 15, in which many are too early and only move.
 const MAX_EXAMINED: usize = 256;
 
-/// Added to the time in the row of a daily version or a deleted session since format 15. So they come after the versions
-/// that any number of saves makes.
-pub(super) const LASTING_RANK: u64 = 1 << 61;
+/// Added to the time of a daily version: one day. So many saves do not push out yesterday's version, and a week of daily
+/// ones does not push out the newest.
+pub(super) const DAILY_RANK: u64 = 24 * 60 * 60 * 1000;
+/// Added for a deleted session since format 15. It is the only copy of its login, so it comes after those versions.
+const DELETED_RANK: u64 = 1 << 61;
 /// Added for a good version, which comes after everything else of its tenant.
 pub(super) const GOOD_RANK: u64 = 1 << 62;
 
@@ -93,8 +95,8 @@ impl Retained {
         Key::Retained(self.tenant, self.since, self.session, self.version)
     }
 
-    const fn lasting(self) -> Self {
-        let since = UnixMillis(self.since.0 | LASTING_RANK);
+    const fn ranked(self) -> Self {
+        let since = UnixMillis(self.since.0 | DELETED_RANK);
         Self { since, ..self }
     }
 
@@ -112,14 +114,14 @@ impl Retained {
     ) -> Result<(), StateError> {
         self.remove_deleted(state)?;
         let has_ranks = state.format() >= Format::VERSION_LISTS;
-        let row = if has_ranks { self.lasting() } else { self };
+        let row = if has_ranks { self.ranked() } else { self };
         row.add(state, bytes)
     }
 
     /// As [`Self::remove`], for a session that was deleted in any format.
     pub(super) fn remove_deleted(self, state: &mut impl StateWrite) -> Result<(), StateError> {
         self.remove(state)?;
-        self.lasting().remove(state)
+        self.ranked().remove(state)
     }
 
     /// Adds the row and its bytes. The row must not exist.
@@ -274,8 +276,8 @@ pub(super) fn assert_consistent(state: &crate::testing::MemoryState) {
             && let Some(row) = Retained::of_deleted(SessionKey::new(*tenant, *session), &tombstone)
         {
             let bytes = tombstone.restorable.map_or(0, |live| live.plain_bytes);
-            let is_ranked = state.0.contains_key(&row.lasting().key());
-            retained.insert(if is_ranked { row.lasting() } else { row }.key(), bytes);
+            let is_ranked = state.0.contains_key(&row.ranked().key());
+            retained.insert(if is_ranked { row.ranked() } else { row }.key(), bytes);
         }
     }
     named.sort_unstable();

@@ -374,8 +374,25 @@ fn a_save_that_changes_only_flags_an_end_or_a_schema_leaves_the_good_version_beh
 }
 
 #[test]
+fn a_cookie_does_not_hide_the_end_of_its_twin_for_subdomains() {
+    let twin = |dot: &str, end: u32| {
+        format!(r#"{{"name":"sid","value":"1","domain":"{dot}{A}","expires":{end}}}"#)
+    };
+    let login = |twins: [String; 2]| format!(r#"{{"cookies":[{}]}}"#, twins.join(","));
+    let mut kept = Kept::good(login([twin("", 9000), twin(".", 8000)]));
+    kept.write(login([twin(".", 8000), twin("", 9000)]), None);
+    assert!(kept.session.status(A).is_last_good);
+    kept.write(login([twin(".", 1), twin("", 9000)]), None);
+    assert!(!kept.session.status(A).is_last_good);
+}
+
+#[test]
 fn a_rollback_across_the_choice_of_a_lost_version_needs_force_for_another_token() {
-    for (words, refusal) in [("a=2", Some(spent(&[A]))), ("a=1 b~dark", None)] {
+    for (words, refusal) in [
+        ("a=2", Some(spent(&[A]))),
+        ("b~dark", Some(spent(&[A]))),
+        ("a=1 b~dark", None),
+    ] {
         let mut kept = Kept::good(tokens("a=1"));
         kept.write(tokens(words), None);
         kept.chosen = version(3);

@@ -5,7 +5,7 @@
 use super::list::{self, Listed};
 use crate::calendar::Day;
 use crate::id::Version;
-use crate::shard::retained::{GOOD_RANK, LASTING_RANK};
+use crate::shard::retained::{DAILY_RANK, GOOD_RANK};
 use crate::shard::{EqualVersions, Live};
 use crate::state::StateError;
 use crate::tenant::{MAX_REVISIONS, Retention};
@@ -83,7 +83,7 @@ impl Listed {
         let later = if self.is_good(live) {
             GOOD_RANK
         } else if self.ends_a_day() {
-            LASTING_RANK
+            DAILY_RANK
         } else {
             0
         };

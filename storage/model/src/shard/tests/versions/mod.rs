@@ -210,6 +210,19 @@ fn a_trim_takes_the_versions_of_many_saves_before_daily_ones_and_deleted_session
 }
 
 #[test]
+fn daily_versions_that_fill_the_budget_leave_room_for_the_newest_ones() {
+    let policy = keeping(Some(1), None);
+    let mut shard = shard();
+    shard.create(SESSION, content("a"));
+    for _ in 0..4 {
+        shard.sweep_after(DAY + Duration::from_secs(1));
+        shard.rewrite(content("b"), policy);
+    }
+    shard.rewrite(content("c"), policy);
+    assert_eq!((shard.trim(2), shard.kept()), (3, vec![4, 5]));
+}
+
+#[test]
 fn a_backup_that_cannot_take_all_versions_takes_the_good_one_and_the_newest() {
     let policy = keeping(Some(20), None);
     let large = Content {
