@@ -1,5 +1,6 @@
 """Both clients against scripted servers: what they send, when they try again, and what their errors say."""
 
+import importlib
 import json
 import pickle
 import traceback
@@ -107,6 +108,8 @@ def test_a_source_that_is_neither_a_browser_nor_data_is_refused(client: MakeClie
 def test_a_state_is_loaded_and_restored_with_both_lists(
     client: MakeClient, node: MakeNode, body: dict[str, Any]
 ) -> None:
+    # Playwright's sync API loads it, and the mock stands for that API.
+    importlib.import_module("greenlet")
     psp = client(node(Reply(200, body, {"ETag": ETAG})))
     whole = {"cookies": body.get("cookies") or [], "origins": body.get("origins") or []}
     context = Mock(pages=[], storage_state=(Mock if isinstance(psp, PSP) else AsyncMock)(return_value=STATE))
