@@ -92,7 +92,8 @@ impl Tokens {
     /// The text of a token.
     #[must_use]
     pub fn seal(&self, tenant: TenantId, seen: &SeenVersions) -> String {
-        let mut bytes = vec![FORMAT];
+        let mut bytes = Vec::with_capacity(1 + MAX_SESSIONS * ENTRY_BYTES + MAC_BYTES);
+        bytes.push(FORMAT);
         for (session, version) in &seen.0 {
             bytes.extend_from_slice(session.as_bytes());
             bytes.extend_from_slice(&version.epoch.to_be_bytes());

@@ -75,6 +75,8 @@ pub(crate) struct Cookies {
     pub(crate) domain_count: u64,
     /// The first expiry of the cookies with `httpOnly`.
     pub(crate) login_expires: Option<UnixMillis>,
+    /// The last expiry of all cookies, without its fraction. The latest possible time if one has none.
+    pub(crate) last_end: UnixMillis,
 }
 
 /// Maximum number of domains in [`Cookies::domains`].
@@ -323,13 +325,15 @@ const SERVED_BY_V1: [&str; 5] = [
 fn read_cookies(reader: &mut Reader<'_>) -> Result<(Cookies, Tallies), DocumentError> {
     let mut tallies = CookieTallies::default();
     let mut count = 0_u64;
-    let mut domains: Vec<Cow<'_, str>> = Vec::new();
+    let mut domains: Vec<Cow<'_, str>> = Vec::with_capacity(DOMAINS);
     let mut login_ends: Option<UnixMillis> = None;
+    let mut last_end = UnixMillis(0);
     reader.enter_array()?;
     while reader.next_item()? {
         count = count.saturating_add(1);
         let cookie = CookieFields::read(reader)?;
         tallies.add(&cookie);
+        last_end = last_end.max(cookie.expires.unwrap_or(UnixMillis(u64::MAX)));
         if let Some(end) = cookie.expires
             && cookie.is_http_only
         {
@@ -341,6 +345,7 @@ fn read_cookies(reader: &mut Reader<'_>) -> Result<(Cookies, Tallies), DocumentE
     }
     let cookies = Cookies {
         login_expires: login_ends,
+        last_end,
         ..Cookies::count(count, &domains)
     };
     Ok((cookies, tallies.finish()))
@@ -365,7 +370,7 @@ impl Cookies {
             .iter()
             .map(|domain| domain.strip_prefix('.').unwrap_or(domain))
             .collect();
-        let mut first: Vec<&str> = Vec::new();
+        let mut first: Vec<&str> = Vec::with_capacity(bare.len().min(DOMAINS));
         for domain in &bare {
             if first.len() == DOMAINS {
                 break;
@@ -386,7 +391,7 @@ impl Cookies {
             count,
             domains,
             domain_count: domain_count as u64,
-            login_expires: None,
+            ..Self::default()
         }
     }
 }

@@ -92,6 +92,12 @@ impl Save {
         self.0.has(Field::Cookies)
     }
 
+    /// Whether the body has a cookie that is certainly valid at `now`.
+    #[must_use]
+    pub fn has_valid_cookie(&self, now: UnixMillis) -> bool {
+        self.0.cookies.last_end > now
+    }
+
     /// Whether the body has `cookies`, `origins` or `indexedDB`.
     #[must_use]
     pub fn has_login(&self) -> bool {

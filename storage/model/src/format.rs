@@ -12,7 +12,7 @@
 //! | 12 | pspd 0.7.0 | targets of groups, draining nodes, join tokens for several nodes |
 //! | 13 | pspd 0.8.0 | periods of plans, stored invoices, exact spending caps |
 //! | 14 | pspd 0.9.0 | ledgers in backups, events for the usage sink, outages, keys as seats, late session limits |
-//! | 15 | pspd 0.10.0, not released | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions |
+//! | 15 | pspd 0.10.0, not released | regions' numbers of replicas, outages in invoices, former sessions of names, writes of equal content, tags of creating keys, locks and site tables, lists of versions, ranks for trimming, entropy tables |
 //!
 //! The constants of [`Format`] describe the changes since format 8.
 //!
@@ -33,7 +33,7 @@ use crate::state::{self, Key, StateError, StateRead, StateWrite};
 const BEFORE_ENTRIES: u16 = 5;
 
 /// The number of the draft of [`Format::NEWEST`]. A release sets it to `None`.
-pub const DRAFT: Option<u16> = Some(4);
+pub const DRAFT: Option<u16> = Some(5);
 
 /// The number of a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -10,6 +10,7 @@ use std::fmt;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 use document::{PreparedDocument, Sections, Summary};
+use interface::VersionNote;
 use model::codec::{self, Blob};
 use model::id::{ChunkId, SessionKey, TenantId};
 use model::limits::{MAX_CHUNK_BYTES, MAX_CHUNKS, MAX_INLINE_BYTES};
@@ -19,7 +20,7 @@ use model::tagged::Added;
 
 use crate::encryption::keys::{KeyRing, SESSION_KEY_ID, SealingKey};
 use crate::encryption::pack::{self, Coding, Packed};
-use crate::encryption::seal::{self, Kind, OVERHEAD_BYTES, Owner, SealError};
+use crate::encryption::seal::{self, Kind, OVERHEAD_BYTES, Owner, SealError, Sealer};
 use crate::encryption::secret::{KEY_BYTES, Secret, random};
 
 /// The key id in a chunk's envelope. The key itself is in the manifest.
@@ -93,26 +94,33 @@ pub(crate) struct SealedDocument {
     pub(crate) sections: Sections,
 }
 
-/// Compresses and seals a document for a session.
+/// Compresses and seals a document for a session, with the note of its version. `small`: see [`pack::pack`].
 pub(crate) fn seal_document(
     key: &SealingKey,
     SessionKey { tenant, session }: SessionKey,
     input: PreparedDocument,
+    note: Option<&VersionNote>,
+    small: Coding,
 ) -> SealedDocument {
     let owner = Owner::session(tenant, session);
-    let summary = Vec::from(codec::encode(input.sections.summary()));
+    let summary = codec::encode(input.sections.summary());
     // A short summary hardly gets smaller, and compressing it takes as long as a body of some KiB.
     let summary = if summary.len() < LONG_SUMMARY_BYTES {
         pack::plain(summary)
     } else {
-        pack::pack(summary)
+        pack::pack(summary.into(), small)
     };
-    let packed = pack::pack(input.sections.encode());
-    let (summary, body, chunks) = if packed.bytes.len() + OVERHEAD_BYTES <= MAX_INLINE_BYTES {
-        let (summary, body) = seal::seal_pair(&key.0, SESSION_KEY_ID, owner, &summary, &packed);
-        (summary, Body::Inline(Blob(body)), Vec::new())
+    let packed = pack::pack(input.sections.encode(), small);
+    let mut sealer = Sealer::new(&key.0, SESSION_KEY_ID, owner);
+    let summary = sealer.seal(Kind::Summary, &summary);
+    let note = note.map(|note| pack::plain(codec::encode(note)));
+    let note = note.map(|note| Blob(sealer.seal(Kind::Note, &note)));
+    let (body, chunks) = if packed.bytes.len() + OVERHEAD_BYTES <= MAX_INLINE_BYTES {
+        (
+            Body::Inline(Blob(sealer.seal(Kind::Body, &packed))),
+            Vec::new(),
+        )
     } else {
-        let summary = seal::seal_packed(&key.0, Kind::Summary, SESSION_KEY_ID, owner, &summary);
         let (manifest, chunks) = cut_into_chunks(tenant, &packed);
         let manifest = zeroize::Zeroizing::new(Vec::from(codec::encode(&manifest)));
         let manifest = seal::seal(&key.0, Kind::Manifest, SESSION_KEY_ID, owner, &manifest);
@@ -121,7 +129,7 @@ pub(crate) fn seal_document(
             manifest: Blob(manifest),
             chunks: ids,
         };
-        (summary, body, chunks)
+        (body, chunks)
     };
     SealedDocument {
         content: Content {
@@ -130,7 +138,7 @@ pub(crate) fn seal_document(
             index_tokens: Vec::new(),
             body,
             plain_bytes: u64::try_from(input.sections.len()).unwrap_or(u64::MAX),
-            note: Added::default(),
+            note: Added(note),
             expires: input.expires,
         },
         chunks,
@@ -313,7 +321,7 @@ mod tests {
         let key = key();
         let input = incompressible(5 * 1024 * 1024);
         let sections = input.sections.clone();
-        let prepared = seal_document(&key, SESSION, input);
+        let prepared = seal_document(&key, SESSION, input, None, Coding::ZstdWithTables);
         assert!(prepared.chunks.len() >= 3);
         assert!(
             prepared
@@ -329,7 +337,13 @@ mod tests {
     #[test]
     fn a_chunk_that_is_changed_exchanged_or_gone_is_refused() {
         let key = key();
-        let prepared = seal_document(&key, SESSION, incompressible(3 * 1024 * 1024));
+        let prepared = seal_document(
+            &key,
+            SESSION,
+            incompressible(3 * 1024 * 1024),
+            None,
+            Coding::ZstdWithTables,
+        );
         let whole = stored(&prepared);
         let (first, second) = (prepared.chunks[0].id, prepared.chunks[1].id);
         let mut changed = whole.clone();
@@ -351,7 +365,7 @@ mod tests {
         let key = key();
         let body = br#"{"name":"very-secret-name","cookies":[{"name":"sid","value":"hunter2","domain":"a.b","path":"/"}]}"#;
         let input = document::create(&Bytes::from_static(body)).unwrap();
-        let prepared = seal_document(&key, SESSION, input);
+        let prepared = seal_document(&key, SESSION, input, None, Coding::ZstdWithTables);
         let bytes = codec::encode(&prepared.content);
         for secret in [&b"hunter2"[..], b"very-secret-name", b"sid", b"a.b"] {
             assert!(!bytes.windows(secret.len()).any(|window| window == secret));

@@ -7,12 +7,10 @@
 //! gets another [`Coding`].
 
 use std::cell::RefCell;
-use std::sync::LazyLock;
 
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 use zstd::bulk::{Compressor, Decompressor};
-use zstd::dict::DecoderDictionary;
 use zstd::zstd_safe::CParameter;
 
 /// Content below this many bytes is not compressed.
@@ -28,6 +26,12 @@ const DICTIONARY_HASH_LOG: u32 = 12;
 const MAX_PLAIN_BYTES: usize = model::limits::MAX_DOCUMENT_BYTES + 4 * 1024 * 1024;
 
 const DICTIONARY: &[u8] = include_bytes!("dictionary.txt");
+/// The header of a zstd dictionary with entropy tables, in hex. Without them, zstd spends a third of its time on a small
+/// login in building its own. `ZDICT_finalizeDictionary` made it from 400 generated logins of 4 KiB. It never changes.
+const ENTROPY_TABLES: &str = "\
+    37a430ece56220003510b841a403fcffffffffffffff3fdfc8d6f66eb277c9d676495252fea4a205d978e01ff8073f80\
+    b7115152525252869d6badfe430853010010100d0dca14aa9e7c000460c00d179fa421ce66a34920a33808a218c62884\
+    1043860000112290190000000014f6e26828cc711c474208a2200563008e2003000000010000000400000008000000";
 
 /// How content is compressed. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -38,6 +42,8 @@ pub(crate) enum Coding {
     Zstd,
     /// zstd with the dictionary.
     ZstdWithDictionary,
+    /// zstd with the dictionary and its entropy tables. Since format 15.
+    ZstdWithTables,
 }
 
 impl Coding {
@@ -47,6 +53,7 @@ impl Coding {
             Self::Plain => 0,
             Self::Zstd => 1,
             Self::ZstdWithDictionary => 2,
+            Self::ZstdWithTables => 3,
         }
     }
 
@@ -56,7 +63,20 @@ impl Coding {
             0 => Some(Self::Plain),
             1 => Some(Self::Zstd),
             2 => Some(Self::ZstdWithDictionary),
+            3 => Some(Self::ZstdWithTables),
             _ => None,
+        }
+    }
+
+    /// The dictionary that this coding needs. Empty if it needs none.
+    fn dictionary(self) -> Vec<u8> {
+        match self {
+            Self::Plain | Self::Zstd => Vec::new(),
+            Self::ZstdWithDictionary => DICTIONARY.to_vec(),
+            Self::ZstdWithTables => {
+                let tables = hex::decode(ENTROPY_TABLES).expect("the tables are in hex");
+                [&tables, DICTIONARY].concat()
+            }
         }
     }
 }
@@ -70,80 +90,76 @@ pub(crate) struct Packed {
     pub(crate) plain_bytes: usize,
 }
 
-static DECODER: LazyLock<DecoderDictionary<'static>> =
-    LazyLock::new(|| DecoderDictionary::copy(DICTIONARY));
-
 /// A thread's state for one coding, made on first use.
+#[derive(Default)]
 struct Codecs {
     compressor: Option<Compressor<'static>>,
     decompressor: Option<Decompressor<'static>>,
 }
 
-impl Codecs {
-    const fn new() -> Self {
-        Self {
-            compressor: None,
-            decompressor: None,
-        }
-    }
-}
-
 thread_local! {
-    /// For zstd without the dictionary.
-    static ALONE: RefCell<Codecs> = const { RefCell::new(Codecs::new()) };
-    static WITH_DICTIONARY: RefCell<Codecs> = const { RefCell::new(Codecs::new()) };
+    /// By the number of their coding.
+    static CODECS: RefCell<[Codecs; 4]> = RefCell::default();
 }
 
 /// zstd indexes the dictionary at the first use, and keeps that index.
-fn dictionary_compressor() -> Option<Compressor<'static>> {
-    let mut compressor = Compressor::with_dictionary(ZSTD_LEVEL, DICTIONARY).ok()?;
-    let table_size = CParameter::HashLog(DICTIONARY_HASH_LOG);
-    compressor.set_parameter(table_size).ok()?;
+fn compressor(coding: Coding) -> Option<Compressor<'static>> {
+    let mut compressor = Compressor::with_dictionary(ZSTD_LEVEL, &coding.dictionary()).ok()?;
+    if coding != Coding::Zstd {
+        let table_size = CParameter::HashLog(DICTIONARY_HASH_LOG);
+        compressor.set_parameter(table_size).ok()?;
+        // The envelope names the coding.
+        compressor.include_dictid(false).ok()?;
+    }
     Some(compressor)
 }
 
-fn compress(plain: &[u8]) -> Option<(Coding, Vec<u8>)> {
-    if plain.len() <= MAX_WITH_DICTIONARY_BYTES {
-        return WITH_DICTIONARY.with_borrow_mut(|codecs| {
-            if codecs.compressor.is_none() {
-                codecs.compressor = dictionary_compressor();
-            }
-            let packed = codecs.compressor.as_mut()?.compress(plain).ok()?;
-            Some((Coding::ZstdWithDictionary, packed))
-        });
-    }
-    ALONE.with_borrow_mut(|codecs| {
-        if codecs.compressor.is_none() {
-            codecs.compressor = Compressor::new(ZSTD_LEVEL).ok();
+fn compress(plain: &[u8], coding: Coding) -> Option<Vec<u8>> {
+    CODECS.with_borrow_mut(|codecs| {
+        let slot = &mut codecs[usize::from(coding.number())].compressor;
+        if slot.is_none() {
+            *slot = compressor(coding);
         }
-        let packed = codecs.compressor.as_mut()?.compress(plain).ok()?;
-        Some((Coding::Zstd, packed))
+        slot.as_mut()?.compress(plain).ok()
+    })
+}
+
+fn decompress(packed: &[u8], coding: Coding, length: usize) -> Option<Vec<u8>> {
+    CODECS.with_borrow_mut(|codecs| {
+        let slot = &mut codecs[usize::from(coding.number())].decompressor;
+        if slot.is_none() {
+            *slot = Decompressor::with_dictionary(&coding.dictionary()).ok();
+        }
+        slot.as_mut()?.decompress(packed, length).ok()
     })
 }
 
 /// Leaves content uncompressed.
-pub(crate) fn plain(plain: Vec<u8>) -> Packed {
+pub(crate) const fn plain(bytes: Bytes) -> Packed {
     Packed {
-        plain_bytes: plain.len(),
-        bytes: Bytes::from(plain),
+        plain_bytes: bytes.len(),
+        bytes,
         coding: Coding::Plain,
     }
 }
 
-/// Compresses content if that saves at least a sixteenth of it.
-pub(crate) fn pack(content: Vec<u8>) -> Packed {
+/// Compresses content if that saves at least a sixteenth of it. `small`: the coding for small content, which the
+/// cluster's format must know.
+pub(crate) fn pack(content: Vec<u8>, small: Coding) -> Packed {
     let plain_bytes = content.len();
-    let packed = (plain_bytes >= MIN_COMPRESSED_BYTES)
-        .then(|| compress(&content))
-        .flatten()
-        .filter(|(_, packed)| packed.len() < plain_bytes - plain_bytes / 16);
-    match packed {
-        Some((coding, packed)) => Packed {
+    let coding = match plain_bytes {
+        0..MIN_COMPRESSED_BYTES => return plain(content.into()),
+        MIN_COMPRESSED_BYTES..=MAX_WITH_DICTIONARY_BYTES => small,
+        _ => Coding::Zstd,
+    };
+    let packed = compress(&content, coding);
+    match packed.filter(|packed| packed.len() < plain_bytes - plain_bytes / 16) {
+        Some(packed) => Packed {
             bytes: Bytes::from(packed),
             coding,
             plain_bytes,
         },
-        None => plain(content),
+        None => plain(content.into()),
     }
 }
 
@@ -154,26 +170,10 @@ pub(crate) fn unpack(packed: Packed) -> Option<Bytes> {
         return None;
     }
     let plain = match packed.coding {
-        Coding::Plain => Some(packed.bytes),
-        Coding::Zstd => ALONE.with_borrow_mut(|codecs| {
-            if codecs.decompressor.is_none() {
-                codecs.decompressor = Decompressor::new().ok();
-            }
-            decompress(codecs, &packed.bytes, length)
-        }),
-        Coding::ZstdWithDictionary => WITH_DICTIONARY.with_borrow_mut(|codecs| {
-            if codecs.decompressor.is_none() {
-                codecs.decompressor = Decompressor::with_prepared_dictionary(&DECODER).ok();
-            }
-            decompress(codecs, &packed.bytes, length)
-        }),
+        Coding::Plain => packed.bytes,
+        coding => decompress(&packed.bytes, coding, length)?.into(),
     };
-    plain.filter(|plain| plain.len() == length)
-}
-
-fn decompress(codecs: &mut Codecs, packed: &[u8], length: usize) -> Option<Bytes> {
-    let plain = codecs.decompressor.as_mut()?.decompress(packed, length);
-    plain.ok().map(Bytes::from)
+    (plain.len() == length).then_some(plain)
 }
 
 #[cfg(test)]
@@ -199,16 +199,20 @@ mod tests {
             "dd72b161ab8b1f57",
             "a changed one is another coding"
         );
+        let hash = blake3::hash(&Coding::ZstdWithTables.dictionary()).to_hex();
+        assert_eq!(&hash[..16], "9026d5e0b824ef68");
     }
 
     #[test]
     fn content_comes_back_whatever_its_length_and_the_dictionary_makes_small_content_smaller() {
-        for count in [0, 1, 2, 10, 100, 2000] {
+        let codings = [Coding::ZstdWithDictionary, Coding::ZstdWithTables];
+        let counts = [0, 1, 2, 10, 100, 2000].into_iter();
+        for (count, small) in counts.flat_map(|count| codings.map(|small| (count, small))) {
             let content = cookies(count);
-            let packed = pack(content.clone());
+            let packed = pack(content.clone(), small);
             let expected = match content.len() {
                 0..MIN_COMPRESSED_BYTES => Coding::Plain,
-                MIN_COMPRESSED_BYTES..=MAX_WITH_DICTIONARY_BYTES => Coding::ZstdWithDictionary,
+                MIN_COMPRESSED_BYTES..=MAX_WITH_DICTIONARY_BYTES => small,
                 _ => Coding::Zstd,
             };
             assert_eq!(packed.coding, expected, "{count}");
@@ -221,20 +225,35 @@ mod tests {
     }
 
     #[test]
+    fn the_tables_take_bytes_that_they_were_not_made_from() {
+        let content: Vec<u8> = (0..=u8::MAX)
+            .flat_map(|byte| vec![byte; byte.into()])
+            .collect();
+        let packed = pack(content.clone(), Coding::ZstdWithTables);
+        assert_eq!(packed.coding, Coding::ZstdWithTables);
+        assert_eq!(unpack(packed).unwrap(), content);
+    }
+
+    #[test]
     fn a_coding_is_its_number() {
-        let all = [Coding::Plain, Coding::Zstd, Coding::ZstdWithDictionary];
+        let all = [
+            Coding::Plain,
+            Coding::Zstd,
+            Coding::ZstdWithDictionary,
+            Coding::ZstdWithTables,
+        ];
         for (number, coding) in (0..).zip(all) {
             assert_eq!(coding.number(), number, "in an envelope");
             assert_eq!(Coding::of(number), Some(coding));
             let encoded = model::codec::encode(&coding);
             assert_eq!(encoded.last(), Some(&number), "in a manifest");
         }
-        assert_eq!(Coding::of(3), None);
+        assert_eq!(Coding::of(4), None);
     }
 
     #[test]
     fn a_length_or_a_coding_that_lies_is_refused() {
-        let packed = pack(cookies(5));
+        let packed = pack(cookies(5), Coding::ZstdWithTables);
         let longer = Packed {
             plain_bytes: packed.plain_bytes + 1,
             ..packed.clone()

@@ -5,7 +5,7 @@
 //! | 1 | format, 1 |
 //! | 1 | algorithm: 1 is AES-256-GCM |
 //! | 1 | kind of content |
-//! | 1 | compression: 0 none, 1 zstd, 2 zstd with a dictionary (`pack.rs`) |
+//! | 1 | compression: 0 none, 1 zstd, 2 and 3 zstd with a dictionary (`pack.rs`) |
 //! | 4 | id of the key, big-endian |
 //! | 4 | length before compression, big-endian |
 //! | 12 | nonce, random |
@@ -122,38 +122,38 @@ pub(crate) fn seal(key: &Secret, kind: Kind, key_id: u32, owner: Owner, plain: &
     seal_with(&key.cipher(), &header, owner, plain, random())
 }
 
-/// Seals content that [`super::pack::pack`] made.
-pub(crate) fn seal_packed(
-    key: &Secret,
-    kind: Kind,
+/// The envelopes of one write: summary, body and note.
+const ENVELOPES_OF_A_WRITE: usize = 3;
+
+/// Seals several contents of one owner. It prepares the cipher and calls the random generator once, which is most of the
+/// work for small contents.
+pub(crate) struct Sealer {
+    cipher: LessSafeKey,
     key_id: u32,
     owner: Owner,
-    packed: &Packed,
-) -> Bytes {
-    let header = header(kind, key_id, packed.coding, packed.plain_bytes);
-    seal_with(&key.cipher(), &header, owner, &packed.bytes, random())
+    nonces: [u8; ENVELOPES_OF_A_WRITE * NONCE_LEN],
+    used: usize,
 }
 
-/// Like [`seal_packed`] for a summary and its body. It prepares the cipher and calls the random generator once, which is
-/// most of the work for small contents.
-pub(crate) fn seal_pair(
-    key: &Secret,
-    key_id: u32,
-    owner: Owner,
-    summary: &Packed,
-    body: &Packed,
-) -> (Bytes, Bytes) {
-    let cipher = key.cipher();
-    let bytes: [u8; 2 * NONCE_LEN] = random();
-    let (nonces, _) = bytes.as_chunks::<NONCE_LEN>();
-    let seal = |kind, packed: &Packed, nonce| {
-        let header = header(kind, key_id, packed.coding, packed.plain_bytes);
-        seal_with(&cipher, &header, owner, &packed.bytes, nonce)
-    };
-    (
-        seal(Kind::Summary, summary, nonces[0]),
-        seal(Kind::Body, body, nonces[1]),
-    )
+impl Sealer {
+    pub(crate) fn new(key: &Secret, key_id: u32, owner: Owner) -> Self {
+        Self {
+            cipher: key.cipher(),
+            key_id,
+            owner,
+            nonces: random(),
+            used: 0,
+        }
+    }
+
+    /// Seals content that `pack.rs` has made, under a nonce of its own.
+    pub(crate) fn seal(&mut self, kind: Kind, packed: &Packed) -> Bytes {
+        let drawn = self.nonces.as_chunks().0.get(self.used);
+        let nonce = drawn.copied().unwrap_or_else(random);
+        self.used += 1;
+        let header = header(kind, self.key_id, packed.coding, packed.plain_bytes);
+        seal_with(&self.cipher, &header, self.owner, &packed.bytes, nonce)
+    }
 }
 
 fn header(kind: Kind, key_id: u32, coding: Coding, plain_bytes: usize) -> [u8; HEADER_BYTES] {
@@ -307,7 +307,7 @@ mod tests {
     }
 
     fn sealed(plain: &[u8]) -> Bytes {
-        let packed = pack(plain.to_vec());
+        let packed = pack(plain.to_vec(), Coding::ZstdWithTables);
         let header = header(KIND, KEY_ID, packed.coding, packed.plain_bytes);
         seal_with(
             &key().cipher(),
@@ -328,14 +328,13 @@ mod tests {
     }
 
     #[test]
-    fn each_envelope_of_a_pair_has_its_own_nonce() {
-        let packed = pack(b"cookie".to_vec());
-        let (first, second) = seal_pair(&key(), KEY_ID, owner(), &packed, &packed);
-        assert_ne!(
-            first[HEADER_BYTES..][..NONCE_LEN],
-            second[HEADER_BYTES..][..NONCE_LEN]
-        );
-        for (kind, sealed) in [(Kind::Summary, first), (Kind::Body, second)] {
+    fn each_envelope_of_a_sealer_has_its_own_nonce() {
+        let packed = pack(b"cookie".to_vec(), Coding::ZstdWithTables);
+        let mut sealer = Sealer::new(&key(), KEY_ID, owner());
+        let mut nonces = std::collections::BTreeSet::new();
+        for kind in [Kind::Summary, Kind::Body, Kind::Note].repeat(2) {
+            let sealed = sealer.seal(kind, &packed);
+            assert!(nonces.insert(sealed[HEADER_BYTES..][..NONCE_LEN].to_vec()));
             assert_eq!(
                 open(&key(), kind, KEY_ID, owner(), &sealed),
                 Ok(b"cookie".to_vec())

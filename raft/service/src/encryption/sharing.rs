@@ -1,5 +1,5 @@
 //! Seals and opens the parts of a session's sharing state that `apply` does not read: the site table, the answers to
-//! refresh requests, and the name of a lock's holder. The notes of versions are sealed in the same way.
+//! refresh requests, and the name of a lock's holder. It also opens the notes of versions.
 
 use document::sharing::{Answers, Circumstances, SiteTable};
 use interface::VersionNote;
@@ -83,11 +83,6 @@ pub(crate) fn seal_holder(key: &SealingKey, session: SessionKey, holder: &str) -
 /// The name of a lock's holder. `None` if another key has sealed it.
 pub(crate) fn open_holder(key: &SealingKey, session: SessionKey, sealed: &Blob) -> Option<String> {
     String::from_utf8(open_part(key, session, Kind::Holder, sealed).ok()?).ok()
-}
-
-/// Seals the note of a version.
-pub(crate) fn seal_note(key: &SealingKey, session: SessionKey, note: &VersionNote) -> Blob {
-    seal_part(key, session, Kind::Note, &codec::encode(note))
 }
 
 /// The note of a version, if it has one.

@@ -174,7 +174,8 @@ impl SessionSizes {
         let Some(local) = links.directory.local_replica(group) else {
             return Ok(None);
         };
-        let record = Record::load(&View::of(&local)?, request.tenant, request.session)?;
+        let key = SessionKey::new(request.tenant, request.session);
+        let record = Record::load_shared(&View::of(&local)?, key)?;
         Ok(Some(match record {
             Some(Record::Live(live)) => live.plain_bytes,
             _ => 0,

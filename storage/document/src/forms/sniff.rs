@@ -19,6 +19,8 @@ use super::unicode::BYTE_ORDER_MARK;
 pub(super) const ANSWER_FIELDS: [&str; 4] = ["id", "status", "warnings", "pspName"];
 
 static COOKIES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"cookies\""));
+static ORIGINS_AFTER_LIST: LazyLock<Finder<'static>> =
+    LazyLock::new(|| Finder::new(b"],\"origins\":"));
 static DATABASES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"indexedDB\""));
 static PASSKEYS: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"credentials\""));
 static FILES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\"opfs\""));
@@ -52,6 +54,9 @@ fn begins_as_document(object: &[u8]) -> Result<bool, DocumentError> {
             if !begins_with_usable_cookie(&mut reader)? {
                 return Ok(false);
             }
+            if is_followed_by_origins(object.get(place.at..).unwrap_or_default()) {
+                return Ok(true);
+            }
             reader.rewind(place);
             (awaits_cookies, may_be_cookie) = (false, false);
         } else if key.is("value") && may_be_cookie {
@@ -71,6 +76,16 @@ fn begins_as_document(object: &[u8]) -> Result<bool, DocumentError> {
         reader.skip()?;
     }
     Ok(true)
+}
+
+/// Whether the list at the start of `rest` has no list inside, and `origins` is the next key. Most logins begin so, and
+/// a search is quicker than a walk.
+fn is_followed_by_origins(rest: &[u8]) -> bool {
+    let Some(list) = rest.strip_prefix(b"[") else {
+        return false;
+    };
+    let end = ORIGINS_AFTER_LIST.find(list);
+    end.is_some_and(|end| memchr::memchr(b'[', list).is_none_or(|next| end < next))
 }
 
 /// Whether the first cookie has a name and a domain, or there is none.

@@ -208,6 +208,18 @@ impl Record {
         state::load(state, &Key::Session(tenant, session))
     }
 
+    /// As [`Self::load`], without copies: each blob keeps the whole stored record in memory. For the time of a request.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn load_shared(
+        state: &impl StateRead,
+        key: SessionKey,
+    ) -> Result<Option<Self>, StateError> {
+        let bytes = state.get(&Key::Session(key.tenant, key.session))?;
+        Ok(bytes.as_ref().map(codec::decode_shared).transpose()?)
+    }
+
     /// The requests that the session remembers.
     #[must_use]
     pub fn remembered(&self) -> &RememberedRequests {

@@ -168,8 +168,10 @@ impl Reads {
         let key = SessionKey::new(request.tenant, request.session);
         let lost = TryError::NotReady(NotReadyReason::Unreachable);
         let _released = release_if_far(&self.node, group, permit);
-        let tried = self.read_there(&links, group, request, deadline, avoid);
-        let error = match self.homes.or_search(key, group, lookup, lost, tried).await {
+        // Rare steps are boxed, here and below: each read moves this future several times.
+        let tried = Box::pin(self.read_there(&links, group, request, deadline, avoid));
+        let tried = Box::pin(self.homes.or_search(key, group, lookup, lost, tried));
+        let error = match tried.await {
             Err(error @ TryError::NotReady(_)) => error,
             end => return end,
         };
@@ -254,7 +256,7 @@ impl Reads {
                     }
                     let key = SessionKey::new(request.tenant, request.session);
                     let replicated = self.replication.until_replicated(group, key, deadline);
-                    wait_released(permit, replicated).await?;
+                    Box::pin(wait_released(permit, replicated)).await?;
                 }
                 let activates = self.activations.must_activate(group, &live)?;
                 let answer = self.answer(&view, &live, request, None).await?;
@@ -322,9 +324,7 @@ impl Reads {
         let found = live(view, request);
         if matches!(found, Err(TryError::Refused(_))) {
             let key = SessionKey::new(request.tenant, request.session);
-            self.replication
-                .until_acknowledged(group, key, deadline)
-                .await?;
+            Box::pin(self.replication.until_acknowledged(group, key, deadline)).await?;
         }
         found
     }
@@ -376,7 +376,7 @@ impl Reads {
             return Err(Refused::Expired { at }.into());
         }
         if let Some(old) = request.revision.filter(|old| *old != live.version) {
-            return self.read_old_version(view, live, request, old).await;
+            return Box::pin(self.read_old_version(view, live, request, old)).await;
         }
         let version = live.version;
         let knows = request.known_versions.contains(&version);
@@ -435,7 +435,7 @@ impl Reads {
 /// The session's record, if the session lives here.
 fn live(view: &View, request: &ReadRequest) -> Result<Live, TryError> {
     let key = SessionKey::new(request.tenant, request.session);
-    let live = find_live(view, key, Record::load(view, key.tenant, key.session)?)?;
+    let live = find_live(view, key, Record::load_shared(view, key)?)?;
     live.ok_or_else(|| Refused::NotFound.into())
 }
 

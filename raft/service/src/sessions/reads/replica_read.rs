@@ -118,7 +118,7 @@ impl Reads {
         let key = SessionKey::new(request.tenant, request.session);
         let here = group_in_region(links, key.session, self.node.region)?;
         if let Some(replica) = links.directory.local_replica(here) {
-            return self.read_own_copy(&replica, request, alone).await;
+            return Box::pin(self.read_own_copy(&replica, request, alone)).await;
         }
         // An edge may be far from its region, so it asks the session's home at once.
         if links.directory.is_edge()
@@ -127,7 +127,7 @@ impl Reads {
         {
             return Ok(None);
         }
-        self.read_neighbors_copy(links, here, request, alone).await
+        Box::pin(self.read_neighbors_copy(links, here, request, alone)).await
     }
 
     /// Asks the nodes that have a replica of `here`, until one of them answers.

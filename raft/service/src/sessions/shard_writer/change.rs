@@ -45,7 +45,7 @@ impl ShardWriter {
         let view = View::of(job.group)?;
         let now = job.group.log_time();
         let session_key = job.session_key();
-        let record = Record::load(&view, session_key.tenant, session_key.session)?;
+        let record = Record::load_shared(&view, session_key)?;
         let change = record.as_ref().and_then(Record::feed_position);
         self.leases.may_serve(job.group.id(), change)?;
         let idempotency = job.request.idempotency.as_ref();
@@ -305,8 +305,8 @@ pub(super) fn seal(
     session_key: SessionKey,
     base: ChangeBase,
 ) -> Change {
-    let mut sealed = content::seal_document(&key, session_key, merged.document);
-    *sealed.content.note = sites.take_note(&key);
+    let (note, coding) = (sites.take_note(), sites.coding());
+    let sealed = content::seal_document(&key, session_key, merged.document, note.as_ref(), coding);
     let sections = sealed.sections;
     Change {
         plain: Arc::new(DecryptedDocument { key, sections }),

@@ -267,7 +267,8 @@ impl Merge {
         } else {
             LoginRule::Merge
         };
-        let (has_login, has_cookies) = (save.has_login(), save.has_cookies());
+        let has_login = save.has_login();
+        let may_be_expired = save.has_cookies() && !save.has_valid_cookie(self.now);
         let mut merged = Merged::of_saved(save.apply(current, rule)?);
         merged.needs_new_session = needs_new_session;
         merged.lacks_login = !has_login;
@@ -287,7 +288,7 @@ impl Merge {
         } else if self.options.replaces_login {
             merged.warnings.push(NO_LOGIN.to_owned());
         }
-        if has_cookies && has_only_expired_cookies(sections, self.now) {
+        if may_be_expired && has_only_expired_cookies(sections, self.now) {
             merged.warnings.push(ALL_EXPIRED.to_owned());
         }
         if self.is_by_name() && !keeps_others {

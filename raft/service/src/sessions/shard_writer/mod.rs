@@ -365,7 +365,7 @@ impl ShardWriter {
         let now = job.group.log_time();
         let idempotency = job.request.idempotency.as_ref();
         let SessionKey { tenant, session } = job.session_key();
-        let record = Record::load(&view, tenant, session)?;
+        let record = Record::load_shared(&view, job.session_key())?;
         if let Some(outcome) = shard::earlier_outcome(
             &view,
             tenant,

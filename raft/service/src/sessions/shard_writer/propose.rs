@@ -363,7 +363,7 @@ impl ShardWriter {
         own: Option<(Version, &Arc<DecryptedDocument>)>,
     ) -> Result<Option<StoredSession>, TryError> {
         let view = View::of(group)?;
-        let Some(Record::Live(live)) = Record::load(&view, key.tenant, key.session)? else {
+        let Some(Record::Live(live)) = Record::load_shared(&view, key)? else {
             return Ok(None);
         };
         let plain = match own.filter(|(version, _)| *version == live.version) {

@@ -11,7 +11,6 @@ use document::sharing::{
     Circumstances, Restoration, RollbackReport, SaveBySite, SaveError, SiteTable,
 };
 use interface::{Refused, VersionNote, WriteOp};
-use model::codec::Blob;
 use model::format::Format;
 use model::id::{SessionKey, Version};
 use model::shard::{IndexToken, Live, SITES_INDEXED, SitesUpdate, WriteGuard};
@@ -23,7 +22,8 @@ use super::WriteJob;
 use super::change::from_document_error;
 use super::merge::Merged;
 use crate::encryption::keys::SealingKey;
-use crate::encryption::sharing::{open_answers, open_sites, seal_note, seal_sites};
+use crate::encryption::pack::Coding;
+use crate::encryption::sharing::{open_answers, open_sites, seal_sites};
 use crate::error::TryError;
 use crate::node::local_node::LocalNode;
 use crate::routing::wire::name_check::NameCheck;
@@ -52,7 +52,7 @@ pub(crate) struct SiteWrite {
     update: Option<SitesUpdate>,
     pub(super) kept: Vec<String>,
     pub(super) rollback: Option<Box<RollbackReport>>,
-    /// Whether the shard's format has notes.
+    /// Whether the shard is known to have format 15, and so notes and the newest coding.
     has_note: bool,
     by: Option<Arc<Actor>>,
     changed: Vec<String>,
@@ -173,6 +173,15 @@ impl SiteWrite {
         self.update.is_some()
     }
 
+    /// The coding of a small document that the shard's format knows.
+    pub(super) const fn coding(&self) -> Coding {
+        if self.has_note {
+            Coding::ZstdWithTables
+        } else {
+            Coding::ZstdWithDictionary
+        }
+    }
+
     /// The guard of the write's command. It takes the sealed table.
     pub(super) fn take_guard(&mut self) -> Option<Box<WriteGuard>> {
         guard(self.base.state.sequence, self.at.lock, self.update.take())
@@ -272,8 +281,8 @@ impl SiteWrite {
         })
     }
 
-    /// The sealed note of the version that the write makes.
-    pub(super) fn take_note(&mut self, key: &SealingKey) -> Option<Blob> {
+    /// The note of the version that the write makes.
+    pub(super) fn take_note(&mut self) -> Option<VersionNote> {
         if !self.has_note {
             return None;
         }
@@ -285,7 +294,7 @@ impl SiteWrite {
             rollback: self.rollback.clone(),
         };
         note.shorten();
-        Some(seal_note(key, self.session, &note))
+        Some(note)
     }
 
     /// Selects the sites as for a free name. The result then replaces the whole login.
