@@ -30,6 +30,7 @@ struct Attributes {
 
 /// Attributes by the hash of their entry's name and address.
 type Index = BTreeMap<u64, Attributes>;
+type Read = fn(&Sections) -> Result<Index, DocumentError>;
 
 /// The sites with an entry that both documents have, and whose attributes differ.
 pub(crate) fn sites_with_other_attributes(
@@ -37,8 +38,8 @@ pub(crate) fn sites_with_other_attributes(
     new: &Sections,
 ) -> Result<BTreeSet<String>, DocumentError> {
     let mut sites = BTreeSet::new();
-    let readers: [fn(&Sections) -> Result<Index, DocumentError>; 2] = [cookies, databases];
-    for (field, read) in [Field::Cookies, Field::IndexedDb].into_iter().zip(readers) {
+    let readers: [(Field, Read); 2] = [(Field::Cookies, cookies), (Field::IndexedDb, databases)];
+    for (field, read) in readers {
         if old.text(field) == new.text(field) {
             continue;
         }
