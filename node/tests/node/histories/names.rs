@@ -133,8 +133,8 @@ impl Player {
         (self.sessions[last].life == SessionState::Lives).then(|| last.clone())
     }
 
-    fn bind(&mut self, name: &'static str, id: String) {
-        if let Some(before) = self.last.insert(name, id.clone()).filter(|it| *it != id) {
+    fn bind(&mut self, name: &'static str, id: &str) {
+        if let Some(before) = self.last.insert(name, id.to_owned()).filter(|it| it != id) {
             self.previous.insert(name, before);
         }
     }
@@ -218,7 +218,7 @@ impl Player {
             is_expired: false,
         };
         self.sessions.insert(id.clone(), session);
-        self.bind(name, id);
+        self.bind(name, &id);
         Ok(())
     }
 
@@ -316,7 +316,7 @@ impl Player {
             return Ok(());
         }
         match name.filter(|name| self.holder(name).is_none()) {
-            Some(name) => self.bind(name, id.to_owned()),
+            Some(name) => self.bind(name, id),
             None => self.session(id).name = None,
         }
         self.session(id).life = SessionState::Lives;
@@ -367,7 +367,7 @@ impl Player {
         self.send(&request, status, Some(&id)).await?;
         if status == 200 {
             self.session(&id).name = Some(name);
-            self.bind(name, id);
+            self.bind(name, &id);
         }
         Ok(())
     }

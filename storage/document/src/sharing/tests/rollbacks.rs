@@ -362,7 +362,10 @@ fn a_save_that_changes_only_flags_an_end_or_a_schema_leaves_the_good_version_beh
         kept.write(saved.clone(), None);
         assert_eq!(kept.session.status(A).is_last_good, is_good, "{saved}");
         kept.last_good().unwrap();
-        let expected = &kept.versions[&version(if is_good { 3 } else { 2 })];
+        let expected = kept
+            .versions
+            .get(&version(if is_good { 3 } else { 2 }))
+            .unwrap();
         for field in crate::save::LOGIN {
             assert_eq!(
                 kept.session.document.text(field),
