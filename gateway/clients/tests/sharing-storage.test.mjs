@@ -11,6 +11,8 @@ import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP } from '../js/dist/index.js';
 import { call, open } from './sharing/visitors.mjs';
 import { startCluster } from './support/cluster.mjs';
+// It sets CHROMIUM.
+import './support/programs.mjs';
 import { optionsFor } from './support/rotating-site.mjs';
 
 /** Keeps its tokens and their end in a database. `put` writes other records with them. */
