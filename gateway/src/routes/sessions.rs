@@ -400,7 +400,7 @@ fn append_preferences(headers: &mut HeaderMap, reply: &WriteReply, minimal: bool
 
 /// The headers with the written session's name and leader.
 pub(super) fn session_headers(call: &Call, reply: &WriteReply) -> HeaderMap {
-    // With those that `Answer::send` and the server add.
+    // The capacity includes the headers that `Answer::send` and the server add later.
     let mut headers = HeaderMap::with_capacity(12);
     let stored = reply.stored.as_ref();
     let own_name = stored.and_then(|stored| stored.sections.summary().unique_name.as_ref());

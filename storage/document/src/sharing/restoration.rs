@@ -19,7 +19,7 @@ pub struct Restoration {
     pub(super) to: Option<Version>,
     pub(super) names_sites: bool,
     pub(super) force: bool,
-    /// The table may lack the refreshes of earlier versions.
+    /// The table may lack the refreshes of versions before this one. See [`Self::note_choice`].
     pub(super) chosen: Version,
     /// The versions that are still to be added, each with its sites.
     pending: BTreeMap<Version, Vec<String>>,

@@ -1,7 +1,7 @@
 //! Limits the bytes of a tenant's older versions and deleted sessions in a shard.
 //!
 //! Each deleted session that can be restored has a row, and so has each list of older versions, or before format 15 each
-//! older version ([`Key::Retained`]). They are ordered by rank, then by the time of deletion or replacement.
+//! older version ([`Key::Retained`]). They are ordered by the time of deletion or replacement, plus a rank.
 //! Another value has the sum of their bytes before compression ([`Key::RetainedBytes`]).
 //!
 //! The leader compares the sum with the budget of the tenant's plan and proposes `TrimRetained` with that budget.
@@ -25,8 +25,8 @@ const MAX_TRIMMED: usize = 16;
 /// Most rows that one command examines since format 15, in which many are too early and only move.
 const MAX_EXAMINED: usize = 256;
 
-/// Added to the time of a daily version: one day. So many saves do not push out yesterday's version, and a week of daily
-/// ones does not push out the newest.
+/// Added to the time of a daily version, in milliseconds. With one day, a flood of saves spares yesterday's version, and
+/// a week of daily versions spares the newest ones.
 pub(super) const DAILY_RANK: u64 = 24 * 60 * 60 * 1000;
 /// Added for a deleted session since format 15. It is the only copy of its login, so it comes after those versions.
 const DELETED_RANK: u64 = 1 << 61;
