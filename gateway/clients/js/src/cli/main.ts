@@ -1,0 +1,19 @@
+#!/usr/bin/env node
+// The program `psp-edge`. A command loads its heavy modules only when it runs.
+
+import { createRequire } from 'node:module';
+import { Command, CommanderError } from 'commander';
+import { exitCodeOf } from './exit-codes.js';
+import { say } from './terminal.js';
+
+const { version } = createRequire(__filename)('../../package.json') as { version: string };
+const program = new Command('psp-edge')
+  .description('Log in once by hand, and give the login to any agent. Set PSP_ENDPOINT and PSP_API_KEY first.')
+  .version(version)
+  .exitOverride();
+
+program.parseAsync().catch((error: unknown) => {
+  // Commander has printed its own errors.
+  if (!(error instanceof CommanderError)) say(`error: ${error instanceof Error ? error.message : String(error)}`);
+  process.exitCode = exitCodeOf(error);
+});
