@@ -1,14 +1,14 @@
 // The client: saves, loads, restores and deletes logins by name.
 
-import { withTarget } from './attach.js';
-import { capture, originOf } from './browser.js';
+import type { ListOptions, Status, Summary } from './catalog-types.js';
+import * as catalog from './catalog.js';
 import { invalid, members, unexpected } from './errors.js';
 import type { Activity, Changes, RollbackOptions, RolledBack, StoredVersion } from './history-types.js';
 import { bodyWith, changesRequest, rollbackRequest, versionsIn } from './history.js';
-import { applyAndCheck } from './leftovers.js';
-import { lostOnCapture, lostOnRestore } from './losses.js';
+import { lostOnRestore } from './losses.js';
+import { checkName } from './names.js';
 import { installed } from './playwright.js';
-import type { Capture } from './sharing/driver.js';
+import { type Content, RunningBrowsers } from './running-browsers.js';
 import { Sharing } from './sharing/index.js';
 import type {
   AnyContext, HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported, UseArguments,
@@ -21,23 +21,7 @@ import type {
 
 /** Asked for if no Playwright is found: later versions read its encoding of IndexedDB, too. */
 const FALLBACK_VERSION = '1.65';
-const MAX_REMEMBERED_NAMES = 1_000;
 const TEXT_FORMATS: Format[] = ['netscape', 'cookie-header'];
-
-/** What a save sends, and the warnings about what it lacks. */
-interface Content {
-  body: string | Uint8Array;
-  lost: string[];
-  captured?: Capture;
-}
-
-function checkName(name: unknown): void {
-  if (typeof name !== 'string') throw invalid('The first argument must be the name of the session, as a string.');
-  if (!/^[A-Za-z0-9._-]{1,128}$/.test(name)) {
-    const shown = JSON.stringify(name.slice(0, 130));
-    throw invalid(`The name ${shown} is invalid: use 1 to 128 of A-Z, a-z, 0-9, ".", "_" and "-".`);
-  }
-}
 
 function conditionOf({ ifMatch, createOnly }: SaveOptions): Record<string, string> {
   if (ifMatch === undefined && !createOnly) return {};
@@ -74,8 +58,7 @@ export class PSP {
   readonly #transport: Transport;
   readonly #sharing: Sharing;
   readonly #onWarning: (warning: string) => void;
-  /** The origins that each name had last. A save reads them again, also if no tab has shown them since. */
-  readonly #origins = new Map<string, string[]>();
+  readonly #browsers: RunningBrowsers;
 
   constructor(options: Options = {}) {
     this.#transport = new Transport(options);
@@ -83,6 +66,11 @@ export class PSP {
     this.#sharing = new Sharing({
       transport: this.#transport,
       playwrightVersion: () => installed()[0]?.version ?? FALLBACK_VERSION,
+      warn: (name, warnings) => this.#warn(name, warnings),
+    });
+    this.#browsers = new RunningBrowsers({
+      timeoutMs: this.#transport.timeoutMs,
+      load: (name, playwrightVersion, query) => this.#get<'playwright'>(name, { playwrightVersion }, query),
       warn: (name, warnings) => this.#warn(name, warnings),
     });
     this.#transport.lockTokenFor = (name) => this.#sharing.tokenFor(name);
@@ -130,9 +118,10 @@ export class PSP {
     const condition = conditionOf(options);
     const named = options.format ?? formatOf(source);
     const isData = Boolean(named) || isDetectable(source);
+    if (!isData) refuseFileName(source);
     const { body, lost, captured }: Content = isData
       ? { body: encode(source), lost: [] }
-      : await this.#capture(name, source, options);
+      : await this.#browsers.capture(name, source, options);
     const format = isData ? named : 'playwright';
     const mayBeDocument = !format || format === 'psp';
     const query = await this.#sharing.queryOf(name, options);
@@ -173,8 +162,14 @@ export class PSP {
   /** As `load`, with the `etag` for a conditional save. */
   async get<F extends Format = 'playwright'>(name: string, options: LoadOptions<F> = {}): Promise<Loaded<Formats[F]>> {
     checkName(name);
+    const loaded = await this.#get(name, options);
+    this.#warn(name, loaded.warnings);
+    return loaded;
+  }
+
+  async #get<F extends Format>(name: string, options: LoadOptions<F>, more = {}): Promise<Loaded<Formats[F]>> {
     const format: Format = options.format ?? 'playwright';
-    const query: Record<string, string> = { format };
+    const query: Record<string, string> = { format, ...more };
     if (format === 'playwright') {
       query.version = options.playwrightVersion ?? installed()[0]?.version ?? FALLBACK_VERSION;
     }
@@ -193,20 +188,24 @@ export class PSP {
     // fetch joins all headers of this name.
     const warning = answer.headers.get('psp-warning');
     const warnings = [...(warning ? [warning] : []), ...lostOnRestore(answer.text, query.version)];
-    return { state: state as Formats[F], etag, warnings: this.#warn(name, warnings) };
+    return { state: state as Formats[F], etag, warnings };
   }
 
   /** Puts a login into a running browser. Open pages see it after a reload. Other sites stay logged in. */
   async restore(name: string, browser: Browser): Promise<Loaded> {
     checkName(name);
-    const { timeoutMs } = this.#transport;
-    return withTarget(browser, timeoutMs, async (target) => {
-      const loaded = await this.get(name, { playwrightVersion: target.version });
-      const known = [...new Set([...this.#origins.values()].flat())].flatMap(originOf);
-      const kept = await applyAndCheck(target, loaded.state, known, timeoutMs);
-      this.#remember(name, loaded.state);
-      return { ...loaded, warnings: [...loaded.warnings, ...this.#warn(name, kept)] };
-    });
+    return this.#browsers.restore(name, browser);
+  }
+
+  /** All logins that the key may see, without their values. */
+  list(options: ListOptions = {}): Promise<Summary[]> {
+    return catalog.list(this.#transport, options);
+  }
+
+  /** The health of each site of a login, and its lock. Throws `SessionNotFoundError` if there is none. */
+  async status(name: string): Promise<Status> {
+    checkName(name);
+    return catalog.status(this.#transport, name);
   }
 
   /** Deletes a login. Throws `SessionNotFoundError` if there is none. */
@@ -254,29 +253,6 @@ export class PSP {
     const etag = etagOf(answer);
     await this.#sharing.noteSave(name);
     return { id, version, etag, restored, withoutGood, truncated, warnings: this.#warn(name, strings(warnings)) };
-  }
-
-  async #capture(name: string, browser: Browser, options: SaveOptions): Promise<Content> {
-    refuseFileName(browser);
-    const asked = options.origins ?? [];
-    if (asked.some((origin) => originOf(origin).length === 0)) {
-      throw invalid('Each of `origins` must begin with http:// or https://.');
-    }
-    const origins = [...asked, ...(this.#origins.get(name) ?? [])].flatMap(originOf);
-    const { timeoutMs } = this.#transport;
-    return withTarget(browser, timeoutMs, async (target) => {
-      const state = await capture(target, origins, timeoutMs);
-      this.#remember(name, state);
-      const body = JSON.stringify(state);
-      return { body, lost: lostOnCapture(body, target.version), captured: { context: target.context, state } };
-    });
-  }
-
-  #remember(name: string, state: StorageState): void {
-    this.#origins.delete(name);
-    this.#origins.set(name, state.origins.map(({ origin }) => origin));
-    const [oldest] = this.#origins.keys();
-    if (this.#origins.size > MAX_REMEMBERED_NAMES) this.#origins.delete(oldest as string);
   }
 
   #warn(name: string, warnings: string[]): string[] {

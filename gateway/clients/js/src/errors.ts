@@ -108,11 +108,13 @@ export function members(text: string): Record<string, unknown> {
 
 /** The error for an answer that is no success. */
 export function refusal(
-  request: { method: string; name: string; id?: string; path?: string; route?: string },
+  request: { method: string; name?: string; id?: string; path?: string; route?: string },
   response: Response,
   text: string,
 ): PSPError {
   const { status } = response;
+  const { name = request.id ?? '' } = request;
+  const subject = name && `Session "${name}": `;
   const wait = response.headers.get('retry-after') ?? '';
   const retryAfter = /^\d{1,9}$/.test(wait) ? Number(wait) : undefined;
   const { code, error, path, details, holder, expires, sites } = members(text);
@@ -120,7 +122,7 @@ export function refusal(
     return unexpected(new URL(response.url).origin, status, retryAfter);
   }
   if (request.path && [404, 405, 501].includes(status) && !response.headers.has('psp-sharing')) {
-    const message = `Session "${request.name}": this server cannot lock or save by site, so nothing was written. ` +
+    const message = `${subject}this server cannot lock or save by site, so nothing was written. ` +
       `Upgrade the cluster. ${ADVICE.route_not_found}`;
     return new PSPError(message, { code: 'sharing_unsupported', status });
   }
@@ -130,14 +132,14 @@ export function refusal(
   else if (code === 'session_not_found' && request.method === 'PUT' && !request.id && !request.path) advice = NO_NAMES;
   else if (code === 'session_not_found' || code === 'session_expired') kind = SessionNotFoundError;
   if (code === 'session_not_found' && request.route === '/undelete') {
-    const byId = `\`undelete\` takes a name. If this is an id, run \`pspd session undelete ${request.name}\`. `;
-    advice = (SESSION_ID.test(request.name) ? byId : '') + NOT_KEPT;
+    const byId = `\`undelete\` takes a name. If this is an id, run \`pspd session undelete ${name}\`. `;
+    advice = (SESSION_ID.test(name) ? byId : '') + NOT_KEPT;
   }
   if (code === 'name_taken' && request.route === '/undelete') advice = 'To do so, run these commands in order.';
   const held = typeof holder === 'string' && `held by ${JSON.stringify(holder)} until ${String(expires)}`;
   const facts = [`${status} ${code}`, path, details, held].filter((fact) => typeof fact === 'string').join(', ');
   const requestId = response.headers.get('x-request-id') ?? undefined;
-  const message = `Session "${request.name}": ${error.replace(/\.$/, '')} (${facts}). ${advice}`;
+  const message = `${subject}${error.replace(/\.$/, '')} (${facts}). ${advice}`;
   const named = Array.isArray(sites) ? sites.map(String) : undefined;
   return new kind(message, { code, status, requestId, retryAfter, sites: named });
 }

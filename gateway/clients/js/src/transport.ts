@@ -26,10 +26,12 @@ const MAYBE_APPLIED = new Set([500, 502, 504]);
 /** Failures before a connection existed: the node has seen nothing of the request. */
 const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|bad port)$|CERT|ERR_SSL_WRONG_VERSION/;
 
-/** A request for the session with a name. */
+/** A request for the session with a name, or for another route. */
 export interface Request {
   method: 'GET' | 'PUT' | 'DELETE' | 'POST' | 'PATCH';
-  name: string;
+  name?: string;
+  /** A route below `/api/v2` that is not of one session, such as `/sessions`. */
+  api?: string;
   /** Addresses the session in place of its name. */
   id?: string;
   /** A route of sharing below the session, such as `/lock`. */
@@ -135,8 +137,9 @@ export class Transport {
   /** Returns the first success, or throws the first final error, or the last one when the attempts are used up. */
   async send(request: Request): Promise<Answer> {
     const count = this.#nodes.length;
+    const { name = request.id ?? '' } = request;
     // A known leader comes first, if another attempt can follow. It does not change the preferred node.
-    const known = this.#attempts > 1 ? this.#leaders.get(request.name) : undefined;
+    const known = this.#attempts > 1 ? this.#leaders.get(name) : undefined;
     const leader = known === this.#preferred ? undefined : known;
     const usual = this.#nodes.map((_, place) => (this.#preferred + place) % count);
     const order = leader === undefined ? usual : [leader, ...usual.filter((index) => index !== leader)];
@@ -162,7 +165,7 @@ export class Transport {
       if (!(result instanceof PSPError)) {
         if (!isFollowing) this.#preferred = index;
         if (request.method === 'PUT') {
-          this.#leaders.learn(request.name, this.#leaderIn(result) ?? (index === known ? known : undefined));
+          this.#leaders.learn(name, this.#leaderIn(result) ?? (index === known ? known : undefined));
         }
         return result;
       }
@@ -197,10 +200,11 @@ export class Transport {
   async #attempt(base: string, request: Request, timeoutMs: number): Promise<Answer | PSPError> {
     const node = new URL(base).origin;
     const below = request.path ?? request.route ?? '';
-    const url = new URL(`${base}/api/v2/sessions/${request.id ?? `@${request.name}`}${below}`);
+    const session = request.id ?? `@${request.name ?? ''}`;
+    const url = new URL(`${base}/api/v2${request.api ?? `/sessions/${session}${below}`}`);
     url.search = new URLSearchParams(request.query).toString();
     const takesToken = request.method !== 'GET' && !request.path && request.route !== '/undelete';
-    const token = takesToken ? this.lockTokenFor?.(request.name) : undefined;
+    const token = takesToken && request.name ? this.lockTokenFor?.(request.name) : undefined;
     const headers: Record<string, string> = { ...(token && { 'PSP-Lock': token }), ...request.headers };
     if (request.idempotencyKey) headers['Idempotency-Key'] = request.idempotencyKey;
     try {

@@ -7,7 +7,6 @@ from functools import cached_property
 from typing import Any, Literal
 
 from . import _history
-from ._attach import own_context, run_async
 from ._base import (
     Base,
     check_deleted,
@@ -20,11 +19,9 @@ from ._base import (
     refuse_file_name,
     save_request,
 )
-from ._browser import capture
 from ._history_types import Activity, Changes, RolledBack, StoredVersion
-from ._leftovers import apply_and_check
+from ._running_browsers import RunningBrowsers
 from ._sharing.client import Sharing
-from ._sharing.driver import Capture
 from ._sharing.lock import TTL, WAIT
 from ._sharing.options import UseOptions
 from ._sharing.runtime import AsyncRuntime
@@ -70,15 +67,14 @@ class AsyncPSP(Base):
         condition = condition_of(if_match, create_only)
         format = format or format_of(source)
         captured = None
+        lost: list[str] = []
         if format is None and not is_detectable(source):
             refuse_file_name(source)
-            more = self._origins_to_read(name, origins)
-            state = await run_async(source, lambda target: capture(target, more), self._cluster.timeout)
-            self._remember(name, state)
-            source, format, captured = state, "playwright", Capture(own_context(source), state)
+            captured, lost = await self._browsers.capture(name, source, origins=origins, sites=sites)
+            source, format = captured.state, "playwright"
         request = save_request(name, source, format=format, url=url, condition=condition)
         answer = await self._sharing.write(request, sites, base, captured)
-        return self._saved(request, answer, is_captured=captured is not None)
+        return self._saved(request, answer, lost)
 
     async def load(
         self, name: str, *, format: Format = "playwright", url: str | None = None, playwright_version: str | None = None
@@ -99,17 +95,13 @@ class AsyncPSP(Base):
     ) -> Loaded:
         """As `load`, with the `etag` for a conditional save."""
         request = load_request(name, format=format, url=url, version=playwright_version)
-        return self._loaded(request, await send_async(self._cluster, request))
+        loaded = self._loaded(request, await send_async(self._cluster, request))
+        self._warn(name, loaded.warnings)
+        return loaded
 
     async def restore(self, name: str, browser: object) -> Loaded:
         """Puts a login into a running browser. Open pages see it after a reload. Other sites stay logged in."""
-        loaded = await self.get(name)
-        known = self._known_origins()
-        kept = await run_async(
-            browser, lambda target: apply_and_check(target, loaded.state, known), self._cluster.timeout
-        )
-        self._remember(name, loaded.state)
-        return Loaded(loaded.state, loaded.etag, loaded.warnings + self._warn(name, kept))
+        return await self._browsers.restore(name, browser)
 
     async def delete(self, name: str) -> None:
         """Deletes a login. Raises `SessionNotFoundError` if there is none."""
@@ -245,3 +237,12 @@ class AsyncPSP(Base):
     @cached_property
     def _sharing(self) -> Sharing:
         return Sharing(self._cluster, AsyncRuntime(), self._warn)
+
+    @cached_property
+    def _browsers(self) -> RunningBrowsers:
+        async def load(name: str, query: dict[str, str]) -> Loaded:
+            request = load_request(name, format="playwright", url=None, version=None)
+            request.query.update(query)
+            return self._loaded(request, await send_async(self._cluster, request))
+
+        return RunningBrowsers(load, self._warn, self._cluster.timeout, is_async=True)

@@ -4,20 +4,17 @@ import json
 import os
 import re
 import sys
-import threading
 import warnings
 from collections.abc import Callable, Sequence
 
 from ._attach import playwright_version
-from ._browser import origins_of
 from ._errors import Answer, PSPError, PSPWarning
-from ._losses import lost_on_capture, lost_on_restore
+from ._losses import lost_on_restore
 from ._retries import TIMEOUT, Cluster, Request
 from ._types import Format, Loaded, Saved, SaveFormat, State
 
 _FALLBACK_VERSION = "1.65"
 """Asked for if Playwright is not installed: later versions read its encoding of IndexedDB, too."""
-_MAX_REMEMBERED_NAMES = 1_000
 _TEXT_FORMATS = ("netscape", "cookie-header")
 
 
@@ -25,8 +22,11 @@ def check_name(name: object) -> None:
     """Refuses what cannot be the name of a session."""
     if not isinstance(name, str):
         raise PSPError("The first argument must be the name of the session, as a string.")
-    if not re.fullmatch(r"[A-Za-z0-9._-]{1,128}", name):
-        raise PSPError(f'The name {name[:130]!r} is invalid: use 1 to 128 of A-Z, a-z, 0-9, ".", "_" and "-".')
+    if not re.fullmatch(r"[A-Za-z0-9._-][A-Za-z0-9._@+-]{0,127}", name):
+        raise PSPError(
+            f'The name {name[:130]!r} is invalid: use 1 to 128 of A-Z, a-z, 0-9, ".", "_" and "-", '
+            'and after the first character also "@" and "+".'
+        )
 
 
 def condition_of(if_match: str | None, create_only: bool) -> dict[str, str]:
@@ -167,38 +167,17 @@ class Base:
         """
         self._cluster = Cluster(endpoint=endpoint, api_key=api_key, timeout=timeout, attempts=attempts)
         self._on_warning = on_warning
-        self._origins: dict[str, list[str]] = {}
-        """The origins that each name had last. A save reads them again, also if no tab has shown them since."""
-        self._lock = threading.Lock()
-
-    def _origins_to_read(self, name: str, asked: Sequence[str]) -> list[str]:
-        if not all(origins_of([origin]) for origin in asked):
-            raise PSPError("`origins` must be a list of addresses that begin with http:// or https://.")
-        return [*asked, *self._origins.get(name, [])]
-
-    def _known_origins(self) -> list[str]:
-        with self._lock:
-            return [origin for origins in self._origins.values() for origin in origins]
-
-    def _remember(self, name: str, state: State) -> None:
-        with self._lock:
-            self._origins.pop(name, None)
-            self._origins[name] = [it["origin"] for it in state["origins"]]
-            if len(self._origins) > _MAX_REMEMBERED_NAMES:
-                del self._origins[next(iter(self._origins))]
 
     def _warn(self, name: str, found: list[str]) -> list[str]:
         for warning in found:
             self._on_warning(f'Session "{name}": {warning}')
         return found
 
-    def _saved(self, request: Request, answer: Answer, *, is_captured: bool) -> Saved:
+    def _saved(self, request: Request, answer: Answer, lost: list[str]) -> Saved:
         members = answer.members()
         if not isinstance(members.get("id"), str) or "etag" not in answer.headers:
             raise answer.unexpected()
-        found = [str(warning) for warning in members.get("warnings") or []]
-        if is_captured:
-            found += lost_on_capture(request.body or b"", playwright_version())
+        found = [str(warning) for warning in members.get("warnings") or []] + lost
         kept = [str(site) for site in members.get("kept") or []]
         return Saved(members["id"], answer.status == 201, answer.headers["etag"], self._warn(request.name, found), kept)
 
@@ -215,4 +194,4 @@ class Base:
         if format == "playwright":
             state = whole_state(state, answer)
         found = answer.headers.get_list("psp-warning") + lost_on_restore(answer.body, request.query.get("version"))
-        return Loaded(state, answer.headers.get("etag", ""), self._warn(request.name, found))
+        return Loaded(state, answer.headers.get("etag", ""), found)

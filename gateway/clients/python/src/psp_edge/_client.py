@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import Any, Literal
 
 from . import _history
-from ._attach import drive, own_context, run
+from ._attach import drive
 from ._base import (
     Base,
     check_deleted,
@@ -20,11 +20,9 @@ from ._base import (
     refuse_file_name,
     save_request,
 )
-from ._browser import capture
 from ._history_types import Activity, Changes, RolledBack, StoredVersion
-from ._leftovers import apply_and_check
+from ._running_browsers import RunningBrowsers
 from ._sharing.client import Sharing
-from ._sharing.driver import Capture
 from ._sharing.lock import TTL, WAIT
 from ._sharing.options import UseOptions
 from ._sharing.runtime import Blocking, SyncRuntime
@@ -70,15 +68,14 @@ class PSP(Base):
         condition = condition_of(if_match, create_only)
         format = format or format_of(source)
         captured = None
+        lost: list[str] = []
         if format is None and not is_detectable(source):
             refuse_file_name(source)
-            more = self._origins_to_read(name, origins)
-            state = run(source, lambda target: capture(target, more), self._cluster.timeout)
-            self._remember(name, state)
-            source, format, captured = state, "playwright", Capture(own_context(source), state)
+            captured, lost = drive(self._browsers.capture(name, source, origins=origins, sites=sites))
+            source, format = captured.state, "playwright"
         request = save_request(name, source, format=format, url=url, condition=condition)
         answer = drive(self._sharing.write(request, sites, base, captured))
-        return self._saved(request, answer, is_captured=captured is not None)
+        return self._saved(request, answer, lost)
 
     def load(
         self, name: str, *, format: Format = "playwright", url: str | None = None, playwright_version: str | None = None
@@ -99,15 +96,13 @@ class PSP(Base):
     ) -> Loaded:
         """As `load`, with the `etag` for a conditional save."""
         request = load_request(name, format=format, url=url, version=playwright_version)
-        return self._loaded(request, send(self._cluster, request))
+        loaded = self._loaded(request, send(self._cluster, request))
+        self._warn(name, loaded.warnings)
+        return loaded
 
     def restore(self, name: str, browser: object) -> Loaded:
         """Puts a login into a running browser. Open pages see it after a reload. Other sites stay logged in."""
-        loaded = self.get(name)
-        known = self._known_origins()
-        kept = run(browser, lambda target: apply_and_check(target, loaded.state, known), self._cluster.timeout)
-        self._remember(name, loaded.state)
-        return Loaded(loaded.state, loaded.etag, loaded.warnings + self._warn(name, kept))
+        return drive(self._browsers.restore(name, browser))
 
     def delete(self, name: str) -> None:
         """Deletes a login. Raises `SessionNotFoundError` if there is none."""
@@ -243,3 +238,12 @@ class PSP(Base):
     @cached_property
     def _sharing(self) -> Sharing:
         return Sharing(self._cluster, SyncRuntime(), self._warn)
+
+    @cached_property
+    def _browsers(self) -> RunningBrowsers:
+        async def load(name: str, query: dict[str, str]) -> Loaded:
+            request = load_request(name, format="playwright", url=None, version=None)
+            request.query.update(query)
+            return self._loaded(request, send(self._cluster, request))
+
+        return RunningBrowsers(load, self._warn, self._cluster.timeout, is_async=False)

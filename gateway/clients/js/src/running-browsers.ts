@@ -1,0 +1,71 @@
+// Reads a login from a running browser for `save`, and puts one into it for `restore`.
+
+import { withTarget } from './attach.js';
+import { capture, originOf } from './browser.js';
+import { invalid } from './errors.js';
+import { applyAndCheck } from './leftovers.js';
+import { lostOnCapture } from './losses.js';
+import type { Capture } from './sharing/driver.js';
+import type { Browser, Loaded, SaveOptions, StorageState } from './types.js';
+
+const MAX_REMEMBERED_NAMES = 1_000;
+
+/** What a save sends, and the warnings about what it lacks. */
+export interface Content {
+  body: string | Uint8Array;
+  lost: string[];
+  captured?: Capture;
+}
+
+/** What the client lends to this file. */
+export interface Store {
+  timeoutMs: number;
+  /** Loads a storage state with more query parameters. It returns its warnings, and does not pass them on. */
+  load: (name: string, playwrightVersion?: string, query?: Record<string, string>) => Promise<Loaded>;
+  warn: (name: string, warnings: string[]) => string[];
+}
+
+/** The steps in browsers of one client. */
+export class RunningBrowsers {
+  readonly #store: Store;
+  /** The origins that each name had last. A save reads them again, also if no tab has shown them since. */
+  readonly #origins = new Map<string, string[]>();
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  async capture(name: string, browser: Browser, options: SaveOptions): Promise<Content> {
+    const asked = options.origins ?? [];
+    if (asked.some((origin) => originOf(origin).length === 0)) {
+      throw invalid('Each of `origins` must begin with http:// or https://.');
+    }
+    const origins = [...asked, ...(this.#origins.get(name) ?? [])].flatMap(originOf);
+    const { timeoutMs } = this.#store;
+    return withTarget(browser, timeoutMs, async (target) => {
+      const state = await capture(target, origins, timeoutMs);
+      this.#remember(name, state);
+      const body = JSON.stringify(state);
+      return { body, lost: lostOnCapture(body, target.version), captured: { context: target.context, state } };
+    });
+  }
+
+  restore(name: string, browser: Browser): Promise<Loaded> {
+    const { timeoutMs, load, warn } = this.#store;
+    return withTarget(browser, timeoutMs, async (target) => {
+      const loaded = await load(name, target.version);
+      warn(name, loaded.warnings);
+      const known = [...new Set([...this.#origins.values()].flat())].flatMap(originOf);
+      const kept = await applyAndCheck(target, loaded.state, known, timeoutMs);
+      this.#remember(name, loaded.state);
+      return { ...loaded, warnings: [...loaded.warnings, ...warn(name, kept)] };
+    });
+  }
+
+  #remember(name: string, state: StorageState): void {
+    this.#origins.delete(name);
+    this.#origins.set(name, state.origins.map(({ origin }) => origin));
+    const [oldest] = this.#origins.keys();
+    if (this.#origins.size > MAX_REMEMBERED_NAMES) this.#origins.delete(oldest as string);
+  }
+}
