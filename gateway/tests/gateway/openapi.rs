@@ -1,6 +1,7 @@
-//! Checks the OpenAPI document against the route tables and error codes, and the tables of `docs/api.md`.
+//! Checks the OpenAPI document against the route tables and error codes, and the tables of `docs/routes.md` and
+//! `docs/errors.md`.
 //!
-//! `WRITE_DOCS=1 cargo test -p gateway the_api_page` writes these tables.
+//! `WRITE_DOCS=1 cargo test -p gateway the_api_pages` writes these tables.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -166,10 +167,37 @@ fn with_rows(page: &str, head: &str, rows: impl Iterator<Item = String>) -> Stri
     )
 }
 
-#[test]
-fn the_api_page_has_every_route_and_every_error() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md");
+/// Compares a page of `docs` with what `generate` makes of it. With `WRITE_DOCS`, writes that instead.
+fn check_page(name: &str, generate: impl FnOnce(&str) -> String) {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../docs")
+        .join(name);
     let written = std::fs::read_to_string(&file).expect("the page is there");
+    let page = generate(&written);
+    #[expect(clippy::disallowed_methods, reason = "a switch of this test")]
+    if std::env::var("WRITE_DOCS").is_ok() {
+        return std::fs::write(&file, &page).expect("the page can be written");
+    }
+    assert!(
+        written == page,
+        "docs/{name} is not what the source says: WRITE_DOCS=1 cargo test -p gateway the_api_pages writes it"
+    );
+}
+
+#[test]
+fn the_api_pages_have_every_route_and_every_error() {
+    check_page("routes.md", |written| {
+        let page = with_rows(
+            written,
+            "| route | purpose | role | scoped keys |",
+            ROUTES.iter().map(route_line),
+        );
+        with_rows(
+            &page,
+            "| route | purpose | key |",
+            ADMIN_ROUTES.iter().map(admin_line),
+        )
+    });
     let error_line = |code: &Code| {
         format!(
             "| {} | `{}` | {} |\n",
@@ -178,27 +206,11 @@ fn the_api_page_has_every_route_and_every_error() {
             code.help()
         )
     };
-    let page = with_rows(
-        &written,
-        "| route | purpose | role | scoped keys |",
-        ROUTES.iter().map(route_line),
-    );
-    let page = with_rows(
-        &page,
-        "| route | purpose | key |",
-        ADMIN_ROUTES.iter().map(admin_line),
-    );
-    let page = with_rows(
-        &page,
-        "| status | code | meaning |",
-        Code::ALL.iter().map(error_line),
-    );
-    #[expect(clippy::disallowed_methods, reason = "a switch of this test")]
-    if std::env::var("WRITE_DOCS").is_ok() {
-        return std::fs::write(&file, &page).expect("the page can be written");
-    }
-    assert!(
-        written == page,
-        "docs/api.md is not what the source says: WRITE_DOCS=1 cargo test -p gateway the_api_page writes it"
-    );
+    check_page("errors.md", |written| {
+        with_rows(
+            written,
+            "| status | code | meaning |",
+            Code::ALL.iter().map(error_line),
+        )
+    });
 }
