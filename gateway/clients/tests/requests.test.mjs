@@ -96,10 +96,10 @@ test('an address and a plain object that stands for a browser are not sent as da
   assert.equal(only.requests.length, 0);
 });
 
-test('a file name is refused with the advice to read it', async (t) => {
+test('a missing file is refused', async (t) => {
   const psp = client([await node(t, CREATED)]);
   for (const source of ['al.json', 'C:\\logins\\cookies.txt']) {
-    await assert.rejects(psp.save('shop', source), { message: /^This looks like a file name: read the file/ });
+    await assert.rejects(psp.save('shop', source), { message: /^The file ".+" cannot be saved \(ENOENT/ });
   }
   for (const source of ['localhost:9222', '127.0.0.1']) {
     await assert.rejects(psp.save('shop', source), /no CDP address/);

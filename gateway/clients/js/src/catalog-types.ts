@@ -56,3 +56,52 @@ export interface Status {
   sites: Record<string, SiteHealth>;
   lock?: { holder: string; expires: string };
 }
+
+/** What `update` changes. `save` takes the same. What is left out stays. */
+export interface UpdateOptions {
+  /** Replaces all tags: at most 64, of 1 to 256 bytes. */
+  tags?: string[];
+  /** When the store ends the login: a future time, as a Date or in ISO 8601 with a zone, or `never`. */
+  expires?: Date | string;
+  /** Writes only if the session still has this `etag`. */
+  ifMatch?: string;
+}
+
+/** The result of `update`. */
+export interface Updated {
+  etag: string;
+  warnings: string[];
+}
+
+/** The settings of `watch`. */
+export interface WatchOptions {
+  /** Begins after this `etag` or version. Default: with the first change after the loop has connected. */
+  since?: string;
+  /** Also gives the health of the sites, at the start and after each change. */
+  health?: boolean;
+  /** Ends the loop, without an error. */
+  signal?: AbortSignal;
+}
+
+/** A change, without values. With `resync`, versions before it may be missing. `deleted` is the last event. */
+export type WatchEvent =
+  | { type: 'updated' | 'expired'; version: string; etag: string; resync: boolean }
+  | { type: 'deleted' }
+  | { type: 'health'; health: Record<string, Health> };
+
+/** The settings of `createKey`. */
+export interface KeyOptions {
+  /** A `reader` loads. A `member` also saves, locks and deletes, and so can call `use`. Default: `reader`. */
+  role?: 'reader' | 'member';
+  /** At most a day. Default: 900. */
+  expiresInSeconds?: number;
+}
+
+/** An API key for one session. */
+export interface SessionKey {
+  /** The secret, for `apiKey` or `PSP_API_KEY`. No later call shows it. */
+  key: string;
+  id: string;
+  role: string;
+  expires: string;
+}

@@ -1,77 +1,48 @@
 // The client: saves, loads, restores and deletes logins by name.
 
-import type { ListOptions, Status, Summary } from './catalog-types.js';
+import { checkEnd, checkObject, checkOptionsOf, conditionOf } from './arguments.js';
+import type {
+  KeyOptions, ListOptions, SessionKey, Status, Summary, UpdateOptions, Updated, WatchEvent, WatchOptions,
+} from './catalog-types.js';
 import * as catalog from './catalog.js';
 import { invalid, members, unexpected } from './errors.js';
+import { etagOf, get, playwrightVersion, put, strings } from './forms.js';
 import type { Activity, Changes, RollbackOptions, RolledBack, StoredVersion } from './history-types.js';
 import { bodyWith, changesRequest, rollbackRequest, versionsIn } from './history.js';
-import { lostOnRestore } from './losses.js';
 import { checkName } from './names.js';
-import { installed } from './playwright.js';
 import { type Content, RunningBrowsers } from './running-browsers.js';
+import { type Connection, SessionApi } from './sharing/api.js';
 import { Sharing } from './sharing/index.js';
 import type {
   AnyContext, HeldLock, LockOptions, RefreshOptions, Renew, Report, Reported, UseArguments,
 } from './sharing/types.js';
-import { encode, formatOf, isDetectable, refuseFileName } from './sources.js';
-import { type Answer, Transport } from './transport.js';
+import { fileIn } from './source-files.js';
+import { encode, formatOf, isDetectable } from './sources.js';
+import { Transport } from './transport.js';
 import type {
-  Browser, Format, Formats, LoadOptions, Loaded, Options, SaveOptions, Saved, StorageState,
+  Browser, CookieJar, Format, Formats, LoadOptions, Loaded, Options, SaveOptions, Saved, StorageState,
 } from './types.js';
-
-/** Asked for if no Playwright is found: later versions read its encoding of IndexedDB, too. */
-const FALLBACK_VERSION = '1.65';
-const TEXT_FORMATS: Format[] = ['netscape', 'cookie-header'];
-
-function conditionOf({ ifMatch, createOnly }: SaveOptions): Record<string, string> {
-  if (ifMatch === undefined && !createOnly) return {};
-  if (ifMatch === undefined) return { 'If-None-Match': '*' };
-  if (createOnly) throw invalid('ifMatch and createOnly exclude each other: pass one of them.');
-  if (!/^[ -~]+$/.test(ifMatch)) throw invalid('ifMatch must be the etag that get, restore or save returned.');
-  return { 'If-Match': ifMatch };
-}
-
-/** A storage state with both of its lists. A server may leave out one that the session lacks. */
-function wholeState(state: unknown, answer: Answer): StorageState {
-  if (typeof state !== 'object' || state === null || Array.isArray(state)) throw unexpected(answer.node, answer.status);
-  const { cookies, origins } = state as Partial<StorageState>;
-  return { ...state, cookies: cookies ?? [], origins: origins ?? [] };
-}
-
-function contentTypeOf(format: Format | undefined): string {
-  if (!format) return 'application/octet-stream';
-  return TEXT_FORMATS.includes(format) ? 'text/plain' : 'application/json';
-}
-
-function etagOf(answer: Answer): string {
-  const etag = answer.headers.get('etag');
-  if (etag === null) throw unexpected(answer.node, answer.status);
-  return etag;
-}
-
-function strings(list: unknown): string[] {
-  return Array.isArray(list) ? list.map(String) : [];
-}
+import { watch } from './watch.js';
 
 /** A client of one cluster. It holds no connection that has to be closed. */
 export class PSP {
   readonly #transport: Transport;
+  readonly #connection: Connection;
   readonly #sharing: Sharing;
   readonly #onWarning: (warning: string) => void;
   readonly #browsers: RunningBrowsers;
 
-  constructor(options: Options = {}) {
+  constructor(options: Options = {}, ...more: never[]) {
+    checkOptionsOf('new PSP', options, more);
     this.#transport = new Transport(options);
     this.#onWarning = options.onWarning ?? ((warning) => { process.emitWarning(warning, 'PSPWarning'); });
-    this.#sharing = new Sharing({
-      transport: this.#transport,
-      playwrightVersion: () => installed()[0]?.version ?? FALLBACK_VERSION,
-      warn: (name, warnings) => this.#warn(name, warnings),
-    });
+    const warn = this.#warn.bind(this);
+    this.#connection = { transport: this.#transport, playwrightVersion, warn };
+    this.#sharing = new Sharing(this.#connection);
     this.#browsers = new RunningBrowsers({
       timeoutMs: this.#transport.timeoutMs,
-      load: (name, playwrightVersion, query) => this.#get<'playwright'>(name, { playwrightVersion }, query),
-      warn: (name, warnings) => this.#warn(name, warnings),
+      load: (name, version, query) => get<'playwright'>(this.#transport, name, { playwrightVersion: version }, query),
+      warn,
     });
     this.#transport.lockTokenFor = (name) => this.#sharing.tokenFor(name);
   }
@@ -86,6 +57,7 @@ export class PSP {
     ...rest: UseArguments<NoInfer<Context>, NoInfer<ContextOptions>, Result>
   ): Promise<Awaited<Result>> {
     checkName(name);
+    if (rest.length > 1 && typeof rest[0] !== 'function') checkObject('use', rest.at(0) ?? {}, rest.slice(2));
     return (await this.#sharing.use(name, browser, rest)) as Awaited<Result>;
   }
 
@@ -94,131 +66,139 @@ export class PSP {
   lock<Result>(name: string, options: LockOptions, work: (lock: HeldLock) => Result): Promise<Awaited<Result>>;
   async lock(name: string, ...rest: unknown[]): Promise<unknown> {
     checkName(name);
+    checkObject('lock', rest[typeof rest[0] === 'function' ? 1 : 0] ?? {}, rest.slice(2));
     return this.#sharing.lock(name, rest);
   }
 
   /** Refreshes a login without a browser. Of concurrent callers, one runs `renew`, and all get the new state. */
-  async refresh(name: string, renew: Renew, options: RefreshOptions = {}): Promise<StorageState> {
+  async refresh(name: string, renew: Renew, options: RefreshOptions = {}, ...more: never[]): Promise<StorageState> {
     checkName(name);
+    checkObject('refresh', options, more);
     return this.#sharing.refresh(name, renew, options);
   }
 
   /** Tells the server whether a site's login works. It makes no version. */
-  async report(name: string, report: Report): Promise<Reported> {
+  async report(name: string, report: Report, ...more: never[]): Promise<Reported> {
     checkName(name);
+    checkOptionsOf('report', report, more);
     return this.#sharing.report(name, report);
   }
 
   /**
    * Saves a login under a name, and replaces the one that the name had. The source is a running browser, a storage
-   * state, a list of cookies, or other data: text, bytes or a plain object, whose form the server detects.
+   * state, a list of cookies, a file's path, or other data: text, bytes or an object, whose form the server detects.
    */
-  async save(name: string, source: Browser, options: SaveOptions = {}): Promise<Saved> {
+  async save(name: string, source: Browser, options: SaveOptions = {}, ...more: never[]): Promise<Saved> {
     checkName(name);
-    const condition = conditionOf(options);
-    const named = options.format ?? formatOf(source);
-    const isData = Boolean(named) || isDetectable(source);
-    if (!isData) refuseFileName(source);
+    checkOptionsOf('save', options, more);
+    const patch = catalog.patchOf(options);
+    const file = await fileIn(source, options.url);
+    const data = file?.body ?? source;
+    const named = options.format ?? file?.format ?? formatOf(data);
+    const isData = Boolean(named) || isDetectable(data);
     const { body, lost, captured }: Content = isData
-      ? { body: encode(source), lost: [] }
+      ? { body: encode(data), lost: [] }
       : await this.#browsers.capture(name, source, options);
-    const format = isData ? named : 'playwright';
-    const mayBeDocument = !format || format === 'psp';
     const query = await this.#sharing.queryOf(name, options);
     await this.#sharing.checkSave(name, options);
-    if (format) query.format = format;
-    // The server would merge a PSP document with the earlier login.
-    if (mayBeDocument) query.replace = 'login';
-    if (options.url !== undefined) query.url = options.url;
-    const type = contentTypeOf(format);
-    const prefer = [
-      // The short answer to a PSP document would lack its warnings.
-      ...(mayBeDocument ? [] : ['return=minimal']),
-      ...(Object.keys(condition).length > 0 ? [] : ['skip-unchanged']),
-    ];
-    const answer = await this.#transport.send({
-      method: 'PUT',
-      name,
-      query,
-      headers: { ...condition, 'Content-Type': type, ...(prefer.length > 0 && { Prefer: prefer.join(', ') }) },
-      body,
-    });
-    const { id, warnings, kept } = members(answer.text);
-    if (typeof id !== 'string') throw unexpected(answer.node, answer.status);
+    const format = isData ? named : 'playwright';
+    const saved = await put(this.#transport, { name, query, body }, { ...options, format });
     await this.#sharing.noteSave(name, captured);
-    const created = answer.status === 201;
-    const saved = { id, created, etag: etagOf(answer), kept: strings(kept) };
-    return { ...saved, warnings: this.#warn(name, [...lost, ...strings(warnings)]) };
+    const warnings = this.#warn(name, [...lost, ...saved.warnings]);
+    if (!patch) return { ...saved, warnings };
+    const updated = await catalog.updateSaved(this.#transport, name, patch, saved.etag);
+    return { ...saved, etag: updated.etag, warnings: [...warnings, ...this.#warn(name, updated.warnings)] };
+  }
+
+  /** Changes the tags or the expiry of a login. A later expiry also renews one that expired in the last 24 hours. */
+  async update(name: string, options: UpdateOptions, ...more: never[]): Promise<Updated> {
+    checkName(name);
+    checkOptionsOf('update', options, more);
+    const patch = catalog.patchOf(options);
+    if (!patch) throw invalid('`update` has nothing to change: pass `tags` or `expires`.');
+    const { etag, warnings } = await catalog.update(this.#transport, name, patch, options.ifMatch);
+    return { etag, warnings: this.#warn(name, warnings) };
   }
 
   /** Returns a login, by default as Playwright's `storageState`. Throws `SessionNotFoundError` if there is none. */
   async load<F extends Format = 'playwright'>(
     name: string,
     options: LoadOptions<F> = {},
+    ...more: never[]
   ): Promise<Formats[NoInfer<F>]> {
+    checkOptionsOf('load', options, more);
     return (await this.get(name, options)).state;
   }
 
   /** As `load`, with the `etag` for a conditional save. */
-  async get<F extends Format = 'playwright'>(name: string, options: LoadOptions<F> = {}): Promise<Loaded<Formats[F]>> {
+  async get<F extends Format = 'playwright'>(
+    name: string,
+    options: LoadOptions<F> = {},
+    ...more: never[]
+  ): Promise<Loaded<Formats[F]>> {
     checkName(name);
-    const loaded = await this.#get(name, options);
+    checkOptionsOf('get', options, more);
+    const loaded = await get(this.#transport, name, options);
     this.#warn(name, loaded.warnings);
     return loaded;
   }
 
-  async #get<F extends Format>(name: string, options: LoadOptions<F>, more = {}): Promise<Loaded<Formats[F]>> {
-    const format: Format = options.format ?? 'playwright';
-    const query: Record<string, string> = { format, ...more };
-    if (format === 'playwright') {
-      query.version = options.playwrightVersion ?? installed()[0]?.version ?? FALLBACK_VERSION;
-    }
-    if (options.url !== undefined) query.url = options.url;
-    const answer = await this.#transport.send({ method: 'GET', name, query });
-    // A Cookie header depends on the time, so it has no entity tag.
-    const isHeader = format === 'cookie-header' && answer.headers.get('content-type')?.startsWith('text/plain');
-    const etag = isHeader ? '' : etagOf(answer);
-    let state: unknown = answer.text;
-    try {
-      if (!TEXT_FORMATS.includes(format)) state = JSON.parse(answer.text);
-    } catch {
-      throw unexpected(answer.node, answer.status);
-    }
-    if (format === 'playwright') state = wholeState(state, answer);
-    // fetch joins all headers of this name.
-    const warning = answer.headers.get('psp-warning');
-    const warnings = [...(warning ? [warning] : []), ...lostOnRestore(answer.text, query.version)];
-    return { state: state as Formats[F], etag, warnings };
-  }
-
   /** Puts a login into a running browser. Open pages see it after a reload. Other sites stay logged in. */
-  async restore(name: string, browser: Browser): Promise<Loaded> {
+  async restore(name: string, browser: Browser, ...more: never[]): Promise<Loaded> {
     checkName(name);
+    checkEnd('restore', more);
     return this.#browsers.restore(name, browser);
   }
 
   /** All logins that the key may see, without their values. */
-  list(options: ListOptions = {}): Promise<Summary[]> {
+  async list(options: ListOptions = {}, ...more: never[]): Promise<Summary[]> {
+    checkOptionsOf('list', options, more);
     return catalog.list(this.#transport, options);
   }
 
   /** The health of each site of a login, and its lock. Throws `SessionNotFoundError` if there is none. */
-  async status(name: string): Promise<Status> {
+  async status(name: string, ...more: never[]): Promise<Status> {
     checkName(name);
+    checkEnd('status', more);
     return catalog.status(this.#transport, name);
   }
 
-  /** Deletes a login. Throws `SessionNotFoundError` if there is none. */
-  async delete(name: string): Promise<void> {
+  /** The changes of a login, for `for await`. If its node fails, it goes on at another one. */
+  watch(name: string, options: WatchOptions = {}, ...more: never[]): AsyncGenerator<WatchEvent> {
     checkName(name);
+    checkOptionsOf('watch', options, more);
+    return watch(this.#transport, name, options);
+  }
+
+  /** Makes a short-lived API key that opens only this login. It also ends with this client's key. */
+  async createKey(name: string, options: KeyOptions = {}, ...more: never[]): Promise<SessionKey> {
+    checkName(name);
+    checkOptionsOf('createKey', options, more);
+    return catalog.createKey(this.#transport, name, options);
+  }
+
+  /** The cookies of a login, for `fetch`. With `create`, a free name gives an empty jar in place of an error. */
+  async cookieJar(name: string, options: { create?: boolean } = {}, ...more: never[]): Promise<CookieJar> {
+    checkName(name);
+    checkOptionsOf('cookieJar', options, more);
+    if (!options.create) await this.status(name);
+    const { openJar } = await import('./jar/index.js');
+    return openJar(new SessionApi(this.#connection, name), (work) => this.lock(name, ({ token }) => work(token)));
+  }
+
+  /** Deletes a login. Throws `SessionNotFoundError` if there is none. */
+  async delete(name: string, ...more: never[]): Promise<void> {
+    checkName(name);
+    checkEnd('delete', more);
     const answer = await this.#transport.send({ method: 'DELETE', name });
     if (members(answer.text).status !== 'deleted') throw unexpected(answer.node, answer.status);
     this.#sharing.noteDeletion(name);
   }
 
   /** Brings a deleted login back, and returns the warnings. It fails if a save has taken the name since. */
-  async undelete(name: string): Promise<string[]> {
+  async undelete(name: string, ...more: never[]): Promise<string[]> {
     checkName(name);
+    checkEnd('undelete', more);
     const answer = await this.#transport.send({ method: 'POST', name, route: '/undelete' });
     if (members(answer.text).status !== 'undeleted') throw unexpected(answer.node, answer.status);
     const warning = answer.headers.get('psp-warning');
@@ -226,27 +206,31 @@ export class PSP {
   }
 
   /** The stored versions of a login with their writers, the newest first. */
-  async history(name: string): Promise<StoredVersion[]> {
+  async history(name: string, ...more: never[]): Promise<StoredVersion[]> {
     checkName(name);
+    checkEnd('history', more);
     return versionsIn(await this.#transport.send({ method: 'GET', name, route: '/revisions' }));
   }
 
   /** Names what a version or `etag` has changed since the nearest older stored one, or `since`. It has no values. */
-  async changes(name: string, version: string, options: { since?: string } = {}): Promise<Changes> {
+  async changes(name: string, version: string, options: { since?: string } = {}, ...more: never[]): Promise<Changes> {
     checkName(name);
+    checkObject('changes', options, more);
     return bodyWith<Changes>(await this.#transport.send(changesRequest(name, version, options)), 'sites');
   }
 
   /** The last API keys that have used a login, the most recent first. */
-  async activity(name: string): Promise<Activity[]> {
+  async activity(name: string, ...more: never[]): Promise<Activity[]> {
     checkName(name);
+    checkEnd('activity', more);
     const answer = await this.#transport.send({ method: 'GET', name, route: '/activity' });
     return bodyWith<{ keys: Activity[] }>(answer, 'keys').keys;
   }
 
   /** Restores an earlier login as a new version. `to` is `last-good`, a version, an `etag` or a time, as `2h ago`. */
-  async rollback(name: string, to: string | Date, options: RollbackOptions = {}): Promise<RolledBack> {
+  async rollback(name: string, to: string | Date, options: RollbackOptions = {}, ...more: never[]): Promise<RolledBack> {
     checkName(name);
+    checkObject('rollback', options, more);
     const request = rollbackRequest(name, to, options);
     const answer = await this.#transport.send({ ...request, headers: { ...request.headers, ...conditionOf(options) } });
     const { id, version, restored, withoutGood, truncated, warnings } = bodyWith<RolledBack>(answer, 'restored');

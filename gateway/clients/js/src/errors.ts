@@ -60,7 +60,7 @@ export function hasCode(error: unknown, ...codes: string[]): boolean {
 const ADVICE: Record<string, string> = {
   session_not_found: 'If it was deleted, `undelete` it before a save takes its name. Otherwise log in and save it ' +
     'first. Names are case-sensitive, and a restricted key sees only its sessions.',
-  session_expired: 'Delete it, log in and save it again.',
+  session_expired: 'Renew it with `update` and a later `expires`, or log in and save it again.',
   version_mismatch: 'Read the session again and save with its etag, or save without a condition.',
   locked: 'Write inside `lock`, which waits for the holder, or raise its `waitSeconds`.',
   lock_lost: 'Another agent may have changed the session: begin again. If this process stalls, raise `ttlSeconds`.',
@@ -82,6 +82,20 @@ const ADVICE: Record<string, string> = {
   checksum_mismatch: 'Tell the operator.',
 };
 const NOT_PSP = 'Check that PSP_ENDPOINT names the client port of a node, with the right one of http and https.';
+export const PROXY_LOGIN = 'The proxy wants a valid login: write HTTPS_PROXY as http://USER:PASSWORD@HOST:PORT.';
+const NO_ACCESS = 'A proxy or firewall denies access: let it pass the request with its Authorization header.';
+const NO_NODE = 'A proxy in front of the cluster gets no answer from a node: check that they run, and its log.';
+/** What the statuses of a proxy mean. */
+const PROXY_ADVICE: Record<number, string> = {
+  401: NO_ACCESS,
+  403: NO_ACCESS,
+  407: PROXY_LOGIN,
+  413: 'The login is too large for a proxy in front of the cluster: raise its limit (nginx: client_max_body_size 50m).',
+  429: 'A proxy limits the rate of requests: try again later.',
+  502: NO_NODE,
+  503: NO_NODE,
+  504: 'A proxy has stopped waiting for the node: let it wait for 70 s (nginx: proxy_read_timeout).',
+};
 const NOT_KEPT = 'A deleted session is kept for at most 7 days, an erased one not at all. Names are case-sensitive.';
 const SESSION_ID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 const NO_NAMES = 'The cluster must run 0.6.0 or later, and the key must be allowed to see this session.';
@@ -93,8 +107,14 @@ export function invalid(message: string): PSPError {
 
 /** An answer that PSP Edge does not give: it comes from a proxy, or from another server. */
 export function unexpected(node: string, status: number, retryAfter?: number): PSPError {
-  const message = `${node} answered with status ${status}, but not as PSP Edge does. ${NOT_PSP}`;
+  const message = `${node} answered with status ${status}, but not as PSP Edge does. ${PROXY_ADVICE[status] ?? NOT_PSP}`;
   return new PSPError(message, { code: 'unexpected_answer', status, retryAfter });
+}
+
+/** Adds a sentence to an error. */
+export function amend(error: PSPError, sentence: string): void {
+  error.message += ` ${sentence}`;
+  error.stack = error.stack?.replace(/^.*/, () => `${error.name}: ${error.message}`);
 }
 
 /** The members of a JSON object; none if the text is something else. */

@@ -6,7 +6,7 @@ import { checkOptions, hostsIn } from './sharing/options.js';
 import type { Answer, Request } from './transport.js';
 
 /** A version, or an entity tag with the id of its session. */
-const VERSION = /^(?:W\/)?"?(\d+\.\d+)[-\w]*(?:@([-\da-f]+))?"?$/;
+export const VERSION = /^(?:W\/)?"?(\d+\.\d+)[-\w]*(?:@([-\da-f]+))?"?$/;
 
 /** The body of an answer. One without this list or object is not from PSP Edge. */
 export function bodyWith<Body>(answer: Answer, member: keyof Body & string): Body {

@@ -31,16 +31,6 @@ export function isDetectable(source: unknown): boolean {
   return values.length > 0 && values.every((value) => typeof value !== 'function');
 }
 
-/** Refuses a file name in the place of a browser. The error leaves it out, because a token can look the same. */
-export function refuseFileName(source: unknown): void {
-  if (typeof source === 'string' && !source.includes('://') && /\.[a-z]+$/i.test(source)) {
-    throw invalid(
-      'This looks like a file name: read the file and pass its text or bytes, as in ' +
-        '`save(name, readFileSync(path))`. A CDP address begins with http:// or ws://.',
-    );
-  }
-}
-
 /** The body that holds the data. */
 export function encode(data: unknown): string | Uint8Array {
   if (typeof data === 'string' || data instanceof Uint8Array) return data;

@@ -1,11 +1,12 @@
 // Sends a request to the nodes in turn until one gives a final answer. Attempts, waits and answers are bounded.
 //
-// An idempotency key makes each write safe to repeat. Redirects are not followed: the API key goes to named nodes only.
+// An idempotency key makes each write safe to repeat.
 
 import { createHash, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PSPError, invalid, refusal, unexpected } from './errors.js';
+import { PSPError, amend, invalid, refusal, unexpected } from './errors.js';
 import { Leaders } from './leaders.js';
+import { reach, unreachable } from './network.js';
 import type { Options } from './types.js';
 
 /** The server may take 65 s for a write. */
@@ -18,13 +19,12 @@ const MAX_BACKOFF_MS = 4_000;
 /** A longer `Retry-After`, in seconds, is left to the caller. */
 const MAX_RETRY_AFTER = 30;
 /** A session has at most 50 MiB, and some forms are longer than the stored one. */
-const MAX_ANSWER_BYTES = 256 * 1024 * 1024;
+export const MAX_ANSWER_BYTES = 256 * 1024 * 1024;
 /** The longest time that Node's timers take. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const RETRIED = new Set([408, 429, 500, 502, 503, 504, 507]);
 const MAYBE_APPLIED = new Set([500, 502, 504]);
-/** Failures before a connection existed: the node has seen nothing of the request. */
-const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|bad port)$|CERT|ERR_SSL_WRONG_VERSION/;
+const WITHOUT_LOCK = ['/undelete', '/keys'];
 
 /** A request for the session with a name, or for another route. */
 export interface Request {
@@ -84,15 +84,9 @@ async function readBounded(response: Response, node: string): Promise<string> {
   return Buffer.concat(chunks).toString();
 }
 
-function unreachable(node: string, failure: unknown, timeoutMs: number): PSPError {
-  const { name, cause } = failure as { name?: string; cause?: { code?: string; message?: string } };
-  const why = name === 'TimeoutError' ? `silent for ${timeoutMs} ms` : (cause?.code ?? cause?.message ?? 'failed');
-  const message = `No answer from ${node} (${why}). Check PSP_ENDPOINT, and that the cluster runs.`;
-  return new PSPError(message, { code: 'unreachable', outcomeUnknown: !NOT_SENT.test(why) });
-}
-
-function isRetried({ code, status = 0, retryAfter = 0 }: PSPError): boolean {
-  if (code === 'daily_limit' || retryAfter > MAX_RETRY_AFTER) return false;
+/** Whether another attempt can help. A wrong password is not repeated: a proxy may lock the account. */
+export function isRetried({ code, status = 0, retryAfter = 0 }: PSPError): boolean {
+  if (code === 'daily_limit' || status === 407 || retryAfter > MAX_RETRY_AFTER) return false;
   return code === 'unreachable' || code === 'body_incomplete' || RETRIED.has(status);
 }
 
@@ -107,13 +101,13 @@ function withKey(request: Request, key: string | undefined, isRepeat: boolean): 
 /** The nodes of a cluster, and the key for them. */
 export class Transport {
   readonly timeoutMs: number;
+  readonly attempts: number;
   /** The same for all clients with these nodes and this key. */
   readonly identity: string;
   /** The token of the lock in whose callback a write is made. */
   lockTokenFor?: (name: string) => string | undefined;
   readonly #nodes: string[];
   readonly #key: string;
-  readonly #attempts: number;
   /** The node that answered last: the next request begins there. */
   #preferred = 0;
   readonly #leaders = new Leaders();
@@ -126,8 +120,8 @@ export class Transport {
     }
     this.identity = createHash('sha256').update([this.#key, ...[...this.#nodes].sort()].join(' ')).digest('hex');
     this.timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
-    this.#attempts = options.attempts ?? this.#nodes.length + 4;
-    for (const [name, value] of Object.entries({ timeoutMs: this.timeoutMs, attempts: this.#attempts })) {
+    this.attempts = options.attempts ?? this.#nodes.length + 4;
+    for (const [name, value] of Object.entries({ timeoutMs: this.timeoutMs, attempts: this.attempts })) {
       if (!Number.isInteger(value) || value < 1 || value > MAX_TIMER_MS) {
         throw invalid(`${name} is ${value}: use a whole number from 1 to ${MAX_TIMER_MS}.`);
       }
@@ -139,14 +133,15 @@ export class Transport {
     const count = this.#nodes.length;
     const { name = request.id ?? '' } = request;
     // A known leader comes first, if another attempt can follow. It does not change the preferred node.
-    const known = this.#attempts > 1 ? this.#leaders.get(name) : undefined;
+    const known = this.attempts > 1 ? this.#leaders.get(name) : undefined;
     const leader = known === this.#preferred ? undefined : known;
     const usual = this.#nodes.map((_, place) => (this.#preferred + place) % count);
     const order = leader === undefined ? usual : [leader, ...usual.filter((index) => index !== leader)];
-    const canHurry = count > 1 && this.#attempts > 1 && (request.body?.length ?? 0) <= SMALL_BODY;
+    const canHurry = count > 1 && this.attempts > 1 && (request.body?.length ?? 0) <= SMALL_BODY;
     const isWrite = request.method !== 'GET';
     let key = isWrite ? randomUUID() : undefined;
     let maybeApplied = false;
+    let wasSent = false;
     let lastAnswered: PSPError | undefined;
     for (let attempt = 1; ; attempt++) {
       const index = order[(attempt - 1) % count] as number;
@@ -171,17 +166,21 @@ export class Transport {
       }
       const isStranger = result.code === 'unexpected_answer';
       if (isRetried(result) || isStranger) this.#leaders.avoid(index);
-      maybeApplied ||= result.outcomeUnknown || MAYBE_APPLIED.has(result.status ?? 0);
+      // Unlike a node, a proxy also answers 503 after it has passed the request on.
+      const { status = 0 } = result;
+      maybeApplied ||= result.outcomeUnknown || MAYBE_APPLIED.has(status) || (isStranger && status >= 500);
+      wasSent ||= result.outcomeUnknown || result.code !== 'unreachable';
       if (result.status !== undefined) lastAnswered = result;
       const isFinal = !isRetried(result) && !(isFollowing && isStranger);
       if (isFinal && !isStranger && !isFollowing) this.#preferred = index;
-      if (isFinal || attempt === this.#attempts || (isWrite && maybeApplied && !key)) {
+      if (isFinal || attempt === this.attempts || (isWrite && maybeApplied && !key)) {
         // What a node said tells more than the silence of another one.
         const error = lastAnswered ?? result;
         error.outcomeUnknown = maybeApplied && isWrite;
-        if (attempt > 1) error.message += ` Tried ${attempt} times on ${Math.min(attempt, count)} of ${count} nodes.`;
-        if (error.outcomeUnknown) error.message += ' The write may have been applied: read the session to find out.';
-        error.stack = error.stack?.replace(/^.*/, () => `${error.name}: ${error.message}`);
+        if (attempt > 1) amend(error, `Tried ${attempt} times on ${Math.min(attempt, count)} of ${count} nodes.`);
+        if (error.outcomeUnknown) amend(error, 'The write may have been applied: read the session to find out.');
+        else if (!wasSent) amend(error, 'Nothing was sent.');
+        else if (isWrite && isStranger) amend(error, 'This request changed nothing.');
         throw error;
       }
       // A node that has not been asked yet is asked at once, unless the answer names a time.
@@ -199,27 +198,32 @@ export class Transport {
 
   async #attempt(base: string, request: Request, timeoutMs: number): Promise<Answer | PSPError> {
     const node = new URL(base).origin;
+    try {
+      const response = await this.open(base, request, AbortSignal.timeout(timeoutMs));
+      return { node, status: response.status, headers: response.headers, text: await readBounded(response, node) };
+    } catch (failure) {
+      return unreachable(node, failure, timeoutMs, request.body?.length);
+    }
+  }
+
+  /** The nodes in turn, from the one that answered last. */
+  nodeAt(turn: number): string {
+    return this.#nodes[(this.#preferred + turn) % this.#nodes.length] as string;
+  }
+
+  /** Sends a request once, to one node. It returns a success whose body is not read yet. */
+  async open(base: string, request: Request, signal: AbortSignal): Promise<Response> {
     const below = request.path ?? request.route ?? '';
     const session = request.id ?? `@${request.name ?? ''}`;
     const url = new URL(`${base}/api/v2${request.api ?? `/sessions/${session}${below}`}`);
     url.search = new URLSearchParams(request.query).toString();
-    const takesToken = request.method !== 'GET' && !request.path && request.route !== '/undelete';
+    const takesToken = request.method !== 'GET' && !request.path && !WITHOUT_LOCK.includes(below);
     const token = takesToken && request.name ? this.lockTokenFor?.(request.name) : undefined;
     const headers: Record<string, string> = { ...(token && { 'PSP-Lock': token }), ...request.headers };
     if (request.idempotencyKey) headers['Idempotency-Key'] = request.idempotencyKey;
-    try {
-      const response = await fetch(url, {
-        method: request.method,
-        headers: { ...headers, Authorization: `Bearer ${this.#key}` },
-        body: request.body,
-        redirect: 'manual',
-        signal: AbortSignal.timeout(timeoutMs),
-      });
-      const text = await readBounded(response, node);
-      if (!response.ok) return refusal(request, response, text);
-      return { node, status: response.status, headers: response.headers, text };
-    } catch (failure) {
-      return failure instanceof PSPError ? failure : unreachable(node, failure, timeoutMs);
-    }
+    headers.Authorization = `Bearer ${this.#key}`;
+    const response = await reach(url, { method: request.method, headers, body: request.body, signal });
+    if (!response.ok) throw refusal(request, response, await readBounded(response, url.origin));
+    return response;
   }
 }

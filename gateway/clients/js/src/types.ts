@@ -1,5 +1,7 @@
 // The types of arguments and results. They name no type of a browser tool, so none has to be installed.
 
+import type { UpdateOptions } from './catalog-types.js';
+
 /** A cookie as Playwright has it. */
 export interface Cookie {
   name: string;
@@ -55,9 +57,7 @@ export interface Options {
 }
 
 /** The settings of `save`. */
-export interface SaveOptions {
-  /** Saves only if the session still has this `etag`. */
-  ifMatch?: string;
+export interface SaveOptions extends UpdateOptions {
   /** Saves only if no session has the name. */
   createOnly?: boolean;
   /** Says that the source is data in this form, and no browser. Default: the server detects the form of data. */
@@ -102,4 +102,22 @@ export interface Loaded<State = StorageState> {
   etag: string;
   /** What the format cannot hold. */
   warnings: string[];
+}
+
+/** The cookies of a login, for requests without a browser. */
+export interface CookieJar {
+  /** `fetch` that sends and takes cookies, also at each redirect. It can be passed on by itself. */
+  fetch: typeof fetch;
+  /** The cookies that a request to this address gets. */
+  cookies(url: string | URL): Cookie[];
+  /** Saves what the sites have set, if anything. Storage stays, and so does a site that was saved since. */
+  save(): Promise<JarSaved>;
+}
+
+/** The result of a jar's `save`. */
+export interface JarSaved {
+  /** The sites whose cookies were saved. */
+  saved: string[];
+  /** The sites whose stored login is newer. The jar has that one now. */
+  kept: string[];
 }

@@ -79,10 +79,10 @@ def test_what_stands_for_a_browser_is_not_sent_as_data(client: MakeClient, node:
     assert only.requests == []
 
 
-def test_a_file_name_is_refused_with_the_advice_to_read_it(client: MakeClient, node: MakeNode) -> None:
+def test_a_missing_file_is_refused(client: MakeClient, node: MakeNode) -> None:
     psp = client(node(CREATED))
     for source in ["al.json", "C:\\logins\\cookies.txt", Path("al")]:
-        assert str(failure(psp.save, "shop", source)).startswith("This looks like a file name: read the file")
+        assert str(failure(psp.save, "shop", source)).startswith(f"The file {str(source)!r} cannot be saved (No")
     for source in ["localhost:9222", "127.0.0.1"]:
         assert "no CDP address" in str(failure(psp.save, "shop", source))
 

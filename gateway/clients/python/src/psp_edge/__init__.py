@@ -1,23 +1,30 @@
 """Saves a browser's login in PSP Edge under a name, and restores it. `PSP` is synchronous, `AsyncPSP` is not."""
 
 from ._async_client import AsyncPSP
+from ._catalog_types import Expiry, LockStatus, SessionKey, SiteHealth, Status, Summary, Updated, WatchEvent
 from ._client import PSP
 from ._errors import NotLoggedInError, PSPError, PSPWarning, SessionNotFoundError, VersionMismatchError
 from ._history_types import Activity, By, ChangedEntry, Changes, RolledBack, SiteChanges, StoredVersion
+from ._jar import AsyncCookieJar, CookieJar, JarSaved
 from ._types import Format, Health, HeldLock, Loaded, LockOptions, Reported, Saved, SaveFormat
 
 __all__ = [
     "PSP",
     "Activity",
+    "AsyncCookieJar",
     "AsyncPSP",
     "By",
     "ChangedEntry",
     "Changes",
+    "CookieJar",
+    "Expiry",
     "Format",
     "Health",
     "HeldLock",
+    "JarSaved",
     "Loaded",
     "LockOptions",
+    "LockStatus",
     "NotLoggedInError",
     "PSPError",
     "PSPWarning",
@@ -25,8 +32,14 @@ __all__ = [
     "RolledBack",
     "SaveFormat",
     "Saved",
+    "SessionKey",
     "SessionNotFoundError",
     "SiteChanges",
+    "SiteHealth",
+    "Status",
     "StoredVersion",
+    "Summary",
+    "Updated",
     "VersionMismatchError",
+    "WatchEvent",
 ]

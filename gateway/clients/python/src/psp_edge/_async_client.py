@@ -8,28 +8,27 @@ from typing import Any, Literal
 
 from . import _history
 from ._base import (
-    Base,
     check_deleted,
     check_name,
     condition_of,
     delete_request,
-    format_of,
     is_detectable,
     load_request,
-    refuse_file_name,
     save_request,
 )
+from ._catalog import patch_of, update_saved
+from ._catalog_clients import AsyncCatalogClient
+from ._catalog_types import Expiry
 from ._history_types import Activity, Changes, RolledBack, StoredVersion
 from ._running_browsers import RunningBrowsers
-from ._sharing.client import Sharing
 from ._sharing.lock import TTL, WAIT
 from ._sharing.options import UseOptions
-from ._sharing.runtime import AsyncRuntime
+from ._source_files import resolve
 from ._transport import send_async
 from ._types import AsyncBrowser, Context, Format, HeldLock, Loaded, LockOptions, Reported, Saved, SaveFormat, State
 
 
-class AsyncPSP(Base):
+class AsyncPSP(AsyncCatalogClient):
     """Shares, saves, loads, restores and deletes logins by name.
 
     A browser is a context or page of Playwright's async API, a Playwright browser with one context, a Selenium driver,
@@ -48,12 +47,14 @@ class AsyncPSP(Base):
         origins: Sequence[str] = (),
         sites: Sequence[str] | None = None,
         base: str | None = None,
+        tags: Sequence[str] | None = None,
+        expires: Expiry | None = None,
     ) -> Saved:
         """Saves a login under a name, and replaces the one that the name had.
 
         Args:
-            name: 1 to 128 of A-Z, a-z, 0-9, ".", "_" and "-".
-            source: A running browser, a storage state, a list of cookies, or other data: text, bytes or a dict.
+            name: 1 to 128 of A-Z, a-z, 0-9, ".", "_" and "-", and after the first character also "@" and "+".
+            source: A running browser, a storage state, a list of cookies, a file's path, text, bytes or a dict.
             if_match: Saves only if the session still has this `etag`.
             create_only: Saves only if no session has the name.
             format: Says that the source is data in this form, and no browser. Default: the server detects the form.
@@ -62,19 +63,21 @@ class AsyncPSP(Base):
                 shown them.
             sites: Saves only these sites, at least one. Other sites of the name stay.
             base: The `etag` that the source was loaded with. The save merges with later ones: see `Saved.kept`.
+            tags: Replaces all tags. Default: they stay.
+            expires: When the store ends the login, as in `update`. Default: it stays as it is.
         """
         check_name(name)
         condition = condition_of(if_match, create_only)
-        format = format or format_of(source)
+        patch = patch_of(tags, expires)
+        source, format = resolve(source, format, url)
         captured = None
         lost: list[str] = []
         if format is None and not is_detectable(source):
-            refuse_file_name(source)
             captured, lost = await self._browsers.capture(name, source, origins=origins, sites=sites)
             source, format = captured.state, "playwright"
         request = save_request(name, source, format=format, url=url, condition=condition)
         answer = await self._sharing.write(request, sites, base, captured)
-        return self._saved(request, answer, lost)
+        return await update_saved(self._sharing, name, patch, self._saved(request, answer, lost))
 
     async def load(
         self, name: str, *, format: Format = "playwright", url: str | None = None, playwright_version: str | None = None
@@ -233,10 +236,6 @@ class AsyncPSP(Base):
     ) -> Reported:
         """Tells the server whether a site's login works. `version` is the `etag` of the login that was used."""
         return await self._sharing.report(name, site, status, version)
-
-    @cached_property
-    def _sharing(self) -> Sharing:
-        return Sharing(self._cluster, AsyncRuntime(), self._warn)
 
     @cached_property
     def _browsers(self) -> RunningBrowsers:

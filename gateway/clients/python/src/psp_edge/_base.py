@@ -1,7 +1,6 @@
 """What both clients share: their settings, the requests that they make, and how they read the answers."""
 
 import json
-import os
 import re
 import sys
 import warnings
@@ -59,16 +58,6 @@ def is_detectable(source: object) -> bool:
         return False
     # A subclass of dict may stand for a browser.
     return not hasattr(source, "cdp_url") and not hasattr(source, "capabilities")
-
-
-def refuse_file_name(source: object) -> None:
-    """Refuses a file name in the place of a browser. The error leaves it out, because a token can look the same."""
-    has_extension = isinstance(source, str) and "://" not in source and re.search(r"\.[A-Za-z]+$", source)
-    if has_extension or isinstance(source, os.PathLike):
-        raise PSPError(
-            "This looks like a file name: read the file and pass its text or bytes, as in "
-            "`save(name, Path(path).read_bytes())`. A CDP address begins with http:// or ws://."
-        )
 
 
 def _content_type_of(format: SaveFormat | None) -> str:

@@ -56,7 +56,7 @@ class NotLoggedInError(PSPError):
 ADVICE = {
     "session_not_found": "If it was deleted, `undelete` it before a save takes its name. Otherwise log in and save it "
     "first. Names are case-sensitive, and a restricted key sees only its sessions.",
-    "session_expired": "Delete it, log in and save it again.",
+    "session_expired": "Renew it with `update` and a later `expires`, or log in and save it again.",
     "version_mismatch": "Read the session again and save with its etag, or save without a condition.",
     "locked": "Write inside `lock`, which waits for the holder, or raise its `wait_seconds`.",
     "lock_lost": "Another agent may have changed the session: begin again. If this process stalls, raise "
@@ -80,6 +80,20 @@ ADVICE = {
     "checksum_mismatch": "Tell the operator.",
 }
 _NOT_PSP = "Check that PSP_ENDPOINT names the client port of a node, with the right one of http and https."
+PROXY_LOGIN = "The proxy wants a valid login: write HTTPS_PROXY as http://USER:PASSWORD@HOST:PORT."
+_NO_ACCESS = "A proxy or firewall denies access: let it pass the request with its Authorization header."
+_NO_NODE = "A proxy in front of the cluster gets no answer from a node: check that they run, and its log."
+_PROXY_ADVICE = {
+    401: _NO_ACCESS,
+    403: _NO_ACCESS,
+    407: PROXY_LOGIN,
+    413: "The login is too large for a proxy in front of the cluster: raise its limit "
+    "(nginx: client_max_body_size 50m).",
+    429: "A proxy limits the rate of requests: try again later.",
+    502: _NO_NODE,
+    503: _NO_NODE,
+    504: "A proxy has stopped waiting for the node: let it wait for 70 s (nginx: proxy_read_timeout).",
+}
 _NOT_KEPT = "A deleted session is kept for at most 7 days, an erased one not at all. Names are case-sensitive."
 _SESSION_ID = re.compile(r"(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _NO_NAMES = "The cluster must run 0.6.0 or later, and the key must be allowed to see this session."
@@ -109,7 +123,8 @@ class Answer:
 
     def unexpected(self) -> PSPError:
         """The error for an answer that PSP Edge does not give: it comes from a proxy, or from another server."""
-        message = f"{self.node} answered with status {self.status}, but not as PSP Edge does. {_NOT_PSP}"
+        advice = _PROXY_ADVICE.get(self.status, _NOT_PSP)
+        message = f"{self.node} answered with status {self.status}, but not as PSP Edge does. {advice}"
         return PSPError(message, code="unexpected_answer", status=self.status, retry_after=self.retry_after())
 
     def refusal(self, name: str, *, is_save_by_name: bool, is_sharing: bool, is_undeletion: bool) -> PSPError:
@@ -144,8 +159,9 @@ class Answer:
         held = "holder" in members and f"held by {json.dumps(members['holder'])} until {members.get('expires')}"
         known = (f"{self.status} {code}", members.get("path"), members.get("details"), held)
         facts = ", ".join(fact for fact in known if isinstance(fact, str))
+        subject = name and f'Session "{name}": '
         return kind(
-            f'Session "{name}": {error.removesuffix(".")} ({facts}). {advice}',
+            f"{subject}{error.removesuffix('.')} ({facts}). {advice}",
             code=code,
             status=self.status,
             request_id=self.headers.get("x-request-id"),

@@ -12,7 +12,7 @@ from ._history_types import Activity, By, ChangedEntry, Changes, RolledBack, Sit
 from ._retries import Request
 from ._sharing.options import hosts_in
 
-_VERSION = re.compile(r'(?:W/)?"?(\d+\.\d+)[-\w]*(?:@([-\da-f]+))?"?', re.ASCII)
+VERSION = re.compile(r'(?:W/)?"?(\d+\.\d+)[-\w]*(?:@([-\da-f]+))?"?', re.ASCII)
 """A version, or an entity tag with the id of its session."""
 
 
@@ -23,7 +23,7 @@ def read_request(name: str, route: str) -> Request:
 
 def changes_request(name: str, version: object, since: object) -> Request:
     check_name(name)
-    found = _VERSION.fullmatch(version) if isinstance(version, str) else None
+    found = VERSION.fullmatch(version) if isinstance(version, str) else None
     if not found or not isinstance(since, str | None):
         raise PSPError('`version` and `since` must be strings: a version, as "1.7", or an etag.')
     query = {} if since is None else {"since": since}
@@ -57,13 +57,13 @@ def undelete_warnings_in(answer: Answer) -> list[str]:
 
 
 def versions_in(answer: Answer) -> list[StoredVersion]:
-    with _body_of(answer) as body:
+    with body_of(answer) as body:
         current = [_version(body["current"], is_current=True)] if "current" in body else []
         return current + [_version(listed, is_current=False) for listed in body["revisions"]]
 
 
 def changes_in(answer: Answer) -> Changes:
-    with _body_of(answer) as body:
+    with body_of(answer) as body:
         sites = {
             site: SiteChanges(_entries(lists["added"]), _entries(lists["changed"]), _entries(lists["removed"]))
             for site, lists in body["sites"].items()
@@ -72,12 +72,12 @@ def changes_in(answer: Answer) -> Changes:
 
 
 def activity_in(answer: Answer) -> list[Activity]:
-    with _body_of(answer) as body:
+    with body_of(answer) as body:
         return [
             Activity(
                 **vars(_by(use)),
-                first_used=_time(use["firstUsed"]),
-                last_used=_time(use["lastUsed"]),
+                first_used=time_of(use["firstUsed"]),
+                last_used=time_of(use["lastUsed"]),
                 reads=use["reads"],
                 writes=use["writes"],
                 region=use["region"],
@@ -87,7 +87,7 @@ def activity_in(answer: Answer) -> list[Activity]:
 
 
 def rollback_in(answer: Answer) -> RolledBack:
-    with _body_of(answer) as body:
+    with body_of(answer) as body:
         return RolledBack(
             id=body["id"],
             version=body["version"],
@@ -100,7 +100,7 @@ def rollback_in(answer: Answer) -> RolledBack:
 
 
 @contextmanager
-def _body_of(answer: Answer) -> Iterator[dict[str, Any]]:
+def body_of(answer: Answer) -> Iterator[dict[str, Any]]:
     """A body that the block cannot read is not from PSP Edge."""
     try:
         yield answer.members()
@@ -109,11 +109,11 @@ def _body_of(answer: Answer) -> Iterator[dict[str, Any]]:
 
 
 def _version(listed: dict[str, Any], *, is_current: bool) -> StoredVersion:
-    times = {name: _time(listed[name]) for name in ("changed", "replaced", "keptUntil") if listed.get(name)}
+    times = {name: time_of(listed[name]) for name in ("changed", "replaced", "keptUntil") if listed.get(name)}
     return StoredVersion(
         version=listed["version"],
         current=is_current,
-        written=_time(listed["written"]),
+        written=time_of(listed["written"]),
         changed=times.get("changed"),
         by=_by(listed["by"]) if "by" in listed else None,
         sites_changed=listed.get("sitesChanged"),
@@ -135,5 +135,5 @@ def _entries(entries: list[dict[str, str]]) -> list[ChangedEntry]:
     return [ChangedEntry(entry["kind"], entry["location"], entry["name"]) for entry in entries]
 
 
-def _time(text: str) -> datetime:
+def time_of(text: str) -> datetime:
     return datetime.strptime(text, "%Y-%m-%dT%H:%M:%S.%f%z")

@@ -43,6 +43,8 @@ class Request:
     """Any other route below the session. A write to it is sent like a save."""
     idempotency_key: str | None = None
     """A key that stays the same over several calls of `send`, and is never left out."""
+    api: str = ""
+    """A route below `/api/v2` that is not of one session, such as `/sessions`. The name is then empty."""
 
 
 def _parse_nodes(endpoint: str | Sequence[str]) -> list[httpx.URL]:
@@ -88,8 +90,9 @@ class Cluster:
         self.leaders = Leaders(self.nodes)
 
 
-def _is_retried(error: PSPError) -> bool:
-    if error.code == "daily_limit" or (error.retry_after or 0) > _MAX_RETRY_AFTER:
+def is_retried(error: PSPError) -> bool:
+    """Whether another attempt can help. A wrong password is not repeated: a proxy may lock the account."""
+    if error.code == "daily_limit" or error.status == 407 or (error.retry_after or 0) > _MAX_RETRY_AFTER:
         return False
     return error.code in ("unreachable", "body_incomplete") or error.status in _RETRIED
 
@@ -111,6 +114,7 @@ class Attempts:
         self._is_write = request.method != "GET"
         self._key = (request.idempotency_key or str(uuid.uuid4())) if self._is_write else None
         self._maybe_applied = False
+        self._was_sent = False
         self._last_answered: PSPError | None = None
 
     @property
@@ -124,7 +128,7 @@ class Attempts:
         """Where this attempt goes."""
         session = self._request.id or f"@{self._request.name}"
         below = self._request.path or self._request.route
-        return f"{self._cluster.nodes[self._index]}/api/v2/sessions/{session}{below}"
+        return f"{self._cluster.nodes[self._index]}/api/v2" + (self._request.api or f"/sessions/{session}{below}")
 
     @property
     def headers(self) -> dict[str, str]:
@@ -163,8 +167,11 @@ class Attempts:
         if error.status is not None:
             self._last_answered = error
         is_stranger = error.code == "unexpected_answer"
-        is_final = not _is_retried(error) and not (self._is_following and is_stranger)
-        if _is_retried(error) or is_stranger:
+        # Unlike a node, a proxy also answers 503 after it has passed the request on.
+        self._maybe_applied |= is_stranger and (error.status or 0) >= 500
+        self._was_sent |= error.outcome_unknown or error.code != "unreachable"
+        is_final = not is_retried(error) and not (self._is_following and is_stranger)
+        if is_retried(error) or is_stranger:
             self._cluster.leaders.avoid(self._index)
         elif not self._is_following:
             self._cluster.preferred = self._index
@@ -199,5 +206,9 @@ class Attempts:
             message += f" Tried {self._number} times on {min(self._number, count)} of {count} nodes."
         if error.outcome_unknown:
             message += " The write may have been applied: read the session to find out."
+        elif not self._was_sent:
+            message += " Nothing was sent."
+        elif self._is_write and error.code == "unexpected_answer":
+            message += " This request changed nothing."
         error.args = (message,)
         return error

@@ -1,11 +1,10 @@
 """Sends the attempts of a request over HTTP, synchronously or not.
 
-Each request has connections of its own, so a client needs no closing and is bound to no thread or event loop.
+Each attempt has a connection of its own, so a client needs no closing and is bound to no thread or event loop.
 Redirects are not followed: the key goes to named nodes only.
 """
 
 import asyncio
-import functools
 import ssl
 import time
 from typing import Any
@@ -13,18 +12,12 @@ from typing import Any
 import httpx
 
 from ._errors import Answer, PSPError
+from ._network import Connection
 from ._retries import Attempts, Cluster, Request
 
-_CONNECT_TIMEOUT = 10.0
-_MAX_ANSWER_BYTES = 256 * 1024 * 1024
+MAX_ANSWER_BYTES = 256 * 1024 * 1024
 """A session has at most 50 MiB, and some forms are longer than the stored one."""
-_FAILURES = (httpx.HTTPError, asyncio.TimeoutError)
-
-
-@functools.cache
-def _tls() -> ssl.SSLContext:
-    # Reading the certificates takes longer than a request.
-    return httpx.create_ssl_context()
+FAILURES = (httpx.HTTPError, asyncio.TimeoutError, ssl.SSLError)
 
 
 class _Exchange:
@@ -32,6 +25,7 @@ class _Exchange:
 
     def __init__(self, cluster: Cluster, request: Request, attempts: Attempts) -> None:
         self._node = attempts.node
+        self._connection = Connection(attempts.node, attempts.timeout)
         self._body = bytearray()
         self._end = time.monotonic() + attempts.timeout
         self.timeout = attempts.timeout
@@ -41,12 +35,11 @@ class _Exchange:
             "params": request.query,
             "headers": {**attempts.headers, "Authorization": f"Bearer {cluster.key}"},
             "content": request.body,
-            "timeout": httpx.Timeout(self.timeout, connect=min(_CONNECT_TIMEOUT, self.timeout)),
         }
 
     def receive(self, response: httpx.Response, chunk: bytes) -> None:
         self._body += chunk
-        if len(self._body) > _MAX_ANSWER_BYTES:
+        if len(self._body) > MAX_ANSWER_BYTES:
             raise Answer(self._node, response.status_code, response.headers, b"").unexpected()
         # httpx bounds each pause, but not their sum.
         if time.monotonic() > self._end:
@@ -55,55 +48,49 @@ class _Exchange:
     def answer(self, response: httpx.Response) -> Answer:
         return Answer(self._node, response.status_code, response.headers, bytes(self._body))
 
-    def unreachable(self, failure: Exception) -> PSPError:
-        is_unsent = isinstance(failure, httpx.ConnectError | httpx.ConnectTimeout)
-        why = str(failure) if isinstance(failure, httpx.ConnectError) else type(failure).__name__
-        message = f"No answer from {self._node} ({why}). Check PSP_ENDPOINT, and that the cluster runs."
-        return PSPError(message, code="unreachable", outcome_unknown=not is_unsent)
-
-    def run(self, http: httpx.Client) -> Answer | PSPError:
+    def run(self) -> Answer | PSPError:
         try:
-            with http.stream(**self.arguments) as response:
+            with (
+                httpx.Client(**self._connection.settings) as http,
+                http.stream(**self.arguments, extensions={"trace": self._connection.trace}) as response,
+            ):
                 for chunk in response.iter_bytes():
                     self.receive(response, chunk)
                 return self.answer(response)
-        except _FAILURES as failure:
-            return self.unreachable(failure)
+        except FAILURES as failure:
+            return self._connection.unreachable(failure, len(self.arguments["content"] or b""))
 
-    async def run_async(self, http: httpx.AsyncClient) -> Answer | PSPError:
+    async def run_async(self) -> Answer | PSPError:
         async def exchange() -> Answer:
-            async with http.stream(**self.arguments) as response:
+            async with (
+                httpx.AsyncClient(**self._connection.settings) as http,
+                http.stream(**self.arguments, extensions={"trace": self._connection.trace_async}) as response,
+            ):
                 async for chunk in response.aiter_bytes():
                     self.receive(response, chunk)
                 return self.answer(response)
 
         try:
             return await asyncio.wait_for(exchange(), self.timeout)
-        except _FAILURES as failure:
-            return self.unreachable(failure)
-
-
-# A proxy that the environment names would see the key of a request without TLS.
-_NO_PLAIN_PROXY = {"http://": None}
+        except FAILURES as failure:
+            return self._connection.unreachable(failure, len(self.arguments["content"] or b""))
 
 
 def send(cluster: Cluster, request: Request) -> Answer:
     """Returns the first success, or raises the first final error, or the last one when the attempts are used up."""
     attempts = Attempts(cluster, request)
-    with httpx.Client(verify=_tls(), mounts=_NO_PLAIN_PROXY) as http:
-        while True:
-            verdict = attempts.judge(_Exchange(cluster, request, attempts).run(http))
-            if isinstance(verdict, Answer):
-                return verdict
-            time.sleep(verdict)
+    while True:
+        verdict = attempts.judge(_Exchange(cluster, request, attempts).run())
+        if isinstance(verdict, Answer):
+            return verdict
+        time.sleep(verdict)
 
 
 async def send_async(cluster: Cluster, request: Request) -> Answer:
     """As `send`, without blocking the event loop."""
     attempts = Attempts(cluster, request)
-    async with httpx.AsyncClient(verify=_tls(), mounts=_NO_PLAIN_PROXY) as http:
-        while True:
-            verdict = attempts.judge(await _Exchange(cluster, request, attempts).run_async(http))
-            if isinstance(verdict, Answer):
-                return verdict
-            await asyncio.sleep(verdict)
+    while True:
+        verdict = attempts.judge(await _Exchange(cluster, request, attempts).run_async())
+        if isinstance(verdict, Answer):
+            return verdict
+        await asyncio.sleep(verdict)

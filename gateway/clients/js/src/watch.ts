@@ -1,0 +1,108 @@
+// Follows the server-sent events of a login, and resumes them on another node.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import type { WatchEvent, WatchOptions } from './catalog-types.js';
+import { PSPError, invalid, members, unexpected } from './errors.js';
+import { VERSION } from './history.js';
+import { unreachable } from './network.js';
+import { MAX_ANSWER_BYTES, type Request, type Transport, isRetried } from './transport.js';
+
+/** A node sends a comment after 15 s of silence. */
+const SILENCE_MS = 45_000;
+/** How long a watch that has begun tries the nodes after it has lost one. */
+const PATIENCE_MS = 60_000;
+const PAUSE_MS = 500;
+
+type Fields = Partial<Record<string, string>>;
+
+/** The events of one connection. It ends with an error. */
+async function* eventsOf(transport: Transport, turn: number, request: Request, signal?: AbortSignal) {
+  const base = transport.nodeAt(turn);
+  const node = new URL(base).origin;
+  const silenceMs = Math.min(SILENCE_MS, transport.timeoutMs);
+  const connection = new AbortController();
+  const close = () => { connection.abort(); };
+  const silence = setTimeout(close, silenceMs);
+  signal?.addEventListener('abort', close);
+  try {
+    const { headers, status, body } = await transport.open(base, request, connection.signal);
+    if (!body || !headers.get('content-type')?.startsWith('text/event-stream')) throw unexpected(node, status);
+    const decoder = new TextDecoder();
+    let fields: Fields = {};
+    let line = '';
+    for await (const chunk of body as AsyncIterable<Uint8Array>) {
+      silence.refresh();
+      const [first = '', ...others] = decoder.decode(chunk, { stream: true }).split('\n');
+      line += first;
+      if (line.length > MAX_ANSWER_BYTES) throw unexpected(node, status);
+      for (const next of others) {
+        const field = /^(id|event|data):/.exec(line)?.[1];
+        if (field) fields[field] = line.slice(field.length + 1).trim();
+        if (line.trim() === '') {
+          yield fields;
+          connection.signal.throwIfAborted();
+          fields = {};
+        }
+        line = next;
+      }
+    }
+    throw new Error('ended', { cause: new Error('the stream has ended') });
+  } catch (failure) {
+    throw unreachable(node, failure, silenceMs);
+  } finally {
+    clearTimeout(silence);
+    signal?.removeEventListener('abort', close);
+    close();
+  }
+}
+
+function eventOf(name: string, { event = '', id = '', data = '' }: Fields): WatchEvent | undefined {
+  const { version, resync, health = {}, code, error } = members(data);
+  if (event === 'ended') {
+    const message = `Session "${name}": the watch has ended (${String(code)}): ${String(error)}`;
+    throw new PSPError(message, { code: String(code), status: code === 'auth_stale' ? 503 : undefined });
+  }
+  if (event === 'health') return { type: 'health', health } as WatchEvent;
+  const type = /^session\.(updated|deleted|expired)$/.exec(event)?.[1];
+  return type ? { type, version, etag: `"${id}"`, resync: resync === true } as WatchEvent : undefined;
+}
+
+export async function* watch(transport: Transport, name: string, options: WatchOptions): AsyncGenerator<WatchEvent> {
+  const { since, signal } = options;
+  const query: Record<string, string> = options.health ? { health: 'true' } : {};
+  if (since !== undefined) {
+    query.from = VERSION.exec(since)?.slice(1).filter(Boolean).join('@') ?? '';
+    if (!query.from) throw invalid('`since` must be an etag, or a version, as "1.7".');
+  }
+  // Each new connection repeats the health and an expiry.
+  const last = new Map<string, WatchEvent>();
+  let hasBegun = false;
+  let lostAt: number | undefined;
+  for (let turn = 0; !signal?.aborted; turn++) {
+    try {
+      for await (const fields of eventsOf(transport, turn, { method: 'GET', name, route: '/events', query }, signal)) {
+        [hasBegun, lostAt] = [true, undefined];
+        if (fields.id) query.from = fields.id;
+        const event = eventOf(name, fields);
+        if (!event || isDeepStrictEqual(event, last.get(event.type))) continue;
+        last.set(event.type, event);
+        yield event;
+        if (event.type === 'deleted') return;
+      }
+    } catch (error) {
+      if (signal?.aborted) return;
+      if (!(error instanceof PSPError)) throw error;
+      if (hasBegun && error.code === 'session_not_found') {
+        yield { type: 'deleted' };
+        return;
+      }
+      lostAt ??= performance.now();
+      const isOver = hasBegun ? performance.now() - lostAt > PATIENCE_MS : turn + 1 >= transport.attempts;
+      error.outcomeUnknown = false;
+      if (isOver || !isRetried(error)) throw error;
+      const pauseMs = Math.max(PAUSE_MS * (0.5 + Math.random()), (error.retryAfter ?? 0) * 1000);
+      await sleep(pauseMs, undefined, { signal }).catch(() => undefined);
+    }
+  }
+}

@@ -1,0 +1,131 @@
+"""The methods of both clients that need no browser. In `PSP` itself, `list` would hide the type of that name."""
+
+from collections.abc import AsyncGenerator, Generator, Sequence
+from functools import cached_property
+from typing import Literal
+
+from . import _catalog
+from ._attach import drive
+from ._base import Base
+from ._catalog_types import Expiry, SessionKey, Status, Summary, Updated, WatchEvent
+from ._jar import AsyncCookieJar, CookieJar, open_jar
+from ._sharing.client import Sharing
+from ._sharing.runtime import AsyncRuntime, SyncRuntime
+from ._types import Health
+from ._watch import Watch
+
+
+class CatalogClient(Base):
+    """A part of `PSP`."""
+
+    def list(self, *, tag: str | None = None, site: str | None = None, health: Health | None = None) -> list[Summary]:
+        """All logins that the key may see, without their values. With `site` and `health`, that site has that one."""
+        return drive(_catalog.summaries(self._sharing, tag=tag, site=site, health=health))
+
+    def status(self, name: str) -> Status:
+        """The health of each site of a login, and its lock. Raises `SessionNotFoundError` if there is none."""
+        return drive(_catalog.status(self._sharing, name))
+
+    def update(
+        self,
+        name: str,
+        *,
+        tags: Sequence[str] | None = None,
+        expires: Expiry | None = None,
+        if_match: str | None = None,
+    ) -> Updated:
+        """Changes the tags or the expiry of a login. What is left out stays.
+
+        Args:
+            name: The name of the login.
+            tags: Replaces all tags: at most 64, of 1 to 256 bytes.
+            expires: A future time, or "never". It also renews a login that expired in the last 24 hours.
+            if_match: Writes only if the session still has this `etag`.
+        """
+        return drive(_catalog.update(self._sharing, name, _catalog.patch_of(tags, expires), if_match))
+
+    def watch(
+        self, name: str, *, since: str | None = None, health: bool = False, timeout: float | None = None
+    ) -> Generator[WatchEvent, None, None]:
+        """The changes of a login, for `for`. If its node fails, it goes on at another one.
+
+        Args:
+            name: The name of the login.
+            since: Begins after this `etag` or version. Default: with the first change after the loop has connected.
+            health: Also gives the health of the sites, at the start and after each change.
+            timeout: The seconds after which the loop ends, without an error.
+        """
+        return Watch(self._cluster, name, since=since, health=health, timeout=timeout).events()
+
+    def create_key(
+        self, name: str, *, role: Literal["reader", "member"] = "reader", expires_in_seconds: int = 900
+    ) -> SessionKey:
+        """Makes an API key that opens only this login, for at most a day. A "member" also saves, locks and deletes."""
+        return drive(_catalog.create_key(self._sharing, name, role, expires_in_seconds))
+
+    def cookie_jar(self, name: str, client: object, *, create: bool = False) -> CookieJar:
+        """Gives a login's cookies to a new client of requests or httpx. With `create`, the name may be free."""
+        return CookieJar(drive(open_jar(self._sharing, name, client, create=create)))
+
+    @cached_property
+    def _sharing(self) -> Sharing:
+        return Sharing(self._cluster, SyncRuntime(), self._warn)
+
+
+class AsyncCatalogClient(Base):
+    """A part of `AsyncPSP`."""
+
+    async def list(
+        self, *, tag: str | None = None, site: str | None = None, health: Health | None = None
+    ) -> list[Summary]:
+        """All logins that the key may see, without their values. With `site` and `health`, that site has that one."""
+        return await _catalog.summaries(self._sharing, tag=tag, site=site, health=health)
+
+    async def status(self, name: str) -> Status:
+        """The health of each site of a login, and its lock. Raises `SessionNotFoundError` if there is none."""
+        return await _catalog.status(self._sharing, name)
+
+    async def update(
+        self,
+        name: str,
+        *,
+        tags: Sequence[str] | None = None,
+        expires: Expiry | None = None,
+        if_match: str | None = None,
+    ) -> Updated:
+        """Changes the tags or the expiry of a login. What is left out stays.
+
+        Args:
+            name: The name of the login.
+            tags: Replaces all tags: at most 64, of 1 to 256 bytes.
+            expires: A future time, or "never". It also renews a login that expired in the last 24 hours.
+            if_match: Writes only if the session still has this `etag`.
+        """
+        return await _catalog.update(self._sharing, name, _catalog.patch_of(tags, expires), if_match)
+
+    def watch(
+        self, name: str, *, since: str | None = None, health: bool = False, timeout: float | None = None
+    ) -> AsyncGenerator[WatchEvent, None]:
+        """The changes of a login, for `async for`. If its node fails, it goes on at another one.
+
+        Args:
+            name: The name of the login.
+            since: Begins after this `etag` or version. Default: with the first change after the loop has connected.
+            health: Also gives the health of the sites, at the start and after each change.
+            timeout: The seconds after which the loop ends, without an error.
+        """
+        return Watch(self._cluster, name, since=since, health=health, timeout=timeout).events_async()
+
+    async def create_key(
+        self, name: str, *, role: Literal["reader", "member"] = "reader", expires_in_seconds: int = 900
+    ) -> SessionKey:
+        """Makes an API key that opens only this login, for at most a day. A "member" also saves, locks and deletes."""
+        return await _catalog.create_key(self._sharing, name, role, expires_in_seconds)
+
+    async def cookie_jar(self, name: str, client: object, *, create: bool = False) -> AsyncCookieJar:
+        """Gives a login's cookies to a new client of requests or httpx. With `create`, the name may be free."""
+        return await open_jar(self._sharing, name, client, create=create)
+
+    @cached_property
+    def _sharing(self) -> Sharing:
+        return Sharing(self._cluster, AsyncRuntime(), self._warn)

@@ -1,0 +1,99 @@
+"""Reaches a node, directly or through a proxy, and says why that has failed."""
+
+import functools
+import os
+import re
+import ssl
+from contextlib import suppress
+from importlib.util import find_spec
+from typing import Any
+
+import httpx
+
+from ._errors import PROXY_LOGIN, PSPError
+from ._proxies import proxy_for
+
+_CONNECT_TIMEOUT = 10.0
+_TRUST_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
+_LARGE_BODY = 1024 * 1024
+"""The default limit of nginx."""
+_ADVICE = {
+    "mismatch": "The certificate is for another host: use a name that it has.",
+    "has expired|not yet valid": "The certificate is not valid now: renew it, or correct the clock of this machine.",
+    "CERTIFICATE_VERIFY": "If the certificate is of a private authority, set SSL_CERT_FILE to that one's PEM file.",
+    "WRONG_VERSION|record layer": "This port does not speak TLS: use http://, or the right port.",
+    "answered 407": PROXY_LOGIN,
+    "answered 5": "The proxy cannot reach the node: check PSP_ENDPOINT, or add its host to NO_PROXY.",
+}
+
+
+@functools.lru_cache(maxsize=1)
+def _tls(**paths: str) -> ssl.SSLContext:
+    # Reading the certificates takes longer than a request.
+    try:
+        context = httpx.create_ssl_context()
+    except OSError as failure:
+        raise PSPError(
+            f"SSL_CERT_FILE is {paths['SSL_CERT_FILE']!r}, which cannot be used ({failure.strerror}): "
+            "name a file with certificates in PEM. Nothing was sent."
+        ) from None
+    if not paths["SSL_CERT_FILE"] and not paths["SSL_CERT_DIR"]:
+        context.load_default_certs()
+    # These are meant for other tools, so a wrong one must not stop a client that does not need it.
+    for bundle in {paths["REQUESTS_CA_BUNDLE"], paths["CURL_CA_BUNDLE"]} - {"", paths["SSL_CERT_FILE"]}:
+        with suppress(OSError):
+            context.load_verify_locations(*((None, bundle) if os.path.isdir(bundle) else (bundle,)))
+    return context
+
+
+class Connection:
+    """The way of one attempt to its node."""
+
+    def __init__(self, node: str, timeout: float) -> None:
+        url = httpx.URL(node)
+        self._node = node
+        self._proxy = proxy_for(url)
+        self._has_sent = False
+        # Without TLS, no certificates are read: this context trusts none.
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        if url.scheme == "https":
+            tls = _tls(**{name: os.getenv(name, "") for name in _TRUST_VARIABLES})
+        self.settings: dict[str, Any] = {
+            "verify": tls,
+            "trust_env": False,
+            "timeout": httpx.Timeout(timeout, connect=min(_CONNECT_TIMEOUT, timeout)),
+        }
+        """The arguments for a client of httpx."""
+        if self._proxy:
+            if self._proxy.scheme.startswith("socks") and not find_spec("socksio"):
+                raise PSPError("HTTPS_PROXY or ALL_PROXY needs SOCKS: install httpx[socks]. Nothing was sent.")
+            self.settings["proxy"] = httpx.Proxy(
+                self._proxy, ssl_context=tls if self._proxy.scheme == "https" else None
+            )
+
+    def trace(self, event: str, details: dict[str, Any]) -> None:
+        """For httpx's extension `trace`. A failure's type does not tell whether it is of the tunnel or the request."""
+        if event.endswith("send_request_headers.started") and details["request"].method != b"CONNECT":
+            self._has_sent = True
+
+    async def trace_async(self, event: str, details: dict[str, Any]) -> None:
+        self.trace(event, details)
+
+    def unreachable(self, failure: Exception, body_bytes: int = 0) -> PSPError:
+        """The error for a request without a whole answer."""
+        why = (isinstance(failure, httpx.ConnectError | ssl.SSLError) and str(failure)) or type(failure).__name__
+        if isinstance(failure, httpx.ProxyError) and str(failure)[:3].isdigit():
+            why = f"the proxy answered {str(failure)[:3]}"
+        advice = "Check PSP_ENDPOINT, and that the cluster runs."
+        if self._proxy and not self._has_sent:
+            advice = "Check HTTPS_PROXY, or add the host of the node to NO_PROXY."
+        advice = next((text for pattern, text in _ADVICE.items() if re.search(pattern, why)), advice)
+        if self._has_sent and body_bytes > _LARGE_BODY:
+            advice += f" A proxy may refuse a body of {body_bytes} bytes."
+        way = f" through the proxy {self._proxy.netloc.decode()}" if self._proxy else ""
+        return PSPError(
+            f"No answer from {self._node}{way} ({why}). {advice}",
+            code="unreachable",
+            status=407 if advice == PROXY_LOGIN else None,
+            outcome_unknown=self._has_sent,
+        )
