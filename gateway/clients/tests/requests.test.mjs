@@ -349,3 +349,39 @@ test('a single attempt follows no leader', async (t) => {
   for (let count = 0; count < 2; count++) await psp.save('shop', STATE);
   assert.deepEqual(leader.requests, []);
 });
+
+test('each method refuses an unknown option, a wrong type and a surplus argument', async (t) => {
+  const only = await node(t, CREATED);
+  const psp = client([only]);
+  const settings = { endpoint: only.url, apiKey: KEY };
+  const browser = { newContext: assert.fail };
+  const before = { save: [STATE], restore: [only.url], changes: ['1.1'], rollback: ['1.1'], refresh: [assert.fail],
+    lock: [assert.fail], use: [browser, assert.fail] };
+  const methods = Object.getOwnPropertyNames(PSP.prototype).filter((name) => !['constructor', 'list'].includes(name));
+  const isRefused = (call, why) => assert.rejects(async () => call(), { code: 'invalid_argument' }, inspect(why));
+  for (const wrong of [[{ etag: '"1.1"' }], [only.url], [new URL(only.url)], [Promise.resolve({})], [{}, {}]]) {
+    for (const name of methods) await isRefused(() => psp[name]('shop', ...(before[name] ?? []), ...wrong), name);
+    await isRefused(() => psp.list(...wrong), wrong);
+    assert.throws(() => new PSP(...wrong), /`new PSP`/);
+  }
+  for (const wrong of [{ tags: 'a' }, { expires: 60 }, { expires: new Date(0) }, { expires: '2999-01-01T00:00' },
+    { createOnly: 'false' }, { ifMatch: null }, { format: 'json' }, { origins: only.url }]) {
+    await isRefused(() => psp.save('shop', STATE, wrong), wrong);
+  }
+  await isRefused(() => new PSP({ ...settings, onWarning: false }));
+  assert.deepEqual(only.requests, []);
+});
+
+test('a list has all pages, also after an empty one', async (t) => {
+  const page = (nextCursor, ...ids) => ({ status: 200, body: { nextCursor, sessions: ids.map((id) => ({ id })) } });
+  const only = await node(t, page('x', 'a'), page('y'), page(null, 'a', 'b'));
+  assert.deepEqual((await client([only]).list({ tag: 't' })).map(({ id }) => id), ['a', 'b']);
+  assert.equal(only.requests[2].url, '/api/v2/sessions?tag=t&cursor=y');
+});
+
+test('a save with tags returns no etag of a login that it has not seen, and tells of half a success', async (t) => {
+  const later = { ...CREATED, headers: { ETag: '"1.5@id"' } };
+  const only = await node(t, CREATED, refused(412, 'version_mismatch'), later, CREATED, refused(403, 'out_of_scope'));
+  assert.equal((await client([only]).save('shop', STATE, { tags: ['a'] })).etag, ETAG.ETag);
+  await assert.rejects(client([only]).save('shop', STATE, { tags: ['a'] }), /The login was saved/);
+});

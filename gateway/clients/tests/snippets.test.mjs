@@ -26,10 +26,11 @@ before(async () => {
   for (const name of ['package.json', 'dist']) {
     await cp(join(CLIENTS, 'js', name), join(cwd, 'node_modules/psp-edge', name), { recursive: true });
   }
-  for (const tool of TOOLS) {
+  const { dependencies } = JSON.parse(readFileSync(join(CLIENTS, 'js/package.json'), 'utf8'));
+  for (const tool of [...TOOLS, ...Object.keys(dependencies)]) {
     const link = join(cwd, 'node_modules', tool);
     await mkdir(dirname(link), { recursive: true });
-    await symlink(join(CLIENTS, 'tests/node_modules', tool), link);
+    await symlink(join(CLIENTS, tool in dependencies ? 'js' : 'tests', 'node_modules', tool), link);
   }
   // The site's cookies as a cookie extension exports them.
   const common = { domain: '127.0.0.1', hostOnly: true, path: '/', secure: false, storeId: '0' };

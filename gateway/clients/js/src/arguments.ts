@@ -37,7 +37,8 @@ const OPTIONS = {
   report: { site: 'a string', status: ['ok', 'needs_login'], version: 'a string' },
 } satisfies Record<string, Rules>;
 /** The options for which null stands for the default. */
-const NULLABLE = [...Object.keys(OPTIONS['new PSP']), 'format', 'origins', 'playwrightVersion', 'createOnly', 'version'];
+const NULLABLE =
+  [...Object.keys(OPTIONS['new PSP']), 'format', 'origins', 'playwrightVersion', 'createOnly', 'version'];
 
 /** Errors show this in place of a value, which may be a secret. */
 function typeOf(value: unknown): string {

@@ -228,7 +228,12 @@ export class PSP {
   }
 
   /** Restores an earlier login as a new version. `to` is `last-good`, a version, an `etag` or a time, as `2h ago`. */
-  async rollback(name: string, to: string | Date, options: RollbackOptions = {}, ...more: never[]): Promise<RolledBack> {
+  async rollback(
+    name: string,
+    to: string | Date,
+    options: RollbackOptions = {},
+    ...more: never[]
+  ): Promise<RolledBack> {
     checkName(name);
     checkObject('rollback', options, more);
     const request = rollbackRequest(name, to, options);

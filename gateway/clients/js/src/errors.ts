@@ -107,7 +107,8 @@ export function invalid(message: string): PSPError {
 
 /** An answer that PSP Edge does not give: it comes from a proxy, or from another server. */
 export function unexpected(node: string, status: number, retryAfter?: number): PSPError {
-  const message = `${node} answered with status ${status}, but not as PSP Edge does. ${PROXY_ADVICE[status] ?? NOT_PSP}`;
+  const advice = PROXY_ADVICE[status] ?? NOT_PSP;
+  const message = `${node} answered with status ${status}, but not as PSP Edge does. ${advice}`;
   return new PSPError(message, { code: 'unexpected_answer', status, retryAfter });
 }
 

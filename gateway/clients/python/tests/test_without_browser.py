@@ -1,0 +1,195 @@
+"""Lists, tags, expiry, keys, files, watches and cookie jars, with a real node (PSPD names it)."""
+
+import asyncio
+import importlib
+import json
+import os
+import uuid
+from collections.abc import Iterator
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+from conftest import MakeClient, MakeNode, Reply
+from support import started
+
+from psp_edge import PSP, AsyncPSP, JarSaved, PSPError, PSPWarning, SessionNotFoundError, WatchEvent
+
+pytestmark = [
+    pytest.mark.skipif(not os.getenv("PSPD"), reason="PSPD must name the program of the nodes"),
+    pytest.mark.filterwarnings("ignore::psp_edge.PSPWarning"),
+]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def cluster() -> Iterator[None]:
+    for running in started("cluster", "startCluster(1)"):
+        with pytest.MonkeyPatch.context() as patch:
+            for variable, value in running["env"].items():
+                patch.setenv(variable, value)
+            yield
+
+
+@pytest.fixture(scope="module")
+def site() -> Iterator[Any]:
+    yield from started("cookie-site", "startCookieSite()")
+
+
+@pytest.fixture
+def psp(client: MakeClient) -> PSP:
+    return client(endpoint=None, api_key=None)
+
+
+@pytest.fixture
+def name() -> str:
+    return f"shop-{uuid.uuid4()}"
+
+
+@pytest.fixture(params=["requests", "httpx"])
+def http(request: pytest.FixtureRequest, site: Any) -> Iterator[Any]:
+    """A client with the site as its proxy, so that every host leads there."""
+    proxy = f"http://127.0.0.1:{site['port']}"
+    if request.param == "httpx":
+        made: Any = httpx.Client(proxy=proxy, trust_env=False, follow_redirects=True)
+    else:
+        made = importlib.import_module("requests").Session()
+        made.trust_env, made.proxies = False, {"http": proxy}
+    with made:
+        yield made
+
+
+def login(value: str) -> list[dict[str, str]]:
+    return [{"name": "sid", "value": value, "domain": "shop.test"}]
+
+
+def values_of(name: str) -> dict[str, str]:
+    return {it["name"]: it["value"] for it in PSP().load(name)["cookies"]}
+
+
+def test_tags_and_expiry_outlast_a_save_and_can_be_changed(psp: PSP, name: str) -> None:
+    end = datetime.now(timezone(timedelta(hours=2))).replace(microsecond=0) + timedelta(days=1)
+    psp.save(name, login("2"), if_match=psp.save(name, login("1"), tags=[name], expires=end).etag)
+    assert [(it.name, it.expires) for it in psp.list(tag=name)] == [(name, end)]
+    psp.update(name, expires="never")
+    assert [it.expires for it in psp.list(tag=name)] == [None]
+    psp.save(name, {"cookies": login("2"), "timestamps": {"expires": "2100-01-01T00:00:00Z"}})
+    assert psp.list(tag=name)[0].expires == datetime(2100, 1, 1, tzinfo=timezone.utc)
+    wrong: list[Any] = [{"tags": "a"}, {"expires": 60}, {"expires": datetime.max}, {"expires": timedelta(-1)}]
+    for options in wrong:
+        with pytest.raises(PSPError, match=r"^`(tags|expires)`"):
+            psp.save(name, [], **options)
+    with (holder := PSP()).lock(name, holder="me"):
+        holder.update(name, tags=[])
+        assert (lock := psp.status(name).lock) and lock.holder == "me"
+    assert (psp.list(tag=name), values_of(name)) == ([], {"sid": "2"})
+
+
+def test_status_and_list_show_the_health_of_an_e_mail_address(psp: PSP, name: str) -> None:
+    name += "+ci@shop.test"
+    psp.save(name, login("1"))
+    assert name not in [it.name for it in psp.list(health="needs_login")]
+    psp.report(name, site="shop.test", status="needs_login")
+    assert psp.status(name).sites["shop.test"].reason == "reported"
+    assert name in [it.name for it in psp.list(site="www.shop.test", health="needs_login")]
+
+
+def test_a_list_goes_on_after_an_empty_page(client: MakeClient, node: MakeNode) -> None:
+    only = node(*(Reply(200, {"sessions": [], "nextCursor": cursor}) for cursor in ("x", None)))
+    assert (client(only).list(), only.requests[1].target) == ([], "GET /api/v2/sessions?cursor=x")
+
+
+def test_a_key_opens_one_login(psp: PSP, name: str) -> None:
+    psp.save(name, login("1"))
+    psp.save("private", login("1"))
+    made = psp.create_key(name, role="member")
+    PSP(api_key=made.key).save(name, login("2"))
+    assert made.key not in repr(made)
+    with pytest.raises(SessionNotFoundError, match='"private"'):
+        PSP(api_key=made.key).load("private")
+
+
+def test_a_file_is_saved_by_its_path(psp: PSP, name: str, site: Any, tmp_path: Path) -> None:
+    path = tmp_path / "My Shop=9.json"
+    path.write_text(json.dumps(site["state"]))
+    psp.save(name, str(path))
+    path.write_text("[]\n")
+    with pytest.raises(PSPError, match="it is empty"):
+        psp.save(name, path)
+    assert psp.load(name)["origins"] == site["state"]["origins"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_watch_resumes_at_another_node(name: str, node: MakeNode, is_async: bool) -> None:
+    def watch(*nodes: str) -> list[WatchEvent]:
+        async def collect() -> list[WatchEvent]:
+            return [event async for event in AsyncPSP(nodes).watch(name, timeout=60)]
+
+        return asyncio.run(collect()) if is_async else list(PSP(nodes).watch(name, timeout=60))
+
+    def stream(text: str) -> Reply:
+        return Reply(200, text, {"Content-Type": "text/event-stream"})
+
+    with pytest.raises(SessionNotFoundError, match=name):
+        watch(os.environ["PSP_ENDPOINT"])
+    torn = node(stream('id: 1.1@a\n\nevent: session.updated\nid: 1.2@a\ndata: {"vers'))
+    other = node(stream('event: session.updated\nid: 1.2@a\ndata: {"version": "1.2"}\n\n'))
+    events = watch(torn.url, other.url, os.environ["PSP_ENDPOINT"])
+    assert events == [WatchEvent("updated", "1.2", '"1.2@a"'), WatchEvent("deleted")]
+    assert other.requests[0].target.endswith("?from=1.1%40a")
+
+
+def test_a_watch_gives_changes_until_its_timeout_or_a_deletion(name: str) -> None:
+    psp = PSP()
+    first, second = (psp.save(name, login(value)).etag for value in "12")
+    assert list(psp.watch(name, timeout=2)) == []
+    events = psp.watch(name, since=first, timeout=120)
+    assert next(events).etag == second
+    psp.delete(name)
+    assert list(events) == [WatchEvent("deleted")]
+
+
+def test_a_jar_acts_as_a_browser_and_keeps_the_rest_of_the_login(name: str, site: Any, http: Any) -> None:
+    def rest() -> object:
+        state = PSP().load(name)
+        return state | {"cookies": {str(it) for it in state["cookies"] if it["name"] not in ("sid", "wide", "local")}}
+
+    PSP().save(name, site["state"])
+    before, jar = rest(), PSP().cookie_jar(name, http)
+    assert jar.save() == JarSaved([], [])
+    assert [[url, http.get(url).json()["cookie"]] for url, _ in site["visits"]] == site["visits"]
+    assert http.get("http://mail.test/", headers={"Cookie": "own=1"}).json()["cookie"] == "mail=1; own=1"
+    assert jar.save() == JarSaved(["shop.test", "localhost"], [])
+    assert (rest(), values_of(name)["sid"], http.cookies["sid"], "wide" in values_of(name)) == (before, "2", "2", False)
+    with pytest.raises(PSPError, match="new client"):
+        PSP().cookie_jar(name, http)
+
+
+def test_a_jar_replaces_no_newer_login_and_goes_on_with_it(name: str, site: Any, http: Any) -> None:
+    PSP().save(name, site["state"])
+    jar = PSP().cookie_jar(name, http)
+    PSP().save(name, login("person"), sites=["shop.test"])
+    http.get("http://shop.test/?set=sid=stale")
+    http.get("http://mail.test/?set=mail=2")
+    with pytest.warns(PSPWarning, match="were not saved"):
+        assert jar.save() == JarSaved(["mail.test"], ["shop.test"])
+    assert http.get("http://shop.test/?set=sid=next").json()["cookie"] == "sid=person"
+    assert (jar.save().kept, values_of(name)["sid"]) == ([], "next")
+
+
+def test_an_async_jar_makes_a_login_and_loses_no_cookie_during_a_save(name: str, site: Any) -> None:
+    async def work() -> int:
+        async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{site['port']}", trust_env=False) as http:
+            with pytest.raises(SessionNotFoundError):
+                await AsyncPSP().cookie_jar(name, http)
+            jar = await AsyncPSP().cookie_jar(name, http, create=True)
+            await http.get("/?set=sid=0")
+            count, saving = 0, asyncio.create_task(jar.save())
+            while not saving.done():
+                assert (await http.get(f"/?set=sid={count + 1}")).json()["cookie"] == f"sid={count}"
+                count += 1
+            assert (await saving).kept == (await jar.save()).kept == []
+            return count
+
+    assert str(asyncio.run(work())) == values_of(name)["sid"]

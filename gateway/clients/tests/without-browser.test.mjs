@@ -1,0 +1,157 @@
+// Lists, tags, expiry, keys, files, watches and the cookie jar of the npm package, with real nodes.
+/* global AbortController, Request */
+
+import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { connect } from 'node:net';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { pathToFileURL } from 'node:url';
+import { PSP, SessionNotFoundError, VersionMismatchError } from '../js/dist/index.js';
+import { Agent } from '../js/node_modules/undici/index.js';
+import { startCluster } from './support/cluster.mjs';
+import { startCookieSite } from './support/cookie-site.mjs';
+
+const [cluster, site] = await Promise.all([startCluster(3), startCookieSite()]);
+after(() => Promise.all([cluster.stop(), site.stop()]));
+Object.assign(process.env, cluster.env);
+const warnings = [];
+const psp = new PSP({ onWarning: (warning) => warnings.push(warning), attempts: 20 });
+const login = (value) => [{ name: 'sid', value, domain: 'shop.test' }];
+const valueOf = async (name, cookie) => (await psp.load(name)).cookies.find((it) => it.name === cookie)?.value;
+/** Leads every host to the site. */
+const dispatcher = new Agent({
+  connect(_, done) {
+    const socket = connect(site.port, '127.0.0.1', () => done(null, socket));
+  },
+});
+const visit = async (jar, url, init) => (await jar.fetch(url, { ...init, dispatcher })).json();
+const jarOf = (name) => psp.save(name, site.state).then(() => psp.cookieJar(name));
+
+test('tags and expiry are set by a save, outlast the next one, and can be changed', async () => {
+  const expires = new Date(Date.now() + 86_400_000);
+  const { etag } = await psp.save('tagged', login('1'), { tags: ['a+b'], expires });
+  await psp.save('tagged', login('2'), { ifMatch: etag });
+  const listed = async (tag) => (await psp.list({ tag })).map((it) => [it.name, it.expires]);
+  assert.deepEqual(await listed('a+b'), [['tagged', expires.toISOString()]]);
+  await assert.rejects(psp.update('tagged', { tags: [], ifMatch: etag }), VersionMismatchError);
+  await psp.lock('tagged', () => psp.update('tagged', { tags: ['c'], expires: 'never' }));
+  assert.deepEqual([await listed('a+b'), await listed('c')], [[], [['tagged', undefined]]]);
+  assert.equal(await valueOf('tagged', 'sid'), '2');
+});
+
+test('status and list show the health of a login that is named by an e-mail address', async () => {
+  const name = 'ada+ci@shop.test';
+  await psp.save(name, login('1'));
+  await psp.report(name, { site: 'shop.test', status: 'needs_login' });
+  const { sites, lock } = await psp.lock(name, { holder: 'me' }, () => psp.status(name));
+  assert.deepEqual([sites['shop.test'].health, lock.holder], ['needs_login', 'me']);
+  const found = await psp.list({ site: 'https://www.shop.test/', health: 'needs_login' });
+  assert.deepEqual(found.map((it) => it.name), [name]);
+});
+
+test('the error for a missing name has the name', async () => {
+  const calls = ['load', 'status', 'createKey', 'cookieJar'].map((method) => psp[method]('shpo'));
+  calls.push(psp.watch('shpo').next(), psp.update('shpo', { tags: [] }));
+  await Promise.all(calls.map((call) => assert.rejects(call, { name: 'SessionNotFoundError', message: /"shpo"/ })));
+});
+
+test('a key opens one login, in its role, and its end ends its watch', async () => {
+  await Promise.all(['lent', 'private'].map((name) => psp.save(name, login('1'))));
+  const clientWith = async (options) => new PSP({ apiKey: (await psp.createKey('lent', options)).key });
+  const reader = await psp.lock('lent', () => clientWith());
+  await (await clientWith({ role: 'member' })).save('lent', login('2'));
+  assert.equal((await reader.load('lent')).cookies[0].value, '2');
+  await assert.rejects(reader.load('private'), SessionNotFoundError);
+  await assert.rejects(reader.save('lent', []), { code: 'forbidden' });
+  await assert.rejects((await clientWith({ expiresInSeconds: 1 })).watch('lent').next(), { code: 'unauthorized' });
+});
+
+test('a file is saved by its path, and an empty one removes no login', async () => {
+  const path = join(cluster.folder, 'My Shop=9.json');
+  await writeFile(path, JSON.stringify(site.state));
+  await psp.save('file', path);
+  assert.deepEqual((await psp.load('file')).origins, site.state.origins);
+  await writeFile(path, 'shop.test\tFALSE\t/\tFALSE\t0\tsid\t7\n');
+  await psp.save('file', pathToFileURL(path), { format: 'netscape' });
+  await writeFile(path, '[]\n');
+  for (const wrong of [path, cluster.folder, `${path}.json`]) await assert.rejects(psp.save('file', wrong), /The file/);
+  assert.equal(await valueOf('file', 'sid'), '7');
+});
+
+test('a jar sends and takes cookies as a browser does, and its save keeps the rest of the login', async () => {
+  const jar = await jarOf('jar');
+  const before = await psp.load('jar');
+  assert.deepEqual(await jar.save(), { saved: [], kept: [] });
+  for (const [url, cookie] of site.visits) assert.equal((await visit(jar, url)).cookie, cookie, url);
+  assert.deepEqual(jar.cookies('https://shop.test').map(({ name }) => name), ['sid', 'tls']);
+  assert.deepEqual(await jar.save(), { saved: ['shop.test', 'localhost'], kept: [] });
+  const rest = (state) => ({ ...state, cookies: new Set(state.cookies.filter((it) => !/sid|wide|loc/.test(it.name))) });
+  assert.deepEqual(rest(await psp.load('jar')), rest(before));
+  assert.deepEqual([await valueOf('jar', 'sid'), await valueOf('jar', 'wide')], ['2', undefined]);
+});
+
+test('a jar follows redirects as fetch does', async () => {
+  const jar = await jarOf('redirects');
+  const post = { method: 'POST', body: 'tea', headers: { Authorization: 'a', Cookie: 'own=1' } };
+  assert.deepEqual(await visit(jar, new Request('http://mail.test/?status=307&to=/', post)),
+    { cookie: 'mail=1; own=1', method: 'POST', body: 'tea', authorization: 'a' });
+  assert.deepEqual(await visit(jar, 'http://shop.test/?to=http://mail.test/', post),
+    { cookie: 'mail=1', method: 'GET', body: '' });
+  assert.equal((await jar.fetch('http://shop.test/?to=/', { dispatcher, redirect: 'manual' })).status, 302);
+  await assert.rejects(visit(jar, 'http://shop.test/?to=%23'), /more than 20/);
+});
+
+test('a jar replaces no newer login, goes on with it, and brings no deleted one back', async () => {
+  const jar = await jarOf('newer');
+  await psp.save('newer', login('person'), { sites: ['shop.test'] });
+  for (const url of ['http://shop.test/?set=sid=stale', 'http://mail.test/?set=mail=2']) await visit(jar, url);
+  assert.deepEqual(await jar.save(), { saved: ['mail.test'], kept: ['shop.test'] });
+  assert.match(warnings.at(-1), /shop.test were not saved/);
+  assert.equal((await visit(jar, 'http://shop.test/?set=sid=next')).cookie, 'sid=person');
+  const both = await psp.lock('newer', () => Promise.all([jar.save(), jar.save()]));
+  assert.deepEqual(both, [{ saved: ['shop.test'], kept: [] }, { saved: [], kept: [] }]);
+  await visit(jar, 'http://shop.test/?set=sid=late');
+  await psp.delete('newer');
+  await assert.rejects(jar.save(), SessionNotFoundError);
+});
+
+test('a jar makes a first login, and loses no cookie that arrives during a save', async () => {
+  const jar = await psp.cookieJar('first', { create: true });
+  await visit(jar, 'http://www.shop.test/?set=sid=0');
+  let [count, isSaving] = [0, true];
+  const saving = jar.save().finally(() => (isSaving = false));
+  while (isSaving) {
+    assert.equal((await visit(jar, `http://www.shop.test/?set=sid=${count + 1}`)).cookie, `sid=${count++}`);
+  }
+  assert.deepEqual((await saving).saved, ['shop.test']);
+  await jar.save();
+  assert.equal(await valueOf('first', 'sid'), String(count));
+});
+
+test('a watch tells of an expiry and a renewal, and ends with its signal', { timeout: 120_000 }, async () => {
+  const { etag } = await psp.save('brief', login('1'), { expires: new Date(Date.now() + 1000) });
+  const stop = new AbortController();
+  const events = psp.watch('brief', { since: etag, signal: stop.signal });
+  assert.equal((await events.next()).value.type, 'expired');
+  assert.equal((await psp.watch('brief', { since: etag, signal: stop.signal }).next()).value.type, 'expired');
+  await assert.rejects(psp.cookieJar('brief'), { code: 'session_expired' });
+  await psp.update('brief', { expires: 'never' });
+  assert.equal((await events.next()).value.type, 'updated');
+  const waiting = events.next();
+  stop.abort();
+  assert.ok((await waiting).done);
+});
+
+test('a watch goes on at another node, with the change that it has missed', { timeout: 120_000 }, async () => {
+  await psp.save('watched', login('1'));
+  const events = new PSP().watch('watched', { health: true });
+  assert.equal((await events.next()).value.type, 'health');
+  process.kill(cluster.nodes[0].pid, 'SIGKILL');
+  const { etag } = await psp.save('watched', login('2'));
+  assert.equal((await events.next()).value.etag, etag);
+  await psp.delete('watched');
+  const rest = [];
+  for await (const { type } of events) rest.push(type);
+  assert.deepEqual(rest, ['deleted']);
+});
