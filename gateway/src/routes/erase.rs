@@ -10,6 +10,7 @@ use model::id::{SessionId, SessionKey, Version};
 use model::name::SessionName;
 use model::shard::IdempotencyTag;
 
+use super::named_writes::{STRICT, prefers};
 use super::{check_exists, sessions, sharing};
 use crate::address::{by_name, visible};
 use crate::answers::outcome;
@@ -20,9 +21,6 @@ use crate::error::{ApiError, Code};
 use crate::etag::Format;
 use crate::respond::{Answer, append_warning};
 use crate::tenancy;
-
-/// Longest wait for the id of a name's earlier session, which only an undeletion of a live name needs.
-const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Looks up the session that has the name in the path, or had it last. Returns whether an earlier request with this
 /// idempotency key has done so. Does nothing if the path has no name.
@@ -180,20 +178,20 @@ async fn advice_for_live(call: &Call, version: Version) -> Result<String, ApiErr
     let (Some(name), Ok(store)) = (call.name(), by_name(&*call.app.sessions)) else {
         return Ok("its older versions are at its /revisions".to_owned());
     };
-    let found = store.deleted_predecessor(call.caller.tenant, name, PREDECESSOR_TIMEOUT);
-    let found = call.wait_for_regions(found).await;
+    // An undeletion begins an epoch. In a later one, this request may repeat one that has succeeded.
+    let found = if version.epoch > Version::FIRST.epoch && prefers(call, STRICT)? {
+        None
+    } else {
+        let found = store.deleted_predecessor(call.caller.tenant, name, call.deadline(0).time);
+        call.wait_for_regions(found).await?
+    };
     let Some(old) = found.filter(|old| visible(&call.caller, *old).is_ok()) else {
         return Ok("its older versions are at its /revisions; if a deleted session had this name before, the audit log has its id under `session.delete` (`pspd audit ls`)".to_owned());
     };
     let name = name.as_str();
-    let advice = format!(
-        "the deleted session {old} had this name before; to bring it back in place of the present one: `pspd session undelete {old}`, `pspd session rm @{name}`, `pspd session name {old} {name}`"
+    let text = format!(
+        "Nothing was restored, because a live session has the name: the deleted session {old} had this name before; to bring it back in place of the present one: `pspd session undelete {old}`, `pspd session rm @{name}`, `pspd session name {old} {name}`"
     );
-    // An undeletion begins an epoch. In a later one, this request may be the repeat of one that has succeeded.
-    if version.epoch > Version::FIRST.epoch {
-        return Ok(advice);
-    }
-    let text = format!("Nothing was restored, because another session has the name: {advice}");
     Err(ApiError::new(Code::NameTaken, text))
 }
 

@@ -103,14 +103,16 @@ pub trait NamedSessions: Send + Sync {
         timeout: Duration,
     ) -> Result<LastSession, Failure>;
 
-    /// The deleted session that had a name before its present one. `None` if there is none, if it was erased, or if the
-    /// lookup fails: the result is only for advice.
+    /// The deleted session that had a name before its present one. `None` if there is none, or if it was erased.
+    ///
+    /// # Errors
+    /// See [`Failure`]. A region that does not answer is one, because it may have that session.
     async fn deleted_predecessor(
         &self,
         tenant: TenantId,
         name: &SessionName,
         timeout: Duration,
-    ) -> Option<SessionId>;
+    ) -> Result<Option<SessionId>, Failure>;
 
     /// Stores that the erasure by name with this idempotency key is for this session. Returns the session of the key's
     /// first use.

@@ -280,15 +280,8 @@ impl Player {
     async fn undelete_by_name(&mut self, name: &str) -> Checked {
         let request = Request::new(&format!("POST /@{name}/undelete"));
         let previous = self.previous.get(name).map(|id| self.sessions[id].life);
-        if let Some(id) = self
-            .holder(name)
-            .filter(|_| previous == Some(SessionState::Deleted))
-        {
-            let by_id = Request::new(&format!("POST /{id}/undelete"));
-            let answer = self.regions.send(self.from, &by_id).await;
-            if answer.etag.starts_with("\"1.") {
-                return self.send(&request, 409, None).await.map(drop);
-            }
+        if self.holder(name).is_some() && previous == Some(SessionState::Deleted) {
+            return self.send(&request, 409, None).await.map(drop);
         }
         match self.last.get(name).cloned() {
             Some(id) => self.undelete(&request, &id).await,

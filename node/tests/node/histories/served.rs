@@ -22,7 +22,6 @@ const OPERATOR: &str = "psp_operator";
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: u16,
-    pub(super) etag: String,
     pub(super) text: String,
 }
 
@@ -126,9 +125,7 @@ impl Served {
         body: &Value,
     ) -> Answer {
         let answer = self.open(key, method, path, headers, body).await;
-        let etag = answer.headers().get("etag").and_then(|it| it.to_str().ok());
         Answer {
-            etag: etag.unwrap_or_default().to_owned(),
             status: answer.status().as_u16(),
             text: answer.text().await.expect("a whole answer"),
         }

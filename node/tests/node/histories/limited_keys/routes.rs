@@ -57,8 +57,7 @@ async fn call(user: &User<'_>, route: &Route, session: &str, token: &str) -> Ans
     } else {
         answer.text().await.unwrap()
     };
-    let etag = String::new();
-    Answer { status, etag, text }
+    Answer { status, text }
 }
 
 /// The status and the body of a refusal, without the request's id.

@@ -53,15 +53,23 @@ impl Names {
         tenant: TenantId,
         name: &SessionName,
         deadline: Instant,
-    ) -> Option<SessionId> {
-        let record = self.record(tenant, name, None, deadline).await.ok()?;
-        let session = record.binding?.previous?.session;
-        let locations = self.homes.locations(SessionKey::new(tenant, session));
-        let locations = timeout_at(deadline, locations).await.ok()?.ok()?;
-        let is_deleted = locations.into_iter().flatten().any(|location| {
-            matches!(location, Location::Deleted(Some(version)) if version != Version::ZERO)
-        });
-        is_deleted.then_some(session)
+    ) -> Result<Option<SessionId>, Failure> {
+        let record = self.record(tenant, name, None, deadline).await?;
+        let Some(previous) = record.binding.and_then(|binding| binding.previous) else {
+            return Ok(None);
+        };
+        let key = SessionKey::new(tenant, previous.session);
+        let mut found = Ok(None);
+        for location in self.homes.locations(key).await.map_err(unchanged)? {
+            match location {
+                Ok(Location::Deleted(Some(version))) if version != Version::ZERO => {
+                    return Ok(Some(previous.session));
+                }
+                Ok(_) => {}
+                Err(error) => found = Err(unchanged(error)),
+            }
+        }
+        found
     }
 
     /// Adds the cause and the way out to a failure to find a name's last session.

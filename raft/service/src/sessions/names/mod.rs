@@ -143,9 +143,10 @@ impl NamedSessions for Service {
         tenant: TenantId,
         name: &SessionName,
         timeout: Duration,
-    ) -> Option<SessionId> {
+    ) -> Result<Option<SessionId>, Failure> {
         let (names, deadline) = (&self.parts.names, deadline_in(timeout));
-        names.deleted_predecessor(tenant, name, deadline).await
+        let found = names.deleted_predecessor(tenant, name, deadline).await;
+        found.map_err(|failure| names.advise_id(tenant, failure))
     }
 
     async fn remember_erasure(
