@@ -8,6 +8,7 @@ use model::name::{InvalidName, SessionName};
 
 use crate::auth::Identity;
 use crate::error::{ApiError, Code};
+use crate::query::{PlusSign, decode};
 
 /// A session, as a client names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +51,7 @@ impl Address {
     /// See [`BadAddress`].
     pub fn parse(text: &str) -> Result<Self, BadAddress> {
         if let Some(name) = name_part(text) {
+            let name = decode(name, PlusSign::IsPlus).map_err(|_not_text| InvalidName)?;
             return Ok(Self::Name(name.parse()?));
         }
         let id = text.parse().ok().filter(SessionId::is_well_formed);

@@ -34,12 +34,15 @@ pub enum Format {
 }
 
 impl Format {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 12] = [
         Self::Psp,
         Self::V1,
         Self::Tool(Output::Playwright(None)),
         Self::Tool(Output::Playwright(Some(Encoding::Objects))),
         Self::Tool(Output::Playwright(Some(Encoding::Arrays))),
+        Self::Tool(Output::WholeState(None)),
+        Self::Tool(Output::WholeState(Some(Encoding::Objects))),
+        Self::Tool(Output::WholeState(Some(Encoding::Arrays))),
         Self::Tool(Output::Puppeteer),
         Self::Tool(Output::Selenium),
         Self::Tool(Output::Cdp),
@@ -53,6 +56,9 @@ impl Format {
             Self::Tool(Output::Playwright(None)) => "-pw",
             Self::Tool(Output::Playwright(Some(Encoding::Objects))) => "-pw65",
             Self::Tool(Output::Playwright(Some(Encoding::Arrays))) => "-pw66",
+            Self::Tool(Output::WholeState(None)) => "-pww",
+            Self::Tool(Output::WholeState(Some(Encoding::Objects))) => "-pww65",
+            Self::Tool(Output::WholeState(Some(Encoding::Arrays))) => "-pww66",
             Self::Tool(Output::Puppeteer) => "-pptr",
             Self::Tool(Output::Selenium) => "-sel",
             Self::Tool(Output::Cdp) => "-cdp",

@@ -53,8 +53,8 @@ codes! {
     InvalidToken 400 "invalid_consistency_token" "The PSP-Consistency token is damaged, or of another tenant or cluster: send the request without it"
     /// The cursor is damaged, or from another tenant or cluster. Start the list again.
     InvalidCursor 400 "invalid_cursor" "The cursor is damaged, or of another tenant or cluster: begin the list anew"
-    /// The text after `@` is not a name. Use 1 to 128 letters, digits, `.`, `_` and `-`.
-    InvalidName 400 "invalid_name" "A session's name has 1 to 128 of A-Z, a-z, 0-9, `.`, `_` and `-`, as in @github"
+    /// The text after `@` is not a name. Use 1 to 128 letters, digits, `.`, `_` and `-`, and after the first also `@` and `+`.
+    InvalidName 400 "invalid_name" "A session's name has 1 to 128 of A-Z, a-z, 0-9, `.`, `_` and `-`, and after the first also `@` and `+`, as in @github"
     /// The body is not what `Content-Encoding` says. Correct the header or the body.
     InvalidCoding 400 "invalid_content_coding" "The body is not what its Content-Encoding says"
     /// The connection broke before the end of the body. Send it again.

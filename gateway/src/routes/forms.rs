@@ -9,6 +9,7 @@ use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderValue};
 use interface::StoredSession;
 
+use super::sharing::input::flag;
 use crate::answers;
 use crate::call::Call;
 use crate::error::{ApiError, Code};
@@ -44,7 +45,12 @@ impl View {
             Some(name) => match form_named(name) {
                 Some(Form::Psp) => return Ok(Self::Tagged(Format::Psp)),
                 Some(Form::Playwright) => {
-                    Output::Playwright(query.get("version").map(encoding).transpose()?)
+                    let encoding = query.get("version").map(encoding).transpose()?;
+                    if flag(call, "whole")? {
+                        Output::WholeState(encoding)
+                    } else {
+                        Output::Playwright(encoding)
+                    }
                 }
                 Some(Form::Puppeteer) => Output::Puppeteer,
                 Some(Form::Selenium) => match query.get("url") {
@@ -80,7 +86,9 @@ impl View {
         let (takes_url, takes_version) = match self {
             // The route of version 1 has neither parameter, and the server warns of that.
             Self::Tagged(Format::V1) => return,
-            Self::Tagged(Format::Tool(Output::Playwright(_))) => (false, true),
+            Self::Tagged(Format::Tool(Output::Playwright(_) | Output::WholeState(_))) => {
+                (false, true)
+            }
             Self::Tagged(_) => (false, false),
             Self::CookieHeader(_) | Self::SeleniumAt(_) => (true, false),
         };
@@ -89,6 +97,12 @@ impl View {
             let text = "`url` is ignored, so the answer has the cookies of all sites; format=cookie-header and \
                 format=selenium take it";
             append_warning(headers, text);
+        }
+        if !takes_version && query.get("whole").is_some() {
+            append_warning(
+                headers,
+                "`whole` is ignored: only format=playwright takes it",
+            );
         }
         if !takes_version && query.get("version").is_some() {
             let text = "`version` is ignored: it is Playwright's version, for format=playwright; older versions of a \

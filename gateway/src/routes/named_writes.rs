@@ -37,6 +37,9 @@ pub(super) async fn write_named(
     only_creates: bool,
     base_session: Option<SessionId>,
 ) -> Result<WriteReply, ApiError> {
+    if name.has_mail_characters() {
+        super::sharing::check_format(&call.app)?;
+    }
     let is_put = call.parts.method == Method::PUT;
     let condition = call.condition(&header::IF_MATCH)?;
     let base = request

@@ -24,6 +24,9 @@ pub(super) async fn give(mut call: Call) -> Result<Response, ApiError> {
     let request: NameInput = tenancy::parse_json(&body.bytes)?;
     let text = request.name.strip_prefix('@').unwrap_or(&request.name);
     let name: SessionName = text.parse().map_err(|_invalid| Code::InvalidName)?;
+    if name.has_mail_characters() {
+        super::sharing::check_format(&call.app)?;
+    }
     if call.caller.access.scope.is_some() {
         check_exists(&call.app, &call.caller, session).await?;
     }

@@ -30,7 +30,7 @@ use super::openapi::parts::{
     IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, KEPT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER, LIMIT,
     LOCATION, LOCK, MEMBER, NAME, OF_MONTH, OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT,
     PLAYWRIGHT, PREFER, REFRESH, REPLACE, SEEN, SHARING, SINCE, SITE_FILTER, SITE_GROUP, SITES,
-    STALENESS, TAG, TICKET, TOKEN, URL, WARNING, WITH_HEALTH,
+    STALENESS, TAG, TICKET, TOKEN, URL, WARNING, WHOLE, WITH_HEALTH,
 };
 use super::openapi::schemas::{
     events, input_forms, json, json_lines, ledger, merge_patch, messages, nothing, object,
@@ -138,7 +138,7 @@ pub const ROUTES: &[Route] = rows! {
         .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, LEADER]).errors(&[402, 451]);
     GET "/api/v2/sessions/{id}" READ_SESSION Direct Handler::Read,
         readSession "Returns a session."
-        .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, URL, CONSISTENCY, IF_NONE_MATCH, IF_MATCH, SEEN])
+        .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, WHOLE, URL, CONSISTENCY, IF_NONE_MATCH, IF_MATCH, SEEN])
         .answer(200, output_forms, &[ETAG, TOKEN, STALENESS, NAME, WARNING])
         .answer(304, nothing, &[ETAG, TOKEN, STALENESS]);
     PUT "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Put,
@@ -161,7 +161,7 @@ pub const ROUTES: &[Route] = rows! {
         listRevisions "Lists the stored versions, with their writers and changed sites.".ok(json::<Revisions>);
     GET "/api/v2/sessions/{id}/revisions/{version}" READ_SESSION Direct by_id!(revisions::read),
         readRevision "Returns an older version of a session."
-        .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, URL]).answer(200, output_forms, &[ETAG, WARNING]);
+        .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, WHOLE, URL]).answer(200, output_forms, &[ETAG, WARNING]);
     GET "/api/v2/sessions/{id}/revisions/{version}/changes" READ_SESSION Direct by_id!(changes::show),
         listChanges "Names the cookies, storage keys and databases that a version changed, without their values."
         .since(Format::VERSION_LISTS).parameters(&[SINCE]).ok(json::<Changes>);
@@ -189,7 +189,7 @@ pub const ROUTES: &[Route] = rows! {
         showErasure "Returns the receipt of a session's erasure.".ok(json::<SessionReceipt>);
     POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting plain!(erase::undelete),
         undeleteSession "Restores a session that was deleted in the last 7 days. Keys limited to a tag or a prefix cannot use it."
-        .answer(200, outcome!(Outcome, Undeleted), &[ETAG, WARNING]).errors(&[409, 412]);
+        .parameters(&[PREFER]).answer(200, outcome!(Outcome, Undeleted), &[ETAG, WARNING]).errors(&[409, 412]);
     // The name is not resolved first: a repeated request must find the session of its first try.
     POST "/api/v2/sessions/{id}/clean" WRITE_SESSION Direct plain!(sessions::clean),
         cleanSession "Removes the cookies that have expired.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK])

@@ -68,7 +68,8 @@ pub(super) const IN_PATHS: &[Parameter] =
     &[ID, VERSION, KEY, WEBHOOK, MONTH, TENANT, PLAN, NODE, GROUP];
 
 parameters! {
-    /// An id. A session can also be `@NAME`, with 1 to 128 of A-Z, a-z, 0-9, `.`, `_` and `-`. Its case matters.
+    /// An id. A session can also be `@NAME`, with 1 to 128 of A-Z, a-z, 0-9, `.`, `_` and `-`, and after the first
+    /// also `@` and `+`. Its case matters.
     ID: path "id" as Id, TEXT;
     /// A session's version: epoch and revision, as in `1.7`.
     VERSION: path "version" as Version, r#"{"type": "string", "pattern": "^[0-9]+\\.[0-9]+$"}"#;
@@ -153,6 +154,8 @@ parameters! {
         "enum": ["psp", "playwright", "puppeteer", "selenium", "cdp", "netscape", "cookie-header"]}"#;
     /// With `format=playwright`: the client's version, as in `1.66`. It selects the encoding of IndexedDB's values.
     PLAYWRIGHT: query "version" as PlaywrightVersion, TEXT;
+    /// With `format=playwright`: adds each origin's `sessionStorage` and `browserContext`, for a client that restores them.
+    WHOLE: query "whole" as Whole, r#"{"type": "boolean", "default": false}"#;
     /// The URL that the cookies are for. `format=cookie-header` needs it. With `format=selenium`, it is the open page.
     URL: query "url" as Url, TEXT;
     /// Lists only sessions with this tag.

@@ -15,7 +15,7 @@ use super::super::error::DocumentError;
 use super::super::field::{COOKIE, Field};
 use super::super::members::members;
 use super::super::playwright::{
-    Encoding, Members, field, for_each_cookie, push_members, state_with,
+    Encoding, Extent, Members, field, for_each_cookie, push_members, state_with,
 };
 use super::super::sections::Sections;
 use super::super::size_limit::check_export_size;
@@ -34,6 +34,8 @@ use super::{expiry, netscape, selenium};
 pub enum Output {
     /// A storage state. Without an encoding, values of IndexedDB have the one in which they came.
     Playwright(Option<Encoding>),
+    /// A storage state with sessionStorage and `browserContext`, for a client that restores them itself.
+    WholeState(Option<Encoding>),
     /// The arguments of `browser.setCookie`.
     Puppeteer,
     /// A list of arguments for `add_cookie`.
@@ -75,12 +77,14 @@ fn export_for(
 ) -> Result<Exported, DocumentError> {
     let mut warnings = Warnings::default();
     // These come first, because an answer has room for few warnings.
-    if matches!(output, Output::Playwright(_)) {
+    if matches!(output, Output::Playwright(_) | Output::WholeState(_)) {
         warn_of_encrypted(sections, &[Field::Origins, Field::IndexedDb], &mut warnings);
     } else {
         warn_of_storage(sections, &mut warnings);
     }
-    warn_of_session_storage(sections, &mut warnings)?;
+    if !matches!(output, Output::WholeState(_)) {
+        warn_of_session_storage(sections, &mut warnings)?;
+    }
     let known = if page.is_some() {
         selenium::Page::Named
     } else if output == Output::Selenium && has_one_host(sections)? {
@@ -95,7 +99,7 @@ fn export_for(
     };
     for_each_accepted(sections, &mut warnings, |cookie, usual, warnings| {
         match output {
-            Output::Playwright(_) => push_playwright(&cookie, usual, &mut list)?,
+            Output::Playwright(_) | Output::WholeState(_) => push_playwright(&cookie, usual, &mut list)?,
             Output::Puppeteer => devtools_fields(&cookie, "sourceOrigin").push(&[], &mut list),
             Output::Cdp => devtools_fields(&cookie, "topLevelSite").push(&[], &mut list),
             Output::Selenium | Output::Netscape if is_of_another_site(&cookie) => warnings.add(
@@ -117,7 +121,8 @@ fn export_for(
         list.push(b']');
     }
     let body = match output {
-        Output::Playwright(encoding) => state_with(sections, &list, encoding)?,
+        Output::Playwright(encoding) => state_with(sections, &list, encoding, Extent::Playwright)?,
+        Output::WholeState(encoding) => state_with(sections, &list, encoding, Extent::Whole)?,
         Output::Cdp => [b"{\"cookies\":", &list[..], b"}"].concat(),
         Output::Puppeteer | Output::Selenium | Output::Netscape => list,
     };

@@ -138,6 +138,9 @@ pub(super) fn is_of_document(key: Text<'_>) -> bool {
     Field::of_key(key).is_some() || key.is("timestamps")
 }
 
+/// The fields of a document that a storage state of the client packages has, too.
+const OF_WHOLE_STATE: [&str; 3] = ["cookies", "origins", "browserContext"];
+
 /// The kind of the object with these members.
 pub(super) fn kind_of<'a>(object: &Members<'a>) -> Result<ObjectKind<'a>, DocumentError> {
     if let Some(session @ [b'{', ..]) = value(object, "session")
@@ -162,9 +165,9 @@ pub(super) fn kind_of<'a>(object: &Members<'a>) -> Result<ObjectKind<'a>, Docume
     };
     let mut is_psp = !matches!(value(object, "cookies"), Some([b'[', ..]))
         || has_any(object, &["id", "version", "checksum"])
-        || object
-            .iter()
-            .any(|(key, _)| is_of_document(*key) && !key.is("cookies") && !key.is("origins"));
+        || object.iter().any(|(key, _)| {
+            is_of_document(*key) && !OF_WHOLE_STATE.iter().any(|name| key.is(name))
+        });
     let mut has_state_storage = false;
     for_each(origins, "origins", |_, origin| {
         let origin = members(origin)?;
@@ -183,16 +186,18 @@ pub(super) fn kind_of<'a>(object: &Members<'a>) -> Result<ObjectKind<'a>, Docume
     })
 }
 
-/// Whether an origin has storage that Playwright does not write.
+/// Whether an origin has entries in a form that a storage state does not have.
 fn has_psp_storage(origin: &Members<'_>) -> Result<bool, DocumentError> {
-    let mut is_psp = has_any(origin, &["sessionStorage"]);
-    match value(origin, "localStorage") {
-        Some([b'{', ..]) => is_psp = true,
-        Some(entries @ [b'[', ..]) => for_each(entries, "localStorage", |_, entry| {
-            is_psp |= has_any(&members(entry)?, &["key", "size", "truncated"]);
-            Ok(())
-        })?,
-        Some(_) | None => {}
+    let mut is_psp = false;
+    for area in ["localStorage", "sessionStorage"] {
+        match value(origin, area) {
+            Some([b'{', ..]) => is_psp = true,
+            Some(entries @ [b'[', ..]) => for_each(entries, area, |_, entry| {
+                is_psp |= has_any(&members(entry)?, &["key", "size", "truncated"]);
+                Ok(())
+            })?,
+            Some(_) | None => {}
+        }
     }
     Ok(is_psp)
 }

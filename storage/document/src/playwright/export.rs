@@ -17,6 +17,15 @@ use super::notes::{Members, Note, Notes, field, text_field};
 use super::recode::{Encoding, recode_database};
 use super::storage::{close_list, export_storage, push_members};
 
+/// How much of a document a storage state gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extent {
+    /// What Playwright reads, and what the saved state had.
+    Playwright,
+    /// Also the protocol's `sessionStorage` and `browserContext`.
+    Whole,
+}
+
 /// The storage state of a document. Unchanged data from Playwright is exported as it was imported. The [parent
 /// module](super) describes the rest.
 ///
@@ -33,7 +42,7 @@ pub fn to_playwright(sections: &Sections) -> Result<Vec<u8>, DocumentError> {
         check_export_size(cookies.len())
     })?;
     close_list(&mut cookies, separator);
-    state_with(sections, &cookies, None)
+    state_with(sections, &cookies, None, Extent::Playwright)
 }
 
 /// The storage state of a document with this list of cookies. Values of IndexedDB are converted to `encoding`.
@@ -41,6 +50,7 @@ pub(crate) fn state_with(
     sections: &Sections,
     cookies: &[u8],
     encoding: Option<Encoding>,
+    extent: Extent,
 ) -> Result<Vec<u8>, DocumentError> {
     let text = |field| sections.text(field).unwrap_or(b"[]");
     let notes = members(sections.text(Field::Playwright).unwrap_or_default())?;
@@ -54,6 +64,7 @@ pub(crate) fn state_with(
         text(Field::Origins),
         databases,
         Notes::read(list("origins"), ORIGIN_IDENTITY)?,
+        extent,
     )?;
     let note = Note::read(&notes)?;
     let mut state: Members<'_> = Vec::new();
@@ -69,6 +80,14 @@ pub(crate) fn state_with(
         }
     }
     note.complete(&mut state);
+    // One in the notes was saved with the login, so it comes first.
+    let name = Field::BrowserContext.name();
+    if extent == Extent::Whole
+        && field(&state, name).is_none()
+        && let Some(context @ [b'{', ..]) = sections.text(Field::BrowserContext)
+    {
+        state.push((Text::new(name.as_bytes(), false), context));
+    }
     // Only a note that a client has written can leave other members alone. They would be no state.
     if !state.is_empty() && !state.iter().any(|(key, _)| is_of_state(*key)) {
         state.insert(0, (Text::new(b"cookies", false), cookies));
@@ -147,6 +166,7 @@ fn export_origins(
     origins: &[u8],
     mut databases: Databases<'_>,
     mut notes: Notes<'_>,
+    extent: Extent,
 ) -> Result<Vec<u8>, DocumentError> {
     let mut out = Vec::with_capacity(origins.len());
     out.push(b'[');
@@ -159,7 +179,7 @@ fn export_origins(
             if text_field(&origin, "origin").is_some() {
                 let note = notes.take(text)?;
                 let of_origin = databases.export(text, note.databases)?;
-                export_origin(&origin, of_origin, &note, &mut out)?;
+                export_origin(&origin, of_origin, &note, extent, &mut out)?;
             }
         }
     }
@@ -175,7 +195,7 @@ fn export_origins(
             let of_origin = databases.export(text, None)?;
             if !of_origin.is_empty() {
                 let origin = vec![(Text::new(b"origin", false), origin)];
-                export_origin(&origin, of_origin, &notes.take(text)?, &mut out)?;
+                export_origin(&origin, of_origin, &notes.take(text)?, extent, &mut out)?;
             }
         }
     }
@@ -188,6 +208,7 @@ fn export_origin(
     origin: &Members<'_>,
     mut databases: Vec<u8>,
     note: &Note<'_>,
+    extent: Extent,
     out: &mut Vec<u8>,
 ) -> Result<(), DocumentError> {
     let noted = |name: &str| {
@@ -206,6 +227,13 @@ fn export_origin(
     if databases.is_empty() && noted("indexedDB") && !null("indexedDB") {
         databases.extend_from_slice(b"[]");
     }
+    let mut of_tab = Vec::new();
+    if extent == Extent::Whole
+        && let Some(sent) =
+            field(origin, "sessionStorage").or_else(|| field(&note.extra, "sessionStorage"))
+    {
+        export_storage(sent, &mut of_tab)?;
+    }
     let mut exported: Members<'_> = Vec::new();
     for (key, value) in origin {
         if key.is("origin") {
@@ -219,6 +247,9 @@ fn export_origin(
     }
     if !databases.is_empty() {
         exported.push((Text::new(b"indexedDB", false), &databases));
+    }
+    if !of_tab.is_empty() {
+        exported.push((Text::new(b"sessionStorage", false), &of_tab));
     }
     note.complete(&mut exported);
     separate(out);

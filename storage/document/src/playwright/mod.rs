@@ -46,7 +46,7 @@ use super::parse::{BodyOrigin, Parsed};
 use super::sections::Sections;
 
 pub use export::to_playwright;
-pub(super) use export::{for_each_cookie, state_with};
+pub(super) use export::{Extent, for_each_cookie, state_with};
 pub use import::from_playwright;
 pub(super) use import::is_of_state;
 use import::{EmptyField, converted};

@@ -174,6 +174,35 @@ fn selenium_gets_a_host_only_cookie_without_a_domain_if_one_host_has_all_cookies
 }
 
 #[test]
+fn a_whole_state_has_session_storage_and_identity_from_any_client() {
+    let body = |storage: &str| {
+        let origin = format!(r#"{{"origin":"https://e.test","localStorage":[],{storage}}}"#);
+        format!(r#"{{"cookies":[],"origins":[{origin}],"browserContext":{{"locale":"de"}}}}"#)
+    };
+    let whole = body(r#""sessionStorage":[{"name":"k","value":"v"}]"#);
+    let with_files = body(r#""sessionStorage":[{"name":"k","value":"v"}],"opfs":[]"#);
+    for (saved, form, expected) in [
+        (&whole, Some(Form::Playwright), &whole),
+        (&whole, None, &whole),
+        (&body(r#""sessionStorage":{"k":"v"}"#), None, &whole),
+        (
+            &body(r#""sessionStorage":{"k":"v"}"#),
+            Some(Form::Playwright),
+            &whole,
+        ),
+        (
+            &body(r#""sessionStorage":[{"key":"k","value":"v"}]"#),
+            None,
+            &whole,
+        ),
+        (&with_files, None, &with_files),
+    ] {
+        let given = loaded(&stored(saved.clone(), form).0, Output::WholeState(None));
+        assert_eq!(given, (expected.clone(), String::new()), "{saved}");
+    }
+}
+
+#[test]
 fn every_form_warns_of_session_storage() {
     let state = |entries: &str| {
         let origin = format!(

@@ -169,3 +169,37 @@ async fn naming_a_session_pushes_out_no_version() {
     named.with_status(200);
     assert_eq!(count().await, Some(before + 1));
 }
+
+#[tokio::test]
+async fn only_the_repeat_of_an_undeletion_succeeds_while_the_name_is_taken() {
+    let owner = three_versions().await;
+    let repeater = owner.with_header("prefer", "handling=strict");
+    let undelete = "POST @shop/undelete";
+    owner.ask("DELETE @shop").await.with_status(200);
+    owner
+        .send("PUT @shop", login("n1", "n2"))
+        .await
+        .with_status(201);
+    repeater.ask(undelete).await.assert_error(409, "name_taken");
+    owner.ask("DELETE @shop").await.with_status(200);
+    owner.ask(undelete).await.with_status(200);
+    repeater.ask(undelete).await.with_status(200);
+    owner.ask(undelete).await.assert_error(409, "name_taken");
+}
+
+#[tokio::test]
+async fn a_mail_address_is_one_name_with_and_without_escapes() {
+    let owner = three_versions().await;
+    owner
+        .send("PUT @Ada+ci@a.test", login("a1", "a2"))
+        .await
+        .with_status(201);
+    let read = owner.ask("GET %40Ada%2Bci%40a.test").await.with_status(200);
+    assert_eq!(read.header("psp-name"), "Ada+ci@a.test");
+    for name in ["@%40a", "@+a", "@a%2Fb", "@a%ff"] {
+        owner
+            .ask(&format!("GET {name}"))
+            .await
+            .assert_error(400, "invalid_name");
+    }
+}
