@@ -22,6 +22,9 @@ pspd session save github state.json --if-match 1.7
 pspd session load github state.json
 pspd session load github cookies.txt --format netscape
 pspd session load github --format cookie-header --url https://github.com/
+pspd session import logins --tag ci
+pspd session export logins --dry-run
+pspd session export logins --format playwright --yes
 pspd session put state.json --tag ci
 echo '{"name": "shop"}' | pspd session put - --id @shop
 pspd session get @github
@@ -105,7 +108,7 @@ pspd usage show
 pspd usage show acme --from 2026-11-01 --to 2026-11-30
 pspd usage invoice
 pspd usage invoice acme 2026-11 -o json
-pspd usage correct acme --micro-dollars -250000 --text 'outage of 3 November'
+pspd usage correct acme --dollars -0.25 --text 'outage of 3 November'
 pspd usage refused acme
 pspd usage refused acme --resend
 pspd usage export > usage.jsonl

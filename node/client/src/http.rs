@@ -10,13 +10,16 @@ use std::time::Duration;
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::printable::printable;
 use environment::progress;
-use http::{Method, StatusCode};
+use http::Method;
 use reqwest::{Client, RequestBuilder, Response};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
+
+use crate::failures::{no_answer, refusal};
+use crate::proxy::Proxy;
 
 /// Longest time for one request to one node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
@@ -34,6 +37,7 @@ const TOO_MANY_REQUESTS: &str = "too_many_requests";
 #[derive(Clone, Debug)]
 pub struct Http {
     client: Client,
+    proxy: Proxy,
     servers: Vec<String>,
     key: Option<SecretString>,
     writes: Writes,
@@ -101,10 +105,13 @@ impl<'a> Call<'a> {
 impl Http {
     /// A client that tries these servers in order.
     pub fn new(servers: Vec<String>, key: Option<SecretString>) -> Result<Self, Problem> {
+        let proxy = Proxy::of_environment();
+        proxy.check(&servers)?;
+        let chooser = proxy.clone();
         let client = crate::authorities::builder()
             .timeout(REQUEST_TIMEOUT)
             .connect_timeout(CONNECT_TIMEOUT)
-            .no_proxy()
+            .proxy(reqwest::Proxy::custom(move |url| chooser.for_url(url)))
             .build()
             .or_problem(Exit::Failed, || "cannot make an HTTP client")?;
         let servers = servers
@@ -113,6 +120,7 @@ impl Http {
             .collect();
         Ok(Self {
             client,
+            proxy,
             servers,
             key,
             writes: Writes::default(),
@@ -208,7 +216,7 @@ impl Http {
                 ended => return ended,
             }
         }
-        if is_answer {
+        if is_answer || last.advice().is_some() {
             return Err(last);
         }
         Err(last.hint("is the cluster running? `pspd cluster status` shows which nodes are"))
@@ -220,7 +228,7 @@ impl Http {
         self.writes.0.fetch_add(writes, Ordering::Relaxed);
         let (outcome, answered) = match self.request(server, call).send().await {
             Ok(response) => (read(response).await, true),
-            Err(error) => (Err(no_answer(server, error)), false),
+            Err(error) => (Err(no_answer(server, &self.proxy, error)), false),
         };
         let outcome = outcome.map_err(|problem| match problem.exit() {
             // A read changes nothing, so another server may be asked.
@@ -280,10 +288,8 @@ impl Http {
             .timeout(STREAM_TIMEOUT)
             .send()
             .await;
-        let response = sent.map_err(|error| {
-            let text = format!("no answer from {server}");
-            Problem::new(Exit::Unavailable, text).because(error.without_url())
-        })?;
+        let response = sent
+            .map_err(|error| no_answer(server, &self.proxy, error).with_exit(Exit::Unavailable))?;
         match response.status().is_success() {
             true => Ok(response),
             false => Err(read(response)
@@ -302,7 +308,7 @@ impl Http {
     /// Sends a request to one server. Returns the body for any status.
     pub async fn call_any_status(&self, server: &str, call: &Call<'_>) -> Result<Vec<u8>, Problem> {
         let response = self.request(server, call).send().await;
-        let response = response.map_err(|error| no_answer(server, error))?;
+        let response = response.map_err(|error| no_answer(server, &self.proxy, error))?;
         let bytes = response.bytes().await.map_err(|error| {
             Problem::new(Exit::Unknown, "the answer broke off").because(error.without_url())
         })?;
@@ -326,23 +332,6 @@ impl Http {
     }
 }
 
-fn no_answer(server: &str, error: reqwest::Error) -> Problem {
-    if error.is_builder() {
-        let text = "an argument has characters that a request cannot carry";
-        return Problem::new(Exit::Usage, text).because(error.without_url());
-    }
-    Problem::new(exit_of(&error), format!("no answer from {server}")).because(error.without_url())
-}
-
-/// The exit code for a request without an answer. It says whether the request may have been carried out.
-fn exit_of(error: &reqwest::Error) -> Exit {
-    if error.is_connect() {
-        Exit::Unavailable
-    } else {
-        Exit::Unknown
-    }
-}
-
 /// Reads the body of a successful answer. Any other answer becomes a problem.
 async fn read(response: Response) -> Result<Answer, Problem> {
     let status = response.status();
@@ -363,43 +352,7 @@ async fn read(response: Response) -> Result<Answer, Problem> {
             body: bytes.into(),
         });
     }
-    let exit = match status {
-        StatusCode::NOT_FOUND | StatusCode::GONE => Exit::NotFound,
-        StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => Exit::Unavailable,
-        StatusCode::GATEWAY_TIMEOUT => Exit::Unknown,
-        status if status.is_client_error() => Exit::Refused,
-        _ => Exit::Failed,
-    };
-    Err(refusal(exit, status, &bytes))
-}
-
-/// The problem for the body of an error. Each member is read by itself, because a proxy's error may have any form.
-fn refusal(exit: Exit, status: StatusCode, body: &[u8]) -> Problem {
-    let body: Value = serde_json::from_slice(body).unwrap_or_default();
-    let member = |name: &str| body[name].as_str().map(printable);
-    let mut text = member("error").unwrap_or_else(|| "no reason was given".to_owned());
-    for name in ["path", "version", "details", "holder", "expires"] {
-        if let Some(value) = member(name).filter(|value| !text.contains(value.as_str())) {
-            text.push_str(&format!(" ({name}: {value})"));
-        }
-    }
-    let problem = Problem::new(exit, format!("{}: {text}", status.as_u16()));
-    let problem = problem.with_code(body["code"].as_str());
-    if status == StatusCode::LOCKED {
-        return problem.hint(
-            "another client holds the session's lock: try again after its end, or break it with `pspd session unlock NAME`",
-        );
-    }
-    if problem.has_code("route_not_found") {
-        return problem.hint(
-            "the cluster may run an older version than this program, or the address is that of its other listener",
-        );
-    }
-    let Some(request) = member("requestId") else {
-        return problem;
-    };
-    let code = member("code").unwrap_or_else(|| "none".to_owned());
-    problem.hint(format!("code {code}, request {request} in the node's log"))
+    Err(refusal(status, &bytes))
 }
 
 /// Parses the body of an answer. Commands print this JSON, because it also has the members of later versions.
@@ -446,20 +399,4 @@ pub fn percent_encode(text: &str) -> String {
 #[test]
 fn a_filter_is_percent_encoded() {
     assert_eq!(percent_encode("a b&c=\u{e9}"), "a%20b%26c%3D%C3%A9");
-}
-
-#[test]
-fn a_missing_route_points_to_the_version_of_the_cluster() {
-    let body = br#"{"error": "No such route", "code": "route_not_found", "requestId": "1"}"#;
-    let problem = refusal(Exit::NotFound, StatusCode::NOT_FOUND, body);
-    assert!(problem.advice().unwrap().contains("older version"));
-}
-
-#[test]
-fn an_error_of_a_proxy_keeps_its_reason() {
-    for code in ["403", "null"] {
-        let body = format!(r#"{{"error": "blocked", "code": {code}, "limit": "1", "path": "a"}}"#);
-        let problem = refusal(Exit::Refused, StatusCode::FORBIDDEN, body.as_bytes());
-        assert_eq!(problem.to_string(), "403: blocked (path: a)");
-    }
 }

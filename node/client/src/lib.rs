@@ -2,7 +2,9 @@
 
 mod authorities;
 mod cluster;
+mod failures;
 mod http;
+mod proxy;
 mod report;
 
 pub use crate::authorities::{builder, public_authorities};

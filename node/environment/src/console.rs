@@ -58,6 +58,18 @@ pub fn confirm(what: &str, name: &str) -> Result<(), Problem> {
     ))
 }
 
+/// Asks a person at a terminal a question of yes or no. `None` without a terminal.
+pub fn ask(question: &str) -> Option<bool> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return None;
+    }
+    progress::hide();
+    drop(write!(io::stderr().lock(), "pspd: {question} [y/N] "));
+    let mut typed = String::new();
+    let read = io::stdin().lock().take(1024).read_line(&mut typed);
+    Some(read.is_ok() && matches!(typed.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+}
+
 /// Prints why a command failed, and what to do about it.
 pub fn error(problem: &Problem) {
     note(&format!("error: {}", chain(problem)));

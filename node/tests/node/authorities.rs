@@ -78,7 +78,10 @@ async fn clients_trust_the_authorities_of_the_system_and_work_without_any() {
 
     let list = format!("session ls --endpoint {url}");
     assert!(without_authorities("session ls").status.success());
-    assert_eq!(without_authorities(&list).status.code(), Some(4));
+    let untrusted = without_authorities(&list);
+    assert_eq!(untrusted.status.code(), Some(4));
+    let said = String::from_utf8_lossy(&untrusted.stderr);
+    crate::support::assert_contains(&said, &["nothing was sent", "SSL_CERT_FILE"]);
     assert!(!has_got("GET /api/"));
     cluster.fails(&list);
     assert!(has_got("GET /api/"));

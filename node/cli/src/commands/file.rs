@@ -20,7 +20,8 @@ pub(super) fn read_json(file: &Path) -> Result<Value, Problem> {
         .or_problem(Exit::Usage, || format!("{} is not JSON", file.display()))
 }
 
-fn decoded(bytes: Vec<u8>) -> Result<String, String> {
+/// The text in these bytes, or why they have none.
+pub(super) fn decoded(bytes: Vec<u8>) -> Result<String, String> {
     let text = match bytes.as_slice() {
         [0xFF, 0xFE, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => Err("it is UTF-32".to_owned()),
         [0xFF, 0xFE, text @ ..] => of_utf16(text, u16::from_le_bytes),

@@ -20,6 +20,7 @@ mod account;
 mod admin;
 pub(crate) mod args;
 mod context;
+mod dollars;
 mod file;
 mod master_key;
 mod membership;

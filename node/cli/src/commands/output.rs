@@ -108,6 +108,19 @@ fn add_fields(table: &mut Table, path: &str, value: &Value) {
                 add_fields(table, &format!("{path}[{at}]"), element);
             }
         }
+        Value::Number(_) | Value::Array(_) | Value::Null if path.ends_with("icroDollars") => {
+            let name = path
+                .replace("MicroDollars", "")
+                .replace("microDollars", "amount");
+            let amounts = value
+                .as_array()
+                .map_or(std::slice::from_ref(value), Vec::as_slice);
+            let amounts = amounts
+                .iter()
+                .filter_map(Value::as_i64)
+                .map(super::dollars::text);
+            table.row([name, cell(&amounts.collect::<Vec<_>>())]);
+        }
         other => table.row([path.to_owned(), cell(other)]),
     }
 }

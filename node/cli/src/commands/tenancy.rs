@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::account::{Account, TENANTS, path_of, tenant_and};
 use super::args::tenancy::{KeyCommand, MemberCommand, PlanCommand, TenantChanges, TenantCommand};
 use super::file::read_json;
-use super::output::{Output, cell, cells, pretty, table};
+use super::output::{Output, cells, pretty, table};
 use super::session::{erase, receipt_or_erase};
 use super::{Context, master_key};
 use client::{Call, Http, get, json_of, percent_encode, send, typed};
@@ -285,7 +285,8 @@ pub(crate) async fn plan(context: &Context, command: PlanCommand) -> Result<(), 
             let rows = plans.iter().map(|(name, plan)| {
                 let plan = to_json(plan);
                 let [sessions, calls, fee, per, price] =
-                    PLAN_CELLS.map(|place| cell(&plan.pointer(place)));
+                    PLAN_CELLS.map(|place| plan.pointer(place));
+                let fee = fee.and_then(Value::as_i64).map(super::dollars::text);
                 let from = prices_from.get(name);
                 cells![name, sessions, calls, fee, per, price, from]
             });

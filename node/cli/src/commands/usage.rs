@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::Context;
 use super::account::{Account, path_of};
 use super::args::tenancy::{AuditCommand, UsageCommand};
+use super::dollars;
 use super::file::read_text;
 use super::output::{self, Output, cell, cells, pretty, print, table, take_list};
 use client::{Call, Http, get, json_of, percent_encode, typed};
@@ -58,6 +59,7 @@ pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<()
         }
         UsageCommand::Correct {
             tenant,
+            dollars,
             micro_dollars,
             text,
             id,
@@ -70,7 +72,7 @@ pub(crate) async fn usage(context: &Context, command: UsageCommand) -> Result<()
             ));
             let correction = CorrectionInput {
                 id: Some(id),
-                micro_dollars,
+                micro_dollars: dollars.or(micro_dollars).expect("clap requires one"),
                 text,
             };
             let call = Call::new(Method::POST, &path).json(&correction);
@@ -158,22 +160,15 @@ fn print_invoice(invoice: &Value, output: Output) -> Result<(), Problem> {
         return pretty(invoice, None);
     }
     let Invoice { charges, .. } = typed(invoice)?;
-    let heads = [
-        "ITEM",
-        "PLAN",
-        "DAYS",
-        "QUANTITY",
-        "UNIT MICRO-DOLLARS",
-        "MICRO-DOLLARS",
-    ];
+    let heads = ["ITEM", "PLAN", "DAYS", "QUANTITY", "UNIT PRICE", "AMOUNT"];
     let rows = charges.lines.iter().map(|line| {
         cells![
             line.item,
             line.plan,
             line.details.days,
             line.quantity,
-            line.unit_micro_dollars,
-            line.micro_dollars
+            line.unit_micro_dollars.map(dollars::text),
+            dollars::text(line.micro_dollars)
         ]
     });
     table(heads, rows)?;
@@ -182,11 +177,14 @@ fn print_invoice(invoice: &Value, output: Output) -> Result<(), Problem> {
         print("")?;
         let rows = listed
             .iter()
-            .map(|it| cells![it.id, it.micro_dollars, it.text]);
-        table(["CORRECTION", "MICRO-DOLLARS", "REASON"], rows)?;
+            .map(|it| cells![it.id, dollars::text(it.micro_dollars), it.text]);
+        table(["CORRECTION", "AMOUNT", "REASON"], rows)?;
     }
-    let (total, status) = (charges.total_micro_dollars, cell(&charges.status));
-    print(&format!("\ntotal {total} micro-dollars, {status}"))
+    let (total, status) = (
+        dollars::text(charges.total_micro_dollars),
+        cell(&charges.status),
+    );
+    print(&format!("\ntotal {total}, {status}"))
 }
 
 /// `pspd audit ...`

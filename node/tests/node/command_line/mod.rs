@@ -1,8 +1,10 @@
 //! The command line, used as people and scripts use it: each test runs `pspd` as a process in a home folder of its own.
 
+mod folders;
 mod local;
 mod master_key;
 mod outages;
+mod proxies;
 mod sessions;
 mod sharing;
 mod tenants;

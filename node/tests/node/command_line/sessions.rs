@@ -116,6 +116,24 @@ async fn a_login_is_saved_under_a_name_and_loaded_in_every_form() {
 }
 
 #[tokio::test]
+async fn a_missing_name_is_shown_with_similar_ones() {
+    let cluster = start().await;
+    let user = User::of(&cluster);
+    user.write("cookies.txt", COOKIES_TXT);
+    for name in ["shop", "bank", "Ada+ci@example.com"] {
+        user.text(&format!("session save {name} cookies.txt"));
+    }
+    let said = user.ends("session load shpo", 6);
+    assert!(said.contains("@shpo") && said.contains("@shop"), "{said}");
+    assert!(
+        !said.contains("bank") && !said.contains("node's log"),
+        "{said}"
+    );
+    user.complains("session activity ada", 6, "@Ada+ci@example.com");
+    user.complains("session rm @SHOP", 6, "@shop");
+}
+
+#[tokio::test]
 async fn a_deleted_session_gets_its_name_back_by_the_steps_of_the_refusal() {
     let cluster = start().await;
     let user = User::of(&cluster);
@@ -127,6 +145,10 @@ async fn a_deleted_session_gets_its_name_back_by_the_steps_of_the_refusal() {
     user.text("session rm @shop");
     user.complains("session history shop", 6, "pspd session undelete @shop");
     assert_ne!(user.text("session save shop cookies.txt"), id);
+    user.ends("session undelete @shop", 7);
+    // So it is in a later epoch of the new session.
+    user.text("session rm @shop");
+    user.text("session undelete @shop");
     let said = user.ends("session undelete @shop", 7);
     for step in said.split('`').filter_map(|it| it.strip_prefix("pspd ")) {
         user.text(step);

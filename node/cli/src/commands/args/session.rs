@@ -49,7 +49,7 @@ pub(crate) enum FormatOut {
 }
 
 /// The options of `put` and `save`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct WriteOptions {
     /// The form of the file. Without this option, the server detects it, and takes `psp` if it is no other one.
     #[arg(long, value_enum, ignore_case = true)]
@@ -77,6 +77,9 @@ pub(crate) struct ReadOptions {
     /// With `--format playwright`: your version of Playwright, as in `1.66`. It chooses the encoding of IndexedDB.
     #[arg(long, value_name = "VERSION")]
     pub(crate) playwright_version: Option<String>,
+    /// With `--format playwright`: add sessionStorage and the browser's identity, which the client packages restore.
+    #[arg(long)]
+    pub(crate) whole: bool,
 }
 
 /// The health of a site's login.
@@ -122,6 +125,45 @@ pub(crate) struct ListOptions {
     pub(crate) output: Output,
 }
 
+/// The arguments of `import`.
+#[derive(Debug, Args)]
+pub(crate) struct ImportOptions {
+    /// Folder with a file for each login, in any form. `shop.json` becomes `shop`.
+    pub(crate) folder: PathBuf,
+    /// Replace the login of a name that is taken. Without it, such a file fails.
+    #[arg(long)]
+    pub(crate) replace: bool,
+    /// Add a tag to each session. May be repeated.
+    #[arg(long = "tag", value_name = "TAG")]
+    pub(crate) tags: Vec<String>,
+}
+
+/// The arguments of `export`.
+#[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
+pub(crate) struct ExportOptions {
+    /// Folder for the files. It is made with mode 0700, and they with 0600.
+    pub(crate) folder: PathBuf,
+    /// The form to write, except `cookie-header`. Only `psp` has tags and expiry.
+    #[arg(long, value_enum, ignore_case = true, default_value_t = FormatOut::Psp)]
+    pub(crate) format: FormatOut,
+    /// Export only sessions with this tag.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) tag: Option<String>,
+    /// Export only sessions with this site.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) site: Option<String>,
+    /// Replace files that no export has written, or that were changed since.
+    #[arg(long)]
+    pub(crate) replace: bool,
+    /// Accept the cost without a question.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Only say what the export would read and cost.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct SessionArgs {
     #[command(subcommand)]
@@ -134,7 +176,7 @@ pub(crate) struct SessionArgs {
 pub(crate) enum SessionCommand {
     /// Save a login under a name: create the session, or write the one that has this name. Prints the session's id.
     Save {
-        /// Name of the session: 1 to 128 of letters, digits, `.`, `_` and `-`. Case counts.
+        /// Name of the session: 1 to 128 of letters, digits, `.`, `_` and `-`; after the first also `@` and `+`. Case counts.
         name: String,
         /// File with the login, as any tool wrote it. `-` reads standard input.
         file: PathBuf,
@@ -156,6 +198,10 @@ pub(crate) enum SessionCommand {
         #[command(flatten)]
         read: ReadOptions,
     },
+    /// Save each file of a folder under its name. Run it again to go on after an interruption.
+    Import(ImportOptions),
+    /// Write each login to a file of a folder. Says first what that costs. Run it again to go on after an interruption.
+    Export(ExportOptions),
     /// Store a file as a new session without a name, or change an existing one. Prints the session's id.
     #[command(
         alias = "create",
@@ -220,7 +266,7 @@ pub(crate) enum SessionCommand {
     Name {
         /// The session's id.
         id: String,
-        /// The name: 1 to 128 of letters, digits, `.`, `_` and `-`. Case counts.
+        /// The name: 1 to 128 of letters, digits, `.`, `_` and `-`; after the first also `@` and `+`. Case counts.
         name: String,
     },
     /// Break a session's lock, so that its holder can no longer save. Needs an owner's key.
@@ -293,6 +339,8 @@ impl SessionCommand {
             | Self::Status { .. }
             | Self::Activity { .. }
             | Self::Unlock { .. }
+            | Self::Import(_)
+            | Self::Export(_)
             | Self::History(_)
             | Self::Rollback(_)
             | Self::Report(_)

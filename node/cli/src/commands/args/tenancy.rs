@@ -377,9 +377,12 @@ pub(crate) enum UsageCommand {
     Correct {
         /// Name of the tenant.
         tenant: String,
-        /// Amount in micro-dollars. A negative amount is in the tenant's favor.
-        #[arg(long, allow_hyphen_values = true)]
-        micro_dollars: i64,
+        /// Amount in dollars, as in `12.50`. A negative amount is in the tenant's favor.
+        #[arg(long, allow_hyphen_values = true, value_parser = crate::commands::dollars::parse, required_unless_present = "micro_dollars")]
+        dollars: Option<i64>,
+        /// The same in millionths of a dollar.
+        #[arg(long, allow_hyphen_values = true, conflicts_with = "dollars")]
+        micro_dollars: Option<i64>,
         /// Reason for the correction, for the ledger.
         #[arg(long)]
         text: String,

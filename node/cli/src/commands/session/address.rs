@@ -4,11 +4,10 @@ use std::fmt;
 
 use environment::exit::{Exit, Problem};
 use model::id::SessionId;
+use model::name::SessionName;
 
 /// The path of all sessions.
 pub(super) const SESSIONS: &str = "/api/v2/sessions";
-/// Longest name of a session.
-const MAX_NAME: usize = 128;
 
 /// An id, or a name with its `@`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,10 +30,9 @@ impl Address {
     /// A name, with or without its `@`.
     pub(super) fn name(text: &str) -> Result<Self, Problem> {
         let name = text.strip_prefix('@').unwrap_or(text);
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-        if !(1..=MAX_NAME).contains(&name.len()) || !name.bytes().all(plain) {
+        if let Err(rule) = name.parse::<SessionName>() {
             let text = format!(
-                "session name `{}` is invalid: use 1 to {MAX_NAME} of A-Z, a-z, 0-9, `.`, `_` and `-`",
+                "session name `{}` is invalid: {rule}",
                 text.escape_default()
             );
             return Err(Problem::new(Exit::Usage, text));

@@ -2,8 +2,10 @@
 
 mod activity;
 mod address;
+mod folders;
 mod history;
 mod list;
+mod missing;
 mod read;
 mod report;
 mod status;
@@ -37,30 +39,19 @@ pub(crate) async fn run(context: &Context, command: SessionCommand) -> Result<()
     // `save` and `load` take a name without its `@`, so people leave it out elsewhere, too.
     let is_bare_name = |id: &&String| !id.starts_with('@') && id.parse::<SessionId>().is_err();
     let bare_name = command.ids().iter().find(is_bare_name).cloned();
-    let undelete_hint = undelete_hint(&command);
-    let ended = dispatch(context, command).await;
-    ended.map_err(|problem| match (bare_name, undelete_hint) {
+    let sought = missing::sought_by(&command);
+    let Err(problem) = dispatch(context, command).await else {
+        return Ok(());
+    };
+    Err(match (bare_name, sought) {
         (Some(name), _) if problem.exit() == Exit::NotFound => {
             problem.hint(format!("a name begins with @, as in @{name}"))
         }
-        (_, Some(hint)) if problem.has_code("session_not_found") => problem.hint(hint),
+        (_, Some(session)) if problem.has_code("session_not_found") => {
+            missing::explain(context, &session).await
+        }
         _ => problem,
     })
-}
-
-/// The hint for a command that looks for a login and finds no session.
-fn undelete_hint(command: &SessionCommand) -> Option<String> {
-    let text = match command {
-        SessionCommand::Load { name, .. } | SessionCommand::Status { name } => name,
-        SessionCommand::Get { id, .. } => id,
-        SessionCommand::History(options) => &options.name,
-        SessionCommand::Rollback(options) => &options.name,
-        _ => return None,
-    };
-    let session = Address::id_or_name(text).ok()?;
-    Some(format!(
-        "if it was deleted in the last 7 days, run `pspd session undelete {session}` before a save takes its name"
-    ))
 }
 
 async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Problem> {
@@ -110,6 +101,8 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
                 read::fetch(cluster, &Address::parse(&id)?, format, read, output).await?;
             read::deliver(&document, None)
         }
+        SessionCommand::Import(options) => folders::import(cluster, options, output).await,
+        SessionCommand::Export(options) => folders::export(cluster, &options, output).await,
         SessionCommand::Ls(options) => list::list(cluster, &options).await,
         SessionCommand::Status { name } => {
             status::status(cluster, &Address::id_or_name(&name)?, output).await

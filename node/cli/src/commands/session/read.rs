@@ -54,6 +54,15 @@ pub(super) async fn fetch(
         }
         path = format!("{path}&version={}", percent_encode(&version));
     }
+    if options.whole {
+        if format != FormatOut::Playwright {
+            return Err(Problem::new(
+                Exit::Usage,
+                "--whole needs --format playwright",
+            ));
+        }
+        path.push_str("&whole=true");
+    }
     let answer = cluster.exchange(&Call::new(Method::GET, &path)).await?;
     for warning in &answer.warnings {
         console::note(&format!("warning: {warning}"));

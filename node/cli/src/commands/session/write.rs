@@ -85,7 +85,7 @@ pub(super) async fn store(
 
 /// Puts `--name` and `--tag` into a document that has these fields. Otherwise each save would remove them from the
 /// session, until [`set_labels`] has set them again. All other bytes stay.
-fn replace_own_labels(body: &mut Vec<u8>, options: &WriteOptions) {
+pub(super) fn replace_own_labels(body: &mut Vec<u8>, options: &WriteOptions) {
     if let Some(name) = &options.name
         && let Some(range) = find_field(body, "name")
     {
@@ -122,7 +122,7 @@ fn find_field(body: &[u8], field: &str) -> Option<Range<usize>> {
 
 /// Gives `--name` and `--tag` to a session that was seen with this `ETag`. Returns its `ETag` afterwards. A patch
 /// replaces all tags, so it is made again if another client has written meanwhile.
-async fn set_labels(
+pub(super) async fn set_labels(
     cluster: &Http,
     id: &str,
     mut session: Option<Session>,
@@ -205,7 +205,7 @@ pub(super) fn new_key() -> String {
 }
 
 /// The version in an `ETag`, without the suffixes for form, compression and id.
-fn version_in(etag: &str) -> Option<&str> {
+pub(super) fn version_in(etag: &str) -> Option<&str> {
     etag.split(['"', '-', '@']).nth(1)
 }
 
@@ -240,7 +240,7 @@ async fn read(file: PathBuf) -> Result<Vec<u8>, Problem> {
     body.or_problem(Exit::Failed, || "cannot read the file")?
 }
 
-fn read_now(file: &Path) -> Result<Vec<u8>, Problem> {
+pub(super) fn read_now(file: &Path) -> Result<Vec<u8>, Problem> {
     let mut body = Vec::new();
     let (name, length) = if file == Path::new("-") {
         let length = std::io::stdin()

@@ -44,6 +44,21 @@ pub(super) fn cost(price: &SessionPrice, count: u64) -> i64 {
     super::sum(&lines("", price, count))
 }
 
+impl SessionPrice {
+    /// The most that up to `more` sessions add to the price of `count`, in micro-dollars. A volume price can fall at
+    /// the beginning of a tier.
+    #[must_use]
+    pub fn max_added(&self, count: u64, more: u64) -> i64 {
+        let last = count.saturating_add(more);
+        let ends = self
+            .tiers()
+            .iter()
+            .map(|tier| tier.up_to.unwrap_or(last).clamp(count, last));
+        let added = ends.map(|end| cost(self, end).saturating_sub(cost(self, count)));
+        added.fold(0, i64::max)
+    }
+}
+
 /// How many sessions can follow `count` while the price of all stays at most `budget`, after each one of them.
 pub(super) fn room(price: &SessionPrice, count: u64, budget: i64) -> u64 {
     let mut last = count;
@@ -107,6 +122,8 @@ mod tests {
             let ends = [Some(5), Some(20), Some(50), None].into_iter();
             let tiers: Vec<Tier> = ends.zip(prices).map(|(up_to, micro_dollars)| Tier { up_to, micro_dollars }).collect();
             for price in [SessionPrice::Graduated { tiers: tiers.clone() }, SessionPrice::Volume { tiers }] {
+                let dearest = (count..).take(26).map(|at| cost(&price, at).saturating_sub(cost(&price, count))).max();
+                prop_assert_eq!(Some(price.max_added(count, 25)), dearest);
                 let budget = cost(&price, count).saturating_add(more);
                 let fitting = (count..2000).skip(1).take_while(|at| cost(&price, *at) <= budget).count();
                 let fitting = u64::try_from(fitting).unwrap_or(0);
