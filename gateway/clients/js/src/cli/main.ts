@@ -4,6 +4,7 @@
 import { createRequire } from 'node:module';
 import { Command, CommanderError } from 'commander';
 import { exitCodeOf } from './exit-codes.js';
+import { register as registerFiles } from './files/index.js';
 import { say } from './terminal.js';
 
 const { version } = createRequire(__filename)('../../package.json') as { version: string };
@@ -11,6 +12,8 @@ const program = new Command('psp-edge')
   .description('Log in once by hand, and give the login to any agent. Set PSP_ENDPOINT and PSP_API_KEY first.')
   .version(version)
   .exitOverride();
+
+registerFiles(program);
 
 program.parseAsync().catch((error: unknown) => {
   // Commander has printed its own errors.
