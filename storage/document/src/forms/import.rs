@@ -386,7 +386,7 @@ fn from_state(state: Members<'_>, warnings: &mut Warnings) -> Result<Vec<u8>, Do
     let mut list = vec![b'['];
     let mut state: Members<'_> = state;
     for (key, _) in &state {
-        if !is_of_state(*key) {
+        if !is_of_state(*key) && !key.is("browserContext") {
             warnings.add("kept, but no field of a storage state", &key.lossy());
         }
     }

@@ -59,7 +59,7 @@ fn an_object_is_a_psp_document_in_case_of_doubt() {
         r#"{"origins":[{"origin":"x","localStorage":[],"indexedDB":[]}]}"#,
         r#"{"cookies":null,"origins":[{"origin":"x","opfs":[]}]}"#,
         r#"{"cookies":[],"origins":[{"origin":"x","indexedDB":null,"opfs":null}]}"#,
-        r#"{"cookies":[],"origins":[{"origin":"x","indexedDB":[]},{"origin":"y","sessionStorage":[]}]}"#,
+        r#"{"cookies":[],"origins":[{"origin":"x","indexedDB":[]},{"origin":"y","sessionStorage":{}}]}"#,
         r#"{"cookies":[],"origins":[{"origin":"x","localStorage":[{"value":"b","key":"a"}],"indexedDB":[]}]}"#,
         r#"{"name":"shop","cookies":[],"origins":[{"origin":"x","opfs":[]}]}"#,
         r#"{"session":{"name":"renamed"}}"#,

@@ -197,7 +197,9 @@ fn a_whole_state_has_session_storage_and_identity_from_any_client() {
         ),
         (&with_files, None, &with_files),
     ] {
-        let given = loaded(&stored(saved.clone(), form).0, Output::WholeState(None));
+        let (sections, warnings) = stored(saved.clone(), form);
+        assert!(warnings.is_empty(), "{warnings:?}");
+        let given = loaded(&sections, Output::WholeState(None));
         assert_eq!(given, (expected.clone(), String::new()), "{saved}");
     }
 }
