@@ -134,10 +134,11 @@ test('a watch tells of an expiry and a renewal, and ends with its signal', { tim
   const stop = new AbortController();
   const events = psp.watch('brief', { since: etag, signal: stop.signal });
   assert.equal((await events.next()).value.type, 'expired');
-  assert.equal((await psp.watch('brief', { since: etag, signal: stop.signal }).next()).value.type, 'expired');
+  const late = psp.watch('brief', { signal: stop.signal });
+  assert.equal((await late.next()).value.type, 'expired');
   await assert.rejects(psp.cookieJar('brief'), { code: 'session_expired' });
   await psp.update('brief', { expires: 'never' });
-  assert.equal((await events.next()).value.type, 'updated');
+  for (const each of [events, late]) assert.equal((await each.next()).value.type, 'updated');
   const waiting = events.next();
   stop.abort();
   assert.ok((await waiting).done);

@@ -34,6 +34,8 @@ const OPTIONS = {
   watch: { since: 'a string', health: 'true or false', signal: 'an AbortSignal' },
   createKey: { role: ['reader', 'member'], expiresInSeconds: 'a number' },
   cookieJar: { create: 'true or false' },
+  changes: { since: 'a string' },
+  rollback: { sites: 'a list of strings', force: 'true or false', ifMatch: 'a string' },
   report: { site: 'a string', status: ['ok', 'needs_login'], version: 'a string' },
 } satisfies Record<string, Rules>;
 /** The options for which null stands for the default. */
@@ -53,9 +55,10 @@ export function checkEnd(method: string, more: unknown[]): void {
 }
 
 /** Refuses a text, a list, a URL, a Map or a Promise in the place of options, and arguments after them. */
-export function checkObject(method: string, options: unknown, more: unknown[], names = '...'): void {
+export function checkObject(method: string, options: unknown, more: unknown[], names = ''): void {
   if (typeOf(options) !== 'Object') {
-    throw invalid(`The options must be an object: \`${method}\` takes { ${names} }, and got type ${typeOf(options)}.`);
+    const wanted = names && `, with any of { ${names} }`;
+    throw invalid(`The options of \`${method}\` must be an object${wanted}. They are of type ${typeOf(options)}.`);
   }
   checkEnd(method, more);
 }

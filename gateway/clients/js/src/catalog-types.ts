@@ -85,8 +85,8 @@ export interface WatchOptions {
 
 /** A change, without values. With `resync`, versions before it may be missing. `deleted` is the last event. */
 export type WatchEvent =
-  | { type: 'updated' | 'expired'; version: string; etag: string; resync: boolean }
-  | { type: 'deleted' }
+  | { type: 'updated'; version: string; etag: string; resync: boolean }
+  | { type: 'expired' | 'deleted' }
   | { type: 'health'; health: Record<string, Health> };
 
 /** The settings of `createKey`. */

@@ -215,7 +215,7 @@ export class PSP {
   /** Names what a version or `etag` has changed since the nearest older stored one, or `since`. It has no values. */
   async changes(name: string, version: string, options: { since?: string } = {}, ...more: never[]): Promise<Changes> {
     checkName(name);
-    checkObject('changes', options, more);
+    checkOptionsOf('changes', options, more);
     return bodyWith<Changes>(await this.#transport.send(changesRequest(name, version, options)), 'sites');
   }
 
@@ -235,7 +235,7 @@ export class PSP {
     ...more: never[]
   ): Promise<RolledBack> {
     checkName(name);
-    checkObject('rollback', options, more);
+    checkOptionsOf('rollback', options, more);
     const request = rollbackRequest(name, to, options);
     const answer = await this.#transport.send({ ...request, headers: { ...request.headers, ...conditionOf(options) } });
     const { id, version, restored, withoutGood, truncated, warnings } = bodyWith<RolledBack>(answer, 'restored');

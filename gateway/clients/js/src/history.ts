@@ -2,7 +2,7 @@
 
 import { invalid, members, unexpected } from './errors.js';
 import type { RollbackOptions, StoredVersion } from './history-types.js';
-import { checkOptions, hostsIn } from './sharing/options.js';
+import { hostsIn } from './sharing/options.js';
 import type { Answer, Request } from './transport.js';
 
 /** A version, or an entity tag with the id of its session. */
@@ -24,7 +24,6 @@ export function versionsIn(answer: Answer): StoredVersion[] {
 }
 
 export function changesRequest(name: string, version: unknown, options: { since?: string }): Request {
-  checkOptions(options, { since: 'string' });
   const [, bare, id] = VERSION.exec(typeof version === 'string' ? version : '') ?? [];
   if (bare === undefined) throw invalid('The second argument of `changes` must be a version, as "1.7", or an etag.');
   const query = options.since === undefined ? undefined : { since: options.since };
@@ -32,7 +31,6 @@ export function changesRequest(name: string, version: unknown, options: { since?
 }
 
 export function rollbackRequest(name: string, to: unknown, options: RollbackOptions): Request {
-  checkOptions(options, { sites: 'object', force: 'boolean', ifMatch: 'string' });
   if (typeof to !== 'string' && !(to instanceof Date && Number.isFinite(to.getTime()))) {
     throw invalid('The second argument of `rollback` must be a Date, or a string: "last-good", "1.7" or "2h ago".');
   }

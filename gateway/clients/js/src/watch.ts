@@ -13,6 +13,8 @@ const SILENCE_MS = 45_000;
 /** How long a watch that has begun tries the nodes after it has lost one. */
 const PATIENCE_MS = 60_000;
 const PAUSE_MS = 500;
+/** A node refuses to watch an expired login. It is asked again until that is renewed, or removed after a day. */
+const EXPIRED_PAUSE_MS = 2_000;
 
 type Fields = Partial<Record<string, string>>;
 
@@ -23,7 +25,7 @@ async function* eventsOf(transport: Transport, turn: number, request: Request, s
   const silenceMs = Math.min(SILENCE_MS, transport.timeoutMs);
   const connection = new AbortController();
   const close = () => { connection.abort(); };
-  const silence = setTimeout(close, silenceMs);
+  const silence = setTimeout(close, silenceMs).unref();
   signal?.addEventListener('abort', close);
   try {
     const { headers, status, body } = await transport.open(base, request, connection.signal);
@@ -64,8 +66,10 @@ function eventOf(name: string, { event = '', id = '', data = '' }: Fields): Watc
     throw new PSPError(message, { code: String(code), status: code === 'auth_stale' ? 503 : undefined });
   }
   if (event === 'health') return { type: 'health', health } as WatchEvent;
-  const type = /^session\.(updated|deleted|expired)$/.exec(event)?.[1];
-  return type ? { type, version, etag: `"${id}"`, resync: resync === true } as WatchEvent : undefined;
+  if (event === 'session.expired') return { type: 'expired' };
+  if (event === 'session.deleted') return { type: 'deleted' };
+  if (event !== 'session.updated') return undefined;
+  return { type: 'updated', version: String(version), etag: `"${id}"`, resync: resync === true };
 }
 
 export async function* watch(transport: Transport, name: string, options: WatchOptions): AsyncGenerator<WatchEvent> {
@@ -77,6 +81,13 @@ export async function* watch(transport: Transport, name: string, options: WatchO
   }
   // Each new connection repeats the health and an expiry.
   const last = new Map<string, WatchEvent>();
+  const isNew = (event: WatchEvent) => {
+    const topic = event.type === 'health' ? 'health' : 'login';
+    const earlier = last.get(topic);
+    last.set(topic, event);
+    return !isDeepStrictEqual(event, earlier);
+  };
+  const pause = (ms: number) => sleep(ms, undefined, { signal }).catch(() => undefined);
   let hasBegun = false;
   let lostAt: number | undefined;
   for (let turn = 0; !signal?.aborted; turn++) {
@@ -85,8 +96,7 @@ export async function* watch(transport: Transport, name: string, options: WatchO
         [hasBegun, lostAt] = [true, undefined];
         if (fields.id) query.from = fields.id;
         const event = eventOf(name, fields);
-        if (!event || isDeepStrictEqual(event, last.get(event.type))) continue;
-        last.set(event.type, event);
+        if (!event || !isNew(event)) continue;
         yield event;
         if (event.type === 'deleted') return;
       }
@@ -97,12 +107,18 @@ export async function* watch(transport: Transport, name: string, options: WatchO
         yield { type: 'deleted' };
         return;
       }
+      if (error.code === 'session_expired') {
+        [hasBegun, lostAt] = [true, undefined];
+        query.from ??= '0.0';
+        if (isNew({ type: 'expired' })) yield { type: 'expired' };
+        await pause(EXPIRED_PAUSE_MS);
+        continue;
+      }
       lostAt ??= performance.now();
       const isOver = hasBegun ? performance.now() - lostAt > PATIENCE_MS : turn + 1 >= transport.attempts;
       error.outcomeUnknown = false;
       if (isOver || !isRetried(error)) throw error;
-      const pauseMs = Math.max(PAUSE_MS * (0.5 + Math.random()), (error.retryAfter ?? 0) * 1000);
-      await sleep(pauseMs, undefined, { signal }).catch(() => undefined);
+      await pause(Math.max(PAUSE_MS * (0.5 + Math.random()), (error.retryAfter ?? 0) * 1000));
     }
   }
 }

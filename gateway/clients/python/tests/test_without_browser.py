@@ -150,6 +150,13 @@ def test_a_watch_gives_changes_until_its_timeout_or_a_deletion(name: str) -> Non
     assert list(events) == [WatchEvent("deleted")]
 
 
+def test_a_watch_of_an_expired_login_waits_for_its_renewal(name: str) -> None:
+    PSP().save(name, {"cookies": login("1"), "timestamps": {"expires": "2020-01-01T00:00:00Z"}})
+    events = PSP().watch(name, timeout=120)
+    assert next(events) == WatchEvent("expired")
+    assert PSP().update(name, expires=timedelta(days=1)).etag == next(events).etag
+
+
 def test_a_jar_acts_as_a_browser_and_keeps_the_rest_of_the_login(name: str, site: Any, http: Any) -> None:
     def rest() -> object:
         state = PSP().load(name)

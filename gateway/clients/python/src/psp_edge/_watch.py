@@ -23,6 +23,8 @@ _SILENCE = 45.0
 _PATIENCE = 60.0
 """How long a watch that has begun tries the nodes after it has lost one."""
 _PAUSE = 0.5
+_EXPIRED_PAUSE = 2.0
+"""A node refuses to watch an expired login. It is asked again until that is renewed, or removed after a day."""
 
 
 class Watch:
@@ -41,7 +43,7 @@ class Watch:
             check_seconds("timeout", timeout, least=1)
         self._end = math.inf if timeout is None else time.monotonic() + timeout
         self._last: dict[str, WatchEvent] = {}
-        """By type. Each new connection repeats the health and an expiry."""
+        """Each new connection repeats the health and an expiry."""
         self._turn = 0
         self._has_begun = False
         self._lost_at: float | None = None
@@ -115,9 +117,13 @@ class Watch:
             field, _, value = bytes(line).partition(b":")
             if field in (b"id", b"event", b"data"):
                 self._fields[field] = value.strip()
-            elif not line.strip() and (event := self._event(response)) and event != self._last.get(event.type):
-                self._last[event.type] = event
-                yield event
+            elif not line.strip() and (event := self._event(response)):
+                yield from self._if_new(event)
+
+    def _if_new(self, event: WatchEvent) -> list[WatchEvent]:
+        topic = "health" if event.type == "health" else "login"
+        earlier, self._last[topic] = self._last.get(topic), event
+        return [] if event == earlier else [event]
 
     def _event(self, response: httpx.Response) -> WatchEvent | None:
         fields, self._fields = self._fields, {}
@@ -133,7 +139,7 @@ class Watch:
             case b"session.updated":
                 return WatchEvent("updated", data.get("version"), f'"{position}"', data.get("resync", False))
             case b"session.expired":
-                return WatchEvent("expired", data.get("version"), f'"{position}"')
+                return WatchEvent("expired")
             case b"session.deleted":
                 self._end = -math.inf
                 return WatchEvent("deleted")
@@ -149,10 +155,14 @@ class Watch:
         return answer.refusal(self._name, is_save_by_name=False, is_sharing=False, is_undeletion=False)
 
     def _lose(self, error: PSPError) -> list[WatchEvent]:
-        """Turns to the next node, returns the last event, or raises the error."""
+        """Turns to the next node, returns the event that the error stands for, or raises the error."""
         if self._has_begun and error.code == "session_not_found":
             self._end = -math.inf
             return [WatchEvent("deleted")]
+        if error.code == "session_expired":
+            self._has_begun, self._lost_at, self._pause = True, None, _EXPIRED_PAUSE
+            self._query.setdefault("from", "0.0")
+            return self._if_new(WatchEvent("expired"))
         was_connected = self._has_begun and self._lost_at is None
         self._turn += 1
         self._lost_at = self._lost_at or time.monotonic()

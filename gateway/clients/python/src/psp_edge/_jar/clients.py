@@ -21,7 +21,8 @@ class _Entry(cookiejar.Cookie):
     def __init__(self, cookie: Cookie) -> None:
         is_shared, expires = cookie["domain"].startswith("."), cookie["expires"] if cookie["expires"] > 0 else None
         super().__init__(
-            version=0,
+            # httpx fails on a cookie beyond ASCII, but passes over one of version 1.
+            version=0 if (cookie["name"] + cookie["value"]).isascii() else 1,
             port=None,
             port_specified=False,
             domain_specified=is_shared,
@@ -35,6 +36,11 @@ class _Entry(cookiejar.Cookie):
             **{field: cookie[field] for field in ("name", "value", "domain", "path", "secure")},
         )
         self.fields = cookie
+
+
+class _TakeNothing(cookiejar.DefaultCookiePolicy):
+    def set_ok(self, cookie: object, request: object) -> bool:
+        return False
 
 
 def _fields_of(entry: cookiejar.Cookie) -> Cookie:
@@ -88,6 +94,11 @@ class ClientCookies:
         def send_with_cookies(request: Any, **options: Any) -> Any:
             if header := self._header(request.url, request.headers.pop("Cookie", "")):
                 request.headers["Cookie"] = header.encode().decode("latin-1")
+            # requests makes a redirect's header from this copy, which must keep only the caller's own cookies.
+            if (copy := request._cookies) is not None and copy is not self._store:
+                copy.set_policy(_TakeNothing())
+                for entry in [it for it in copy if isinstance(it, _Entry)]:
+                    copy.clear(entry.domain, entry.path, entry.name)
             if self._after_requests not in request.hooks["response"]:
                 request.hooks["response"].insert(0, self._after_requests)
             return send(request, **options)
@@ -96,6 +107,7 @@ class ClientCookies:
 
     def _before_httpx(self, request: Any) -> None:
         if header := self._header(str(request.url), request.headers.pop("Cookie", "")):
+            request.headers.encoding = "utf-8"
             request.headers.update({b"Cookie": header.encode()})
 
     def _after_httpx(self, response: Any) -> None:
