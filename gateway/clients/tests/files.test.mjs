@@ -9,6 +9,8 @@ import { PSP } from '../js/dist/index.js';
 import { startCluster } from './support/cluster.mjs';
 import { command, contentsOf, folderWith, proxyFor, stateWith } from './support/commands.mjs';
 
+const RARE = { skip: !process.env.RARE && 'part of `make full`', timeout: 180_000 };
+
 let cluster, psp;
 before(async () => {
   cluster = await startCluster(1);
@@ -117,6 +119,21 @@ for (const [program, other] of [['psp-edge', 'pspd'], ['pspd', 'psp-edge']]) des
     await psp.delete('n0');
     await exits(0, ['import', folder]);
     assert.equal(await valueOf('n0'), 'v0');
+  });
+
+  test('replaces no login by empty storage or by settings', { todo: program === 'pspd' }, async (t) => {
+    await psp.save('steel', stateWith('mine'));
+    const folder = folderWith(t, {
+      'steel.json': { cookies: [], localStorage: { 'https://shop.example': {} } },
+      'settings.json': { name: 'app', credentials: { user: 'ada' } },
+    });
+    await exits(1, ['import', folder, '--replace']);
+    assert.deepEqual([await names(), await valueOf('steel')], [['steel'], 'mine']);
+  });
+
+  test('gives up on a cluster that has fallen silent', RARE, async (t) => {
+    const env = await through(t, (request, pass) => (request.method === 'PUT' ? new Promise(() => {}) : pass()));
+    assert.match((await exits(5, ['import', folderWith(t, numbered(20))], env)).output, /again/);
   });
 
   test(`is killed during an import and an export, and ${other} goes on`, async (t) => {

@@ -8,6 +8,7 @@ import { type Answer, type Request, Transport } from '../../transport.js';
 import { say } from '../terminal.js';
 import { reasonOf } from './disk.js';
 import { counted, oneLine, print } from './output.js';
+import { within } from './within.js';
 
 const CONCURRENCY = 8;
 /** No further round of attempts begins after this time. */
@@ -15,15 +16,16 @@ const PATIENCE_MS = 60_000;
 const PAUSE_MS = 500;
 const PROGRESS_MS = { terminal: 250, log: 5_000 };
 const MAX_SHOWN_WARNINGS = 100;
+const SILENT = 'The cluster has not answered for two minutes.';
 
 function isPassing(error: unknown): error is PSPError {
-  if (!(error instanceof PSPError) || error.code === 'daily_limit') return false;
+  if (!(error instanceof PSPError) || error.code === 'daily_limit' || error.status === 407) return false;
   return error.code === 'unreachable' || [429, 502, 503, 504].includes(error.status ?? 0);
 }
 
 function hitsAll(error: unknown): boolean {
   const { status = 0, code = '' } = error as Partial<PSPError>;
-  return isPassing(error) || [401, 402, 507].includes(status) || hasCode(error, 'daily_limit', 'forbidden') ||
+  return isPassing(error) || [401, 402, 407, 507].includes(status) || hasCode(error, 'daily_limit', 'forbidden') ||
     ['ENOSPC', 'EDQUOT', 'EROFS'].includes(code);
 }
 
@@ -37,7 +39,10 @@ export class PatientTransport extends Transport {
     let { headers } = request;
     for (;;) {
       try {
-        const answer = await super.send({ ...request, headers, idempotencyKey });
+        // An attempt that has begun in time may take its own timeout.
+        const limitMs = end + this.timeoutMs - performance.now();
+        const answer = await within(limitMs, super.send({ ...request, headers, idempotencyKey }));
+        if (!answer) throw new PSPError(SILENT, { code: 'unreachable', outcomeUnknown: request.method !== 'GET' });
         this.#wasAnswered = true;
         return answer;
       } catch (error) {

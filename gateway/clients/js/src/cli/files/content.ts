@@ -2,7 +2,7 @@
 // document: a stray `package.json` would become a session, and a logged-out state would replace a login.
 
 /** Members whose entries are a login, in any of the forms. */
-const HOLDS_ENTRIES = /^(cookies|local_?storage|session_?storage|indexed_?db|opfs|credentials|encryptedFields)$/i;
+const HOLDS_ENTRIES = /^(cookies|local_?storage|session_?storage|indexed_?db|opfs|encryptedFields)$/i;
 /** The deepest cookies are those of a jar in a pool of Crawlee. */
 const MAX_DEPTH = 8;
 
@@ -22,11 +22,17 @@ function isCookie(value: object): boolean {
   return fields.includes('value') && ['domain', 'host', 'host_key', 'url'].some((field) => fields.includes(field));
 }
 
+/** Steel lists the sites of a logged-out browser, each with empty storage. */
+function hasContent(value: unknown): boolean {
+  return isFilled(value) && Object.values(value).some((entry) => typeof entry !== 'object' || isFilled(entry));
+}
+
 function hasEntries(value: unknown, depth: number): boolean {
   if (!isFilled(value) || depth > MAX_DEPTH) return false;
   const isHeaderOfHar = typeof value.name === 'string' && /^(set-)?cookie$/i.test(value.name) && 'value' in value;
-  return isHeaderOfHar || isCookie(value) || Object.entries(value).some(([member, inner]) =>
-    (HOLDS_ENTRIES.test(member) && isFilled(inner)) || hasEntries(inner, depth + 1));
+  const hasPasskeys = Array.isArray(value.credentials) && value.credentials.length > 0 && 'cookies' in value;
+  return isHeaderOfHar || hasPasskeys || isCookie(value) || Object.entries(value).some(([member, inner]) =>
+    (HOLDS_ENTRIES.test(member) && hasContent(inner)) || hasEntries(inner, depth + 1));
 }
 
 /** Whether a text has no cookies and no storage, and is no exported document. In case of doubt, the server decides. */

@@ -1,11 +1,12 @@
 // The commands for files: `ls`, `save`, `load`, `import` and `export`. Their options are those of `pspd session`.
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { exportFolder } from './export.js';
-import { importFolder } from './import.js';
+import { type ExportOptions, exportFolder } from './export.js';
+import { type ImportOptions, importFolder } from './import.js';
 import { HEALTHS, listLogins } from './list.js';
 import { loadFile, saveFile } from './single.js';
 
+const EXIT_GRACE_MS = 1_000;
 const FILE_FORMATS = ['psp', 'playwright', 'puppeteer', 'selenium', 'cdp', 'netscape'];
 const FORMATS = [...FILE_FORMATS, 'cookie-header'];
 
@@ -27,6 +28,12 @@ function count(value: string): number {
 function version(value: string): string {
   if (!/^"?\d+\.\d+[-@\w]*"?$/.test(value)) throw new InvalidArgumentError('Use a version that `ls` shows, as 1.7.');
   return value.replaceAll('"', '');
+}
+
+/** A request that was given up would keep the process alive. */
+function exitSoon(error: unknown): never {
+  setTimeout(() => process.exit(), EXIT_GRACE_MS).unref();
+  throw error;
 }
 
 /** Adds the commands to the program. */
@@ -66,7 +73,7 @@ export function register(program: Command): void {
     .argument('<FOLDER>')
     .option('--replace', 'overwrite the logins of names that are taken')
     .option('--tag <TAG>', 'add a tag to each login; can be repeated', several)
-    .action(importFolder);
+    .action((folder: string, options: ImportOptions) => importFolder(folder, options).catch(exitSoon));
   program.command('export')
     .description('Write each login to a file of a folder. It says first what that costs')
     .argument('<FOLDER>')
@@ -76,5 +83,5 @@ export function register(program: Command): void {
     .option('--replace', 'overwrite files that no export has written')
     .option('-y, --yes', 'accept the cost')
     .option('--dry-run', 'only say what it would read and cost')
-    .action(exportFolder);
+    .action((folder: string, options: ExportOptions) => exportFolder(folder, options).catch(exitSoon));
 }
