@@ -9,6 +9,7 @@ import { bridge, headersFor, textOf } from '../js/dist/sharing/answers.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
 import { logIn, passes } from '../js/dist/sharing/playwright/callbacks.js';
 import { matches } from '../js/dist/sharing/patterns.js';
+import { divergence } from '../js/dist/sharing/replayed.js';
 import {
   Step, TokenHistory, hasExpired, losesLogin, losesSecret, rotates, spendsNothing,
 } from '../js/dist/sharing/tokens.js';
@@ -136,4 +137,15 @@ test('`check` is repeated after the page has come to rest, and its timeout on a 
 test('a page that never opens ends the login', async () => {
   const context = { on() {}, pages: () => [], newPage: () => new Promise(() => {}) };
   await assert.rejects(logIn(context, {}, { patterns: [], timeoutMs: 1 }), /Cannot open a page/);
+});
+
+test('close times of two agents are equal only in a place that is named like that of a token', () => {
+  const differs = (name) => {
+    const [before, ours, theirs] = ['1790000000', '1790000901', '1790000902'].map((value) =>
+      ({ cookies: [], origins: [{ origin: 'https://auth.example', localStorage: [{ name, value }] }] }));
+    const replayed = { baseline: before, prior: before, before, ours, theirs, ageMs: 0, outdated: new Set() };
+    return divergence(replayed).isOursAhead;
+  };
+  const own = ['due', 'exportedAt', 'authoredAt', 'friends'];
+  assert.deepEqual([...own, 'expires_at', 'accessExp', 'iat', 'lastRefresh', 'validUntil'].filter(differs), own);
 });

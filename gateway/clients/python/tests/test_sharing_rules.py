@@ -15,6 +15,7 @@ from conftest import KEY, MakeClient, MakeNode, Reply
 from psp_edge import PSP, AsyncPSP, PSPError
 from psp_edge._sharing.answers import SiteAnswer, bridge, headers_for
 from psp_edge._sharing.patterns import matches
+from psp_edge._sharing.replayed import Replayed, divergence
 from psp_edge._sharing.states import host_of
 from psp_edge._sharing.tokens import (
     SiteRequest,
@@ -156,3 +157,15 @@ def test_a_logout_is_told_from_a_rotation() -> None:
     first, *later = [{"cookies": [{"name": name, "value": value}], "origins": []} for name, value in pairs]
     found = [[rule(first, it) for rule in (loses_login, loses_secret, rotates)] for it in later]
     assert found == [[True, True, False], [False, False, True]]
+
+
+def test_close_times_are_equal_only_in_a_place_that_is_named_like_that_of_a_token() -> None:
+    def differs(name: str) -> bool:
+        entries = [{"name": name, "value": it} for it in ("1790000000", "1790000901", "1790000902")]
+        before, ours, theirs = (
+            {"cookies": [], "origins": [{"origin": "https://auth.example", "localStorage": [it]}]} for it in entries
+        )
+        return divergence(Replayed(before, before, before, ours, theirs, 0, set())).is_ours_ahead
+
+    own = ["due", "exportedAt", "authoredAt", "friends"]
+    assert list(filter(differs, [*own, "expires_at", "accessExp", "iat", "lastRefresh", "validUntil"])) == own

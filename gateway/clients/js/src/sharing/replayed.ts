@@ -11,6 +11,8 @@ const MAX_DEPTH = 24;
 /** A Unix time in seconds or milliseconds, or a date. Pages note the end of a token beside it. */
 const TIME = /((?<!\d)[12]\d{9}(?:\d{3})?(?:\.\d+)?(?!\d)|\d{4}-\d\d-\d\dT[\d:.]+)Z?/g;
 const CLOCK_SKEW_MS = 60_000;
+/** Words in the names under which pages note when a token was issued or ends. */
+const TOKEN_TIME = /expir|issued|refresh|token|valid.?(until|to)|(?<![a-z])(o?auth|jwt|exp|iat|nbf|ttl|ends)(?![a-z])/i;
 
 interface Database {
   name: string;
@@ -87,6 +89,14 @@ function isShifted(one: string, other: string, spanMs: number): boolean {
   });
 }
 
+/** Whether a name on the way to a place of `state` is like that of a token's time. Its host does not count. */
+function isTokenTime(place: string, { cookies, origins }: StorageState): boolean {
+  const hosts = [...origins.map(({ origin }) => origin), ...cookies.map(({ domain }) => domain)];
+  const longestFirst = hosts.sort((one, other) => other.length - one.length);
+  const names = longestFirst.reduce((rest, host) => rest.replace(host, ''), place);
+  return TOKEN_TIME.test(names.replace(/(?<=[a-z])(?=[A-Z])/g, ' '));
+}
+
 /** Whether the context and the stored state each have a change that the other lacks, apart from the answer's. */
 export function divergence(replayed: Replayed): { isOursAhead: boolean; isTheirsAhead: boolean } {
   const [baseline, prior, before] = [leavesOf(replayed.baseline), leavesOf(replayed.prior), leavesOf(replayed.before)];
@@ -96,7 +106,8 @@ export function divergence(replayed: Replayed): { isOursAhead: boolean; isTheirs
     if (our === undefined || their === undefined) return false;
     if (our === before.get(place) || their === prior.get(place)) return false;
     const isOutdated = our.length >= MIN_VALUE_LENGTH && replayed.outdated.has(our);
-    return isOutdated || isShifted(our, their, Math.max(replayed.ageMs, 0) + CLOCK_SKEW_MS);
+    const spanMs = Math.max(replayed.ageMs, 0) + CLOCK_SKEW_MS;
+    return isOutdated || (isShifted(our, their, spanMs) && isTokenTime(place, replayed.ours));
   };
   const places = [...ours.keys(), ...theirs.keys()]
     .filter((it) => ours.get(it) !== theirs.get(it) && !isFromAnswer(it));

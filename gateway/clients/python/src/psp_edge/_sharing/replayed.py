@@ -18,6 +18,10 @@ _MAX_DEPTH = 24
 _TIME = re.compile(r"((?<!\d)[12]\d{9}(?:\d{3})?(?:\.\d+)?(?!\d)|\d{4}-\d\d-\d\dT[\d:.]+)Z?")
 """A Unix time in seconds or milliseconds, or a date. Pages note the end of a token beside it."""
 _CLOCK_SKEW = 60.0
+_TOKEN_TIME = re.compile(
+    r"(?i)expir|issued|refresh|token|valid.?(until|to)|(?<![a-z])(o?auth|jwt|exp|iat|nbf|ttl|ends)(?![a-z])"
+)
+"""Words in the names under which pages note when a token was issued or ends."""
 
 _Place = tuple[object, ...]
 
@@ -102,6 +106,15 @@ def _is_shifted(one: str, other: str, span: float) -> bool:
     )
 
 
+def _is_token_time(place: _Place, state: State) -> bool:
+    """Whether a name on the way to a place of `state` is like that of a token's time. Its host does not count."""
+    hosts = [it["origin"] for it in state["origins"]] + [it["domain"] for it in state["cookies"]]
+    names = str(place)
+    for host in sorted(hosts, key=len, reverse=True):
+        names = names.replace(host, "", 1)
+    return bool(_TOKEN_TIME.search(re.sub(r"(?<=[a-z])(?=[A-Z])", " ", names)))
+
+
 def divergence(replayed: Replayed) -> Divergence:
     """Whether the context and the stored state each have a change that the other lacks, apart from the answer's."""
     baseline, prior, before = map(_leaves_of, [replayed.baseline, replayed.prior, replayed.before])
@@ -112,7 +125,8 @@ def divergence(replayed: Replayed) -> Divergence:
         if our is None or their is None or our == before.get(place) or their == prior.get(place):
             return False
         is_outdated = len(our) >= _MIN_VALUE_LENGTH and our in replayed.outdated
-        return is_outdated or _is_shifted(our, their, max(replayed.age, 0) + _CLOCK_SKEW)
+        span = max(replayed.age, 0) + _CLOCK_SKEW
+        return is_outdated or (_is_shifted(our, their, span) and _is_token_time(place, replayed.ours))
 
     places = [it for it in ours | theirs if ours.get(it) != theirs.get(it) and not is_from_answer(it)]
     return Divergence(*(any(side.get(it) != baseline.get(it) for it in places) for side in (ours, theirs)))
