@@ -239,6 +239,24 @@ test("a refresh warns if its save replaces another agent's changes, and names th
   }
 });
 
+test('a refresh warns of replaced changes if their version is not kept or cannot be read', async (t) => {
+  const { fetch } = globalThis;
+  let missing;
+  t.mock.method(globalThis, 'fetch', async (url, init) => (init.method === 'GET' && missing?.test(url)
+    ? globalThis.Response.json({ code: 'not_found' }, { status: 404 })
+    : fetch(url, init)));
+  for (const [reads, warning] of [[/revisions/, /has replaced/], [/format=/, /may have replaced/]]) {
+    const [{ use }, warnings] = [await loggedIn(), []];
+    await use(async (page) => {
+      await use((other) => other.set({ cart: 'tea' }));
+      missing = reads;
+      await page.refresh();
+      missing = undefined;
+    }, { by: client((it) => warnings.push(it)) });
+    assert.match(warnings.join(), warning);
+  }
+});
+
 test('a refresh does not warn of the tokens, times and ciphertexts that it replaces, or of other sites', async () => {
   const [{ name, use }, warnings] = [await loggedIn(), []];
   const script = (page) => ({ store: (it) => page.set({ refresh: it.refresh, sealed: base64(randomUUID()) }) });

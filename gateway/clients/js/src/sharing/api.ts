@@ -146,10 +146,10 @@ export class SessionApi {
     }
   }
 
-  /** Loads an older version. It does not wait for a cluster that fails. */
-  async loadVersion(version: string): Promise<StorageState> {
+  /** Loads the state without its sites. It does not wait for a cluster that fails. */
+  async loadState(): Promise<StorageState> {
     const query = { format: 'playwright', version: this.connection.playwrightVersion() };
-    const answer = await this.#send({ method: 'GET', route: `/revisions/${version}`, query }, 0);
+    const answer = await this.#send({ method: 'GET', query }, 0);
     return { ...EMPTY_STATE, ...members(answer.text) };
   }
 

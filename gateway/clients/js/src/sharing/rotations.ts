@@ -50,14 +50,6 @@ interface Replay {
   isGuess: boolean;
 }
 
-/** A refresh's save over a version that the context has not loaded. */
-interface Overwrite {
-  site: string;
-  version: string;
-  baseline: StorageState;
-  saved: StorageState;
-}
-
 type Plan =
   | { kind: 'send' | 'restore' | 'done' }
   | Replay
@@ -74,7 +66,8 @@ export class Rotations {
   readonly #priors = new Map<string, StorageState>();
   /** The state of each site's group just before its pages got the last answer. */
   readonly #befores = new Map<string, StorageState>();
-  readonly #overwrites: Overwrite[] = [];
+  /** Warnings that come last, because the user may turn one into an error. */
+  readonly #overwrites: string[] = [];
   /** The values of the last answer that each site's pages have got. */
   readonly #answered = new Map<string, string[]>();
   /** The generation of each site's expired answer that was replayed for a token that is spent by a guess. */
@@ -104,7 +97,7 @@ export class Rotations {
       }
     }
     if (refresh.warning) this.#parts.api.warn(refresh.warning);
-    await this.#warnOfOverwrites();
+    this.#warnOfOverwrites();
   }
 
   /** Saves the answers that pages have stored late, as some do when they unload. */
@@ -117,28 +110,26 @@ export class Rotations {
       copy.generations.set(site, to);
       await this.#saveIfMissing(site, state);
     }
-    await this.#warnOfOverwrites();
+    this.#warnOfOverwrites();
   }
 
-  /** Call it after a refresh's save, and before the working copy takes that save as its base. */
-  #noteOverwrite(site: string, version: string, saved: StorageState): void {
-    const { copy } = this.#parts;
-    if (version === copy.base(site)) return;
-    this.#overwrites.push({ site, version, baseline: copy.part(copy.baseline, site), saved });
-  }
-
-  /** It reads the replaced versions only after the save and the release, so that it delays neither. */
-  async #warnOfOverwrites(): Promise<void> {
+  /** The warning, if any, for a refresh's save of `state`. Call it before the save: older versions may not be kept. */
+  async #overwritesBy(site: string, state: StorageState): Promise<string[]> {
     const { api, copy } = this.#parts;
-    for (const { site, version, baseline, saved } of this.#overwrites.splice(0)) {
-      // The version may not be kept. A failed read must not end the work.
-      const replaced = await api.loadVersion(version).catch(() => undefined);
-      if (!replaced) continue;
-      const states = { baseline, ours: copy.part(replaced, site), theirs: saved, before: this.#befores.get(site) };
-      if (!dropsChanges(states, this.#answered.get(site) ?? [])) continue;
-      api.warn(`The save of a refresh has replaced another agent's changes to ${site}. Version ${version} has them ` +
-        `(see \`history\`), but a \`rollback\` would restore its spent token, so repeat them. ${ADVICE.keepAll}`);
-    }
+    const { version } = copy.sites.body;
+    if (version === copy.base(site)) return [];
+    // A failed read must not prevent the save.
+    const stored = await api.loadState().catch(() => undefined);
+    const states = { baseline: copy.part(copy.baseline, site), theirs: state, before: this.#befores.get(site) };
+    const answered = this.#answered.get(site) ?? [];
+    if (stored && !dropsChanges({ ...states, ours: copy.part(stored, site) }, answered)) return [];
+    return [`The save of a refresh ${stored ? 'has' : 'may have'} replaced another agent's changes to ${site}. ` +
+      `Version ${version} has them if it is kept (see \`history\`), but a \`rollback\` would restore its spent ` +
+      `token, so repeat them. ${ADVICE.keepAll}`];
+  }
+
+  #warnOfOverwrites(): void {
+    for (const warning of this.#overwrites.splice(0)) this.#parts.api.warn(warning);
   }
 
   /** Finds a request's site, and stores pattern and group. Returns nothing if it spends no token of the session. */
@@ -267,8 +258,9 @@ export class Rotations {
     if (!state) return { kind: 'login', reason: REASONS.interrupted };
     // Without a stored answer, the other agents restore this state as a new login.
     const group = copy.groupOf(site);
+    const overwrites = await this.#overwritesBy(site, state);
     const { version } = await api.save(token, state, { sites: group, isNewLogin: true });
-    this.#noteOverwrite(site, copy.sites.body.version, state);
+    this.#overwrites.push(...overwrites);
     copy.rebase(group, state, version);
     const sites = await copy.inspect();
     for (const member of group) {
@@ -376,9 +368,10 @@ export class Rotations {
     const sites = copy.groupOf(site);
     // The higher generation wins over any base, and the present version cannot be too old.
     const save = { sites, base: copy.sites.body.version, generations: copy.claims(sites) };
+    const overwrites = await this.#overwritesBy(site, state);
     const { version, kept } = await api.save(token, state, save);
     if (kept.length > 0) return;
-    this.#noteOverwrite(site, save.base, state);
+    this.#overwrites.push(...overwrites);
     copy.rebase(sites, state, version);
   }
 

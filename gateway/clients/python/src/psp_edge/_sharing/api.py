@@ -142,10 +142,10 @@ class SessionApi:
         except ValueError:
             raise answer.unexpected() from None
 
-    async def load_version(self, version: str) -> State:
-        """Loads an older version. It does not wait for a cluster that fails."""
+    async def load_state(self) -> State:
+        """Loads the state without its sites. It does not wait for a cluster that fails."""
         request = load_request(self.name, format="playwright", url=None, version=None)
-        answer = await self.runtime.send(self.cluster, replace(request, id=self.id, route=f"/revisions/{version}"))
+        answer = await self.runtime.send(self.cluster, replace(request, id=self.id))
         try:
             return whole_state(json.loads(answer.body), answer)
         except ValueError:

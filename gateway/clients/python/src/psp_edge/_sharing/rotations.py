@@ -70,16 +70,6 @@ class _Unshown:
     to: int
 
 
-@dataclass(frozen=True, repr=False)
-class _Overwrite:
-    """A refresh's save over a version that the context has not loaded."""
-
-    site: str
-    version: str
-    baseline: State
-    saved: State
-
-
 _Plan = Literal["send", "restore", "done"] | _Replay | _Login
 
 
@@ -96,7 +86,8 @@ class Rotations:
         """The baseline of each site before a page first got its newest answer."""
         self._befores: dict[str, State] = {}
         """The state of each site's group just before its pages got the last answer."""
-        self._overwrites: list[_Overwrite] = []
+        self._overwrites: list[str] = []
+        """Warnings that come last, because the user may turn one into an error."""
         self._answered: dict[str, set[str]] = {}
         """The values of the last answer that each site's pages have got."""
         self._tried: dict[str, int] = {}
@@ -123,7 +114,7 @@ class Rotations:
                     raise
         if refresh.warning:
             self._api.warn(refresh.warning)
-        await self._warn_of_overwrites()
+        self._warn_of_overwrites()
 
     async def save_late(self) -> None:
         """Saves the answers that pages have stored late, as some do when they unload."""
@@ -135,36 +126,36 @@ class Rotations:
                 del self.unshown[site]
                 self._copy.generations[site] = unshown.to
                 await self._save_if_missing(site, state)
-        await self._warn_of_overwrites()
+        self._warn_of_overwrites()
 
-    def _note_overwrite(self, site: str, version: str, saved: State) -> None:
-        """Call it after a refresh's save, and before the working copy takes that save as its base."""
-        copy = self._copy
-        if version != copy.base(site):
-            self._overwrites.append(_Overwrite(site, version, copy.part(copy.baseline, site), saved))
+    async def _overwrites_by(self, site: str, state: State) -> list[str]:
+        """The warning, if any, for a refresh's save of `state`. Call it first: older versions may not be kept."""
+        copy, version = self._copy, self._copy.sites.version
+        if version == copy.base(site):
+            return []
+        try:
+            stored = await self._api.load_state()
+        except PSPError:
+            # A failed read must not prevent the save.
+            stored = None
+        if stored and not drops_changes(
+            baseline=copy.part(copy.baseline, site),
+            ours=copy.part(stored, site),
+            theirs=state,
+            answered=self._answered.get(site, set()),
+            before=self._befores.get(site),
+        ):
+            return []
+        warning = (
+            f"The save of a refresh {'has' if stored else 'may have'} replaced another agent's changes to {site}. "
+            f"Version {version} has them if it is kept (see `history`), but a `rollback` would restore its spent "
+            f"token, so repeat them. {Advice.KEEP_ALL}"
+        )
+        return [warning]
 
-    async def _warn_of_overwrites(self) -> None:
-        """It reads the replaced versions only after the save and the release, so that it delays neither."""
+    def _warn_of_overwrites(self) -> None:
         while self._overwrites:
-            overwrite = self._overwrites.pop(0)
-            site, version = overwrite.site, overwrite.version
-            try:
-                replaced = self._copy.part(await self._api.load_version(version), site)
-            except PSPError:
-                # The version may not be kept. A failed read must not end the work.
-                continue
-            if drops_changes(
-                baseline=overwrite.baseline,
-                ours=replaced,
-                theirs=overwrite.saved,
-                answered=self._answered.get(site, set()),
-                before=self._befores.get(site),
-            ):
-                self._api.warn(
-                    f"The save of a refresh has replaced another agent's changes to {site}. Version {version} has them "
-                    "(see `history`), but a `rollback` would restore its spent token, so repeat them. "
-                    f"{Advice.KEEP_ALL}"
-                )
+            self._api.warn(self._overwrites.pop(0))
 
     async def _identify(self, request: HeldRequest) -> _Refresh | None:
         """Finds a request's site, and stores pattern and group. Returns None if it spends no token of the session."""
@@ -299,8 +290,9 @@ class Rotations:
             return _Login(Reason.INTERRUPTED)
         # Without a stored answer, the other agents restore this state as a new login.
         group = copy.group_of(site)
+        overwrites = await self._overwrites_by(site, state)
         saved = await api.save(token, state, group, is_new_login=True)
-        self._note_overwrite(site, copy.sites.version, state)
+        self._overwrites += overwrites
         copy.rebase(group, state, saved.version)
         for member in (await copy.inspect()).members(site):
             copy.generations[member.site] = member.saved_generation
@@ -409,6 +401,7 @@ class Rotations:
 
     async def _save(self, token: str, site: str, state: State) -> None:
         copy, sites, base = self._copy, self._copy.group_of(site), self._copy.sites.version
+        overwrites = await self._overwrites_by(site, state)
         try:
             # The higher generation wins over any base, and the present version cannot be too old.
             saved = await self._api.save(token, state, sites, base=base, generations=copy.claims(sites))
@@ -418,7 +411,7 @@ class Rotations:
                 return
             raise
         if not saved.kept:
-            self._note_overwrite(site, base, state)
+            self._overwrites += overwrites
             copy.rebase(sites, state, saved.version)
 
     async def _await_login(self, site: str, reason: str) -> None:
