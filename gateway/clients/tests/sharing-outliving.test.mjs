@@ -77,6 +77,21 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
     assert.equal(site.counts.rotations, 1);
   });
 
+  test('an agent that is behind sends no token through a redirect that needs a preflight', async (t) => {
+    const [{ site, tab, expect }, other] = [await loggedIn(t), await loggedIn(t)];
+    const send = `fetch('${other.site.url}/redirect/307?${site.url}/api/moved',
+      { method: 'POST', headers: { 'X-App': '1' }, body: JSON.stringify({ token: tokens().refresh }) })
+      .then(async (response) => (localStorage.tokens = await response.text()))`;
+    await tab(async (page) => {
+      await tab((first) => first.evaluate('getTokens("/api/refresh")'));
+      for (const rotations of [1, 2]) {
+        await page.evaluate(send);
+        expect({ rotations, refused: 0 });
+      }
+    });
+    assert.ok(await tab((page) => page.evaluate('getTokens("/api/refresh")')));
+  });
+
   test('a redirect that needs a preflight reaches the site without padding', async (t) => {
     const [{ site, tab, expect }, other] = [await loggedIn(t), await loggedIn(t)];
     await tab(async (page) => {

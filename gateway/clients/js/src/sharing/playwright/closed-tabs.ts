@@ -48,7 +48,7 @@ export class ClosedTabs {
     this.#closed.then(() => session?.detach()).catch(ignore);
     session?.on('Fetch.requestPaused', ({ requestId, request, frameId }) => {
       const tab = this.#isRefresh(request.url) ? this.#tabs.get(frameId) : undefined;
-      // After a preflight, a redirect begins as a new request. Neither a hop nor a route has removed its padding.
+      // After a preflight, a redirect begins as a new request. If no hop has held it, it still has its padding.
       const headers = tab && LATE_PADDING.name in request.headers ? entriesOf(unpadded(request.headers)) : undefined;
       // The tab's `close` event may come later than this one.
       void bounded(tab?.send('Target.getTargetInfo') ?? Promise.resolve({})).then(

@@ -15,6 +15,10 @@ import { bounded, ignore } from './routes.js';
 
 /** A redirect from another origin needs the headers of CORS, too. */
 const RETRY_HEADER = /^(set-cookie|access-control-allow-.*)$/;
+/** After a preflight, a redirect looks like a new request, but has a known id. So the holder sees all of these. */
+const PREFLIGHTED = (['XHR', 'Fetch', 'Ping'] as const).map((resourceType) => ({ resourceType }));
+/** How many of a tab's last request ids are known. */
+const MAX_KNOWN_IDS = 10_000;
 
 interface Paused {
   requestId: string;
@@ -155,8 +159,11 @@ export class Redirects {
     const attaching = this.#sessions.get(page) ?? this.#attach(page);
     this.#sessions.set(page, attaching);
     const patterns = this.#patterns.map((pattern) => ({ urlPattern: wildcardOf(pattern) }));
-    const enable = (session: CDPSession) => session.send('Fetch.enable', { patterns });
-    const enabling = Promise.all([attaching, this.#watching]).then(([sessions]) => Promise.all(sessions.map(enable)));
+    const enable = ([holder, padder]: CDPSession[]) => Promise.all([
+      holder?.send('Fetch.enable', { patterns: [...patterns, ...PREFLIGHTED] }),
+      padder?.send('Fetch.enable', { patterns }),
+    ]);
+    const enabling = Promise.all([attaching, this.#watching]).then(([sessions]) => enable(sessions));
     await bounded(enabling).catch(ignore);
   }
 
@@ -173,8 +180,12 @@ export class Redirects {
     const session = await this.#context.newCDPSession(page);
     const { targetId } = (await session.send('Target.getTargetInfo')).targetInfo;
     this.#closedTabs.follow(session, targetId);
+    const known = new Set<string | undefined>();
     session.on('Fetch.requestPaused', (paused) => {
-      if (!paused.redirectedRequestId || !this.#isRefresh(paused.request.url)) {
+      const isRedirect = paused.redirectedRequestId !== undefined || known.has(paused.networkId);
+      if (paused.networkId) known.add(paused.networkId);
+      if (known.size > MAX_KNOWN_IDS) known.delete(known.values().next().value);
+      if (!isRedirect || !this.#isRefresh(paused.request.url)) {
         return void session.send('Fetch.continueRequest', { requestId: paused.requestId }).catch(ignore);
       }
       const hop = new Hop(page, session, paused);

@@ -68,7 +68,7 @@ class ClosedTabs:
     async def _decide(self, paused: dict[str, Any]) -> None:
         request, details = paused["request"], {"requestId": paused["requestId"]}
         tab = self._tabs.get(paused["frameId"]) if self._is_refresh(request["url"]) else None
-        # After a preflight, a redirect begins as a new request. Neither a hop nor a route has removed its padding.
+        # After a preflight, a redirect begins as a new request. If no hop has held it, it still has its padding.
         if tab and LATE_PADDING["name"] in request["headers"]:
             details["headers"] = entries_of(unpadded(request["headers"]))
         with suppress(Exception):

@@ -8,6 +8,7 @@ Chromium sends all waiting requests when its agent dies. So a second session pad
 
 import base64
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
@@ -27,6 +28,10 @@ from .guard import LATE_PADDING, PADDING_HEADER, entries_of, unpadded
 _EVENT_TIMEOUT = 30.0
 _RETRY_HEADERS = ("set-cookie", "access-control-allow-")
 """A redirect from another origin needs the headers of CORS, too."""
+_PREFLIGHTED = [{"resourceType": it} for it in ("XHR", "Fetch", "Ping")]
+"""After a preflight, a redirect looks like a new request, but has a known id. So the holder sees all of these."""
+_MAX_KNOWN_IDS = 10_000
+"""How many of a tab's last request ids are known."""
 
 
 class Hop:
@@ -144,11 +149,11 @@ class Redirects:
         if not self._patterns:
             return
         with suppress(Exception):
-            sessions = self._sessions.get(page) or await self._attach(page)
+            holder, padder = self._sessions.get(page) or await self._attach(page)
             await self.closed_tabs.watch(self._patterns)
             patterns = [{"urlPattern": wildcard_of(it)} for it in self._patterns]
-            for session in sessions:
-                await self._runtime.bounded(partial(session.send, "Fetch.enable", {"patterns": patterns}))
+            for session, seen in ((holder, patterns + _PREFLIGHTED), (padder, patterns)):
+                await self._runtime.bounded(partial(session.send, "Fetch.enable", {"patterns": seen}))
 
     def _is_refresh(self, url: str) -> bool:
         return any(matches(pattern, url) for pattern in self._patterns)
@@ -164,9 +169,13 @@ class Redirects:
         session = await self._runtime.bounded(partial(self._context.new_cdp_session, page))
         target = (await self._runtime.bounded(partial(session.send, "Target.getTargetInfo")))["targetInfo"]
         self.closed_tabs.follow(session, target["targetId"])
+        known: deque[str] = deque(maxlen=_MAX_KNOWN_IDS)
 
         async def decide(paused: dict[str, Any]) -> None:
-            if "redirectedRequestId" not in paused or not self._is_refresh(paused["request"]["url"]):
+            is_redirect = "redirectedRequestId" in paused or paused.get("networkId") in known
+            if "networkId" in paused:
+                known.append(paused["networkId"])
+            if not is_redirect or not self._is_refresh(paused["request"]["url"]):
                 return await self._continue(session, paused)
             hop = Hop(self._runtime, page, session, paused)
             self._hops.add(hop)
