@@ -426,6 +426,19 @@ describe('with a browser', { skip: !process.env.RARE && 'part of `make full`' },
     expect({ rotations: 2 });
   });
 
+  for (const mode of ['localStorage', 'cookies']) {
+    test(`\`refresh\` in exclusive work waits for a passed redirect, with the token in ${mode}`, async (t) => {
+      const { site, name, psp, plain, tab, expect } = await loggedIn(t, mode);
+      await tab(async (page) => {
+        site.hold();
+        await page.evaluate('void getTokens("/api/moved")');
+        await until('the refresh has arrived', () => site.counts.held.length);
+        await Promise.all([psp.refresh(name, plain.renew), sleep(2_000).then(site.release)]);
+      }, { refresh: '**/api/refresh', exclusive: true });
+      expect({ rotations: 2 });
+    });
+  }
+
   test('routeFromHAR replays a navigation that redirects', async (t) => {
     const { site, tab } = await loggedIn(t);
     const [path, url] = [join(cluster.folder, 'redirect.har'), `${site.url}/redirect/302?/echo`];

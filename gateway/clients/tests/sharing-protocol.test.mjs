@@ -12,7 +12,9 @@ import { unshared } from '../js/dist/sharing/playwright/exchanges.js';
 import { SessionApi } from '../js/dist/sharing/api.js';
 import { Step } from '../js/dist/sharing/tokens.js';
 import { SITE, ScriptedDriver, storage } from './sharing/scripted.mjs';
-import { EXPIRED, FIRST, base64, client, loggedIn, psp, refresh, scripted } from './sharing/scripted-logins.mjs';
+import {
+  EXPIRED, FIRST, base64, browserOf, client, loggedIn, psp, refresh, scripted,
+} from './sharing/scripted-logins.mjs';
 
 const fail = () => Promise.reject(new Error('mine'));
 
@@ -289,7 +291,8 @@ for (const exclusive of [false, true]) {
     const lock = { waitSeconds: 0 };
     // A test runs outside the asynchronous context of its fixture.
     const body = AsyncResource.bind((page) => psp.lock(name, lock, () => page.refresh().then(() => page.events)));
-    assert.deepEqual(await use(body, { by: client(), browser: new Lent(), exclusive, lock }), ['answer']);
+    const browser = new Lent(browserOf('chromium'));
+    assert.deepEqual(await use(body, { by: client(), browser, exclusive, lock }), ['answer']);
   });
 }
 
@@ -449,4 +452,29 @@ test('a hidden token that cannot be recognized warns', async () => {
   const script = (page) => ({ field: 'ticket', token: () => FIRST, store: () => page.set({ log: randomUUID() }) });
   await use(refresh, { script, by: client((it) => warnings.push(it)) });
   assert.match(warnings.join(), /encrypt.*`exclusive`/);
+});
+
+test('only Chromium shares a refresh, whether its pattern is given, stored or late', async () => {
+  const { site, use } = await loggedIn();
+  const [browser, refusal] = [browserOf('firefox'), /firefox.*Chromium.*`exclusive`/];
+  const script = () => ({ open: assert.fail });
+  await assert.rejects(use(assert.fail, { browser, script }), refusal);
+  await assert.rejects(use(async (page) => {
+    await use(() => {});
+    await page.agent.learn('POST', [SITE]);
+    await page.refresh();
+  }, { browser, refresh: undefined }), refusal);
+  await assert.rejects(use(assert.fail, { browser, script, refresh: undefined }), refusal);
+  await use(refresh, { browser, exclusive: true });
+  assert.deepEqual(site.seen, [FIRST]);
+});
+
+test('`refresh` in exclusive work is refused if a passed redirect has lost its answer', async () => {
+  const { name, use, health } = await loggedIn();
+  const content = { url: `https://${SITE}/refresh`, method: 'POST', headers: {}, body: `refresh=${FIRST}` };
+  await assert.rejects(use(async (page) => {
+    await page.agent.contain({ content, pageHost: SITE, outcome: async () => 'unknown' });
+    await psp.refresh(name, (state) => state);
+  }, { exclusive: true }), { code: 'refresh_interrupted' });
+  assert.equal(await health(), 'needs_login');
 });

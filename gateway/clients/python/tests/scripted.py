@@ -67,6 +67,7 @@ class Page:
     """It stands for the browser, its driver and its context."""
 
     new_context: Any = None
+    browser_type = "chromium"
 
     def __init__(self, site: Site) -> None:
         self.site, self.context, self.is_paused = site, self, False

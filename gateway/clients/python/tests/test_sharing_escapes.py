@@ -6,6 +6,7 @@ import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from threading import Timer
 from typing import Any
 from unittest.mock import AsyncMock, patch
 
@@ -177,6 +178,17 @@ class TestSynchronous:
         with PSP().use(shop.name, browser, refresh="**/redirect/307") as context:
             assert shop.open(context).evaluate(send, [url, body]) == ["POST", body, None]
 
+    def test_a_redirect_that_needs_a_preflight_sends_no_spent_token(self, browser: Browser, shop: Shop) -> None:
+        send = """(url) => fetch(url,
+            { method: 'POST', headers: { 'X-App': '1' }, body: JSON.stringify({ token: tokens().refresh }) })
+            .then(async (response) => (localStorage.tokens = await response.text()))"""
+        with PSP().use(shop.name, browser, refresh=REFRESH) as behind:
+            page = shop.open(behind)
+            with PSP().use(shop.name, browser) as first:
+                shop.open(first).evaluate('getTokens("/api/refresh")')
+            page.evaluate(send, f"{shop.url.replace('127.0.0.1', 'localhost')}/redirect/307?{shop.url}/api/moved")
+        shop.expect(rotations=1, refused=0)
+
     def test_a_redirect_that_needs_a_preflight_has_no_padding(self, browser: Browser, shop: Shop) -> None:
         with PSP().use(shop.name, browser, refresh=REFRESH, exclusive=True) as context:
             page = shop.open(context)
@@ -202,6 +214,17 @@ class TestSynchronous:
         with browser.new_page() as plain:
             plain.goto(f"{shop.url}/echo")
             until(lambda: plain.evaluate("true") and shop.control("counts")["icons"] == 2)
+
+    def test_refresh_in_exclusive_work_waits_for_a_passed_redirect(self, browser: Browser, shop: Shop) -> None:
+        psp = PSP()
+        with psp.use(shop.name, browser, refresh=REFRESH, exclusive=True) as context:
+            page = shop.open(context)
+            shop.control("hold")
+            page.evaluate(f"void {REDIRECTED}")
+            until(lambda: page.evaluate("true") and shop.control("counts")["held"])
+            Timer(2, shop.control, ["release"]).start()
+            psp.refresh(shop.name, shop.renew)
+        shop.expect(rotations=2)
 
     def test_a_redirect_between_refresh_and_its_restore_sends_no_token(self, browser: Browser, shop: Shop) -> None:
         psp, restore = PSP(), PlaywrightDriver.restore

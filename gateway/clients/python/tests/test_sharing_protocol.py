@@ -895,3 +895,45 @@ async def test_the_errors_after_a_deletion_name_the_way_back(login: Login) -> No
         await login.psp.undelete(login.name)
     with pytest.raises(PSPError, match=f"takes a name.*pspd session undelete {deleted}"):
         await login.psp.undelete(deleted)
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+@awaited
+async def test_a_refresh_warns_if_the_replaced_version_is_not_kept(login: Login, is_readable: bool) -> None:
+    send = AsyncRuntime.send
+
+    async def refuse(runtime: AsyncRuntime, nodes: Any, request: Any) -> Any:
+        if request.method == "GET" and not request.path and ("revisions" in request.route or not is_readable):
+            raise PSPError("missing", code="not_found")
+        return await send(runtime, nodes, request)
+
+    with pytest.warns(PSPWarning, match="has replaced" if is_readable else "may have replaced"):
+        async with login.use() as page:
+            async with login.use() as other:
+                other.set(cart="tea")
+            with patch.object(AsyncRuntime, "send", refuse):
+                await page.refresh()
+
+
+@awaited
+async def test_only_chromium_shares_a_refresh_by_a_given_stored_or_late_pattern(login: Login) -> None:
+    firefox, refusal = {"browser_type": "firefox"}, "firefox.*Chromium.*`exclusive`"
+    with pytest.raises(PSPError, match=refusal):
+        await login.refresh({**firefox, "open": fail})
+    with pytest.raises(PSPError, match=refusal):
+        async with login.use(firefox, refresh=None) as page, login.use():
+            await page.agent.learn("POST", [SITE])
+            await page.refresh()
+    with pytest.raises(PSPError, match=refusal):
+        await login.refresh({**firefox, "open": fail}, refresh=None)
+    await login.refresh(firefox, exclusive=True)
+    assert login.site.seen == [FIRST]
+
+
+@awaited
+async def test_refresh_in_exclusive_work_is_refused_if_a_passed_redirect_has_lost_its_answer(login: Login) -> None:
+    with pytest.raises(PSPError, match="may be spent"):
+        async with login.use(exclusive=True) as page:
+            await page.agent.contain(redirected("same", "same", f"refresh={FIRST}", fail))
+            await login.psp.refresh(login.name, lambda state: state, site=SITE)
+    assert login.status()["health"] == "needs_login"

@@ -17,6 +17,7 @@ export const FIRST = randomUUID();
 export const EXPIRED = `eyJhbGc.${Buffer.from('{"exp": 60}').toString('base64url')}.signature`;
 /** The scripted driver does the work of `check` and `login`. */
 export const scripted = () => true;
+export const browserOf = (type) => ({ newContext: assert.fail, browserType: () => ({ name: () => type }) });
 export const base64 = (text) => Buffer.from(text).toString('base64');
 
 // Each driver of this process passes its calls to the page of the `use` that has begun last.
@@ -31,7 +32,7 @@ Object.defineProperty(PlaywrightDriver.prototype, 'context', { get() { return th
 export async function loggedIn(state = storage({ refresh: FIRST })) {
   const [name, site] = [randomUUID(), new ScriptedSite()];
   await psp.save(name, state);
-  const use = (work, { script, by = psp, browser = { newContext: assert.fail }, ...options } = {}) => {
+  const use = (work, { script, by = psp, browser = browserOf('chromium'), ...options } = {}) => {
     newest = new ScriptedDriver(site);
     Object.assign(newest, script?.(newest));
     return by.use(name, browser, { sites: [SITE], refresh: '**/refresh', ...options }, work);

@@ -1,6 +1,6 @@
 // One `use` from its start to its end: it gets a login that works, serves refreshes during the work, and saves.
 
-import { NotLoggedInError, PSPError } from '../errors.js';
+import { NotLoggedInError, PSPError, invalid } from '../errors.js';
 import type { StorageState } from '../types.js';
 import type { Snapshot } from './api.js';
 import type { Capture, Generations, HeldRequest, Interceptor, UnsharedRequest } from './driver.js';
@@ -8,6 +8,7 @@ import { GoodVersions } from './good-versions.js';
 import { LatePatterns } from './late-patterns.js';
 import { Logins, type Parts } from './logins.js';
 import { Parking } from './parking.js';
+import { PassedRequests } from './passed.js';
 import { Queue } from './queue.js';
 import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Rotations } from './rotations.js';
@@ -33,6 +34,7 @@ export class Agent implements Interceptor {
   readonly #rotations: Rotations;
   readonly #good: GoodVersions;
   readonly #late: LatePatterns;
+  readonly #passed: PassedRequests;
   /** Refreshes, restores and the last save of a context never overlap. */
   readonly #queue = new Queue();
   readonly #parking = new Parking();
@@ -47,6 +49,7 @@ export class Agent implements Interceptor {
     this.#logins = new Logins(parts);
     this.#good = new GoodVersions(parts, this.#logins);
     this.#late = new LatePatterns(parts);
+    this.#passed = new PassedRequests(parts);
     this.#rotations = new Rotations(parts, this.#logins);
     if (parts.settings.isExclusive) {
       parts.lock.onSave = (captured) => this.#followSave(captured);
@@ -101,11 +104,15 @@ export class Agent implements Interceptor {
   async handle(request: HeldRequest): Promise<void> {
     if (this.#queue.length >= MAX_HELD_REQUESTS) return request.abort();
     // An exclusive agent is alone, and saves before the next one loads.
-    if (this.isExclusive && 'redirect' in request && !this.#parking.isActive) return request.pass();
+    if (this.isExclusive && 'redirect' in request && !this.#parking.isActive) {
+      this.#passed.expect();
+      return request.pass();
+    }
     await this.#parking.enter(request);
     await this.#serve(async () => {
       // The request stays unanswered: an error could make the page log out, also at the site.
       if (this.#isSealed) return;
+      this.#requireGuards();
       await this.#rotations.handle(request);
       if (this.#isWorking) await this.#note();
     });
@@ -123,7 +130,8 @@ export class Agent implements Interceptor {
 
   async contain(request: UnsharedRequest): Promise<void> {
     // An exclusive agent is alone, and saves before the next one loads.
-    if (this.#parts.settings.isExclusive || this.#queue.length >= MAX_HELD_REQUESTS) return;
+    if (this.isExclusive) return this.#passed.add(request);
+    if (this.#queue.length >= MAX_HELD_REQUESTS) return;
     const generations = this.generations();
     await this.#serve(() => containUnshared(this.#parts, request, generations));
   }
@@ -140,6 +148,15 @@ export class Agent implements Interceptor {
         await this.#parts.driver.close();
       }
     });
+  }
+
+  /** Without CDP, a redirect or the browser of a dead agent could send a spent token. */
+  #requireGuards(): void {
+    const { api, driver } = this.#parts;
+    const [pattern] = this.patterns();
+    if (this.isExclusive || pattern === undefined || driver.browserType === 'chromium') return;
+    throw invalid(`Session "${api.name}" cannot share the refresh "${pattern}" in ${driver.browserType}: ` +
+      'that browser could send a spent token. Use Chromium, or pass `exclusive`.');
   }
 
   /** Leaves the context logged in, or returns why an agent without `login` is not. */
@@ -161,6 +178,7 @@ export class Agent implements Interceptor {
     const { api, copy, driver, settings } = this.#parts;
     api.id = undefined;
     const snapshot = await this.#logins.load();
+    this.#requireGuards();
     const reason = this.#logins.problemOf(snapshot);
     if (reason === REASONS.missing && settings.mayStartEmpty) {
       api.warn('No login is stored, so the work begins logged out. Pass `login` or `check` to prevent that.');
@@ -262,6 +280,7 @@ export class Agent implements Interceptor {
     const { copy, driver } = this.#parts;
     let renewal: Promise<StorageState> | undefined;
     const lend = async () => {
+      await this.#passed.settle(site);
       await this.#rotations.saveLate();
       await this.#adopt(await this.#saveUnlessLost());
       const isHome = site !== undefined && copy.groupOf(site).some((it) => it === this.#logins.home);
@@ -276,6 +295,8 @@ export class Agent implements Interceptor {
       for (const restored of sites) this.#rotations.unshown.delete(restored);
     };
     await this.#serve(async () => {
+      // Parking could unload a tab that awaits its answer. `lend` waits for requests that pass meanwhile.
+      await this.#passed.settle(site);
       // From the save to the restore, a redirect that passed would send the same token as the callback.
       await this.#parking.run(lend);
       await this.#note();

@@ -93,6 +93,8 @@ export interface NewLogin {
 /** One context, and the user's callbacks. `guess` is a page for them, if the user has named none. */
 export interface Driver {
   readonly context: unknown;
+  /** Playwright's name of the browser's engine, such as `chromium`. */
+  readonly browserType: string;
   /** Makes the context. */
   open(state: StorageState, interceptor: Interceptor): Promise<void>;
   read(): Promise<StorageState>;

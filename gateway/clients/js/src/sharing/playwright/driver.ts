@@ -57,6 +57,10 @@ export class PlaywrightDriver implements Driver {
     return this.#open.context;
   }
 
+  get browserType(): string {
+    return (this.#browser instanceof Lent ? this.#browser.browser : this.#browser).browserType().name();
+  }
+
   get #open(): Opened {
     if (!this.#opened) throw new Error('The context is used before it is open.');
     return this.#opened;

@@ -13,6 +13,7 @@ from .good_versions import GoodVersions
 from .late_patterns import LatePatterns
 from .logins import Logins, Parts
 from .parking import Parking
+from .passed import PassedRequests
 from .queue import Queue
 from .reasons import Advice, Reason, not_logged_in
 from .rotations import Rotations
@@ -45,6 +46,7 @@ class Agent:
         self._logins = Logins(parts)
         self._good = GoodVersions(parts, self._logins)
         self._late = LatePatterns(parts)
+        self._passed = PassedRequests(parts)
         self._rotations = Rotations(parts, self._logins)
         self._queue = Queue(parts.api.runtime)
         """Refreshes, restores and the last save of a context never overlap."""
@@ -95,12 +97,14 @@ class Agent:
             return await request.abort()
         # An exclusive agent is alone, and saves before the next one loads.
         if self.is_exclusive and request.redirect and not self._parking.is_active:
+            self._passed.expect()
             return await request.pass_on()
 
         async def decide() -> None:
             # The request stays unanswered: an error could make the page log out, also at the site.
             if self._is_sealed:
                 return
+            self._require_guards()
             await self._rotations.handle(request)
             if self._is_working:
                 await self._note()
@@ -120,7 +124,9 @@ class Agent:
 
     async def contain(self, request: UnsharedRequest) -> None:
         # An exclusive agent is alone, and saves before the next one loads.
-        if not self._settings.is_exclusive and self._queue.length < _MAX_HELD_REQUESTS:
+        if self.is_exclusive:
+            self._passed.add(request)
+        elif self._queue.length < _MAX_HELD_REQUESTS:
             generations = self.generations()
             await self._serve(lambda: contain_unshared(self._parts, request, generations))
 
@@ -136,6 +142,14 @@ class Agent:
             except Exception as error:
                 self._failure = error
                 await self._driver.close()
+
+    def _require_guards(self) -> None:
+        """Without CDP, a redirect or the browser of a dead agent could send a spent token."""
+        if not self.is_exclusive and (patterns := self.patterns()) and self._driver.browser_type != "chromium":
+            raise PSPError(
+                f'Session "{self._api.name}" cannot share the refresh "{patterns[0]}" in {self._driver.browser_type}: '
+                "that browser could send a spent token. Use Chromium, or pass `exclusive`."
+            )
 
     async def _open(self) -> _Failed | None:
         """Leaves the context logged in, or returns why an agent without `login` is not."""
@@ -159,6 +173,7 @@ class Agent:
         api, copy, driver = self._api, self._copy, self._driver
         api.id = None
         snapshot = await self._logins.load()
+        self._require_guards()
         reason = self._logins.problem_of(snapshot)
         if reason == Reason.MISSING and self._settings.may_start_empty:
             api.warn("No login is stored, so the work begins logged out. Pass `login` or `check` to prevent that.")
@@ -248,6 +263,7 @@ class Agent:
         outcomes: list[State | BaseException] = []
 
         async def lend() -> None:
+            await self._passed.settle(site)
             await self._rotations.save_late()
             await self._adopt(await self._save_unless_lost())
             # `refresh` makes its own note, which stays if it fails.
@@ -265,6 +281,8 @@ class Agent:
                 self._rotations.unshown.pop(restored, None)
 
         async def park_and_lend() -> None:
+            # Parking could unload a tab that awaits its answer. `lend` waits for requests that pass meanwhile.
+            await self._passed.settle(site)
             # From the save to the restore, a redirect that passed would send the same token as the callback.
             async with self._parking.run():
                 await lend()

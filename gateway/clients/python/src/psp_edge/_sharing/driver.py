@@ -129,6 +129,10 @@ class Driver(Protocol):
 
     context: Any
 
+    @property
+    def browser_type(self) -> str:
+        """Playwright's name of the browser's engine, such as `chromium`."""
+
     async def open(self, state: State, interceptor: Interceptor) -> None:
         """Makes the context."""
 

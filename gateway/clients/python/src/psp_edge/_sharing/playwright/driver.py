@@ -57,6 +57,10 @@ class PlaywrightDriver:
         self._callbacks = Callbacks(runtime, options, timeout)
         self._icons = Icons(runtime, browser.browser if isinstance(browser, Lent) else browser, timeout)
 
+    @property
+    def browser_type(self) -> str:
+        return str((self._browser.browser if isinstance(self._browser, Lent) else self._browser).browser_type.name)
+
     async def open(self, state: State, interceptor: Interceptor) -> None:
         await self._block_icons(interceptor.patterns())
         lent = self._browser.context if isinstance(self._browser, Lent) else None
