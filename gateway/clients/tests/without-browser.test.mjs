@@ -8,6 +8,8 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { PSP, SessionNotFoundError, VersionMismatchError } from '../js/dist/index.js';
+import { SessionApi } from '../js/dist/sharing/api.js';
+import { Transport } from '../js/dist/transport.js';
 import { Agent } from '../js/node_modules/undici/index.js';
 import { startCluster } from './support/cluster.mjs';
 import { startCookieSite } from './support/cookie-site.mjs';
@@ -128,6 +130,53 @@ test('a jar makes a first login, and loses no cookie that arrives during a save'
   await jar.save();
   assert.equal(await valueOf('first', 'sid'), String(count));
 });
+
+test('a jar sends the stored user agent, unless the request has one', async () => {
+  await psp.save('agent', { ...site.state, browserContext: site.document.browserContext });
+  const { fetch } = await psp.cookieJar('agent');
+  const seen = async (headers) =>
+    (await fetch('http://shop.test/?to=/', { headers, dispatcher })).headers.get('seen-agent');
+  assert.deepEqual([await seen(), await seen({ 'User-Agent': 'Own/1' })], ['Stored/1', 'Own/1']);
+});
+
+test('a jar spends a shared token only under the lock that it was opened in', async () => {
+  await psp.save('token', login('1'));
+  const api = new SessionApi({ transport: new Transport({}) }, 'token');
+  const { generation } = (await api.configure('shop.test', { refresh: ['**/renew'] })).status('shop.test');
+  const [early, url] = [await psp.cookieJar('token'), 'http://shop.test/renew?set=sid=2'];
+  await assert.rejects(visit(early, 'http://shop.test/?to=/renew'), /inside `lock`/);
+  await assert.rejects(visit(early, url, { credentials: 'omit' }), /inside `lock`/);
+  await assert.rejects(psp.lock('token', () => visit(early, url)), /inside `lock`/);
+  const renew = () => psp.lock('token', async () => {
+    const jar = await psp.cookieJar('token');
+    await visit(jar, url);
+    await jar.save();
+  });
+  await renew();
+  assert.ok((await api.inspect()).status('shop.test').generation > generation, 'browsers learn of the new token');
+  await assert.rejects(psp.refresh('token', () => assert.fail('no answer')), /no answer/);
+  await assert.rejects(renew(), /may be spent/);
+});
+
+test('a save gives an expired name its new expiry', async () => {
+  const expires = new Date(Date.now() + 86_400_000);
+  for (const createOnly of [false, true]) {
+    await psp.save('ended', { cookies: login('1'), timestamps: { expires: '2020-01-01T00:00:00Z' } });
+    await psp.save('ended', login('2'), { tags: ['ended'], expires, createOnly });
+    assert.deepEqual((await psp.list({ tag: 'ended' })).map((it) => it.expires), [expires.toISOString()]);
+    assert.equal(await valueOf('ended', 'sid'), '2');
+  }
+});
+
+for (const [index, text] of ['{"name": "app", "scripts": {}}', '# Netscape HTTP Cookie File\n\n'].entries()) {
+  test(`a file without a login removes none: ${text.trim()}`, async () => {
+    const path = join(cluster.folder, `wrong-${index}.txt`);
+    await Promise.all([psp.save('right', login('1')), writeFile(path, text)]);
+    const refusal = await psp.save('right', path).catch((error) => error);
+    assert.equal(await valueOf('right', 'sid'), '1');
+    assert.ok(refusal instanceof Error);
+  });
+}
 
 test('a watch tells of an expiry and a renewal, and ends with its signal', { timeout: 120_000 }, async () => {
   const { etag } = await psp.save('brief', login('1'), { expires: new Date(Date.now() + 1000) });

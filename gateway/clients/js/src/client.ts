@@ -183,7 +183,8 @@ export class PSP {
     checkOptionsOf('cookieJar', options, more);
     if (!options.create) await this.status(name);
     const { openJar } = await import('./jar/index.js');
-    return openJar(new SessionApi(this.#connection, name), (work) => this.lock(name, ({ token }) => work(token)));
+    const api = new SessionApi(this.#connection, name);
+    return openJar(api, (work) => this.lock(name, ({ token }) => work(token)), () => this.#sharing.tokenFor(name));
   }
 
   /** Deletes a login. Throws `SessionNotFoundError` if there is none. */

@@ -1,6 +1,7 @@
 // Reads the source of a save if it is the path of a file.
 
 import { readFile, stat } from 'node:fs/promises';
+import { lacksLogin, textOf } from './cli/files/content.js';
 import { invalid, members } from './errors.js';
 import { isDetectable } from './sources.js';
 import type { Format } from './types.js';
@@ -42,5 +43,6 @@ export async function fileIn(source: unknown, url?: string): Promise<{ body: Buf
   const body = await readFile(path).catch(failed);
   const content = body.toString().trim();
   if (/^[\s[\]{}]*$/.test(content)) refuse('it is empty');
+  if (lacksLogin(textOf(body))) refuse('it has no cookies and no storage');
   return { body, format: isState(content) ? 'playwright' : undefined };
 }

@@ -185,6 +185,39 @@ def test_a_jar_replaces_no_newer_login_and_goes_on_with_it(name: str, site: Any,
     assert (jar.save().kept, values_of(name)["sid"]) == ([], "next")
 
 
+def test_a_jar_sends_the_stored_user_agent_unless_one_is_set(name: str, site: Any, http: Any) -> None:
+    PSP().save(name, site["state"] | {"browserContext": site["document"]["browserContext"]})
+    PSP().cookie_jar(name, http)
+    assert http.get("http://shop.test/?to=/").headers["Seen-Agent"] == "Stored/1"
+    assert http.get("http://shop.test/", headers={"User-Agent": "Own/1"}).headers["Seen-Agent"] == "Own/1"
+
+
+def test_a_jar_spends_a_shared_token_only_under_its_lock(name: str, http: Any) -> None:
+    (psp := PSP()).save(name, login("1"))
+    sites = f"{os.environ['PSP_ENDPOINT']}/api/v2/sessions/@{name}/sites"
+    key = {"Authorization": f"Bearer {os.environ['PSP_API_KEY']}"}
+    before = httpx.patch(sites, headers=key, json={"site": "shop.test", "refresh": ["**/renew"]}, trust_env=False)
+    with psp.lock(name):
+        jar = psp.cookie_jar(name, http)
+        http.get("http://shop.test/renew?set=sid=2")
+        jar.save()
+    with pytest.raises(PSPError, match="inside `lock`"):
+        http.get("http://shop.test/?to=/renew")
+    with psp.lock(name), pytest.raises(PSPError, match="inside `lock`"):
+        http.get("http://shop.test/renew")
+    after = httpx.get(sites, headers=key, trust_env=False)
+    assert after.json()["sites"]["shop.test"]["generation"] > before.json()["sites"]["shop.test"]["generation"]
+
+
+@pytest.mark.parametrize("text", ['{"name": "app", "scripts": {}}', "# Netscape HTTP Cookie File\n\n"])
+def test_a_file_without_a_login_removes_none(name: str, tmp_path: Path, text: str) -> None:
+    PSP().save(name, login("1"))
+    (path := tmp_path / "wrong").write_text(text)
+    with pytest.raises(PSPError):
+        PSP().save(name, path)
+    assert values_of(name) == {"sid": "1"}
+
+
 def test_an_async_jar_makes_a_login_and_loses_no_cookie_during_a_save(name: str, site: Any) -> None:
     async def work() -> int:
         async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{site['port']}", trust_env=False) as http:

@@ -22,6 +22,12 @@ const state = {
   }],
   browserContext: { locale: 'de-DE' },
 };
+/** A login as a PSP client stores it. */
+const document = {
+  cookies: [cookie('sid', 'shop.test')],
+  origins: [{ origin: 'https://shop.test', localStorage: {}, sessionStorage: { step: 'of-the-tab' } }],
+  browserContext: { userAgent: 'Stored/1' },
+};
 const via = (url, to, ...set) => `${url}?to=${to}${set.map((it) => `&set=${encodeURIComponent(it)}`).join('')}`;
 /** Requests of one jar with `state`, in order, and the cookies that the last step of each must have. */
 const visits = [
@@ -48,9 +54,10 @@ export async function startCookieSite() {
     const { method, headers: { cookie: sent = '', authorization } } = request;
     const body = await text(request);
     response.setHeader('Set-Cookie', query.getAll('set'));
+    response.setHeader('Seen-Agent', request.headers['user-agent'] ?? '');
     if (query.has('to')) response.writeHead(Number(query.get('status') ?? 302), { Location: query.get('to') });
     response.end(JSON.stringify({ cookie: Buffer.from(sent, 'latin1').toString(), method, body, authorization }));
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  return { port: server.address().port, state, visits, stop: () => server.close().closeAllConnections() };
+  return { port: server.address().port, state, document, visits, stop: () => server.close().closeAllConnections() };
 }

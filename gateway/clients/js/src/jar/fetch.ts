@@ -22,19 +22,31 @@ function withCookies(headers: Headers, cookies: Cookies, url: URL): Headers {
 
 const decoded = (header: string) => Buffer.from(header, 'latin1').toString();
 
-export async function fetchWith(cookies: Cookies, ...[input, init]: Parameters<typeof fetch>): Promise<Response> {
+interface Login {
+  cookies: Cookies;
+  userAgent?: unknown;
+  /** Throws if a request to this address must not be sent. */
+  check: (url: URL) => void;
+}
+
+export async function fetchWith(login: Login, ...[input, init]: Parameters<typeof fetch>): Promise<Response> {
   const request = new Request(input, init);
-  if (request.credentials === 'omit') return fetch(request);
+  const { cookies, userAgent, check } = login;
   const { headers, redirect } = request;
+  const hasCookies = request.credentials !== 'omit';
+  if (typeof userAgent === 'string' && /^[ -~]+$/.test(userAgent) && !headers.has('user-agent')) {
+    headers.set('user-agent', userAgent);
+  }
   const signal = init?.signal ?? (input instanceof Request ? input.signal : undefined);
   const isStream = Symbol.asyncIterator in Object(init?.body);
   let body = request.body && !isStream ? await request.blob() : request.body;
   let { method } = request;
   let url = new URL(request.url);
   for (let count = 0; count <= MAX_REDIRECTS; count++) {
-    const sent = withCookies(headers, cookies, url);
+    check(url);
+    const sent = hasCookies ? withCookies(headers, cookies, url) : headers;
     const response = await fetch(url, { ...init, method, body, signal, headers: sent, redirect: 'manual' });
-    for (const header of response.headers.getSetCookie()) receive(cookies, url, decoded(header));
+    if (hasCookies) for (const header of response.headers.getSetCookie()) receive(cookies, url, decoded(header));
     const { status } = response;
     const location = response.headers.get('location');
     if (!REDIRECTS.includes(status) || location === null || redirect === 'manual') {

@@ -8,6 +8,7 @@ import { hostOf, siteOf } from '../sharing/states.js';
 import type { Cookie, CookieJar, JarSaved, StorageState } from '../types.js';
 import { type Cookies, cookiesFor, isFirstParty, keyOf } from './cookies.js';
 import { fetchWith } from './fetch.js';
+import { checkRefresh, isBehind } from './refreshes.js';
 
 type Locked = (work: (token: string) => Promise<JarSaved>) => Promise<JarSaved>;
 
@@ -20,7 +21,9 @@ function differences(before: Cookies, after: Cookies): [string, Cookie][] {
   return [...new Map([...before, ...after])].filter(([key]) => !isDeepStrictEqual(before.get(key), after.get(key)));
 }
 
-export async function openJar(api: SessionApi, locked: Locked): Promise<CookieJar> {
+export async function openJar(api: SessionApi, locked: Locked, heldToken: () => unknown): Promise<CookieJar> {
+  const openedUnder = heldToken();
+  const isAlone = () => openedUnder !== undefined && openedUnder === heldToken();
   let base = await api.load();
   const cookies = cookiesIn(base.state);
 
@@ -34,7 +37,11 @@ export async function openJar(api: SessionApi, locked: Locked): Promise<CookieJa
     const sites = known.withGroups(hosts.map((host) => siteOf(host, known.names)));
     const unused = base.state.cookies.filter((cookie) => before.get(keyOf(cookie)) !== cookie);
     const state = { cookies: [...unused, ...sent.values()], origins: base.state.origins };
-    const { kept } = await api.save(token, state, { sites, base: base.version, keepsOnConflict: true });
+    // Any change under the lock may be a rotation. Only a save without a base tells running browsers of that.
+    const replaces = token === openedUnder && !sites.some((site) => isBehind(known, site)) &&
+      (known.body.version === base.version || isDeepStrictEqual((await api.load()).state, base.state));
+    const merge = replaces ? {} : { base: base.version, keepsOnConflict: true };
+    const { kept } = await api.save(token, state, { sites, ...merge });
     base = await api.load();
 
     // The jar goes on with the stored login. Answers that came during the save count where that is the jar's own.
@@ -53,7 +60,11 @@ export async function openJar(api: SessionApi, locked: Locked): Promise<CookieJa
   }
 
   return {
-    fetch: (input, init) => fetchWith(cookies, input, init),
+    fetch(input, init) {
+      const { browserContext } = base.state as { browserContext?: { userAgent?: unknown } };
+      const check = (url: URL) => { checkRefresh(api.name, base.sites, url, isAlone()); };
+      return fetchWith({ cookies, userAgent: browserContext?.userAgent, check }, input, init);
+    },
     cookies(url) {
       if (!URL.canParse(String(url))) throw invalid('`cookies` needs an address, such as https://shop.example/.');
       return structuredClone(cookiesFor(cookies, new URL(url)));

@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from ._base import format_of, is_detectable
+from ._content import lacks_login
 from ._errors import PSPError
 from ._types import SaveFormat
 
@@ -31,10 +32,12 @@ def _read(path: Path, subject: str) -> bytes:
             why = "it has more than 50 MiB"
         elif not path.is_file():
             why = "it is no regular file"
-        elif (body := path.read_bytes()).strip(b"\xef\xbb\xbf \t\r\n[]{}"):
-            return body
-        else:
+        elif not (body := path.read_bytes()).strip(b"\xef\xbb\xbf \t\r\n[]{}"):
             why = "it is empty"
+        elif lacks_login(body):
+            why = "it has no cookies and no storage"
+        else:
+            return body
     except OSError as failure:
         why = failure.strerror or "failed"
     raise PSPError(

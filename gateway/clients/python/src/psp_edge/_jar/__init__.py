@@ -10,6 +10,7 @@ from .._sharing.client import Sharing
 from .._sharing.states import host_of, site_of, unique
 from .clients import ClientCookies
 from .cookies import Cookie, Key, is_first_party, key_of
+from .refreshes import check_refresh, is_behind
 
 
 @dataclass(frozen=True)
@@ -38,6 +39,17 @@ class AsyncCookieJar:
         self._api = api
         self._base = base
         self._cookies = cookies
+        self._lock = sharing._enclosing(api.name)
+        self._opened_under = self._lock.token if self._lock else None
+        cookies.attach(self._before)
+
+    def _is_alone(self) -> bool:
+        return self._lock is not None and self._lock.token == self._opened_under
+
+    def _before(self, url: str) -> object:
+        check_refresh(self._api.name, self._base.sites, url, is_alone=self._is_alone())
+        identity = self._base.state.get("browserContext")
+        return identity.get("userAgent") if isinstance(identity, dict) else None
 
     async def save(self) -> JarSaved:
         """Saves what the sites have set, if anything. Storage stays, and so does a site that was saved since."""
@@ -58,7 +70,12 @@ class AsyncCookieJar:
         sites = known.with_groups(site_of(host_of(domain), known.names) for domain, _, _ in changed)
         unused = [cookie for cookie in base.state["cookies"] if before.get(key_of(cookie)) is not cookie]
         state = {"cookies": [*unused, *sent.values()], "origins": base.state["origins"]}
-        kept = (await api.save(token, state, sites, base=base.version, keeps_on_conflict=True)).kept
+        # Any change under the lock may be a rotation. Only a save without a base tells running browsers of that.
+        may_replace = token == self._opened_under and not any(is_behind(known, site) for site in sites)
+        if may_replace and (known.version == base.version or (await api.load()).state == base.state):
+            kept = (await api.save(token, state, sites)).kept
+        else:
+            kept = (await api.save(token, state, sites, base=base.version, keeps_on_conflict=True)).kept
         self._base = await api.load()
 
         def site_for(key: Key) -> str:
@@ -98,5 +115,4 @@ async def open_jar(sharing: Sharing, name: str, client: object, *, create: bool)
     base = await api.load()
     for key, cookie in _cookies_in(base).items():
         cookies.put(key, cookie)
-    cookies.attach()
     return AsyncCookieJar(sharing, api, base, cookies)

@@ -4,6 +4,7 @@ A jar with a policy would not do: for each request, both libraries copy the cook
 """
 
 import inspect
+import re
 import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -77,9 +78,9 @@ class ClientCookies:
             with suppress(KeyError):
                 self._store.clear(*key)
 
-    def attach(self) -> None:
-        """From now on, each request and each redirect passes through this object."""
-        client = self._client
+    def attach(self, before: Callable[[str], object]) -> None:
+        """Each request and redirect now passes through this object. `before` refuses its URL, or gives a user agent."""
+        client, self._before = self._client, before
         self._store.extract_cookies = lambda _response, _request: None
         # A cookie that has only expired is no change to save.
         self._store.clear_expired_cookies = lambda: None
@@ -92,6 +93,7 @@ class ClientCookies:
         send = client.send
 
         def send_with_cookies(request: Any, **options: Any) -> Any:
+            self._prepare(request)
             if header := self._header(request.url, request.headers.pop("Cookie", "")):
                 request.headers["Cookie"] = header.encode().decode("latin-1")
             # requests makes a redirect's header from this copy, which must keep only the caller's own cookies.
@@ -105,7 +107,14 @@ class ClientCookies:
 
         client.send = send_with_cookies
 
+    def _prepare(self, request: Any) -> None:
+        user_agent = self._before(str(request.url))
+        is_default = re.fullmatch(r"(python-(requests|httpx)/\S+)?", str(request.headers.get("User-Agent", "")))
+        if is_default and isinstance(user_agent, str) and re.fullmatch(r"[ -~]+", user_agent):
+            request.headers["User-Agent"] = user_agent.strip()
+
     def _before_httpx(self, request: Any) -> None:
+        self._prepare(request)
         if header := self._header(str(request.url), request.headers.pop("Cookie", "")):
             request.headers.encoding = "utf-8"
             request.headers.update({b"Cookie": header.encode()})
