@@ -3,8 +3,11 @@
 
 import type { BrowserContext, CDPSession } from 'playwright-core';
 import type { Target } from './attach.js';
-import { HAS_STORAGE, announceOrigins, apply, openOrigins, originOf, step, visitedOrigins } from './browser.js';
-import type { StorageState } from './types.js';
+import { HAS_STORAGE, announceOrigins, visitedOrigins } from './browser.js';
+import { differences, identityOf, readIdentity } from './identity.js';
+import { apply } from './restore.js';
+import { openOrigins, originOf, step } from './tabs.js';
+import type { WholeState } from './whole.js';
 
 const UNCHECKED = "could not be checked for another user's storage. To change users, use a new context or profile.";
 /** Each guessed origin costs two loads of an empty page. */
@@ -15,7 +18,7 @@ const WEB_SCHEMES = [1, 2];
 const TAB_TIMEOUT_MS = 2_000;
 
 /** Whether a login has storage for an origin, or a cookie that its host gets. */
-function covers(saved: StorageState, origin: string): boolean {
+function covers(saved: WholeState, origin: string): boolean {
   if (saved.origins.some((it) => it.origin === origin)) return true;
   const { hostname } = new URL(origin);
   return saved.cookies.some(({ domain }) =>
@@ -23,7 +26,7 @@ function covers(saved: StorageState, origin: string): boolean {
 }
 
 /** The origins of the login's open tabs in which an expression is true. */
-async function tabOriginsWith(context: BrowserContext, saved: StorageState, expression: string): Promise<string[]> {
+async function tabOriginsWith(context: BrowserContext, saved: WholeState, expression: string): Promise<string[]> {
   const found = new Set<string>();
   for (const page of context.pages()) {
     const [origin] = originOf(page.url());
@@ -59,7 +62,7 @@ async function mayBeRestarted(context: BrowserContext): Promise<boolean> {
 }
 
 /** Whether the login may be in the browser's default context. Of each other one, Playwright has seen all origins. */
-async function isInProfile({ context, attached }: Target, saved: StorageState): Promise<boolean> {
+async function isInProfile({ context, attached }: Target, saved: WholeState): Promise<boolean> {
   if (attached) return true;
   if ((context.browser()?.contexts()[0] ?? context) !== context) return false;
   const profile = await askBrowser(context, (session) => session.send('Storage.getCookies'));
@@ -68,7 +71,7 @@ async function isInProfile({ context, attached }: Target, saved: StorageState): 
 }
 
 /** The usual origins of the login's cookies. An IP address and `localhost` have no usual port. */
-function usualOrigins({ cookies }: StorageState): string[] {
+function usualOrigins({ cookies }: WholeState): string[] {
   const domains = [...cookies.filter(({ httpOnly }) => httpOnly), ...cookies].map(({ domain }) => domain);
   const hosts = domains
     .filter((domain) => !/(localhost|\.\d+|\])$/.test(domain))
@@ -76,7 +79,26 @@ function usualOrigins({ cookies }: StorageState): string[] {
   return [...new Set(hosts)].flatMap((host) => originOf(`https://${host}`));
 }
 
-async function leftovers(target: Target, saved: StorageState, known: string[], wasUsed: boolean): Promise<string[]> {
+function originsInTabs({ origins }: WholeState): string[] {
+  return origins.filter(({ sessionStorage }) => sessionStorage?.length).map(({ origin }) => origin);
+}
+
+/** What a running browser cannot take. */
+async function unrestored({ context, attached }: Target, saved: WholeState, timeoutMs: number): Promise<string[]> {
+  const [identity, inTabs, warnings] = [identityOf(saved), originsInTabs(saved), [] as string[]];
+  if (attached && inTabs.length > 0) {
+    warnings.push(`Only open tabs that are blank or show the site have got the sessionStorage of ${inTabs.join(', ')}` +
+      '. If the login needs it, go on in such a tab, or use `psp-edge browser`.');
+  }
+  const other = identity && differences(identity, await readIdentity(context, timeoutMs));
+  if (other) {
+    warnings.push(`The login was saved with ${other}, unlike this browser. If the site compares that, ` +
+      "start the browser with the login's `browserContext`, as `use` does.");
+  }
+  return warnings;
+}
+
+async function leftovers(target: Target, saved: WholeState, known: string[], wasUsed: boolean): Promise<string[]> {
   const { context } = target;
   const isReplaced = (origin: string) => saved.origins.some((it) => it.origin === origin);
   const isKept = (origin: string) => covers(saved, origin) && !isReplaced(origin);
@@ -88,9 +110,6 @@ async function leftovers(target: Target, saved: StorageState, known: string[], w
     const guesses = isUnchecked ? [] : usualOrigins(saved).filter(isKept).slice(0, MAX_GUESSES);
     isUnchecked ||= saved.cookies.length > 0 && (await mayBeRestarted(context));
     await announceOrigins(context, new Set([...known, ...visited, ...guesses].filter(isKept)));
-  } else if (saved.origins.length > 0 || 'credentials' in saved) {
-    // Playwright has just forgotten the origins without storage, where open tabs can still write.
-    await announceOrigins(context, new Set(openOrigins(context).filter((origin) => !isReplaced(origin))));
   }
   const stored = (await context.storageState({ indexedDB: true })).origins.map(({ origin }) => origin);
   const kept = [...new Set([...stored, ...(await tabOriginsWith(context, saved, HAS_STORAGE))])].filter(isKept);
@@ -100,15 +119,17 @@ async function leftovers(target: Target, saved: StorageState, known: string[], w
   return [
     ...kept.map((origin) =>
       `The browser keeps the localStorage or IndexedDB of ${origin}, ${risk} use a new context or profile.`),
-    ...tabs.map((origin) => `An open tab keeps the sessionStorage of ${origin}, ${risk} use a new tab.`),
+    ...tabs.filter((origin) => !originsInTabs(saved).includes(origin)).map((origin) =>
+      `An open tab keeps the sessionStorage of ${origin}, ${risk} use a new tab.`),
     ...(isUnchecked && kept.length === 0 ? [`The login is in a browser that ${used}, which ${UNCHECKED}`] : []),
   ];
 }
 
 /** Applies a login, and returns the warnings. `known` origins are read in addition to those that the tabs know. */
-export async function applyAndCheck(target: Target, saved: StorageState, known: string[], timeoutMs: number) {
+export async function applyAndCheck(target: Target, saved: WholeState, known: string[], timeoutMs: number) {
   const wasUsed = await step('read the cookies', timeoutMs, isUsed(target.context)).catch(() => true);
   await apply(target, saved, timeoutMs);
-  return step('read the storage', timeoutMs, leftovers(target, saved, known, wasUsed))
+  const kept = await step('read the storage', timeoutMs, leftovers(target, saved, known, wasUsed))
     .catch(() => [`The login is restored, but the browser ${UNCHECKED}`]);
+  return [...kept, ...(await unrestored(target, saved, timeoutMs))];
 }

@@ -2,8 +2,12 @@
 
 import { type Page, test as base } from '@playwright/test';
 import { PSP } from './client.js';
+import { members } from './errors.js';
+import { identityOf } from './identity.js';
 import { Lent } from './sharing/playwright/driver.js';
 import type { UseOptions } from './sharing/types.js';
+import { Transport } from './transport.js';
+import { WHOLE } from './whole.js';
 
 export { expect } from '@playwright/test';
 
@@ -19,15 +23,27 @@ export interface LoginOptions {
 
 let psp: PSP | undefined;
 
+/** `use` reports a login that cannot be loaded. */
+async function storedIdentity(name: string) {
+  const loading = new Transport({}).send({ method: 'GET', name, query: { format: 'playwright', ...WHOLE } });
+  return loading.then(({ text }) => identityOf(members(text)), () => undefined);
+}
+
 /** Playwright's `test`, whose `context` and `page` have the login. */
 export const test = base.extend<LoginOptions>({
   login: [undefined, { option: true }],
-  context: [async ({ browser, context, baseURL, login }, use, testInfo) => {
+  // A context takes an identity only when it is made. Playwright prefers `userAgent` and its like to these options.
+  contextOptions: async ({ contextOptions, login }, use) => {
+    const identity = login ? await storedIdentity(typeof login === 'string' ? login : login.name) : undefined;
+    await use({ ...identity, ...contextOptions });
+  },
+  context: [async ({ browser, context, baseURL, login, userAgent, locale, timezoneId, viewport }, use, testInfo) => {
     if (!login) return use(context);
     const { name, ...options } = typeof login === 'string' ? { name: login, url: undefined } : login;
     const url = options.url !== undefined && baseURL ? new URL(options.url, baseURL).href : options.url;
+    const own = { baseURL, userAgent, locale, timezoneId, viewport };
     psp ??= new PSP();
-    await psp.use(name, new Lent(browser, context), { ...options, url, context: { baseURL } }, async () => {
+    await psp.use(name, new Lent(browser, context), { ...options, url, context: own }, async () => {
       await use(context);
       if (testInfo.status !== 'passed') throw TEST_FAILED;
     }).catch((error: unknown) => {

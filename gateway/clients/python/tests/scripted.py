@@ -114,7 +114,7 @@ class Page:
         url = f"https://ada:secret@{SITE}/signin;jsessionid=secret?code=secret#secret"
         return Checked(not self.is_logged_in or await self.is_logged_in(self), SITE, url)
 
-    async def log_in(self, guess: object, patterns: object) -> NewLogin:
+    async def log_in(self, guess: object, patterns: object, stored: object) -> NewLogin:
         self.site.logins += 1
         return NewLogin(storage(refresh=str(uuid.uuid4())), [SITE], [])
 

@@ -1,6 +1,7 @@
 // A site whose refresh token works once. A token that comes again is counted, and revokes its login.
 //
 //   localStorage  both tokens are in localStorage, and the page reads them for each request
+//   session       the same with sessionStorage
 //   cookies       both are HttpOnly cookies
 //   memory        the page reads the refresh token once, and stores no access token: each load refreshes
 //   page          one cookie, which each load of / rotates
@@ -24,15 +25,16 @@ const MAX_HEADER_BYTES = 2 ** 20 + 4096;
 
 const app = (mode) => `<!doctype html><link rel="icon" href="data:,"><body><script>
 const mode = '${mode}';
-const stored = () => JSON.parse(localStorage.tokens ?? '{}');
+const storage = mode === 'session' ? sessionStorage : localStorage;
+const stored = () => JSON.parse(storage.tokens ?? '{}');
 let memory = stored();
 const tokens = () => (mode === 'memory' ? memory : stored());
 async function getTokens(path) {
   const response = await fetch(path, { method: 'POST', body: JSON.stringify({ token: tokens().refresh }) });
   // Like many real sites, it logs out after any failure.
   memory = response.ok ? await response.json() : {};
-  if (!memory.refresh) localStorage.removeItem('tokens');
-  else localStorage.tokens = JSON.stringify(mode === 'memory' ? { refresh: memory.refresh } : memory);
+  if (!memory.refresh) storage.removeItem('tokens');
+  else storage.tokens = JSON.stringify(mode === 'memory' ? { refresh: memory.refresh } : memory);
   return response.ok;
 }
 async function api() {
@@ -69,10 +71,11 @@ export function optionsFor(url) {
 export async function startRotatingSite(mode, host = '127.0.0.1') {
   const counts = { logins: 0, rotations: 0, reuses: 0, refused: 0, icons: 0, held: [] };
   const [accessTokens, refreshTokens] = [new Map(), new Map()];
-  let gate, open, nextStatus, padding, announced;
+  let gate, open, nextStatus, padding, announced, comparesAgents;
   const controls = {
     expire: () => accessTokens.clear(),
     revoke: () => refreshTokens.forEach(({ login }) => (login.isRevoked = true)),
+    compareAgents: () => void (comparesAgents = true),
     hold: () => void (gate = new Promise((resolve) => (open = resolve))),
     release: () => {
       gate = undefined;
@@ -88,7 +91,7 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
     const tokens = { access: randomUUID(), refresh: randomUUID() };
     accessTokens.set(tokens.access, login);
     refreshTokens.set(tokens.refresh, { login });
-    if (mode === 'localStorage' || mode === 'memory') return { ...tokens, ...announced };
+    if (['localStorage', 'session', 'memory'].includes(mode)) return { ...tokens, ...announced };
     const cookies = Object.entries(tokens).map(([name, value]) => `${name}=${value}; Path=/; HttpOnly`);
     response.setHeader('Set-Cookie', [...cookies, 'known=1; Path=/']);
     return { padding };
@@ -137,9 +140,10 @@ export async function startRotatingSite(mode, host = '127.0.0.1') {
       response.writeHead(302, { Location: '/api/refresh?/orders' }).end();
     } else if (path === '/api/login') {
       counts.logins++;
-      json(issue({}, response));
+      json(issue({ agent: request.headers['user-agent'] }, response));
     } else if (path === '/api/me') {
       const login = accessTokens.get(cookies.access ?? request.headers.authorization?.slice('Bearer '.length));
+      if (login && comparesAgents && login.agent !== request.headers['user-agent']) login.isRevoked = true;
       json(login && !login.isRevoked ? { user: 'ada' } : undefined);
     } else if (path === '/api/refresh' && nextStatus) {
       json({}, nextStatus);

@@ -36,7 +36,9 @@ export function snippetsOf(path) {
 /** Runs a block as it stands, with the test's site in the place of shop.example, and checks what it must show. */
 export async function runSnippet({ shows, language, code }, { site, cwd, env }) {
   const { file, command } = LANGUAGES[language];
-  await writeFile(join(cwd, file), code.replaceAll('https://shop.example', site.url));
+  // An agent of browser-use needs a model, so a script opens the address in its task.
+  const scripted = code.replace(/Agent\(task=".*?(https:[^ "]+).*\.run\(\)/, 'browser.navigate_to("$1")');
+  await writeFile(join(cwd, file), scripted.replaceAll('https://shop.example', site.url));
   site.visits.length = 0;
   const output = await run([...command, file], { cwd, env });
   if (shows === 'saves') await new PSP({ endpoint: env.PSP_ENDPOINT, apiKey: env.PSP_API_KEY }).load('shop');

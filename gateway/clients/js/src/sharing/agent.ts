@@ -1,6 +1,7 @@
 // One `use` from its start to its end: it gets a login that works, serves refreshes during the work, and saves.
 
 import { NotLoggedInError, PSPError, invalid } from '../errors.js';
+import { identityOf } from '../identity.js';
 import type { StorageState } from '../types.js';
 import type { Snapshot } from './api.js';
 import type { Capture, Generations, HeldRequest, Interceptor, UnsharedRequest } from './driver.js';
@@ -38,7 +39,8 @@ export class Agent implements Interceptor {
   /** Refreshes, restores and the last save of a context never overlap. */
   readonly #queue = new Queue();
   readonly #parking = new Parking();
-  #isOpen = false;
+  /** The stored identity that the context was made with, as JSON. */
+  #openedAs?: string;
   #isWorking = false;
   #isSealed = false;
   /** Why a refresh request could not be served. Nothing is saved after that. */
@@ -190,10 +192,11 @@ export class Agent implements Interceptor {
     }
     for (const warning of snapshot.warnings) api.warn(warning);
     await this.#queue.run(async () => {
-      if (this.#isOpen) return driver.restore(snapshot.state, () => true, () => copy.restored(snapshot));
+      const identity = JSON.stringify(identityOf(snapshot.state) ?? {});
+      if (this.#openedAs === identity) return driver.restore(snapshot.state, () => true, () => copy.restored(snapshot));
       copy.restored(snapshot);
       await driver.open(snapshot.state, this);
-      this.#isOpen = true;
+      this.#openedAs = identity;
     });
     this.#rotations.unshown.clear();
     await this.#configure();

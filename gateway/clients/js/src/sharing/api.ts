@@ -6,6 +6,7 @@ import { PSPError, SessionNotFoundError, hasCode, invalid, members, unexpected }
 import { lostOnRestore } from '../losses.js';
 import type { Answer, Request, Transport } from '../transport.js';
 import type { StorageState } from '../types.js';
+import { WHOLE, withoutIgnored } from '../whole.js';
 import type { SiteAnswer, StoredAnswer } from './answers.js';
 import { EMPTY_STATE } from './states.js';
 import type { Health, Report } from './types.js';
@@ -132,7 +133,7 @@ export class SessionApi {
       if (sites.body.encrypted) {
         throw invalid(`Session "${this.name}" is encrypted by its client, so its sites are hidden: use \`lock\`.`);
       }
-      const query = { format: 'playwright', version: this.connection.playwrightVersion() };
+      const query = { format: 'playwright', version: this.connection.playwrightVersion(), ...WHOLE };
       const answer = await this.#send({ method: 'GET', id: sites.body.id, query });
       const version = this.#versionIn(answer);
       if (version !== sites.body.version) {
@@ -141,14 +142,14 @@ export class SessionApi {
       }
       // A missing answer is no loss here: the page gets it with its next refresh.
       const told = [answer.headers.get('psp-warning') ?? ''].filter((text) => text && !text.includes('newest answer'));
-      const warnings = [...told, ...lostOnRestore(answer.text, query.version)];
+      const warnings = [...withoutIgnored(told), ...lostOnRestore(answer.text, query.version)];
       return { state: { ...EMPTY_STATE, ...members(answer.text) }, version, sites, warnings };
     }
   }
 
   /** Loads the state without its sites. It does not wait for a cluster that fails. */
   async loadState(): Promise<StorageState> {
-    const query = { format: 'playwright', version: this.connection.playwrightVersion() };
+    const query = { format: 'playwright', version: this.connection.playwrightVersion(), ...WHOLE };
     const answer = await this.#send({ method: 'GET', query }, 0);
     return { ...EMPTY_STATE, ...members(answer.text) };
   }

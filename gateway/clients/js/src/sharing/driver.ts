@@ -95,7 +95,7 @@ export interface Driver {
   readonly context: unknown;
   /** Playwright's name of the browser's engine, such as `chromium`. */
   readonly browserType: string;
-  /** Makes the context. */
+  /** Makes the context. Before the work, it may be called again for a state with another identity. */
   open(state: StorageState, interceptor: Interceptor): Promise<void>;
   read(): Promise<StorageState>;
   /** Unloads the tabs of some hosts, replaces their state, calls `restored`, and loads the tabs again. */
@@ -105,7 +105,7 @@ export interface Driver {
   /** Runs `check` in a new tab. `host` is the first one that the tab was sent to, and `url` where it has ended. */
   check(guess: string | undefined): Promise<{ isLoggedIn: boolean; host?: string; url: string }>;
   /** Runs `login` and `check` in a clean context. Returns the address of the page if `check` is false. */
-  logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | { failedAt: string }>;
+  logIn(guess: string | undefined, patterns: string[], stored: StorageState): Promise<NewLogin | { failedAt: string }>;
   /** Lets running requests end, and unloads all tabs. */
   unload(): Promise<void>;
   /** Closes the context, so that the work fails at its next step. */

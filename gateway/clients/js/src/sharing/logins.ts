@@ -1,6 +1,7 @@
 // Gets an agent a login that works: it runs `login` under the lock, or reports and waits for another agent's.
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { besideOthers } from '../identity.js';
 import type { SessionApi, Snapshot } from './api.js';
 import { type WorkingCopy, onlySite } from './copy.js';
 import type { Driver, NewLogin } from './driver.js';
@@ -123,7 +124,7 @@ export class Logins {
     let login: NewLogin | { failedAt: string };
     this.isRunning = true;
     try {
-      login = await driver.logIn(this.#guessPage(failed.state), this.patterns);
+      login = await driver.logIn(this.#guessPage(failed.state), this.patterns, failed.state);
       if ('failedAt' in login) throw refuse(`${REASONS.loginFailed} ${checkedAt(login.failedAt)}`);
     } catch (error) {
       // The user needs the error of the login more than that of the report.
@@ -143,7 +144,10 @@ export class Logins {
       throw refuse(REASONS.loginEmpty + (settings.sites ? ` (\`sites\` is ${settings.sites.join(', ')})` : ''));
     }
     const save = { sites, refresh: settings.refresh, group: group.length > 1 ? group : undefined, isNewLogin: true };
-    if ((await api.save(token, state, save)).kept.length > 0) throw refuse(REASONS.loginSpent);
+    const isAlone = sitesIn(failed.state, copy.known).every((it) => sites.includes(it));
+    const whole = isAlone ? { state, warnings: [] } : besideOthers(state, failed.state);
+    if ((await api.save(token, whole.state, save)).kept.length > 0) throw refuse(REASONS.loginSpent);
+    for (const warning of whole.warnings) api.warn(warning);
     if (!settings.hasCheck) api.warn('The result of `login` was saved unverified. Pass `check` to verify it.');
     this.count++;
   }

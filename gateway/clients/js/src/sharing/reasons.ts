@@ -29,7 +29,7 @@ export const ADVICE = {
   goBack: 'If it was deleted, `undelete` it before a new login takes its name. ' +
     'After a logged-out save, `rollback` to `last-good`.',
   mendLogin: 'Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`.',
-  mendSites: 'Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared.',
+  mendSites: 'Add all sites of the sign-on to `sites`. A login that a page keeps in memory cannot be shared.',
 };
 
 /** A URL for a message. Its user, parameters and fragment may be secret. */

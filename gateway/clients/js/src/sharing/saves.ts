@@ -1,5 +1,6 @@
 // The save at the end of an agent's work. It takes only sites that have changed and whose tokens are current.
 
+import { besideOthers } from '../identity.js';
 import type { StorageState } from '../types.js';
 import type { Logins, Parts } from './logins.js';
 import { ADVICE } from './reasons.js';
@@ -71,7 +72,9 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       const isFirst = !stored.sites.body.id;
       const group = isFirst && settings.group.length > 1 ? settings.group : [];
       const refresh = isFirst || settings.sites ? settings.refresh : undefined;
-      const saved = await api.save(token, state, { sites: [...sites, ...group], refresh, group, ...merge });
+      const whole = besideOthers(state, stored.state);
+      warnings.push(...whole.warnings);
+      const saved = await api.save(token, whole.state, { sites: [...sites, ...group], refresh, group, ...merge });
       kept.push(...saved.kept);
       copy.rebase(sites.filter((it) => !saved.kept.includes(it)), state, saved.version);
     }

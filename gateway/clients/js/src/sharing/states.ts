@@ -1,6 +1,7 @@
 // Divides storage states by site, and compares the parts. It has no I/O.
 
 import type { Cookie, StorageState } from '../types.js';
+import type { WholeState } from '../whole.js';
 
 export const EMPTY_STATE: StorageState = { cookies: [], origins: [] };
 
@@ -26,6 +27,12 @@ export function siteOf(host: string, known: string[]): string {
 /** Chooses the hosts of some of the known sites. */
 export function within(sites: string[], known: string[]): HostFilter {
   return (host) => sites.includes(siteOf(host, [...known, ...sites]));
+}
+
+/** Chooses some hosts, their parent domains and their subdomains. A name such as `localhost` is no parent. */
+export function relatedTo(hosts: string[]): HostFilter {
+  const isBelow = (host: string, parent: string) => parent.includes('.') && host.endsWith(`.${parent}`);
+  return (host) => hosts.some((it) => it === host || isBelow(host, it) || isBelow(it, host));
 }
 
 /** The sites that have anything in a state. */
@@ -57,11 +64,12 @@ function sortedMembers(_: string, value: unknown): unknown {
 }
 
 /** The values of a state by their places. A browser drops expired cookies, so they do not count. */
-export function contentOf(state: StorageState): Map<string, string> {
+export function contentOf(state: WholeState): Map<string, string> {
   const live = state.cookies.filter(({ expires }) => !(expires >= 0 && expires * 1000 < Date.now()));
   const content = new Map(live.map((cookie) => [cookieKey(cookie), cookie.value]));
-  for (const { origin, localStorage = [], indexedDB } of state.origins) {
+  for (const { origin, localStorage = [], sessionStorage = [], indexedDB } of state.origins) {
     for (const { name, value } of localStorage) content.set(`${origin} ${name}`, value);
+    for (const { name, value } of sessionStorage) content.set(`${origin}/tab ${name}`, value);
     if (indexedDB?.length) content.set(origin, JSON.stringify(indexedDB, sortedMembers));
   }
   return content;

@@ -5,6 +5,7 @@
 
 import { members } from '../errors.js';
 import type { StorageState } from '../types.js';
+import type { WholeState } from '../whole.js';
 import { type SiteAnswer, textOf } from './answers.js';
 import { EMPTY_STATE, isEmpty, newValues } from './states.js';
 
@@ -92,8 +93,8 @@ function answeredFields(answer: SiteAnswer): Field[] {
   return [...bodyFields(textOf(answer)), ...scriptHeaders(answer.headers.map(({ name, value }) => [name, value]))];
 }
 
-function stateFields({ cookies, origins }: StorageState): Field[] {
-  const entries = [...cookies, ...origins.flatMap(({ localStorage }) => localStorage ?? [])];
+function stateFields({ cookies, origins }: WholeState): Field[] {
+  const entries = [...cookies, ...origins.flatMap((it) => [...(it.localStorage ?? []), ...(it.sessionStorage ?? [])])];
   const databases = origins.flatMap(({ indexedDB }) => leaves('', indexedDB));
   return [...entries.flatMap(({ name, value }) => leaves(name, value)), ...databases];
 }
@@ -343,7 +344,7 @@ export class TokenHistory {
     this.#latest = state;
   }
 
-  /** A tab can keep a token over a restore, in sessionStorage. */
+  /** A tab can keep a token over a restore, as in `window.name`. */
   restore(earlier: StorageState, state: StorageState): void {
     for (const dropped of [this.#latest, earlier]) this.spendDropped(dropped, state, NO_GENERATION);
     this.#issued.clear();

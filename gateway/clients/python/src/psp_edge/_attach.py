@@ -49,7 +49,8 @@ def _address_of(browser: Any) -> str:
     if isinstance(browser, str):
         address: Any = browser
     elif hasattr(browser, "cdp_url"):
-        address = browser.cdp_url
+        # browser-use 1.0 has no public member for the address of a browser that it has started.
+        address = browser.cdp_url or (getattr(browser, "_daemon_env", None) or {}).get("BU_CDP_WS")
     elif hasattr(browser, "capabilities"):
         known = browser.capabilities
         debugger = (known.get("goog:chromeOptions") or known.get("ms:edgeOptions") or {}).get("debuggerAddress")
@@ -65,6 +66,12 @@ def _address_of(browser: Any) -> str:
             f"debugging port. For other browsers, save and load their cookies. {_DATA_ADVICE}"
         )
     return address
+
+
+def check_browser(browser: object) -> None:
+    """Refuses what is no running browser, before any request is sent."""
+    if own_context(browser) is None:
+        _address_of(browser)
 
 
 def browser_failed(failure: Exception) -> PSPError:

@@ -10,7 +10,10 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from ._browser import HAS_STORAGE, Target, announce_origins, apply, done, open_origins, origins_of, visited_urls
+from ._browser import HAS_STORAGE, Target, announce_origins, visited_urls
+from ._identity import differences, identity_of, read_identity
+from ._restore import apply
+from ._tabs import done, open_origins, origins_of
 from ._types import State
 
 _UNCHECKED = "could not be checked for another user's storage. To change users, use a new context or profile."
@@ -107,6 +110,26 @@ def _usual_origins(saved: State) -> list[str]:
     return origins_of(f"https://{host}" for host in hosts)
 
 
+def _origins_in_tabs(state: State) -> list[str]:
+    return [it["origin"] for it in state["origins"] if it.get("sessionStorage")]
+
+
+async def _unrestored(target: Target, saved: State) -> list[str]:
+    """What a running browser cannot take."""
+    identity, warnings = identity_of(saved), []
+    if target.attached and (in_tabs := ", ".join(_origins_in_tabs(saved))):
+        warnings.append(
+            f"Only open tabs that are blank or show the site have got the sessionStorage of {in_tabs}. "
+            "If the login needs it, go on in such a tab, or use `psp-edge browser`."
+        )
+    if identity and (other := differences(identity, await read_identity(target.context))):
+        warnings.append(
+            f"The login was saved with {other}, unlike this browser. If the site compares that, "
+            "start the browser with the login's `browserContext`, as `use` does."
+        )
+    return warnings
+
+
 async def _leftovers(target: Target, saved: State, known: list[str], was_used: bool) -> list[str]:
     context = target.context
     replaced = {it["origin"] for it in saved["origins"]}
@@ -124,12 +147,10 @@ async def _leftovers(target: Target, saved: State, known: list[str], was_used: b
         guesses = [] if is_unchecked else kept(_usual_origins(saved))[:_MAX_GUESSES]
         is_unchecked = is_unchecked or bool(saved["cookies"] and await _may_be_restarted(context))
         await announce_origins(context, kept(known + visited + guesses))
-    elif replaced or "credentials" in saved:
-        # Playwright has just forgotten the origins without storage, where open tabs can still write.
-        await announce_origins(context, [origin for origin in open_origins(context) if origin not in replaced])
     stored = [it["origin"] for it in (await done(context.storage_state(indexed_db=True)))["origins"]]
     found = kept(stored + await _tab_origins_with(context, saved, HAS_STORAGE))
     tabs = await _tab_origins_with(context, saved, "sessionStorage.length > 0")
+    tabs = [origin for origin in tabs if origin not in _origins_in_tabs(saved)]
     risk = "which may be another user's. To change users,"
     warnings = [
         f"The browser keeps the localStorage or IndexedDB of {origin}, {risk} use a new context or profile."
@@ -148,6 +169,7 @@ async def apply_and_check(target: Target, saved: State, known: list[str]) -> lis
         was_used = await _is_used(target.context)
     await apply(target, saved)
     try:
-        return await _leftovers(target, saved, known, was_used)
+        kept = await _leftovers(target, saved, known, was_used)
     except Exception:
-        return [f"The login is restored, but the browser {_UNCHECKED}"]
+        kept = [f"The login is restored, but the browser {_UNCHECKED}"]
+    return kept + await _unrestored(target, saved)

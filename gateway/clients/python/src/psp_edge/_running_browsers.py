@@ -7,19 +7,26 @@ import threading
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
-from ._attach import Step, own_context, playwright_version, run, run_async
+from ._attach import Step, check_browser, own_context, playwright_version, run, run_async
 from ._base import encode
-from ._browser import capture, origins_of
+from ._browser import capture
 from ._errors import PSPError
+from ._identity import beside_others, leaves_others
 from ._leftovers import apply_and_check
 from ._losses import lost_on_capture
+from ._session_storage import keeping_unseen
 from ._sharing.driver import Capture
+from ._sharing.states import empty_state
+from ._tabs import origins_of
 from ._types import Loaded, State
+from ._whole import WHOLE, without_ignored
 
 T = TypeVar("T")
 Load = Callable[[str, dict[str, str]], Awaitable[Loaded]]
 """Loads a name's storage state with more query parameters. It returns its warnings, and does not pass them on."""
 _MAX_REMEMBERED_NAMES = 1_000
+_UNREADABLE = (400, 403, 404, 409, 410, 422)
+"""The statuses of a login that is missing, has expired, or is not given out to this key or in this format."""
 
 
 class RunningBrowsers:
@@ -42,19 +49,34 @@ class RunningBrowsers:
         """What a save sends, and the warnings about what it lacks."""
         if not all(origins_of([origin]) for origin in origins):
             raise PSPError("`origins` must be a list of addresses that begin with http:// or https://.")
-        more = [*origins, *self._origins.get(name, [])]
-        state = await self._run(browser, lambda target: capture(target, more))
+        check_browser(browser)
+        # A profile from an earlier run has storage that no tab has shown.
+        stored = await self.stored(name)
+        more = [*origins, *self._origins.get(name, []), *(it["origin"] for it in stored["origins"])]
+        read = keeping_unseen(await self._run(browser, lambda target: capture(target, more)), stored)
+        is_beside = leaves_others(read.state, stored, sites)
+        state, warnings = beside_others(read.state, stored) if is_beside else (read.state, [])
         self._remember(name, state)
-        return Capture(own_context(browser), state), lost_on_capture(encode(state), playwright_version())
+        lost = lost_on_capture(encode(state), playwright_version())
+        return Capture(own_context(browser), state), lost + read.warnings + warnings
+
+    async def stored(self, name: str) -> State:
+        """The whole login of a name, or an empty one."""
+        try:
+            return dict((await self._load(name, WHOLE)).state)
+        except PSPError as error:
+            if error.status in _UNREADABLE:
+                return empty_state()
+            raise
 
     async def restore(self, name: str, browser: object) -> Loaded:
-        loaded = await self._load(name, {})
-        self._warn(name, loaded.warnings)
+        loaded = await self._load(name, WHOLE)
+        warnings = self._warn(name, without_ignored(loaded.warnings))
         with self._lock:
             known = [origin for origins in self._origins.values() for origin in origins]
         kept = await self._run(browser, lambda target: apply_and_check(target, loaded.state, known))
         self._remember(name, loaded.state)
-        return Loaded(loaded.state, loaded.etag, loaded.warnings + self._warn(name, kept))
+        return Loaded(loaded.state, loaded.etag, warnings + self._warn(name, kept))
 
     async def _run(self, browser: object, step: Step[T]) -> T:
         if self._is_async:

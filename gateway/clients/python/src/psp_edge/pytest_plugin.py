@@ -10,8 +10,10 @@ from urllib.parse import urljoin
 
 import pytest
 
+from ._attach import drive
 from ._client import PSP
 from ._errors import PSPError
+from ._identity import context_options, identity_of
 from ._sharing.playwright.driver import Lent
 
 
@@ -38,6 +40,16 @@ def _context_options(request: Any) -> dict[str, Any]:
     return {name: value for name, value in options.items() if not name.startswith(("storage_state", "record_"))}
 
 
+def _add_identity(request: Any, name: str, own: dict[str, Any]) -> None:
+    """A context takes an identity only when it is made. `use` reports a login that cannot be loaded."""
+    with suppress(PSPError):
+        identity = identity_of(drive(PSP()._browsers.stored(name)))
+        added = {key: value for key, value in context_options(identity, own).items() if own.get(key) is None}
+        marker = request.node.get_closest_marker("browser_context_args")
+        options = {**(marker.kwargs if marker else {}), **added}
+        request.node.add_marker(pytest.mark.browser_context_args(**options), append=False)
+
+
 @pytest.fixture(autouse=True)
 def _psp_login(request: Any) -> Iterator[None]:
     # A project may have a bare marker of this name, to select its tests.
@@ -52,6 +64,7 @@ def _psp_login(request: Any) -> Iterator[None]:
     context = _context_options(request)
     if options.get("url") and context.get("base_url"):
         options["url"] = urljoin(context["base_url"], options["url"])
+    _add_identity(request, names[0], context)
     browser = Lent(request.getfixturevalue("browser"), request.getfixturevalue("context"))
     with suppress(_NotPassedError), PSP().use(names[0], browser, context=context, **options):
         yield

@@ -1,12 +1,16 @@
 // The protocol's `Driver` for a Playwright browser: one context for the work, and a clean one for each login.
 
-import type { Browser, BrowserContext, BrowserContextOptions, Page } from 'playwright-core';
-import { capture, rewrite, step } from '../../browser.js';
+import type { Browser, BrowserContext, BrowserContextOptions, Page, Request } from 'playwright-core';
+import { readStorage, step } from '../../browser.js';
 import { invalid } from '../../errors.js';
+import { differences, identityOf, readIdentity } from '../../identity.js';
 import { lostOnCapture } from '../../losses.js';
+import { replaceCookies, rewrite } from '../../restore.js';
+import { folded, mirror } from '../../session-storage.js';
 import type { StorageState } from '../../types.js';
-import type { Driver, Interceptor, NewLogin } from '../driver.js';
-import { type HostFilter, hostOf, isSame, splice } from '../states.js';
+import type { Identity, WholeState } from '../../whole.js';
+import type { Driver, Interceptor } from '../driver.js';
+import { type HostFilter, hostOf, isEmpty, isSame, partOf, splice } from '../states.js';
 import type { UseOptions } from '../types.js';
 import { QUIET_MS, frontPageOf, logIn, passes, visit, visitsOf } from './callbacks.js';
 import { Icons } from './icons.js';
@@ -42,6 +46,12 @@ export class PlaywrightDriver implements Driver {
   readonly #timeoutMs: number;
   readonly #icons: Icons;
   #opened?: Opened;
+  /** The identity of the stored login. */
+  #identity?: Identity;
+  /** Whether the work has begun without a login. If it logs in, the context's identity is saved. */
+  #isFirst = false;
+  /** That of the last navigation. A context does not tell its options. */
+  #userAgent?: string;
   /** The front page of the site at which `login` has ended. */
   #loginPage?: string;
 
@@ -69,35 +79,39 @@ export class PlaywrightDriver implements Driver {
   async open(state: StorageState, interceptor: Interceptor): Promise<void> {
     await this.#blockIcons(interceptor.patterns());
     const lent = this.#browser instanceof Lent ? this.#browser.context : undefined;
+    [this.#identity, this.#isFirst] = [identityOf(state), isEmpty(state)];
+    if (lent && this.#opened) return this.restore(state, () => true, ignore);
+    await this.close();
     // `rewrite` reads databases back, since Playwright can lose their records.
     const isPlain = !lent && !state.origins.some(({ indexedDB }) => indexedDB?.length);
-    const context = lent ?? (await this.#newContext(isPlain ? state : undefined));
+    const context = lent ?? (await this.#newContext(isPlain ? folded(state) : undefined));
     const requests = new Requests(context, interceptor, (changes) => this.#newContext(undefined, changes));
     const close = context.close.bind(context);
     this.#opened = { context, interceptor, requests, traffic: new Traffic(context), close };
     // Work that closes its context would cut off a running refresh, and leave nothing to save.
     context.close = () => Promise.resolve();
     if (lent) await bounded(lent.addInitScript(BLOCK_WORKERS));
-    if (!isPlain) await rewrite(context, () => state, this.#timeoutMs);
+    if (!isPlain) await rewrite(context, state, () => true, this.#timeoutMs);
+    await bounded(mirror(context, { everywhere: true }));
+    context.on('request', (request) => this.#noteUserAgent(request));
     await requests.intercept();
   }
 
-  async read(): Promise<StorageState> {
+  async read(): Promise<WholeState> {
     await this.#blockIcons(this.#open.interceptor.patterns());
-    const state = await capture({ context: this.context }, [], this.#timeoutMs);
-    for (const warning of lostOnCapture(JSON.stringify(state))) this.#open.interceptor.warn(warning);
-    return state;
+    const { state, warnings } = await readStorage({ context: this.context }, [], this.#timeoutMs);
+    const sent = this.#options.context?.userAgent ? undefined : this.#userAgent;
+    warnings.push(...lostOnCapture(JSON.stringify(state)), ...this.#mismatch(sent));
+    for (const warning of warnings) this.#open.interceptor.warn(warning);
+    if (!this.#isFirst || isEmpty(state)) return state;
+    return { ...state, browserContext: (this.#identity ??= await readIdentity(this.context, this.#timeoutMs)) };
   }
 
   async restore(state: StorageState, has: HostFilter, restored: () => void): Promise<void> {
     const { context, requests } = this.#open;
     const change = (present: StorageState) => splice(present, state, has);
     const keepsStorage = (present: StorageState) => isSame(present, { ...present, origins: change(present).origins });
-    const replaceCookies = async () => {
-      const { cookies } = change({ cookies: await context.cookies(), origins: [] });
-      await context.clearCookies();
-      await context.addCookies(cookies);
-    };
+    this.#identity = identityOf(state);
     // A navigation that is redirected to the refresh URL can go on with new cookies.
     const sparesNavigations = context.pages().some((page) => requests.nextUrl(page)) && keepsStorage(await this.read());
     const pages = context.pages().filter((page) => {
@@ -107,7 +121,8 @@ export class PlaywrightDriver implements Driver {
     });
     await requests.intercept();
     await requests.reload(pages, async () => {
-      await (sparesNavigations ? bounded(replaceCookies()) : rewrite(context, change, this.#timeoutMs));
+      if (sparesNavigations) await bounded(replaceCookies(context, partOf(state, has).cookies, has));
+      else await rewrite(context, state, has, this.#timeoutMs);
       restored();
     });
   }
@@ -129,14 +144,17 @@ export class PlaywrightDriver implements Driver {
       const isLoggedIn = outcome.status === 'fulfilled' && outcome.value;
       if (!isLoggedIn && requests.reloads !== reloads && attempt < MAX_CHECKS) continue;
       if (outcome.status === 'rejected') throw outcome.reason;
+      if (!isLoggedIn) for (const warning of this.#mismatch(this.#userAgent)) interceptor.warn(warning);
       return { isLoggedIn, host: visited[0], url };
     }
   }
 
-  async logIn(guess: string | undefined, patterns: string[]): Promise<NewLogin | { failedAt: string }> {
+  async logIn(guess: string | undefined, patterns: string[], stored: StorageState): ReturnType<Driver['logIn']> {
+    this.#identity = identityOf(stored);
     await this.#blockIcons(patterns);
     const context = await this.#newContext(undefined);
     try {
+      await bounded(mirror(context, { everywhere: true }));
       const login = await logIn(context, this.#options, { guess, patterns, timeoutMs: this.#timeoutMs });
       this.#loginPage = 'lastUrl' in login ? frontPageOf(login.lastUrl) : undefined;
       return login;
@@ -162,6 +180,16 @@ export class PlaywrightDriver implements Driver {
     await this.#icons.close();
   }
 
+  #noteUserAgent(request: Request): void {
+    if (request.isNavigationRequest()) this.#userAgent = request.headers()['user-agent'] ?? this.#userAgent;
+  }
+
+  #mismatch(userAgent: string | undefined): string[] {
+    const other = differences(this.#identity ?? {}, { userAgent });
+    const advice = 'If the site compares that, start again without a user agent of your own.';
+    return other ? [`The login was saved with ${other}, unlike this context. ${advice}`] : [];
+  }
+
   async #blockIcons(patterns: string[]): Promise<void> {
     if (this.#options.exclusive || patterns.length > 0) await this.#icons.block();
   }
@@ -185,7 +213,8 @@ export class PlaywrightDriver implements Driver {
 
   /** An undefined `storageState` is named, so that Playwright Test does not put its own in. */
   #newContext(storageState: StorageState | undefined, changes: BrowserContextOptions = {}): Promise<BrowserContext> {
-    const options = { ...this.#options.context, ...changes };
+    const own = Object.entries(this.#options.context ?? {}).filter(([, value]) => value !== undefined);
+    const options = { ...this.#identity, ...Object.fromEntries(own), ...changes };
     const opening = this.#browser.newContext({ ...options, storageState, serviceWorkers: 'block' });
     return step('open a context', this.#timeoutMs, opening);
   }

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager, contextmanager, nullcontext
 from dataclasses import dataclass
 
 from .._errors import NotLoggedInError, PSPError
+from .._identity import Identity, identity_of
 from .._types import State
 from .api import Snapshot
 from .driver import Capture, Generations, HeldRequest, UnsharedRequest
@@ -51,7 +52,8 @@ class Agent:
         self._queue = Queue(parts.api.runtime)
         """Refreshes, restores and the last save of a context never overlap."""
         self._parking = Parking(parts.api.runtime)
-        self._is_open = self._is_working = self._is_sealed = False
+        self._opened_as: Identity | None = None
+        self._is_working = self._is_sealed = False
         self._failure: BaseException | None = None
         """Why a refresh request could not be served. Nothing is saved after that."""
         if parts.settings.is_exclusive:
@@ -186,12 +188,12 @@ class Agent:
         for warning in snapshot.warnings:
             api.warn(warning)
         async with self._queue.turn():
-            if self._is_open:
+            if self._opened_as == identity_of(snapshot.state):
                 await driver.restore(snapshot.state, lambda _host: True, lambda: copy.restored(snapshot))
             else:
                 copy.restored(snapshot)
                 await driver.open(snapshot.state, self)
-                self._is_open = True
+                self._opened_as = identity_of(snapshot.state)
         self._rotations.unshown.clear()
         await self._configure()
         await self._note()

@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import Any
 
-from .._browser import origins_of
+from .._tabs import origins_of
 from .patterns import endpoint_of
 
 _TRANSFER = re.compile(r"content-(encoding|length|md5|digest)|transfer-encoding|connection|keep-alive|etag|:.*")

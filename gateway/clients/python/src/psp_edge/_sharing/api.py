@@ -14,6 +14,7 @@ from .._losses import lost_on_restore
 from .._retries import Cluster, Request
 from .._transport import send
 from .._types import Health, State
+from .._whole import WHOLE, without_ignored
 from .answers import SiteAnswer
 from .runtime import Runtime
 from .states import empty_state, unique
@@ -122,6 +123,7 @@ class SessionApi:
     async def load(self) -> Snapshot:
         """Loads the login. A free name has an empty one."""
         request = load_request(self.name, format="playwright", url=None, version=None)
+        request = replace(request, query={**request.query, **WHOLE})
         for _ in range(_MAX_LOADS):
             sites = await self.inspect()
             if not sites.id:
@@ -135,7 +137,7 @@ class SessionApi:
         else:
             sites = await self.inspect(version)
         # A missing answer is no loss here: the page gets it with its next refresh.
-        warnings = [it for it in answer.headers.get_list("psp-warning") if "newest answer" not in it]
+        warnings = [it for it in without_ignored(answer.headers.get_list("psp-warning")) if "newest answer" not in it]
         warnings += lost_on_restore(answer.body, request.query["version"])
         try:
             return Snapshot(whole_state(json.loads(answer.body), answer), version, sites, warnings)
@@ -145,6 +147,7 @@ class SessionApi:
     async def load_state(self) -> State:
         """Loads the state without its sites. It does not wait for a cluster that fails."""
         request = load_request(self.name, format="playwright", url=None, version=None)
+        request = replace(request, query={**request.query, **WHOLE})
         answer = await self.runtime.send(self.cluster, replace(request, id=self.id))
         try:
             return whole_state(json.loads(answer.body), answer)

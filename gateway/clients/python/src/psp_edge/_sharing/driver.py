@@ -134,7 +134,7 @@ class Driver(Protocol):
         """Playwright's name of the browser's engine, such as `chromium`."""
 
     async def open(self, state: State, interceptor: Interceptor) -> None:
-        """Makes the context."""
+        """Makes the context. Before the work, it may be called again for a state with another identity."""
 
     async def read(self) -> State: ...
 
@@ -147,7 +147,7 @@ class Driver(Protocol):
     async def check(self, guess: str | None) -> Checked:
         """Runs `check` in a new tab."""
 
-    async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | str:
+    async def log_in(self, guess: str | None, patterns: list[str], stored: State) -> NewLogin | str:
         """Runs `login` and `check` in a clean context. Returns the address of the page if `check` is false."""
 
     async def unload(self) -> None:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from .._errors import PSPError
+from .._identity import beside_others
 from .._types import State
 from .api import SessionApi, Snapshot
 from .copy import WorkingCopy, only_site
@@ -132,7 +133,7 @@ class Logins:
         api, copy, settings, site = self._api, self._copy, self._settings, site or self.home
         self.is_running = True
         try:
-            login = await self._driver.log_in(self._guess_page(failed.state), self.patterns)
+            login = await self._driver.log_in(self._guess_page(failed.state), self.patterns, failed.state)
             if isinstance(login, str):
                 raise not_logged_in(api.name, site, f"{Reason.LOGIN_FAILED} {checked_at(login)}", Advice.MEND_LOGIN)
         except Exception:
@@ -151,8 +152,12 @@ class Logins:
             given = f" (`sites` is {', '.join(settings.sites)})" if settings.sites else ""
             raise not_logged_in(api.name, site, Reason.LOGIN_EMPTY + given, Advice.MEND_LOGIN)
         group = group if len(group) > 1 else []
-        if (await api.save(token, login.state, sites, refresh=settings.refresh, group=group, is_new_login=True)).kept:
+        is_alone = set(sites_in(failed.state, copy.known)) <= set(sites)
+        state, warnings = (login.state, []) if is_alone else beside_others(login.state, failed.state)
+        if (await api.save(token, state, sites, refresh=settings.refresh, group=group, is_new_login=True)).kept:
             raise not_logged_in(api.name, site, Reason.LOGIN_SPENT, Advice.MEND_LOGIN)
+        for warning in warnings:
+            api.warn(warning)
         if not settings.has_check:
             api.warn("The result of `login` was saved unverified. Pass `check` to verify it.")
         self.count += 1

@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from .._browser import origins_of
 from .._errors import PSPError
+from .._tabs import origins_of
 from .patterns import compile_glob
 from .states import host_of
 

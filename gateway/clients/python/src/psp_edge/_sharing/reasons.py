@@ -36,7 +36,7 @@ class Advice:
         "After a logged-out save, `rollback` to `last-good`."
     )
     MEND_LOGIN = "Make `login` wait until the site has logged in, and check the credentials, `url` and `sites`."
-    MEND_SITES = "Add all sites of the sign-on to `sites`. A login in sessionStorage cannot be shared."
+    MEND_SITES = "Add all sites of the sign-on to `sites`. A login that a page keeps in memory cannot be shared."
 
 
 def redacted(url: str) -> str:

@@ -14,10 +14,10 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, cont
 from typing import Any, Protocol, TypeVar
 
 from .._attach import Step, browser_failed, drive, run, run_async
-from .._browser import done
 from .._errors import Answer, PSPError
 from .._limits import TaskFactory, limit, within
 from .._retries import Cluster, Request
+from .._tabs import done
 from .._transport import send, send_async
 
 T = TypeVar("T")

@@ -1,5 +1,6 @@
 """The save at the end of an agent's work. It takes only sites that have changed and whose tokens are current."""
 
+from .._identity import beside_others
 from .._types import State
 from .copy import WorkingCopy
 from .logins import Logins, Parts
@@ -72,9 +73,11 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
             by_base.setdefault(None if settings.is_exclusive else copy.base(site), []).extend(group)
         new_group = settings.group if is_first and len(settings.group) > 1 else []
         for base, sites in by_base.items():
+            whole, doubts = beside_others(state, stored.state)
+            warnings += doubts
             saved = await api.save(
                 held.token,
-                state,
+                whole,
                 sites + new_group,
                 base=base,
                 generations=copy.claims(sites) if base else None,

@@ -45,6 +45,15 @@ def within(sites: list[str], known: list[str]) -> HostFilter:
     return lambda host: site_of(host, known + sites) in sites
 
 
+def related_to(hosts: list[str]) -> HostFilter:
+    """Chooses some hosts, their parent domains and their subdomains. A name such as `localhost` is no parent."""
+
+    def is_below(host: str, parent: str) -> bool:
+        return "." in parent and host.endswith(f".{parent}")
+
+    return lambda host: any(it == host or is_below(host, it) or is_below(it, host) for it in hosts)
+
+
 def sites_in(state: State, known: list[str]) -> list[str]:
     """The sites that have anything in a state."""
     hosts = [*map(_owner_of, state["cookies"]), *(host_of(it["origin"]) for it in state["origins"])]
@@ -75,6 +84,8 @@ def content_of(state: State) -> dict[tuple[str, ...], str]:
     for origin in state["origins"]:
         for entry in origin.get("localStorage") or []:
             content[origin["origin"], entry["name"]] = entry["value"]
+        for entry in origin.get("sessionStorage") or []:
+            content[f"{origin['origin']}/tab", entry["name"]] = entry["value"]
         if origin.get("indexedDB"):
             content[(origin["origin"],)] = json.dumps(origin["indexedDB"], sort_keys=True)
     return content

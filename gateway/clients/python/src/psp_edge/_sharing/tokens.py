@@ -121,7 +121,8 @@ def _answered_fields(answer: SiteAnswer) -> list[_Field]:
 
 
 def _state_fields(state: State) -> list[_Field]:
-    entries = state["cookies"] + [entry for it in state["origins"] for entry in it.get("localStorage") or []]
+    stores = [it.get(kind) or [] for it in state["origins"] for kind in ("localStorage", "sessionStorage")]
+    entries = state["cookies"] + [entry for store in stores for entry in store]
     databases = [("", it.get("indexedDB")) for it in state["origins"]]
     return _pair_fields([(it["name"], it["value"]) for it in entries] + databases)
 
@@ -365,7 +366,7 @@ class TokenHistory:
         self._latest = state
 
     def restore(self, earlier: State, state: State) -> None:
-        """A tab can keep a token over a restore, in sessionStorage."""
+        """A tab can keep a token over a restore, as in `window.name`."""
         for dropped in (self._latest, earlier):
             self.spend_dropped(dropped, state, NO_GENERATION)
         self._issued.clear()

@@ -11,8 +11,8 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlencode, urljoin
 
-from ..._browser import done, origins_of
 from ..._errors import PSPError
+from ..._tabs import done, origins_of
 from ..driver import Interceptor
 from ..patterns import matches
 from ..reasons import redacted

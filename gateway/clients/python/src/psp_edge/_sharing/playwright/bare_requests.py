@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from ..._browser import done
+from ..._tabs import done
 from ..runtime import Runtime
 
 Opener = Callable[..., Awaitable[Any]]

@@ -6,8 +6,10 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any
 
-from ..._browser import capture, done, origins_of
+from ..._browser import capture
 from ..._errors import PSPError
+from ..._session_storage import mirror
+from ..._tabs import done, origins_of
 from ..driver import NewLogin
 from ..options import UseOptions
 from ..patterns import matches
@@ -129,6 +131,7 @@ class Callbacks:
             raise PSPError("The site did not answer a refresh during `login`. Try again later.", code="site_failed")
 
         try:
+            await self._runtime.bounded(lambda: mirror(context, everywhere=True))
             if patterns:
                 await self._runtime.bounded(lambda: context.add_init_script(guard_script(patterns)))
                 await self._runtime.bounded(lambda: context.route(is_refresh, self._runtime.expose(on_route)))
@@ -146,8 +149,8 @@ class Callbacks:
                     return re.sub(r"[?#].*|(?<=//)[^/?#]*@", "", page.url)
             is_sealed = True
             await rest(QUIET)
-            state = await self._runtime.step(context, lambda target: capture(target, []), self._timeout)
-            return NewLogin(state, visited, unique(refreshed))
+            read = await self._runtime.step(context, lambda target: capture(target, []), self._timeout)
+            return NewLogin(read.state, visited, unique(refreshed))
         finally:
             await self.close(context, context.close)
             for route in blocked:

@@ -8,14 +8,17 @@ from typing import Any
 
 from ..._attach import playwright_version
 from ..._base import encode
-from ..._browser import capture, rewrite
+from ..._browser import read_storage
 from ..._errors import PSPError
+from ..._identity import Identity, context_options, differences, identity_of, read_identity
 from ..._losses import lost_on_capture
+from ..._restore import replace_cookies, rewrite
+from ..._session_storage import folded, mirror
 from ..._types import State
 from ..driver import Checked, Interceptor, NewLogin
 from ..options import UseOptions
 from ..runtime import Runtime
-from ..states import HostFilter, host_of, is_same, splice
+from ..states import HostFilter, host_of, is_empty, is_same, part_of, splice
 from .callbacks import QUIET, Callbacks, visits_of
 from .icons import Icons
 from .requests import Requests
@@ -55,6 +58,12 @@ class PlaywrightDriver:
     def __init__(self, runtime: Runtime, browser: Any, options: UseOptions, timeout: float) -> None:
         self._runtime, self._browser, self._options, self._timeout = runtime, browser, options, timeout
         self._callbacks = Callbacks(runtime, options, timeout)
+        self._identity: Identity = {}
+        """The identity of the stored login."""
+        self._is_first = False
+        """Whether the work has begun without a login. If it logs in, the context's identity is saved."""
+        self._user_agent: str | None = None
+        """That of the last navigation. A context does not tell its options."""
         self._icons = Icons(runtime, browser.browser if isinstance(browser, Lent) else browser, timeout)
 
     @property
@@ -64,27 +73,42 @@ class PlaywrightDriver:
     async def open(self, state: State, interceptor: Interceptor) -> None:
         await self._block_icons(interceptor.patterns())
         lent = self._browser.context if isinstance(self._browser, Lent) else None
+        self._identity, self._is_first = identity_of(state), is_empty(state)
+        if self.context and lent:
+            await self.restore(state, lambda _host: True, lambda: None)
+            return
+        if self.context:
+            await self.close()
+            await self._requests.close()
         # `rewrite` reads databases back, since Playwright can lose their records.
         is_plain = not lent and not any(it.get("indexedDB") for it in state["origins"])
-        context = lent or await self._new_context(state if is_plain else None)
+        context = lent or await self._new_context(folded(state) if is_plain else None)
         self._requests = Requests(self._runtime, context, interceptor, functools.partial(self._new_context, None))
         self.context, self._interceptor, self._traffic = context, interceptor, Traffic(self._runtime, context)
         self._close, context.close = context.close, self._runtime.expose(_stay_open)
         if lent:
             await self._runtime.bounded(lambda: lent.add_init_script(_BLOCK_WORKERS))
         if not is_plain:
-            await self._rewrite(lambda _present: state)
+            await self._rewrite(state, lambda _host: True)
+        await self._runtime.bounded(lambda: mirror(context, everywhere=True))
+        context.on("request", self._note_user_agent)
         await self._requests.intercept()
 
     async def read(self) -> State:
         await self._block_icons(self._interceptor.patterns())
-        state = await self._runtime.step(self.context, lambda target: capture(target, []), self._timeout)
-        for warning in lost_on_capture(encode(state), _playwright_version()):
+        read = await self._runtime.step(self.context, lambda target: read_storage(target, []), self._timeout)
+        for warning in read.warnings + lost_on_capture(encode(read.state), _playwright_version()):
             self._interceptor.warn(warning)
-        return state
+        if not self._options.context.get("user_agent"):
+            self._warn_of_mismatch()
+        if not self._is_first or is_empty(read.state):
+            return read.state
+        self._identity = self._identity or await self._runtime.bounded(lambda: read_identity(self.context))
+        return {**read.state, "browserContext": self._identity}
 
     async def restore(self, state: State, has: HostFilter, restored: Callable[[], None]) -> None:
         context, requests = self.context, self._requests
+        self._identity = identity_of(state)
 
         def keeps_storage(present: State) -> bool:
             return is_same(present, {**present, "origins": splice(present, state, has)["origins"]})
@@ -101,12 +125,9 @@ class PlaywrightDriver:
         await requests.intercept()
         async with requests.unloaded(list(filter(must_unload, context.pages))):
             if spares_navigations:
-                present = await self._runtime.bounded(context.cookies)
-                cookies = splice({"cookies": present, "origins": []}, state, has)["cookies"]
-                await self._runtime.bounded(context.clear_cookies)
-                await self._runtime.bounded(lambda: context.add_cookies(cookies))
+                await self._runtime.bounded(lambda: replace_cookies(context, part_of(state, has)["cookies"], has))
             else:
-                await self._rewrite(lambda present: splice(present, state, has))
+                await self._rewrite(state, has)
             restored()
 
     def paused(self) -> AbstractAsyncContextManager[None]:
@@ -129,9 +150,12 @@ class PlaywrightDriver:
                 break
         if isinstance(outcome, Exception):
             raise outcome
+        if not outcome:
+            self._warn_of_mismatch()
         return Checked(outcome, next(iter(visited), None), url)
 
-    async def log_in(self, guess: str | None, patterns: list[str]) -> NewLogin | str:
+    async def log_in(self, guess: str | None, patterns: list[str], stored: State) -> NewLogin | str:
+        self._identity = identity_of(stored)
         await self._block_icons(patterns)
         return await self._callbacks.log_in(await self._new_context(None), guess, patterns)
 
@@ -153,6 +177,15 @@ class PlaywrightDriver:
             await self._requests.close()
         await self._icons.close()
 
+    def _note_user_agent(self, request: Any) -> None:
+        if request.is_navigation_request():
+            self._user_agent = request.headers.get("user-agent", self._user_agent)
+
+    def _warn_of_mismatch(self) -> None:
+        if other := differences(self._identity, {"userAgent": self._user_agent}):
+            advice = "If the site compares that, start again without a user agent of your own."
+            self._interceptor.warn(f"The login was saved with {other}, unlike this context. {advice}")
+
     async def _block_icons(self, patterns: list[str]) -> None:
         if self._options.exclusive or patterns:
             await self._icons.block()
@@ -173,9 +206,10 @@ class PlaywrightDriver:
             await rest(QUIET)
         return is_logged_in
 
-    async def _rewrite(self, change: Callable[[State], State]) -> None:
-        await self._runtime.step(self.context, lambda target: rewrite(target.context, change), self._timeout)
+    async def _rewrite(self, state: State, has: HostFilter) -> None:
+        await self._runtime.step(self.context, lambda target: rewrite(target.context, state, has), self._timeout)
 
     async def _new_context(self, state: State | None, **changes: object) -> Any:
-        options = {**self._options.context, **changes, "storage_state": state, "service_workers": "block"}
+        options = context_options(self._identity, self._options.context)
+        options |= {**changes, "storage_state": state, "service_workers": "block"}
         return await self._runtime.bounded(lambda: self._browser.new_context(**options), self._timeout)

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import urljoin
 
-from ..._browser import origins_of
+from ..._tabs import origins_of
 from ..answers import portable
 from ..driver import Sent
 from ..runtime import POLL, Runtime

@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from ..._browser import done
+from ..._tabs import done
 from ..answers import SiteAnswer, headers_for
 from ..driver import Sent, UnsharedRequest
 from ..patterns import endpoint_of, matches, wildcard_of

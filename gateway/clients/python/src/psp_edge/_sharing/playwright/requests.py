@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-from ..._browser import done
+from ..._tabs import done
 from ..answers import SiteAnswer, headers_for
 from ..driver import Generations, Interceptor, Sent, UnsharedRequest
 from ..patterns import endpoint_of, matches

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Any
 from weakref import WeakSet, WeakValueDictionary
 
-from ..._browser import done
 from ..._errors import PSPError
+from ..._tabs import done
 from ..runtime import POLL, Runtime
 from .api_requests import ApiRequests
 from .redirects import Redirects

@@ -1,0 +1,113 @@
+// Writes a login into a context. Playwright can only replace a whole context, and loses what it cannot read, such as
+// a CryptoKey. So the package writes each origin itself if other sites must stay.
+
+import type { BrowserContext } from 'playwright-core';
+import type { Target } from './attach.js';
+import { invalid } from './errors.js';
+import { WRITE_ORIGIN, callOf } from './page-scripts.js';
+import { fillTabs, folded, mirror } from './session-storage.js';
+import { type HostFilter, hostOf, partOf, relatedTo, sitesIn, splice } from './sharing/states.js';
+import { openOrigins, step, visitEmpty, withPage } from './tabs.js';
+import type { Cookie } from './types.js';
+import type { WholeState } from './whole.js';
+
+/** A database cannot be replaced while a page has it open. Chromium can close such connections by force. */
+async function releaseDatabases(context: BrowserContext, origins: string[]): Promise<void> {
+  if (origins.length === 0) return;
+  await withPage(context, async (page) => {
+    const session = await context.newCDPSession(page).catch(() => {
+      throw invalid(`Close the pages of ${origins.join(', ')} first: this browser cannot replace their databases.`);
+    });
+    for (const origin of origins) {
+      await session.send('Storage.clearDataForOrigin', { origin, storageTypes: 'indexeddb' });
+    }
+  });
+}
+
+/** The object stores of a state that have records, each as its origin, database and name. */
+function filledStores(state: WholeState): string[] {
+  type Database = { name: string; stores: { name: string; records: unknown[] }[] };
+  return state.origins.flatMap(({ origin, indexedDB }) =>
+    ((indexedDB ?? []) as Database[]).flatMap(({ name, stores }) =>
+      stores.filter(({ records }) => records.length > 0).map((store) => JSON.stringify([origin, name, store.name]))));
+}
+
+/** Playwright leaves its page before it knows that a database is committed. So the state is read back. */
+async function setWhole(context: BrowserContext, state: WholeState): Promise<void> {
+  const wanted = filledStores(state);
+  for (let attempt = 0; attempt < 3; attempt++) {
+    await context.setStorageState(state);
+    if (wanted.length === 0) return;
+    const filled = new Set(filledStores(await context.storageState({ indexedDB: true })));
+    if (wanted.every((store) => filled.has(store))) return;
+  }
+  throw new Error('a database lost its records three times');
+}
+
+/** The origins whose databases a tab may have open. */
+function busyOrigins(context: BrowserContext, { origins }: WholeState): string[] {
+  const open = new Set(openOrigins(context));
+  return origins.filter((it) => it.indexedDB?.length && open.has(it.origin)).map(({ origin }) => origin);
+}
+
+async function writeOrigins(context: BrowserContext, origins: WholeState['origins']): Promise<void> {
+  if (origins.length === 0) return;
+  const open = openOrigins(context);
+  await withPage(context, (page) => visitEmpty(page, origins, async (stored, session) => {
+    const { origin } = stored;
+    // A cached page may be the earlier user's.
+    if (stored === origins[0]) await session?.send('Network.clearBrowserCache');
+    if (session) await session.send('Storage.clearDataForOrigin', { origin, storageTypes: 'indexeddb' });
+    else if (open.includes(origin) && (await page.evaluate<unknown[]>('indexedDB.databases()')).length > 0) {
+      await releaseDatabases(context, [origin]);
+    }
+    await page.evaluate(callOf(WRITE_ORIGIN, stored));
+  }));
+}
+
+/** Replaces the cookies of some hosts. Those of other hosts are not written. */
+export async function replaceCookies(context: BrowserContext, cookies: Cookie[], has: HostFilter): Promise<void> {
+  const old = partOf({ cookies: await context.cookies(), origins: [] }, has).cookies;
+  await context.addCookies(old.map((cookie) => ({ ...cookie, expires: 1 })));
+  await context.addCookies(cookies);
+}
+
+async function addPasskeys(context: BrowserContext, saved: WholeState): Promise<void> {
+  const { credentials = [] } = saved as { credentials?: { rpId: string; id: string }[] };
+  if (credentials.length === 0 || !context.credentials) return;
+  for (const { rpId, id } of await context.credentials.get()) {
+    if (credentials.some((it) => it.rpId === rpId)) await context.credentials.delete(id);
+  }
+  for (const { rpId, ...passkey } of credentials) await context.credentials.create(rpId, passkey);
+  await context.credentials.install();
+}
+
+/** Replaces the storage of the login's origins, and the cookies of its hosts, their parents and their subdomains. */
+export function apply({ context, attached }: Target, saved: WholeState, timeoutMs: number): Promise<void> {
+  const write = async () => {
+    await writeOrigins(context, (attached ? saved : folded(saved)).origins);
+    await replaceCookies(context, saved.cookies, relatedTo(sitesIn(saved, [])));
+    await addPasskeys(context, saved);
+    const inTabs = saved.origins.filter(({ sessionStorage }) => sessionStorage?.length);
+    // A script for new tabs would end with the connection to another tool's browser.
+    if (inTabs.length > 0) await (attached ? fillTabs(context, inTabs) : mirror(context, { everywhere: false }));
+  };
+  return step('restore the login', timeoutMs, write());
+}
+
+/** Gives some hosts of a context of `use` exactly what a state has of them. */
+export function rewrite(context: BrowserContext, state: WholeState, has: HostFilter, timeoutMs: number) {
+  const write = async () => {
+    const present: WholeState = await context.storageState({ indexedDB: true });
+    const old = partOf(present, has);
+    const wanted = folded(partOf(state, has), old);
+    if (present.origins.some(({ origin }) => !has(hostOf(origin)))) {
+      await writeOrigins(context, wanted.origins);
+      return replaceCookies(context, wanted.cookies, has);
+    }
+    // Playwright's own tab is hidden from the work, and from a test's video.
+    await releaseDatabases(context, busyOrigins(context, old));
+    await setWhole(context, { ...state, ...splice(present, wanted, has) });
+  };
+  return step('restore the login', timeoutMs, write());
+}
