@@ -6,6 +6,8 @@ import { cp, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { ALWAYS, RARE } from './program/commands.mjs';
+import { logInForSixAgents } from './program/six-agents.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { CLIENTS, run } from './support/programs.mjs';
 import { startSite } from './support/site.mjs';
@@ -80,6 +82,12 @@ after(async () => {
 for (const way of ways) {
   test(`${way.name} installs as line ${way.line} of its README says, and runs the example`, async () => {
     await runSnippet(way.example, { site, ...(await way.installed) });
+  });
+}
+
+for (const [index, way] of ways.filter(({ name }) => name === 'js').entries()) {
+  test(`a person logs in for six agents with the program of line ${way.line}`, index ? RARE : ALWAYS, async (t) => {
+    await logInForSixAgents(t, `by-hand-${index}`, { ...(await way.installed), program: ['npx', '--no', 'psp-edge'] });
   });
 }
 

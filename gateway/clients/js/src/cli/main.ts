@@ -3,6 +3,7 @@
 
 import { createRequire } from 'node:module';
 import { Command, CommanderError } from 'commander';
+import { register as registerBrowsers } from './commands.js';
 import { exitCodeOf } from './exit-codes.js';
 import { register as registerFiles } from './files/index.js';
 import { say } from './terminal.js';
@@ -13,6 +14,7 @@ const program = new Command('psp-edge')
   .version(version)
   .exitOverride();
 
+registerBrowsers(program);
 registerFiles(program);
 
 program.parseAsync().catch((error: unknown) => {

@@ -138,6 +138,32 @@ export class Agent implements Interceptor {
     await this.#serve(() => containUnshared(this.#parts, request, generations));
   }
 
+  /** Saves in the middle of long, shared work. A site that may have logged out is left to the last save. */
+  checkpoint(): Promise<void> {
+    return this.#queue.run(async () => {
+      if (this.#isSealed || this.#failure) return;
+      await this.#rotations.saveLate();
+      const { baseline } = this.#parts.copy;
+      const state = await this.#saveUnlessLost();
+      // The save of a new site raises its generation.
+      if (this.#parts.copy.baseline !== baseline) await this.#adopt(state);
+    });
+  }
+
+  /** Restores the sites whose login another writer has replaced, and returns them. New ones may join `sites`. */
+  takeNewLogins({ addsSites }: { addsSites: boolean }): Promise<string[]> {
+    const { copy, driver, settings } = this.#parts;
+    return this.#queue.run(async () => {
+      const sites = this.#isSealed || this.#failure ? [] : await copy.replacedSites();
+      if (sites.length === 0) return sites;
+      const snapshot = await copy.load();
+      await driver.restore(snapshot.state, copy.within(sites), () => copy.restored(snapshot, sites));
+      for (const site of sites) this.#rotations.unshown.delete(site);
+      if (addsSites) settings.sites &&= [...new Set([...settings.sites, ...sites])];
+      return sites;
+    });
+  }
+
   /** Runs the task of a refresh request in its turn. Its failure ends the work. */
   #serve(task: () => Promise<void>): Promise<void> {
     return this.#queue.run(async () => {

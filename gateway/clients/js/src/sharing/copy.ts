@@ -112,6 +112,18 @@ export class WorkingCopy {
       (version !== this.base(member) && !isSame(this.part(state, member), this.part(this.baseline, member))));
   }
 
+  /** The sites, with their groups, that have a newer login to which no stored answer leads. */
+  async replacedSites(): Promise<string[]> {
+    const replaced = [];
+    for (const site of (await this.inspect()).names) {
+      const [{ stored, savedGeneration, health }, own] = [this.sites.status(site), this.generation(site)];
+      if (!stored || savedGeneration <= own || health === 'needs_login') continue;
+      const { answers = [] } = (await this.#api.answers(site, own)).body;
+      if (answers[0]?.generation !== own + 1) replaced.push(site);
+    }
+    return this.sites.withGroups(replaced);
+  }
+
   /** Notes that the context has got a snapshot: these sites of it, or all. */
   restored(snapshot: Snapshot, only?: string[]): void {
     const sites = only ?? [...new Set([...snapshot.sites.names, ...this.generations.keys()])];

@@ -70,6 +70,7 @@ export class Sharing {
     const { timeoutMs, identity } = this.#connection.transport;
     const driver = new PlaywrightDriver(browser as Browser, { ...options, login: inLock }, timeoutMs);
     const agent = new Agent({ api, lock, copy: new WorkingCopy(api), driver, settings });
+    if (browser instanceof Lent) browser.agent = agent;
     const scope = { owner: identity, name, lock, agent };
     const registered = exclusive ? fixtures.exclusive : fixtures.shared;
     const run = () => {

@@ -9,6 +9,7 @@ import { replaceCookies, rewrite } from '../../restore.js';
 import { folded, mirror } from '../../session-storage.js';
 import type { StorageState } from '../../types.js';
 import type { Identity, WholeState } from '../../whole.js';
+import type { Agent } from '../agent.js';
 import type { Driver, Interceptor } from '../driver.js';
 import { type HostFilter, hostOf, isEmpty, isSame, partOf, splice } from '../states.js';
 import type { UseOptions } from '../types.js';
@@ -23,8 +24,11 @@ const MAX_CHECKS = 10;
 /** What `serviceWorkers: 'block'` does, for a context that exists already. */
 const BLOCK_WORKERS = 'if (self.ServiceWorkerContainer) ServiceWorkerContainer.prototype.register = async () => {};';
 
-/** A browser whose context for the work is made and closed by a test runner. */
+/** A browser whose context for the work is made and closed by a test runner, or by the program. */
 export class Lent {
+  /** Set by `use`, for an owner that keeps the context for a long time. */
+  agent?: Pick<Agent, 'checkpoint' | 'takeNewLogins'>;
+
   constructor(readonly browser: Browser, readonly context: BrowserContext) {}
 
   newContext(options?: BrowserContextOptions): Promise<BrowserContext> {

@@ -1,0 +1,110 @@
+// `psp-edge browser`: a logged-in browser for CDP clients, by itself or for as long as a command runs.
+
+import { once } from 'node:events';
+import { constants } from 'node:os';
+import { spawn } from 'cross-spawn';
+import type { CDPSession, LaunchOptions } from 'playwright-core';
+import { hasCode, invalid } from '../errors.js';
+import { bounded, ignore } from '../sharing/playwright/routes.js';
+import { CdpAddress, tabsOf } from './cdp-address.js';
+import { type Started, launchOptions, startDebuggable } from './chromium.js';
+import { type KeepOptions, KeptLogin } from './kept-login.js';
+import { aborted, interruption } from './signals.js';
+import { say } from './terminal.js';
+
+/** How long a command has between SIGTERM and SIGKILL. */
+const COMMAND_GRACE_MS = 5_000;
+/** How long a client that closes the browser waits for the save. */
+const CLOSE_WAIT_MS = 10_000;
+
+/** The options of the command. */
+export interface BrowserOptions extends KeepOptions {
+  port?: number;
+  headed?: boolean;
+}
+
+/** Starts a command on this process's input and output. `ended` has its exit code, as a shell reports it. */
+async function startCommand(command: string[], url: string) {
+  const [program = '', ...rest] = command.map((word) => word.replaceAll('{cdp}', url));
+  // An agent with the key could read every other login.
+  const env = { ...process.env, PSP_API_KEY: undefined, PSP_CDP_URL: url };
+  const child = spawn(program, rest, { stdio: 'inherit', env });
+  await once(child, 'spawn').catch(({ code }: NodeJS.ErrnoException) => {
+    throw invalid(`Cannot run "${program}" (${code}). After the name, give -- and an installed command.`);
+  });
+  const ended = new Promise<number>((resolve) => {
+    child.once('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal ?? 'SIGKILL']));
+    child.on('error', () => resolve(1));
+  });
+  const stop = () => {
+    child.kill();
+    setTimeout(() => child.kill('SIGKILL'), COMMAND_GRACE_MS).unref();
+    return ended;
+  };
+  return { ended, stop };
+}
+
+async function tolerateClosedTabs({ browser, context }: Started, session: CDPSession): Promise<void> {
+  // Clients see the tab in which Playwright reads storage, and may close it.
+  const read = context.storageState.bind(context);
+  context.storageState = (options) => read(options).catch(() => read(options));
+  // Without a window, Chromium has dropped its session cookies. That must not be saved as a logout.
+  session.on('Target.targetDestroyed', ({ targetId }) => {
+    tabsOf(session).then((tabs) => (tabs.every((id) => id === targetId) ? browser.close() : undefined)).catch(ignore);
+  });
+  await session.send('Target.setDiscoverTargets', { discover: true, filter: [{ type: 'page' }] });
+}
+
+/** Keeps the browser behind an address until the signal aborts. */
+async function serve(
+  login: KeptLogin,
+  address: CdpAddress,
+  { launch, signal, onReady }: { launch: LaunchOptions; signal: AbortSignal; onReady: () => void },
+): Promise<void> {
+  address.problem = login.problem?.message;
+  if (address.problem) say(`${address.problem} Waiting for that.`);
+  await login.awaitLogin(signal);
+  address.problem = undefined;
+  const started = await startDebuggable(launch, login.identity);
+  try {
+    const session = await started.browser.newBrowserCDPSession();
+    await tolerateClosedTabs(started, session);
+    await login.run(started, signal, async (save) => {
+      const onClose = () =>
+        bounded(save(), CLOSE_WAIT_MS).catch(({ message }: Error) => say(`warning: Not saved yet. ${message}`));
+      address.upstream = { ...started, session, onClose };
+      onReady();
+      await aborted(signal);
+      // A client that has stopped answering would hold up the tab in which the login is read.
+      address.close();
+    });
+  } finally {
+    await started.close();
+  }
+}
+
+/** Runs the command. */
+export async function browser(name: string, command: string[], options: BrowserOptions): Promise<void> {
+  const launch = launchOptions({ browser: options.browser, headless: !options.headed });
+  const login = await KeptLogin.load(name, options);
+  const [address, end] = [new CdpAddress(), new AbortController()];
+  const url = await address.listen(options.port ?? 0);
+  void aborted(interruption()).then(() => end.abort());
+  const onReady = () => {
+    say(`The browser of "${name}" is at ${url}. Every program on this machine can read the login there.`);
+    if (command.length === 0) console.log(url);
+  };
+  let child;
+  try {
+    // It starts first, because an MCP client waits only briefly for its server.
+    if (command.length > 0) child = await startCommand(command, url);
+    void child?.ended.then(() => end.abort());
+    await serve(login, address, { launch, signal: end.signal, onReady });
+  } catch (error) {
+    // The end came before the browser was ready, so there is nothing to save.
+    if (!hasCode(error, 'cancelled')) throw error;
+  } finally {
+    address.close();
+    process.exitCode = await child?.stop();
+  }
+}

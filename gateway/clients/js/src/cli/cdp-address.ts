@@ -1,0 +1,164 @@
+// The CDP address of `psp-edge browser`. It forwards to the browser's own port, with three differences: a client gets
+// no browser before that is logged in, cannot end it, and cannot close its last tab.
+
+import { once } from 'node:events';
+import { type IncomingMessage, type ServerResponse, createServer, request as forward } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { type Duplex, pipeline } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { BrowserContext, CDPSession } from 'playwright-core';
+import { WebSocket, WebSocketServer } from 'ws';
+import { PSPError, members } from '../errors.js';
+import { ignore } from '../sharing/playwright/routes.js';
+import { Queue } from '../sharing/queue.js';
+
+const MAX_CONNECTIONS = 128;
+/** The size of a message is that of Playwright's own limit. */
+const SOCKET_OPTIONS = { maxPayload: 256 * 2 ** 20, perMessageDeflate: false };
+/** How long a client waits for a browser that starts. */
+const START_WAIT_MS = 60_000;
+const POLL_MS = 50;
+/** The commands that close something are shorter. */
+const MAX_INSPECTED_BYTES = 1_024;
+
+/** The browser behind the address. */
+export interface Upstream {
+  address: URL;
+  context: BrowserContext;
+  session: CDPSession;
+  /** Runs in the place of `Browser.close`. */
+  onClose: () => Promise<void>;
+}
+
+interface Refusal {
+  status: number;
+  text: string;
+}
+
+/** The ids of the default context's tabs, also of those that Playwright does not list yet. */
+export async function tabsOf(session: CDPSession): Promise<string[]> {
+  const { browserContextIds } = await session.send('Target.getBrowserContexts');
+  return (await session.send('Target.getTargets')).targetInfos
+    .filter(({ type, browserContextId = '' }) => type === 'page' && !browserContextIds.includes(browserContextId))
+    .map(({ targetId }) => targetId);
+}
+
+/** Passes messages on in order. It reads no more while some wait. */
+function relay(from: WebSocket, to: WebSocket, passes?: (message: Buffer) => Promise<boolean>): void {
+  const queue = new Queue();
+  let waiting = 0;
+  from.on('message', (message: Buffer) => {
+    waiting++;
+    from.pause();
+    void queue.run(async () => {
+      if (!passes || (await passes(message))) await new Promise((sent) => to.send(message, { binary: false }, sent));
+      if (--waiting === 0) from.resume();
+    }).catch(() => from.terminate());
+  });
+  from.on('error', ignore).on('close', () => void queue.run(() => to.close()));
+}
+
+/** A server on loopback. */
+export class CdpAddress {
+  /** Set while the browser is logged in. */
+  upstream?: Upstream;
+  /** Why no browser starts. */
+  problem?: string;
+  readonly #server = createServer();
+  readonly #sockets = new WebSocketServer({ noServer: true, ...SOCKET_OPTIONS });
+  /** The tabs that clients have asked to close, and that the browser still lists. */
+  #closing = new Set<string>();
+
+  /** Returns the address. Port 0 is any free one. */
+  async listen(port: number): Promise<string> {
+    this.#server.maxConnections = MAX_CONNECTIONS;
+    this.#server.on('request', (request, response) => {
+      this.#answer(request, response).catch(() => response.destroy());
+    });
+    this.#server.on('upgrade', (request, socket, head) => {
+      this.#upgrade(request, socket.on('error', ignore), head).catch(() => socket.destroy());
+    });
+    await once(this.#server.listen(port, '127.0.0.1'), 'listening').catch(({ code }: NodeJS.ErrnoException) => {
+      const message = `Cannot listen on port ${port} (${code}): end the program that has it, or choose another --port.`;
+      throw new PSPError(message, { code: 'port_taken' });
+    });
+    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+  }
+
+  /** Ends all connections. */
+  close(): void {
+    for (const client of this.#sockets.clients) client.terminate();
+    this.#server.close().closeAllConnections();
+  }
+
+  async #admit({ headers: { host = '', origin } }: IncomingMessage): Promise<Upstream | Refusal> {
+    // A web page sends its origin, or after DNS rebinding its own host.
+    if (!/^(127\.0\.0\.1|localhost)(:\d+)?$/.test(host) || (origin && !(await this.#isOwnExtension(origin)))) {
+      return { status: 403, text: 'This address is for programs on this machine: use 127.0.0.1, and send no Origin.' };
+    }
+    const end = performance.now() + START_WAIT_MS;
+    while (!this.upstream && !this.problem && this.#server.listening && performance.now() < end) await sleep(POLL_MS);
+    return this.upstream ?? { status: 503, text: this.problem ?? 'The browser has not started.' };
+  }
+
+  /** Stagehand connects from an extension that it has loaded into this browser. */
+  async #isOwnExtension(origin: string): Promise<boolean> {
+    if (!origin.startsWith('chrome-extension://') || !this.upstream) return false;
+    const { targetInfos } = await this.upstream.session.send('Target.getTargets');
+    return targetInfos.some(({ type, url }) => type === 'service_worker' && url.startsWith(`${origin}/`));
+  }
+
+  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { method, url: path = '/', headers: { host } } = request;
+    const upstream = await this.#admit(request);
+    if ('status' in upstream) {
+      // Playwright shows the text of a refused WebSocket, but not that of a refused discovery.
+      const isDiscovery = upstream.status === 503 && path.startsWith('/json/version');
+      const body = isDiscovery ? JSON.stringify({ webSocketDebuggerUrl: `ws://${host}/` }) : upstream.text;
+      return void response.writeHead(isDiscovery ? 200 : upstream.status).end(body);
+    }
+    if (path.startsWith('/json/close/')) await this.#keepTab(upstream, path.split('/')[3]);
+    // The browser builds the addresses in its answers from `Host`.
+    const sent = forward({ host: '127.0.0.1', port: upstream.address.port, method, path, headers: { host } }).end();
+    const [answer] = (await once(sent.on('error', ignore), 'response')) as [IncomingMessage];
+    pipeline(answer, response.writeHead(answer.statusCode ?? 502, answer.headers), ignore);
+  }
+
+  async #upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
+    const upstream = await this.#admit(request);
+    if ('status' in upstream) {
+      const { status, text } = upstream;
+      return void socket.end(`HTTP/1.1 ${status} Refused\r\nContent-Length: ${Buffer.byteLength(text)}\r\n\r\n${text}`);
+    }
+    // Any other path is the browser, so an address stays valid across restarts.
+    const path = request.url?.startsWith('/devtools/page/') ? request.url : '';
+    const browser = new WebSocket(new URL(path, upstream.address), SOCKET_OPTIONS).on('error', ignore);
+    await once(browser, 'open');
+    if (socket.destroyed) return browser.terminate();
+    this.#sockets.handleUpgrade(request, socket, head, (client) => {
+      relay(browser, client);
+      relay(client, browser, async (message) => {
+        const { id, sessionId, method, params } = members(message.length > MAX_INSPECTED_BYTES ? '' : String(message));
+        if (method === 'Target.closeTarget' || method === 'Page.close') {
+          await this.#keepTab(upstream, (params as { targetId?: string } | undefined)?.targetId);
+        }
+        if (method !== 'Browser.close') return true;
+        // The save may open a tab, which would wait for this client.
+        browser.removeAllListeners('close').terminate();
+        await upstream.onClose();
+        client.send(JSON.stringify({ id, sessionId, result: {} }));
+        client.close();
+        return false;
+      });
+    });
+  }
+
+  /** Opens an empty tab before the last one closes: Chromium drops its session cookies with its last window. */
+  async #keepTab({ context, session }: Upstream, targetId: string | undefined): Promise<void> {
+    const tabs = await tabsOf(session);
+    this.#closing = new Set(tabs.filter((id) => id === targetId || this.#closing.has(id)));
+    // The context does not list the tab that Playwright opens for a moment to read storage.
+    const left = Math.min(tabs.length, context.pages().length) - this.#closing.size - (targetId === undefined ? 1 : 0);
+    if (left <= 0) await session.send('Target.createTarget', { url: 'about:blank' });
+  }
+}

@@ -1,0 +1,54 @@
+// The arguments of `login`, `open` and `browser`.
+
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import type { BrowserOptions } from './browser.js';
+import type { KeepOptions } from './kept-login.js';
+import type { LoginOptions } from './login.js';
+
+const EXIT_GRACE_MS = 1_000;
+
+/** A request that still waits for a lock or a login would keep the process alive. */
+function exitSoon(): void {
+  setTimeout(() => process.exit(), EXIT_GRACE_MS).unref();
+}
+
+function port(text: string): number {
+  if (!/^\d{1,5}$/.test(text) || Number(text) > 65_535) throw new InvalidArgumentError('Use 0 to 65535.');
+  return Number(text);
+}
+
+function withCommonOptions(command: Command, defaultSites: string): Command {
+  const list = (text: string, earlier: string[] = []) => [...earlier, ...text.split(/[,\s]+/).filter(Boolean)];
+  return command
+    .option('--sites <sites>', `the sites to save, separated by commas (default: ${defaultSites})`, list)
+    .option('--refresh <glob>', 'the URL of the request that spends a refresh token, such as "**/api/refresh"')
+    .option('--browser <path>', 'the browser (default: CHROMIUM, or the installed Chrome, Edge or Chromium)');
+}
+
+/** Adds the commands that start a browser. */
+export function register(program: Command): void {
+  withCommonOptions(program.command('login <name> [url]'), 'ask; without a terminal, that of the URL')
+    .description('Log in by hand in a new window, and save the login')
+    .option('--until <selector>', 'save, without a question, as soon as a page shows this, such as "text=Sign out"')
+    .addOption(new Option('--from-cdp <address>', 'take the sites from a running browser')
+      .conflicts(['until', 'browser']))
+    .addOption(new Option('--from-file <file>', 'take the sites from the file that a failed save has left')
+      .conflicts(['until', 'browser', 'fromCdp']))
+    .action(async (name: string, url: string | undefined, options: LoginOptions) =>
+      (await import('./login.js')).login(name, url, options).finally(exitSoon));
+
+  withCommonOptions(program.command('open <name> [url]'), 'those of the login')
+    .description('Open a window with a login, and save it back')
+    .action(async (name: string, url: string | undefined, options: KeepOptions) =>
+      (await import('./open.js')).open(name, url, options).finally(exitSoon));
+
+  withCommonOptions(program.command('browser <name> [command...]'), 'those of the login')
+    .summary('Keep a logged-in browser for agents, with a CDP address')
+    .description('Keep a logged-in browser for agents, and print its CDP address. With a command, run that with the ' +
+      'address for {cdp} and in PSP_CDP_URL. Every program that reaches the address can read the login.')
+    .usage('[options] <name> [-- command ... {cdp}]')
+    .option('--port <port>', 'the port on 127.0.0.1 (default: a free one)', port)
+    .option('--headed', 'show the window')
+    .action(async (name: string, command: string[], options: BrowserOptions) =>
+      (await import('./browser.js')).browser(name, command, options).finally(exitSoon));
+}

@@ -1,0 +1,76 @@
+// Decides which sites of a browser are saved.
+
+import { PSPError } from '../errors.js';
+import type { Sites } from '../sharing/api.js';
+import { partOf, sitesIn } from '../sharing/states.js';
+import type { WholeState } from '../whole.js';
+import type { Found } from './login-window.js';
+import { cancelled } from './signals.js';
+import { siteAt, sitesOf } from './sites.js';
+import { ask, say } from './terminal.js';
+
+/** What a state has of some sites. */
+export function only(state: WholeState, sites: string[]): WholeState {
+  return { ...partOf(state, (host) => sites.includes(siteAt(host))), browserContext: state.browserContext };
+}
+
+/** Why the server would refuse these sites: it saves a group only as a whole. */
+export function groupProblem(sites: string[], stored: Sites): string | undefined {
+  const missing = stored.withGroups(sites).filter((site) => !sites.includes(site));
+  return missing.length > 0 ? `This login's sign-on includes ${missing.join(', ')}: choose that, too.` : undefined;
+}
+
+/** What to say of sites with Device Bound Session Credentials. */
+export function notPortable(sites: string[]): string {
+  return `Not portable: ${sites.join(', ')}. The session is bound to this device, so a copy would soon end. ` +
+    'Agents must log in there themselves.';
+}
+
+function describe({ state, bound }: Found, site: string): string {
+  const part = only(state, [site]);
+  const { length } = part.cookies;
+  const facts = [
+    length > 0 && `${length} ${length === 1 ? 'cookie' : 'cookies'}`,
+    part.origins.length > 0 && 'storage',
+    ...sitesIn(part, []).filter((host) => host !== site),
+    bound.includes(site) && 'not portable',
+  ];
+  return `${site} (${facts.filter(Boolean).join(', ')})`;
+}
+
+/** Shows the sites, and asks until the answer is valid. Enter takes `suggested`. */
+export async function askForSites(
+  found: Found,
+  { suggested, stored, signal }: { suggested: string[]; stored: Sites; signal?: AbortSignal },
+): Promise<string[]> {
+  const present = sitesOf(found.state).sort();
+  const offered = suggested.filter((site) => present.includes(site));
+  const listed = [...new Set([...offered, ...present])];
+  say(`The browser has:\n${listed.map((site, index) => `  ${index + 1}  ${describe(found, site)}`).join('\n')}`);
+  if (found.doubt) say(`You seem not to be logged in: ${found.doubt}.`);
+  const preset = found.doubt || offered.length === 0 ? [] : suggested;
+  const question = `Save which sites? Type numbers or names, or none${preset.length ? ` [${preset.join()}]` : ''}: `;
+  for (;;) {
+    const answer = await ask(question, signal);
+    if (answer === undefined || /^(n|no|none)$/i.test(answer)) throw cancelled();
+    const words = /^(|y|yes)$/i.test(answer) ? preset : answer.split(/[,\s]+/).filter(Boolean);
+    const sites = words.map((word) => (/^\d+$/.test(word) ? (listed[Number(word) - 1] ?? word) : siteAt(word)));
+    const unknown = sites.findIndex((site) => !stored.withGroups([...listed, ...preset]).includes(site));
+    const problem = unknown >= 0 ? `"${words[unknown]}" is not in the list.` : groupProblem(sites, stored);
+    if (problem) say(problem);
+    else if (sites.length > 0) return [...new Set(sites)];
+  }
+}
+
+/** The chosen sites that can be saved. Any other one would replace a stored login by one that does not work. */
+export function savable({ state, bound }: Found, chosen: string[], stored: Sites): string[] {
+  const present = sitesOf(state);
+  const blocked = stored.withGroups(bound);
+  const sites = stored.withGroups(chosen.filter((site) => present.includes(site) && !blocked.includes(site)));
+  if (sites.length > 0) return sites;
+  const fixed = chosen.filter((site) => bound.includes(site));
+  if (fixed.length > 0) throw new PSPError(`${notPortable(fixed)} Nothing was saved.`, { code: 'not_portable' });
+  const message = `The browser has nothing of ${chosen.join(', ')}, so nothing was saved. ` +
+    'Log in there, or name the site that keeps the login with --sites.';
+  throw new PSPError(message, { code: 'login_unfinished' });
+}

@@ -1,0 +1,81 @@
+// Saves a person's login. It cost a second factor, so it is not given up easily.
+
+import { mkdtemp, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { PSP } from '../client.js';
+import { PSPError, hasCode } from '../errors.js';
+import { besideOthers } from '../identity.js';
+import type { SessionApi, SiteSave } from '../sharing/api.js';
+import { ignore } from '../sharing/playwright/routes.js';
+import { REASONS } from '../sharing/reasons.js';
+import type { WholeState } from '../whole.js';
+import { exitCodeOf } from './exit-codes.js';
+import { cancelled } from './signals.js';
+
+/** Longer than the longest lock of a dead holder. */
+const PATIENCE_MS = 900_000;
+const PAUSE_MS = 1_000;
+/** Each wait keeps its place among the agents that want the lock. The first is short, to say early why it waits. */
+const LOCK_WAIT_SECONDS = { first: 1, later: 300 };
+
+/** A login on its way to the cluster. */
+export interface Pending {
+  state: WholeState;
+  save: SiteSave;
+  signal?: AbortSignal;
+  tell: (text: string) => void;
+}
+
+async function write(api: SessionApi, token: string, { state, save, signal }: Pending): Promise<string> {
+  const stored = await api.load();
+  const hasOthers = stored.sites.names.some((site) => stored.sites.status(site).stored && !save.sites.includes(site));
+  const sent = hasOthers ? besideOthers(state, stored.state) : { state, warnings: [] };
+  if (signal?.aborted) throw cancelled();
+  const { version, kept } = await api.save(token, sent.state, save);
+  if (kept.length > 0) {
+    throw new PSPError(`At ${kept.join(', ')}, ${REASONS.loginSpent}. Log in again.`, { code: 'spent_token' });
+  }
+  for (const warning of sent.warnings) api.warn(warning);
+  return version;
+}
+
+function mayPass(error: unknown): boolean {
+  const isAway = [4, 5].includes(exitCodeOf(error)) && !hasCode(error, 'daily_limit');
+  return isAway || hasCode(error, 'locked', 'lock_lost');
+}
+
+/** Writes the login to a file that only this user can read, and adds to the error how to save it from there. */
+async function rescue(name: string, { state, save }: Pending, error: Error): Promise<void> {
+  const file = join(await mkdtemp(join(tmpdir(), 'psp-edge-unsaved-')), 'login.json');
+  await writeFile(file, JSON.stringify(state), { mode: 0o600 });
+  const refresh = save.refresh ? ` --refresh "${save.refresh}"` : '';
+  error.message += '\nThe login is kept in a file. When the cause is mended, run this, and delete the file:\n' +
+    `  npx --no psp-edge login ${name} --sites ${save.sites.join()}${refresh} --from-file "${file}"`;
+}
+
+/** Returns the new version. It waits for a lock's holder, and for a cluster that is away. */
+export async function savePatiently(psp: PSP, api: SessionApi, pending: Pending, rescues: boolean): Promise<string> {
+  const end = performance.now() + PATIENCE_MS;
+  for (let attempt = 1; ; attempt++) {
+    let version: string | undefined;
+    try {
+      const waitSeconds = attempt === 1 ? LOCK_WAIT_SECONDS.first : LOCK_WAIT_SECONDS.later;
+      return await psp.lock(api.name, { waitSeconds }, async ({ token }) =>
+        (version = await write(api, token, pending)));
+    } catch (error) {
+      // Only the release has failed.
+      if (version !== undefined) return version;
+      if (pending.signal?.aborted || hasCode(error, 'spent_token')) throw error;
+      if (!mayPass(error) || performance.now() > end) {
+        if (rescues) await rescue(api.name, pending, error as Error).catch(ignore);
+        throw error;
+      }
+      const holder = /held by ".*"/.exec(String(error))?.[0] ?? 'held by another agent';
+      const why = hasCode(error, 'locked') ? `the lock is ${holder}` : 'the cluster does not serve now';
+      if (attempt === 1) pending.tell(`Not saved yet: ${why}. Trying for 15 minutes.`);
+      await sleep(PAUSE_MS);
+    }
+  }
+}

@@ -1,0 +1,158 @@
+// Gets a login out of a browser: from a new window in which a person logs in, or from one that runs already.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { BrowserContext, LaunchOptions, Page } from 'playwright-core';
+import { withTarget } from '../attach.js';
+import { readStorage } from '../browser.js';
+import { PSPError, invalid } from '../errors.js';
+import { readIdentity } from '../identity.js';
+import { type Reading, mirror } from '../session-storage.js';
+import { bounded, ignore, unload } from '../sharing/playwright/routes.js';
+import { Traffic } from '../sharing/playwright/traffic.js';
+import { redacted } from '../sharing/reasons.js';
+import { isSame } from '../sharing/states.js';
+import { withPage } from '../tabs.js';
+import { lastTabClosed, startPrivate } from './chromium.js';
+import { cancelled, unlessCancelled } from './signals.js';
+import { siteAt } from './sites.js';
+import { ask } from './terminal.js';
+
+const STEP_TIMEOUT_MS = 70_000;
+const LOGIN_TIMEOUT_MS = 3_600_000;
+const POLL_MS = 200;
+/** A look at a tab waits no longer: the tab may show a dialog. */
+const LOOK_TIMEOUT_MS = 2_000;
+/** A page may store its tokens a moment after it shows that it is logged in. */
+const QUIET_MS = 500;
+/** Reports whether a tab shows a field for a secret. A tab that the person has closed cannot be asked. */
+const REPORT_SECRET_FIELDS = `if (self === top) {
+  let reported;
+  const look = () => {
+    const fields = document.querySelectorAll('input[type=password], input[autocomplete=one-time-code]');
+    const asks = [...fields].some((it) => it.checkVisibility({ visibilityProperty: true, opacityProperty: true }));
+    if (asks !== reported) pspEdgeAsksForSecret((reported = asks));
+  };
+  new MutationObserver(look).observe(document, { subtree: true, childList: true, attributes: true });
+  for (const event of ['load', 'transitionend', 'animationend']) addEventListener(event, look);
+}`;
+
+/** What a browser had, of all of its sites. */
+export interface Found extends Reading {
+  /** The sites with Device Bound Session Credentials. */
+  bound: string[];
+  /** Why the person seems not to have logged in. */
+  doubt?: string;
+}
+
+/** The settings of `fromWindow`. */
+export interface WindowOptions {
+  launch: LaunchOptions;
+  until?: string;
+  isInteractive: boolean;
+  signal?: AbortSignal;
+  tell: (text: string) => void;
+}
+
+/** A browser that cannot report device-bound sessions has none here. */
+function boundSites(context: BrowserContext): Promise<string[]> {
+  return withPage(context, async (page) => {
+    const session = await context.newCDPSession(page);
+    const reported = new Promise<string[]>((resolve) => {
+      session.once('Network.deviceBoundSessionsAdded', (it) => resolve(it.sessions.map(({ key }) => siteAt(key.site))));
+    });
+    await session.send('Network.enable');
+    await session.send('Network.enableDeviceBoundSessions', { enable: true });
+    return bounded(reported, LOOK_TIMEOUT_MS);
+  }).catch(() => []);
+}
+
+async function shows(context: BrowserContext, selector: string): Promise<boolean> {
+  const counts = context.pages().flatMap((page) => page.frames()).map((frame) =>
+    bounded(frame.locator(selector).filter({ visible: true }).count(), LOOK_TIMEOUT_MS).catch(() => 0));
+  return (await Promise.all(counts)).some((count) => count > 0);
+}
+
+function notLoggedIn(fact: string): PSPError {
+  return new PSPError(`${fact}, so nothing was saved. Log in again.`, { code: 'login_unfinished' });
+}
+
+/** Returns a test of whether each open tab, or else the last one, asks for a password or a code. */
+async function watchSecretFields(context: BrowserContext): Promise<() => boolean> {
+  const asks = new WeakMap<Page, boolean>();
+  let lastClosed: Page[] = [];
+  context.on('page', (page) => page.once('close', () => (lastClosed = [page])));
+  await context.exposeBinding('pspEdgeAsksForSecret', ({ page }, value) => void asks.set(page, value === true));
+  await context.addInitScript(REPORT_SECRET_FIELDS);
+  return () => (context.pages().length > 0 ? context.pages() : lastClosed).every((page) => asks.get(page));
+}
+
+async function awaitPerson(context: BrowserContext, closed: Promise<void>, options: WindowOptions): Promise<void> {
+  const { until, isInteractive, tell } = options;
+  const done = new AbortController();
+  void closed.then(() => done.abort());
+  if (until !== undefined) tell(`Log in in the window. It closes when it shows ${until}.`);
+  else if (!isInteractive) tell('Log in in the window, and then close it.');
+  else {
+    void ask('Log in in the window. Then close it, or press Enter here.\n', done.signal)
+      .then((line) => line !== undefined && done.abort());
+  }
+  try {
+    for (const end = performance.now() + LOGIN_TIMEOUT_MS; ; await sleep(POLL_MS)) {
+      if (until === undefined ? done.signal.aborted : await shows(context, until)) return;
+      if (done.signal.aborted) throw notLoggedIn(`The window was closed before it showed ${until}`);
+      if (performance.now() > end) throw notLoggedIn('The login was not done within an hour');
+    }
+  } finally {
+    done.abort();
+  }
+}
+
+async function observe(context: BrowserContext, url: string, options: WindowOptions): Promise<Found> {
+  await mirror(context, { everywhere: true });
+  const asksForSecret = options.until === undefined ? await watchSecretFields(context) : () => false;
+  const [traffic, page] = [new Traffic(context), await context.newPage()];
+  const closed = lastTabClosed(context);
+  await page.locator(options.until ?? 'html').count().catch(() => {
+    throw invalid(`The selector "${options.until}" is invalid: use CSS, or a text as in "text=Sign out".`);
+  });
+  const browserContext = await readIdentity(context, STEP_TIMEOUT_MS);
+  await page.goto(url, { waitUntil: 'commit' }).catch((failure: unknown) => {
+    const why = /net::\w+/.exec(String(failure))?.[0];
+    // The person can answer a question about a certificate or a password, or wait for a slow site.
+    if (!why || /CERT|AUTH|ABORTED/.test(why)) return;
+    throw new PSPError(`Cannot open ${redacted(url)} (${why}). Check the address.`, { code: 'site_failed' });
+  });
+  await page.waitForLoadState('load', { timeout: LOOK_TIMEOUT_MS }).catch(ignore);
+  const first = options.until === undefined && (await readStorage({ context }, [], LOOK_TIMEOUT_MS).catch(ignore));
+  await awaitPerson(context, closed, options);
+  if (!context.browser()?.isConnected()) throw notLoggedIn('The whole browser has quit, and not only its window');
+  await traffic.rest(QUIET_MS);
+  let doubt = asksForSecret() ? 'the page still asked for a password or a code' : undefined;
+  // A page that goes on running could spend the token that is saved.
+  context.on('dialog', (dialog) => void dialog.accept().catch(ignore));
+  await Promise.all(context.pages().map(unload));
+  const reading = await readStorage({ context }, [], STEP_TIMEOUT_MS);
+  if (first && isSame(first.state, reading.state)) doubt = 'nothing has changed since the page was opened';
+  return { ...reading, state: { ...reading.state, browserContext }, bound: await boundSites(context), doubt };
+}
+
+/** Opens a window, waits for the person, and ends the browser. */
+export async function fromWindow(url: string, options: WindowOptions): Promise<Found> {
+  if (options.signal?.aborted) throw cancelled();
+  const { context, close } = await startPrivate(options.launch);
+  try {
+    return await unlessCancelled(observe(context, url, options), options.signal);
+  } finally {
+    await close();
+  }
+}
+
+/** Reads a running browser, and leaves it as it is. `origins` are read also if no tab has shown them. */
+export function fromRunning(address: string, origins: string[]): Promise<Found> {
+  const host = /^\d+$/.test(address) ? `127.0.0.1:${address}` : address;
+  return withTarget(host.includes('://') ? host : `http://${host}`, STEP_TIMEOUT_MS, async (target) => {
+    const browserContext = await readIdentity(target.context, STEP_TIMEOUT_MS);
+    const reading = await readStorage(target, origins, STEP_TIMEOUT_MS);
+    return { ...reading, state: { ...reading.state, browserContext }, bound: await boundSites(target.context) };
+  });
+}

@@ -1,0 +1,149 @@
+// `psp-edge login`: a person logs in, and the chosen sites are saved.
+
+import { readFile } from 'node:fs/promises';
+import type { PSP } from '../client.js';
+import { PSPError, invalid, members } from '../errors.js';
+import { lostOnCapture } from '../losses.js';
+import { keepingUnseen } from '../session-storage.js';
+import { checkUseOptions } from '../sharing/options.js';
+import { hasRefreshToken } from '../sharing/tokens.js';
+import type { WholeState } from '../whole.js';
+import { launchOptions } from './chromium.js';
+import { askForSites, groupProblem, notPortable, only, savable } from './login-choice.js';
+import { savePatiently } from './login-save.js';
+import { type Found, fromRunning, fromWindow } from './login-window.js';
+import { writableSession } from './session.js';
+import { aborted, interruption, unlessCancelled } from './signals.js';
+import { parseSites, parseUrl, siteAt, sitesOf } from './sites.js';
+import { connect, hasTerminal, say } from './terminal.js';
+
+/** The settings of `logInByHand`. */
+export interface LoginOptions {
+  /** The sites to save. Default: that of the URL, with the others of its stored group. */
+  sites?: string[];
+  /** A selector that shows that the person is logged in. Without it, the person closes the window. */
+  until?: string;
+  /** A glob for the URL of the refresh request. It is stored with the sites. */
+  refresh?: string;
+  /** The path of the browser. */
+  browser?: string;
+  /** The address of a running browser, in the place of a new window. */
+  fromCdp?: string;
+  /** The file that a failed save has left, in the place of a new window. */
+  fromFile?: string;
+  /** Closes the window, and saves nothing. */
+  signal?: AbortSignal;
+  /** Whether it may ask on the terminal. Default: false. */
+  isInteractive?: boolean;
+  /** Takes each line for the person, which may name unchosen sites. Default: standard error. */
+  tell?: (text: string) => void;
+}
+
+/** The result of `logInByHand`. It has no stored value, and names no unchosen site. */
+export interface LoggedIn {
+  /** The sites that were saved. */
+  sites: string[];
+  /** The chosen sites that were not: they are empty, or bound to the device. */
+  unsaved: string[];
+  version: string;
+  warnings: string[];
+}
+
+async function fromFile(path: string): Promise<Found> {
+  const state = members(await readFile(path, 'utf8').catch(() => ''));
+  if (!Array.isArray(state.cookies) || !Array.isArray(state.origins)) {
+    throw invalid(`Cannot read a storage state from "${path}": give the file that a failed login has named.`);
+  }
+  return { state: state as unknown as WholeState, seen: [], warnings: [], bound: [] };
+}
+
+/** A running browser does not list its origins. So these are read: the given, the stored and the usual ones. */
+async function copyRunning(address: string, given: string[], stored: WholeState): Promise<Found> {
+  const sites = given.map(siteAt);
+  const usual = sites.filter((site) => /\.[a-z]+$/.test(site)).map((site) => `https://www.${site}`);
+  const known = only(stored, sites).origins.map(({ origin }) => origin);
+  const found = await fromRunning(address, [...given, ...usual, ...known].map((it) => new URL(parseUrl(it)).origin));
+  return { ...found, ...keepingUnseen(found, stored) };
+}
+
+function warningsOf(found: Found, chosen: string[], unsaved: string[]): string[] {
+  const bound = chosen.filter((site) => found.bound.includes(site));
+  const empty = unsaved.filter((site) => !sitesOf(found.state).includes(site));
+  return [
+    ...found.warnings.filter((warning) => chosen.some((site) => warning.includes(site))),
+    ...lostOnCapture(JSON.stringify(only(found.state, chosen))),
+    ...(bound.length > 0 ? [notPortable(bound)] : []),
+    ...empty.map((site) => `The browser has nothing of ${site}, so that site stays as it was.`),
+  ];
+}
+
+/** Lets a person log in, and saves the chosen sites. The name's other sites stay. `psp` is the environment's client. */
+export async function logInByHand(
+  psp: PSP,
+  name: string,
+  url: string | undefined,
+  options: LoginOptions = {},
+): Promise<LoggedIn> {
+  const { until, refresh, signal, isInteractive = false, tell = say } = options;
+  const opensWindow = options.fromCdp === undefined && options.fromFile === undefined;
+  if (url === undefined && (opensWindow || !options.sites)) {
+    throw invalid(opensWindow ? 'Give a name and a URL, as in `login shop shop.example`.' : 'Give --sites, or a URL.');
+  }
+  const start = url === undefined ? '' : parseUrl(url);
+  const named = options.sites && parseSites(options.sites);
+  checkUseOptions({ refresh });
+  const launch = opensWindow ? launchOptions({ browser: options.browser, headless: false }) : {};
+  const warnings: string[] = [];
+  const api = await unlessCancelled(writableSession(psp, name, (warning) => warnings.push(warning)), signal);
+  const stored = await unlessCancelled(api.load(), signal);
+  let chosen = named ?? (opensWindow ? stored.sites.withGroups([siteAt(start)]) : [siteAt(start)]);
+  const problem = groupProblem(chosen, stored.sites);
+  if (problem) throw invalid(problem);
+
+  let found: Found;
+  if (options.fromFile !== undefined) found = await fromFile(options.fromFile);
+  else if (options.fromCdp !== undefined) {
+    const given = [start, ...(options.sites ?? [])].filter(Boolean);
+    found = await unlessCancelled(copyRunning(options.fromCdp, given, stored.state), signal);
+  } else found = await fromWindow(start, { launch, until, isInteractive, signal, tell });
+
+  const present = sitesOf(found.state);
+  const isSettled = (named || until !== undefined) && !found.doubt && chosen.some((site) => present.includes(site));
+  if (opensWindow && isInteractive && !isSettled && present.length > 0) {
+    chosen = await askForSites(found, { suggested: chosen, stored: stored.sites, signal });
+  } else if (found.doubt) {
+    const advice = 'Log in before you close the window. If you did, name a sign of the login with --until.';
+    throw new PSPError(`Nothing was saved: ${found.doubt}. ${advice}`, { code: 'login_unfinished' });
+  }
+  const others = present.filter((site) => !chosen.includes(site));
+  if (opensWindow && others.length > 0) tell(`Left out: ${others.join(', ')}. If the login needs one, use --sites.`);
+
+  const sites = savable(found, chosen, stored.sites);
+  const state = only(found.state, sites);
+  // A running browser may have the very token that an interrupted refresh has spent.
+  const save = { sites, refresh, isNewLogin: opensWindow };
+  const version = await Promise.race([
+    savePatiently(psp, api, { state, save, signal, tell }, opensWindow),
+    aborted(signal).then(() => {
+      throw new PSPError('Cancelled before the cluster confirmed the save.', { code: 'cancelled' });
+    }),
+  ]);
+  const unsaved = chosen.filter((site) => !sites.includes(site));
+  warnings.push(...warningsOf(found, chosen, unsaved));
+  if (hasRefreshToken(state) && options.fromCdp !== undefined) {
+    warnings.push('The browser keeps the same refresh token. If that works only once, close the site there for good.');
+  }
+  if (hasRefreshToken(state) && !refresh && sites.every((site) => stored.sites.status(site).refresh.length === 0)) {
+    warnings.push('The login has a refresh token. If that works only once, give agents its request as `refresh`.');
+  }
+  return { sites, unsaved, version, warnings };
+}
+
+/** Runs the command. */
+export async function login(name: string, url: string | undefined, options: LoginOptions): Promise<void> {
+  const settings = { ...options, signal: interruption(), isInteractive: hasTerminal() };
+  const { sites, unsaved, version, warnings } = await logInByHand(connect(), name, url, settings);
+  for (const warning of warnings) say(`warning: ${warning}`);
+  say(`Saved ${sites.join(', ')} as "${name}" (version ${version}).`);
+  if (unsaved.length > 0) throw new PSPError(`Not saved: ${unsaved.join(', ')}.`, { code: 'login_unfinished' });
+}

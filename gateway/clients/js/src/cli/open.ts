@@ -1,0 +1,48 @@
+// `psp-edge open`: a person's window with a stored login.
+
+import { mkdtemp } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import type { Download } from 'playwright-core';
+import { ignore } from '../sharing/playwright/routes.js';
+import { lastTabClosed, launchOptions, startPrivate } from './chromium.js';
+import { type KeepOptions, KeptLogin } from './kept-login.js';
+import { interruption } from './signals.js';
+import { parseUrl, siteAt } from './sites.js';
+import { ask, hasTerminal, say } from './terminal.js';
+
+function frontPage({ sites: [site = ''], snapshot }: KeptLogin): string {
+  const origins = snapshot.state.origins.map(({ origin }) => origin).filter((origin) => siteAt(origin) === site);
+  return origins.sort((one, other) => one.length - other.length)[0] ?? parseUrl(site);
+}
+
+/** Playwright removes downloads with the browser. */
+async function keepDownload(download: Download): Promise<void> {
+  const file = join(await mkdtemp(join(tmpdir(), 'psp-edge-download-')), basename(download.suggestedFilename()));
+  await download.saveAs(file);
+  say(`Downloaded ${file}`);
+}
+
+/** Runs the command. */
+export async function open(name: string, url: string | undefined, options: KeepOptions): Promise<void> {
+  const start = url === undefined ? undefined : parseUrl(url);
+  const launch = launchOptions({ browser: options.browser, headless: false });
+  const login = await KeptLogin.load(name, options);
+  if (login.problem) throw login.problem;
+  const [signal, ended] = [interruption(), new AbortController()];
+  const started = await startPrivate(launch, login.identity);
+  try {
+    await login.run(started, signal, async () => {
+      const { context } = started;
+      context.on('page', (page) => page.on('download', (download) => void keepDownload(download).catch(ignore)));
+      // The window shows why a page does not load.
+      (await context.newPage()).goto(start ?? frontPage(login)).catch(ignore);
+      const enter = hasTerminal() ? [ask('', ended.signal)] : [];
+      say(`Changes to ${login.sites.join(', ')} are saved. Close the window when you are done.`);
+      await Promise.race([lastTabClosed(context), ...enter]);
+    });
+  } finally {
+    ended.abort();
+    await started.close();
+  }
+}

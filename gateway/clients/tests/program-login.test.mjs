@@ -1,0 +1,193 @@
+// `psp-edge login` and `open`, with a person at a real window. install.test.mjs runs `login` for six agents.
+
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { cp, mkdtemp, readFile, rm, stat } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { chromium } from 'playwright';
+import { launchOptions } from '../js/dist/cli/chromium.js';
+import { parseSites, parseUrl } from '../js/dist/cli/sites.js';
+import { PSP, SessionNotFoundError } from '../js/dist/index.js';
+import { startBoundSite } from './program/bound-site.mjs';
+import { ALWAYS, RARE, start } from './program/commands.mjs';
+import { startDisplay, startPerson } from './program/person.mjs';
+import { startCluster } from './support/cluster.mjs';
+import { CLIENTS } from './support/programs.mjs';
+
+let cluster, display, psp;
+
+before(async () => {
+  [cluster, display] = await Promise.all([startCluster(1), startDisplay()]);
+  Object.assign(process.env, cluster.env, { DISPLAY: display.name });
+  psp = new PSP({ onWarning: () => undefined });
+});
+
+after(async () => {
+  display?.stop();
+  await cluster?.stop();
+});
+
+const cookie = (site) => ({ name: 'sid', value: 'earlier', domain: `${site}.localhost`, path: '/', httpOnly: true });
+const sitesOf = async (name) => Object.keys((await psp.status(name)).sites).map((site) => site.split('.')[0]).sort();
+
+async function folderOf(t) {
+  const folder = await mkdtemp(join(tmpdir(), 'program-'));
+  t.after(() => rm(folder, { recursive: true, force: true, maxRetries: 5 }));
+  return folder;
+}
+
+/** A name with an earlier login at two sites, and a window that asks for the password. */
+async function begin(t, words = [], settings = {}) {
+  const [name, person] = [randomUUID(), await startPerson(t, display)];
+  await psp.save(name, [cookie('shop'), cookie('other')]);
+  const { etag } = await psp.get(name);
+  const login = start(t, ['login', name, person.url, ...words], settings);
+  await login.says(/Log in in the window/);
+  const isUnchanged = async () => (await psp.get(name)).etag === etag;
+  return { name, person, login, isUnchanged };
+}
+
+test('addresses and sites are read as people type them', () => {
+  assert.equal(parseUrl('shop.example/in?to=http://x'), 'https://shop.example/in?to=http://x');
+  assert.equal(parseUrl('localhost:3000'), 'http://localhost:3000/');
+  for (const url of ['file:///page.html', 'javascript:1+1', '']) assert.throws(() => parseUrl(url), /is invalid/);
+  assert.deepEqual(parseSites(['https://WWW.shop.co.uk/a', 'ada.github.io']), ['shop.co.uk', 'ada.github.io']);
+  for (const sites of [[], ['*']]) assert.throws(() => parseSites(sites), /is invalid/);
+});
+
+test('the browser keeps its sandbox, except for root', (t) => {
+  const { mock } = t.mock.method(process, 'getuid', () => 1000);
+  assert.equal(launchOptions({ headless: false }).chromiumSandbox, true);
+  mock.mockImplementation(() => 0);
+  assert.equal(launchOptions({ headless: false }).chromiumSandbox, false);
+});
+
+test('what is missing is named before the person logs in', RARE, async (t) => {
+  const words = ['login', 'early', 'shop.localhost'];
+  await start(t, words, { env: { PSP_API_KEY: 'wrong' } }).ends(7, /^error: .*PSP_API_KEY/);
+  await start(t, words, { env: { DISPLAY: '', WAYLAND_DISPLAY: '' } }).ends(3, /no display/);
+  await start(t, [...words, '--browser', '/nowhere']).ends(3, /is no program/);
+  await start(t, [...words, '--browser', 'false']).ends(3, /did not start/);
+  await start(t, [...words, '--until', 'a[']).ends(2, /selector "a\[" is invalid/);
+  await start(t, ['login', 'shop.localhost']).ends(2, /a name and a URL/);
+  await start(t, ['open', 'early']).ends(6);
+  const cwd = await folderOf(t);
+  const filter = (path) => !/node_modules\/(@?playwright|typescript|\.bin)/.test(path);
+  await cp(join(CLIENTS, 'js'), cwd, { recursive: true, filter });
+  const bare = { cwd, program: [process.execPath, 'dist/cli/main.js'], env: { NODE_PATH: '' } };
+  await start(t, words, bare).ends(3, /npm install playwright-core/);
+});
+
+test('at a terminal, the person chooses the sites, and ends an interrupted refresh', ALWAYS, async (t) => {
+  const { name, person, login } = await begin(t, [], { terminal: true });
+  const health = async () => (await psp.status(name)).sites['shop.localhost'].health;
+  await assert.rejects(psp.refresh(name, () => assert.fail('cut off'), { site: 'shop.localhost' }), /cut off/);
+  assert.equal(await health(), 'needs_login');
+  await person.givesPassword();
+  await person.givesCode();
+  await person.sees('/done');
+  await person.visits(`${person.at('mail')}/note?private`);
+  login.child.stdin.write('\n');
+  await login.says(/1 {2}shop.*2 {2}id.*3 {2}mail.*\[shop\.localhost\]/s);
+  login.child.stdin.write('9\n');
+  await login.says(/"9" is not in the list/);
+  login.child.stdin.write('1, id.localhost\n');
+  await login.ends(0);
+  assert.deepEqual(await sitesOf(name), ['id', 'other', 'shop']);
+  assert.notEqual(await health(), 'needs_login');
+});
+
+test('a person who gives up leaves the stored login as it was', RARE, async (t) => {
+  for (const [words, reason] of [[[], /still asked for a password or a code/], [['--until', 'h1'], /closed before/]]) {
+    const { person, login, isUnchanged } = await begin(t, words);
+    await person.givesPassword();
+    await person.sees('/code');
+    await person.closesWindow();
+    await login.ends(1, reason);
+    assert.ok(await isUnchanged());
+  }
+  const { login, isUnchanged } = await begin(t, [], { terminal: true });
+  login.child.stdin.write('\x03');
+  await login.ends(130, /Nothing was saved/);
+  assert.deepEqual([await isUnchanged(), login.profiles()], [true, []]);
+});
+
+test('a login waits for a lock and a cluster that restarts, and ends needs_login', RARE, async (t) => {
+  const { name, person, login } = await begin(t, ['--until', 'text=Welcome', '--sites', 'shop.localhost,id.localhost']);
+  await psp.report(name, { site: 'shop.localhost', status: 'needs_login' });
+  await psp.lock(name, { holder: 'agent-3', ttlSeconds: 300 }, async () => {
+    await person.givesPassword();
+    await person.givesCode();
+    await login.says(/Not saved yet.*agent-3/);
+    await cluster.restart();
+  });
+  await login.ends(0);
+  assert.deepEqual(await sitesOf(name), ['id', 'other', 'shop']);
+  assert.notEqual((await psp.status(name)).sites['shop.localhost'].health, 'needs_login');
+});
+
+test('a login that the cluster refuses is kept in a file, and saved from there', RARE, async (t) => {
+  const { name, person, login } = await begin(t, ['--until', 'text=Welcome']);
+  await fetch(`${cluster.nodes[0].http}/api/v2/sessions/@${name}/sites`, {
+    method: 'PATCH',
+    headers: { Authorization: `Bearer ${cluster.env.PSP_API_KEY}`, 'Content-Type': 'application/json' },
+    body: JSON.stringify({ site: 'shop.localhost', group: ['shop.localhost', 'other.localhost'] }),
+  });
+  await person.givesPassword();
+  await person.givesCode();
+  const [, words, file] = /psp-edge (login .*) "(.*)"/.exec(await login.ends(7));
+  assert.equal((await stat(file)).mode & 0o777, 0o600);
+  assert.doesNotMatch(await readFile(file, 'utf8'), /id\.localhost/);
+  await start(t, [...words.split(' '), file]).ends(2, /sign-on includes other\.localhost/);
+  await psp.delete(name);
+  await start(t, [...words.split(' '), file]).ends(0);
+  assert.ok((await psp.load(name)).cookies.some((it) => it.name === 'refresh'));
+});
+
+test('a session that is bound to the device is named, and not saved', RARE, async (t) => {
+  const { url, flags } = await startBoundSite(t);
+  const login = start(t, ['login', 'bank', url, '--until', 'text=Bound'], { env: { CHROMIUM_EXTRA: flags } });
+  await login.says(/Not portable: bank\.localhost/);
+  await login.ends(1);
+  await assert.rejects(psp.load('bank'), SessionNotFoundError);
+});
+
+test('--from-cdp takes only the named sites, and leaves the browser as it is', RARE, async (t) => {
+  const [{ at }, profile, bank] = [await startPerson(t, display), await folderOf(t), await startBoundSite(t)];
+  const args = ['--remote-debugging-port=0', ...bank.flags.split(' ')];
+  const context = await chromium.launchPersistentContext(profile, { executablePath: process.env.CHROMIUM, args });
+  try {
+    const page = await context.newPage();
+    for (const url of [`${at('www.shop')}/note?wanted`, `${at('mail')}/note?private`, bank.url]) await page.goto(url);
+    await page.getByText('Bound').waitFor();
+    const [port] = (await readFile(join(profile, 'DevToolsActivePort'), 'utf8')).split('\n');
+    const words = ['login', 'copied', '--from-cdp', `127.0.0.1:${port}`];
+    await start(t, words).ends(2, /--sites/);
+    await start(t, [...words, '--sites', 'shpo.localhost']).ends(1, /nothing of shpo\.localhost/);
+    await start(t, [...words, '--sites', 'shop.localhost,bank.localhost']).ends(1, /Not portable: bank.*Saved shop/s);
+    assert.deepEqual(await sitesOf('copied'), ['shop']);
+    assert.deepEqual((await psp.load('copied')).origins[0].localStorage, [{ name: 'note', value: 'wanted' }]);
+    assert.deepEqual(context.pages().map((it) => it.url()), ['about:blank', `${bank.url}/`]);
+  } finally {
+    await context.close();
+  }
+});
+
+test('open saves the sites of the login back, and no others', RARE, async (t) => {
+  const person = await startPerson(t, display);
+  await psp.save('opened', [cookie('shop')]);
+  for (const way of ['window', 'SIGINT']) {
+    const open = start(t, ['open', 'opened', `${person.at('mail')}/note?private`]);
+    await person.sees('/note');
+    await person.visits(`${person.url}/password`);
+    await person.visits(`${person.url}/note?${way}`);
+    await (way === 'window' ? person.closesWindow() : open.child.kill(way));
+    await open.ends(0);
+    const { cookies, origins } = await psp.load('opened');
+    assert.deepEqual(cookies.map(({ value }) => value).sort(), ['earlier', way].sort());
+    assert.deepEqual(origins.flatMap(({ localStorage }) => localStorage), [{ name: 'note', value: way }]);
+    assert.deepEqual(open.profiles(), []);
+  }
+});
