@@ -124,14 +124,17 @@ for (const body of [{ cookies: COOKIES }, { origins: ORIGINS }, {}, { cookies: n
   test(`a state with only [${Object.keys(body)}] is loaded and restored with both lists`, async (t) => {
     const psp = client([await node(t, { ...FOUND, body })]);
     const whole = { cookies: body.cookies ?? [], origins: body.origins ?? [] };
-    let written;
+    const written = { origins: [] };
+    const nothing = async () => undefined;
+    const evaluate = async (script) => written.origins.push(ORIGINS.find(({ origin }) => script.includes(origin)));
     const context = {
       browser: () => ({ contexts: () => [{}, context] }),
       pages: () => [],
       storageState: async () => STATE,
-      setStorageState: async (state) => { written = state; },
-      clearCookies: async () => undefined,
-      addCookies: async (cookies) => { written = { cookies, origins: [] }; },
+      cookies: async () => [],
+      newCDPSession: nothing,
+      newPage: async () => ({ context: () => context, route: nothing, goto: nothing, evaluate, close: nothing }),
+      addCookies: async (cookies) => { written.cookies = cookies; },
     };
     const { state } = await psp.restore('shop', context);
     assert.deepEqual([written, state, await psp.load('shop')], [whole, whole, whole]);

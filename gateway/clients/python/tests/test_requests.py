@@ -114,11 +114,10 @@ def test_a_state_is_loaded_and_restored_with_both_lists(
     whole = {"cookies": body.get("cookies") or [], "origins": body.get("origins") or []}
     context = Mock(pages=[], storage_state=(Mock if isinstance(psp, PSP) else AsyncMock)(return_value=STATE))
     context.browser.new_browser_cdp_session().send.return_value = {"cookies": []}
+    context.cookies.return_value = []
     assert psp.restore("shop", context).state == psp.load("shop") == whole
-    if whole["origins"]:
-        context.set_storage_state.assert_called_once_with(whole)
-    else:
-        context.add_cookies.assert_called_once_with(whole["cookies"])
+    assert context.new_page().evaluate.call_count == len(whole["origins"])
+    context.add_cookies.assert_called_with(whole["cookies"])
     assert psp.load("shop", format="psp") == body
 
 
@@ -299,7 +298,7 @@ def test_wrong_settings_are_refused_and_no_error_shows_a_key(client: MakeClient,
     ]
     errors = [failure(client, dead, **options) for options in wrong]
     psp = client(endpoint=f"{dead.url}/k/{KEY}", attempts=1)
-    errors += [failure(psp.load, "shop"), failure(psp.save, "shop", f"{dead.url}/?token={KEY}")]
+    errors += [failure(psp.load, "shop"), failure(client(node(FOUND)).save, "shop", f"{dead.url}/?token={KEY}")]
     assert [error.code for error in errors] == ["invalid_argument"] * len(wrong) + ["unreachable", "browser_failed"]
     assert not any(KEY in "".join(traceback.format_exception(error)) for error in errors)
 
@@ -311,7 +310,7 @@ def test_without_playwright_the_error_says_what_to_install(node: MakeNode, monke
     monkeypatch.setattr(metadata, "version", missing)
     only = node(FOUND)
     assert "pip install" in str(failure(PSP(only.url, KEY).restore, "shop", only.url))
-    assert only.requests[0].target.endswith("&version=1.65")
+    assert only.requests[0].target.endswith("&version=1.65&whole=true")
 
 
 def led_by(url: str) -> Reply:
