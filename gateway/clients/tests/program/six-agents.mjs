@@ -7,8 +7,8 @@ import { call, open } from '../sharing/visitors.mjs';
 import { start } from './commands.mjs';
 import { startDisplay, startPerson } from './person.mjs';
 
-/** `settings` are those of `start`, with the cluster in `env`. The agents wait before the person begins. */
-export async function logInForSixAgents(t, name, settings) {
+/** `settings` are those of `start`, with the cluster in `env`. With `rotates`, the token expires during the work. */
+export async function logInForSixAgents(t, name, { rotates, ...settings }) {
   const display = await startDisplay();
   t.after(display.stop);
   const person = await startPerson(t, display);
@@ -20,7 +20,7 @@ export async function logInForSixAgents(t, name, settings) {
     psp.use(name, browser, { waitForLogin: 120 }, async (context) => {
       context.setDefaultTimeout(120_000);
       const page = await open(context, shop);
-      if (index === 0) shop.expire();
+      if (rotates && index === 0) shop.expire();
       return call(page);
     })));
 
@@ -36,7 +36,7 @@ export async function logInForSixAgents(t, name, settings) {
   assert.deepEqual(login.profiles(), []);
 
   assert.deepEqual(await agents, Array(6).fill({ status: 'fulfilled', value: true }));
-  assert.deepEqual(shop.counts, { ...shop.counts, logins: 1, rotations: 1, reuses: 0 });
+  assert.deepEqual(shop.counts, { ...shop.counts, logins: 1, rotations: Number(rotates), reuses: 0 });
   const { sites } = await psp.status(name);
   assert.deepEqual(Object.keys(sites), ['shop.localhost']);
   const stored = JSON.stringify(await psp.load(name, { format: 'psp' }));
