@@ -6,6 +6,7 @@ import { Command, CommanderError } from 'commander';
 import { register as registerBrowsers } from './commands.js';
 import { exitCodeOf } from './exit-codes.js';
 import { register as registerFiles } from './files/index.js';
+import { register as registerMcp } from './mcp/index.js';
 import { say } from './terminal.js';
 
 const { version } = createRequire(__filename)('../../package.json') as { version: string };
@@ -16,6 +17,7 @@ const program = new Command('psp-edge')
 
 registerBrowsers(program);
 registerFiles(program);
+registerMcp(program);
 
 program.parseAsync().catch((error: unknown) => {
   // Commander has printed its own errors.

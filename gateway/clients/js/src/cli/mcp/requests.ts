@@ -1,0 +1,156 @@
+// Asks a person to log in, and finds out how that has ended. A request outlives its call, because a person needs
+// longer than a client waits.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { PSP } from '../../client.js';
+import { SessionNotFoundError, hasCode, invalid, members } from '../../errors.js';
+import { NO_VERSION, Sites } from '../../sharing/api.js';
+import { Transport } from '../../transport.js';
+import { within } from '../files/within.js';
+import { type LoggedIn, logInByHand } from '../login.js';
+import { siteAt } from '../sites.js';
+import { say } from '../terminal.js';
+import { type Wanted, checked, commandFor } from './command.js';
+
+const MAX_WINDOWS = 3;
+const MAX_REQUESTS = 100;
+const OPENING_MS = 20_000;
+const CLOSING_MS = 5_000;
+const POLL_MS = 2_000;
+const NO_WINDOW = ['display_missing', 'browser_missing', 'playwright_missing'];
+
+interface LoginRequest {
+  name: string;
+  /** The site of the URL. */
+  site: string;
+  command: string;
+  before: Sites;
+  /** Present until the window's login is saved or has failed. */
+  window?: Promise<void>;
+  saved?: LoggedIn;
+  error?: Error;
+}
+
+interface Progress {
+  status: 'waiting' | 'logged_in' | 'renewed' | 'failed';
+  next: string;
+  [fact: string]: unknown;
+}
+
+function failed(reason: string): Progress {
+  return { status: 'failed', reason, next: 'Tell the person. Call request_login if they want to try again.' };
+}
+
+function unfinished({ site, command, error }: LoginRequest): Progress {
+  if (!error) {
+    const next = `Tell the person to log in to ${site} in the new window, and then to close it. Call wait_for_login.`;
+    return { status: 'waiting', next };
+  }
+  if (!hasCode(error, ...NO_WINDOW)) return { ...failed(error.message), command };
+  const next = 'Ask the person to run `command` on a computer with a screen, in the folder where psp-edge is ' +
+    'installed, with PSP_ENDPOINT and PSP_API_KEY set. Call wait_for_login.';
+  return { status: 'waiting', reason: error.message, command, next };
+}
+
+/** The last request for each name. */
+export class LoginRequests {
+  readonly #requests = new Map<string, LoginRequest>();
+  readonly #closing = new AbortController();
+  #transport?: Transport;
+
+  constructor(readonly psp: () => PSP) {}
+
+  /** Opens a window, or returns the command. A repetition opens no second window. */
+  async open(wanted: Wanted): Promise<Progress> {
+    const { name, url, sites: named } = checked(wanted);
+    const before = await this.#inspect(name);
+    const sites = before.withGroups(named);
+    const command = commandFor(checked({ name, url, sites }));
+    const request: LoginRequest = { name, site: siteAt(url), command, before };
+    const all = [...this.#requests.values()];
+    const open = all.filter(({ window }) => window !== undefined);
+    if (open.some((other) => other.command === command)) return unfinished(request);
+    if (open.length >= MAX_WINDOWS || open.some((other) => other.name === name)) {
+      throw invalid(`Windows are open for: ${open.map((other) => other.name).join(', ')}. Call wait_for_login first.`);
+    }
+    this.#requests.delete(name);
+    if (this.#requests.size >= MAX_REQUESTS) this.#requests.delete(all.find(({ window }) => !window)?.name ?? '');
+    this.#requests.set(name, request);
+    await within(OPENING_MS, this.#show(request, url, sites));
+    return unfinished(request);
+  }
+
+  /** Waits until a request has ended, or for this time. */
+  async wait(name: string, limitMs: number, signal: AbortSignal): Promise<Progress> {
+    const request = this.#requests.get(name);
+    if (!request) throw invalid(`This server has no request for "${name}": call login_status, or request_login.`);
+    for (const end = performance.now() + limitMs; ;) {
+      // While the window is open, a save of an agent is not the person's login.
+      const progress = request.window ? unfinished(request) : await this.#progressOf(request);
+      const left = end - performance.now();
+      if (progress.status !== 'waiting' || left <= 0 || signal.aborted) return progress;
+      await (request.window ? within(left, request.window) : sleep(Math.min(POLL_MS, left)));
+    }
+  }
+
+  /** Closes all windows. */
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await within(CLOSING_MS, Promise.all([...this.#requests.values()].flatMap(({ window }) => window ?? [])));
+  }
+
+  /** Returns when the window shows the site, or has failed. */
+  #show(request: LoginRequest, url: string, sites: string[]): Promise<void> {
+    return new Promise((shown) => {
+      // These lines may name other sites that the person has visited, so the model does not get them.
+      const tell = (line: string) => {
+        say(line);
+        shown();
+      };
+      request.window = logInByHand(this.psp(), request.name, url, { sites, tell, signal: this.#closing.signal })
+        .then((saved) => ({ saved }), (error: Error) => ({ error }))
+        .then((result) => {
+          Object.assign(request, result, { window: undefined });
+          shown();
+        });
+    });
+  }
+
+  async #progressOf(request: LoginRequest): Promise<Progress> {
+    const { name, site, saved } = request;
+    const now = await this.#inspect(name);
+    const isUsable = now.anyInGroup(site, ({ stored }) => stored) &&
+      !now.anyInGroup(site, ({ health }) => health === 'needs_login');
+    if (saved?.unsaved.includes(site)) return failed(`${site} was not saved. ${saved.warnings.join(' ')}`);
+    if (saved && !isUsable) return failed(`The person's login was saved, but ${site} needs a login again.`);
+    if (saved) return { status: 'logged_in', ...saved, next: 'Reload the site, and go on.' };
+    if (!isUsable || !(await this.#isRenewed(request, now))) return unfinished(request);
+    const next = `Another program has saved new credentials for ${site}. Reload it, and check that you are logged in.`;
+    return { status: 'renewed', version: now.body.version, next };
+  }
+
+  /** A new version is not enough: tags, other sites and the merged saves of agents leave a site's generation. */
+  async #isRenewed({ name, site, before }: LoginRequest, now: Sites): Promise<boolean> {
+    if (now.body.id !== before.body.id) return true;
+    if (now.status(site).savedGeneration <= before.status(site).generation) return false;
+    if (before.status(site).health === 'needs_login') return true;
+    // A logout raises the generation, too.
+    const [version, since] = [now.body.version, before.body.version];
+    const { sites } = await this.psp().changes(name, version, { since }).catch((error: unknown) => {
+      if (!hasCode(error, 'revision_not_found')) throw error;
+      return this.psp().changes(name, version);
+    });
+    return now.anyInGroup(site, (_, member) => Boolean(sites[member]?.added.length || sites[member]?.changed.length));
+  }
+
+  async #inspect(name: string): Promise<Sites> {
+    this.#transport ??= new Transport({});
+    try {
+      const answer = await this.#transport.send({ method: 'GET', name, path: '/sites' });
+      return new Sites({ version: NO_VERSION, ...members(answer.text) });
+    } catch (error) {
+      if (error instanceof SessionNotFoundError) return new Sites();
+      throw error;
+    }
+  }
+}
