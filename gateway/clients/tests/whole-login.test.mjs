@@ -189,6 +189,14 @@ test('a restore writes records of both encodings, files and passkeys', RARE, asy
   }
 });
 
+test('a restore works with the page of `browser.newPage`', async (t) => {
+  const { site, name, client } = await setUp(t, 'session');
+  const page = await browser.newPage();
+  await client().restore(name, page);
+  await page.goto(site.url);
+  assert.deepEqual([await call(page), page.context().pages().length], [true, 1]);
+});
+
 test('a restore removes the older cookies of parent domains and subdomains', async (t) => {
   const { name, client, page } = await setUp(t, 'localStorage');
   const cookie = (domain, value) => ({ name: 'sid', value, domain, path: '/', secure: true });

@@ -41,7 +41,13 @@ export function ask<T>(frame: Frame, expression: string, timeoutMs = TAB_TIMEOUT
 
 /** Runs `use` in a new tab, and closes it. */
 export async function withPage<T>(context: BrowserContext, use: (page: Page) => Promise<T>): Promise<T> {
-  const page = await context.newPage();
+  const page = await context.newPage().catch(async (failure: Error) => {
+    // The context of `browser.newPage` gets further tabs only from its page.
+    const [owner] = context.pages();
+    if (!owner || !failure.message.includes('browser.newContext')) throw failure;
+    const opening = context.waitForEvent('page');
+    return (await Promise.all([opening, owner.evaluate("void window.open('about:blank', '', 'noopener')")]))[0];
+  });
   try {
     return await use(page);
   } finally {

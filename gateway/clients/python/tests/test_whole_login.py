@@ -102,6 +102,13 @@ class TestSync:
             assert second.evaluate(KEY)
             shop.open(context)
 
+    @pytest.mark.rare
+    def test_a_restore_works_with_the_page_of_a_browser(self, browser: Browser, shop: Shop) -> None:
+        with browser.new_page(**ADA) as page:
+            PSP().restore(shop.name, page)
+            page.goto(shop.url)
+            page.get_by_text("Sign out").wait_for()
+
     def test_a_restore_replaces_related_cookies_and_passkeys(self, browser: Browser) -> None:
         domains = ["www.shop.example", ".myshop.example", ".shop.example", "api.www.shop.example"]
         cookies: list[Any] = [{"name": "sid", "value": "1", "domain": it, "path": "/"} for it in domains]

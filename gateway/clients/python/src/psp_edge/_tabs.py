@@ -36,7 +36,15 @@ async def ask(frame: Any, expression: str, timeout_ms: int = TAB_TIMEOUT_MS) -> 
 @asynccontextmanager
 async def new_page(context: Any) -> AsyncIterator[Any]:
     """A new tab, which is closed afterwards."""
-    page = await done(context.new_page())
+    try:
+        page = await done(context.new_page())
+    except Exception as failure:
+        # The context of `browser.new_page` gets further tabs only from its page.
+        if not context.pages or "browser.new_context" not in str(failure):
+            raise
+        known = list(context.pages)
+        await done(known[0].evaluate("void window.open('about:blank', '', 'noopener')"))
+        page = next((it for it in context.pages if it not in known), None) or await done(context.wait_for_event("page"))
     try:
         yield page
     finally:
