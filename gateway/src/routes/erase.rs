@@ -189,8 +189,13 @@ async fn advice_for_live(call: &Call, version: Version) -> Result<String, ApiErr
         return Ok("its older versions are at its /revisions; if a deleted session had this name before, the audit log has its id under `session.delete` (`pspd audit ls`)".to_owned());
     };
     let name = name.as_str();
+    let caution = if version.epoch > Version::FIRST.epoch {
+        ", perhaps the one that an earlier undeletion has restored"
+    } else {
+        ""
+    };
     let text = format!(
-        "Nothing was restored, because a live session has the name: the deleted session {old} had this name before; to bring it back in place of the present one: `pspd session undelete {old}`, `pspd session rm @{name}`, `pspd session name {old} {name}`"
+        "Nothing was restored, because a live session has the name{caution}: the deleted session {old} had this name before; to bring it back in place of the present one: `pspd session undelete {old}`, `pspd session rm @{name}`, `pspd session name {old} {name}`"
     );
     Err(ApiError::new(Code::NameTaken, text))
 }

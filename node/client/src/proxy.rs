@@ -25,8 +25,16 @@ impl Proxy {
             let mut values = values.map(|value| value.to_string_lossy().trim().to_owned());
             values.find(|value| !value.is_empty()).unwrap_or_default()
         };
+        let (mut address, general) = (
+            first(&["https_proxy", "HTTPS_PROXY"]),
+            first(&["all_proxy", "ALL_PROXY"]),
+        );
+        // A SOCKS proxy in `ALL_PROXY` is meant for the programs that speak it.
+        if address.is_empty() && !general.to_ascii_lowercase().starts_with("socks") {
+            address = general;
+        }
         Self {
-            address: first(&["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"]),
+            address,
             exceptions: first(&["no_proxy", "NO_PROXY"]),
         }
     }
@@ -86,6 +94,9 @@ fn covers(entry: &str, url: &Url) -> bool {
             .parse()
             .is_ok_and(|address: IpAddr| network.contains(&address));
     }
+    if entry.ends_with(".*") && host.parse::<IpAddr>().is_ok() {
+        return host.starts_with(&(bare(entry) + "."));
+    }
     let entry = entry.trim_start_matches("https://").trim_end_matches('/');
     let port = format!(":{}", url.port_or_known_default().unwrap_or_default());
     let domain = bare(entry.strip_suffix(&port).unwrap_or(entry));
@@ -106,6 +117,8 @@ fn exceptions_are_understood_in_their_usual_spellings() {
         ("psp.test:443", "https://psp.test", false),
         ("psp.test:444", "https://psp.test", true),
         ("192.0.2.0/24", "https://192.0.2.1", false),
+        ("192.0.*.*", "https://192.0.2.1", false),
+        ("19.*", "https://192.0.2.1", true),
         ("2001:db8::/32", "https://192.0.2.1", true),
         ("[2001:db8::1]:7300", "https://[2001:db8::1]:7300", false),
     ] {

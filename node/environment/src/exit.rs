@@ -86,6 +86,12 @@ impl Problem {
         self.code.as_deref() == Some(code)
     }
 
+    /// Whether a server has answered with an error that has a `code`.
+    #[must_use]
+    pub const fn is_from_server(&self) -> bool {
+        self.code.is_some()
+    }
+
     /// The same problem with another exit code.
     #[must_use]
     pub fn with_exit(self, exit: Exit) -> Self {

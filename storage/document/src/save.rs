@@ -124,6 +124,9 @@ impl Save {
         }
         if rule == LoginRule::Merge {
             let given = NAMED_PARTS.map(|(field, _)| self.0.has(field));
+            if self.0.has(Field::BrowserContext) && self.has_login() {
+                base = without_noted_identity(base)?;
+            }
             let document = replace_from(base, self.0)?;
             let warning = mix_warning(current, &document.sections, given);
             return Ok(Saved { document, warning });
@@ -164,6 +167,18 @@ pub fn patch_login(current: &Sections, body: &Bytes) -> Result<Saved, DocumentEr
     let document = patched(base, parsed)?;
     let warning = mix_warning(current, &document.sections, given);
     Ok(Saved { document, warning })
+}
+
+/// Removes the `browserContext` that a storage state has left in its notes. It would hide that of a newer login.
+fn without_noted_identity(sections: Sections) -> Result<Sections, DocumentError> {
+    let notes = Object::read(sections.text(Field::Playwright).unwrap_or_default())?;
+    let extra = Object::read(notes.get("extra").unwrap_or_default())?;
+    if extra.get(Field::BrowserContext.name()).is_none() {
+        return Ok(sections);
+    }
+    let patch = Bytes::from_static(br#"{"playwright":{"extra":{"browserContext":null}}}"#);
+    let (base, parsed) = read_patch(&sections, &patch)?;
+    Ok(patched(base, parsed)?.sections)
 }
 
 fn has_entries(sections: &Sections, field: Field) -> bool {

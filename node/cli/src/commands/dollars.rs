@@ -12,14 +12,13 @@ pub(super) fn text(micro_dollars: i64) -> String {
     )
 }
 
-/// The micro-dollars of an amount. A comma is refused, because `1,000` has two meanings.
+/// The micro-dollars of an amount. A comma is refused, because `1,000` has two meanings, and `$`, because
+/// a shell turns `$12.50` into `2.50`.
 pub(super) fn parse(text: &str) -> Result<i64, &'static str> {
     let (sign, amount) = text
         .strip_prefix('-')
         .map_or(("", text), |rest| ("-", rest));
-    let amount = amount.strip_prefix('$').unwrap_or(amount);
     let (whole, fraction) = amount.split_once('.').unwrap_or((amount, ""));
-    // A shell turns `$1.50` into `.50`.
     let is_valid = whole.starts_with(|c: char| c.is_ascii_digit()) && fraction.len() <= 6;
     let parsed = format!("{sign}{whole}{fraction:0<6}").parse().ok();
     parsed
@@ -35,12 +34,16 @@ fn amounts_are_exact_in_both_directions() {
         (-8_000, "-$0.008"),
         (29_500_000, "$29.50"),
     ] {
-        assert_eq!((text(amount).as_str(), parse(shown)), (shown, Ok(amount)));
+        assert_eq!(
+            (text(amount).as_str(), parse(&shown.replace('$', ""))),
+            (shown, Ok(amount))
+        );
     }
     assert_eq!(parse("-3"), Ok(-3_000_000));
     for wrong in [
         "",
         ".50",
+        "$1",
         "1,000",
         "0.0000001",
         "1e3",

@@ -31,6 +31,11 @@ async fn a_folder_is_imported_and_exported_without_replacing_what_others_have_wr
     );
     user.write("newer.json", cookies("newer"));
     user.text("session save taken newer.json");
+    user.write(
+        "expired.json",
+        r#"{"timestamps": {"expires": "2020-01-01T00:00:00Z"}}"#,
+    );
+    user.text("session save Shop expired.json");
     let said = user.ends("session import in --tag ci", 1);
     assert_contains(
         &said,
@@ -52,6 +57,7 @@ async fn a_folder_is_imported_and_exported_without_replacing_what_others_have_wr
     user.prints("session load Shop", "Shop.json");
 
     user.prints("session export out --tag ci --dry-run", "3 logins");
+    user.complains("session export out --tag typo", 6, "no login");
     assert!(!user.path("out").exists());
     user.prints("session export out --tag ci", "3 exported");
     user.prints("session export out", "1 exported, 3 done already");

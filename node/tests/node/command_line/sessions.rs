@@ -150,6 +150,7 @@ async fn a_deleted_session_gets_its_name_back_by_the_steps_of_the_refusal() {
     user.text("session rm @shop");
     user.text("session undelete @shop");
     let said = user.ends("session undelete @shop", 7);
+    assert!(said.contains("earlier undeletion"), "{said}");
     for step in said.split('`').filter_map(|it| it.strip_prefix("pspd ")) {
         user.text(step);
     }

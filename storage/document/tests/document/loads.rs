@@ -205,6 +205,20 @@ fn a_whole_state_has_session_storage_and_identity_from_any_client() {
 }
 
 #[test]
+fn a_whole_state_has_the_identity_that_came_with_its_login() {
+    let state = r#"{"cookies":[],"origins":[],"browserContext":{"userAgent":"old"}}"#;
+    let sections = stored(state, Some(Form::Playwright)).0;
+    for (cookies, expected) in [(r#""cookies":[],"#, "new"), ("", "old")] {
+        let body = format!(r#"{{{cookies}"browserContext":{{"userAgent":"new"}}}}"#);
+        let saved = document::Save::read(&body.into())
+            .unwrap()
+            .apply(&sections, document::LoginRule::Merge);
+        let given = loaded(&saved.unwrap().document.sections, Output::WholeState(None)).0;
+        assert_eq!(given, state.replace("old", expected));
+    }
+}
+
+#[test]
 fn every_form_warns_of_session_storage() {
     let state = |entries: &str| {
         let origin = format!(

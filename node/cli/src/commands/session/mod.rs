@@ -158,7 +158,13 @@ async fn for_each(
     let sessions = ids.iter().map(|id| Address::parse(id));
     for session in sessions.collect::<Result<Vec<_>, _>>()? {
         let path = session.path() + route;
-        let answer = cluster.exchange(&Call::new(method.clone(), &path)).await?;
+        let call = Call::new(method.clone(), &path);
+        // A second deletion could hit the name's next session.
+        let answer = if method == Method::DELETE {
+            cluster.exchange(&call).await?
+        } else {
+            cluster.exchange_twice(&call).await?
+        };
         for warning in &answer.warnings {
             console::note(&format!("warning: {session}: {warning}"));
         }

@@ -88,6 +88,12 @@ async fn list(
         .collect();
     let (mut listed, mut sessions) = (Vec::new(), BTreeMap::new());
     nodes.list(&filter, |session| listed.push(session)).await?;
+    if listed.is_empty() && !filter.is_empty() {
+        let text = "no login has this tag or site, so nothing was exported";
+        return Err(
+            Problem::new(Exit::NotFound, text).hint("`pspd session ls` shows tags and sites")
+        );
+    }
     let extension = if options.format == FormatOut::Netscape {
         "txt"
     } else {

@@ -6,15 +6,14 @@ use std::path::{Path, PathBuf};
 use api::sessions::Written;
 use http::Method;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::super::address::Address;
 use super::super::write::{new_key, read_now, replace_own_labels, set_labels, version_in};
+use super::content::lacks_login;
 use super::file_names::{is_ignored, name_of};
 use super::journal::{Journal, sha256};
 use super::transfers::{self, Done, Nodes};
 use crate::commands::args::session::{ImportOptions, WriteOptions};
-use crate::commands::file::decoded;
 use crate::commands::output::Output;
 use client::{Answer, Call, Http, json_of, typed};
 use environment::console;
@@ -38,6 +37,7 @@ struct Listed {
     id: String,
     version: String,
     has_tags: bool,
+    is_expired: bool,
 }
 
 struct Import<'a> {
@@ -80,6 +80,7 @@ pub(in crate::commands::session) async fn import(
                     id: session.id,
                     version: session.version,
                     has_tags,
+                    is_expired: session.facts.expired,
                 },
             );
         }
@@ -175,7 +176,7 @@ impl Import<'_> {
                 }
                 return Ok(Done::Before);
             }
-            if !self.replaces {
+            if !self.replaces && !listed.is_expired {
                 earlier_key = Some(earlier.and_then(|it| it.key.clone()).ok_or_else(taken)?);
             }
         }
@@ -192,6 +193,10 @@ impl Import<'_> {
         let Written {
             outcome, warnings, ..
         } = typed(&json_of(&answer.body)?)?;
+        // The answer to a repetition can be about a session that has lost the name since.
+        if is_repeat && self.listed[name].id != outcome.id {
+            return Err(taken());
+        }
         let etag = if self.labels.tags.is_empty() {
             answer.etag
         } else {
@@ -267,37 +272,5 @@ impl Import<'_> {
             .as_ref()
             .map_or(Ok(()), |journal| journal.append(line));
         noted.or_problem(Exit::Failed, || "cannot write the journal")
-    }
-}
-
-/// Whether the server would store a file as a session without a login. An exported document may be one.
-fn lacks_login(body: &[u8]) -> bool {
-    let Ok(text) = decoded(body.to_vec()) else {
-        return false;
-    };
-    match serde_json::from_str(&text) {
-        Ok(Value::Array(cookies)) => cookies.is_empty(),
-        Ok(json) => json.get("protocolVersion").is_none() && !has_entry(&json),
-        Err(_) => text
-            .lines()
-            .all(|line| line.trim().is_empty() || line.starts_with("# ")),
-    }
-}
-
-/// Whether JSON has a cookie or an entry of storage, at any depth and in any tool's spelling.
-fn has_entry(json: &Value) -> bool {
-    match json {
-        Value::Array(items) => items.iter().any(has_entry),
-        Value::Object(members) => members.iter().any(|(name, member)| {
-            let name = name.to_ascii_lowercase();
-            let is_store = name == "cookies" || name.ends_with("storage");
-            let is_filled =
-                member.get(0).is_some() || member.as_object().is_some_and(|it| !it.is_empty());
-            name.starts_with("value")
-                || name == "encryption"
-                || (is_store && is_filled)
-                || has_entry(member)
-        }),
-        _ => false,
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The npm package's program has the same file names and journals, so each goes on with the other's folders.
 
+mod content;
 mod cost;
 mod export;
 mod file_names;

@@ -62,19 +62,23 @@ impl<'a> Nodes<'a> {
         mut request: impl AsyncFnMut(&Http) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
         if !self.has_answered.replace(true) {
-            return request(self.cluster).await;
+            match request(self.cluster).await {
+                Err(problem) if is_outage(&problem) && problem.is_from_server() => {}
+                ended => return ended,
+            }
         }
-        let (end, servers) = (Instant::now() + RETRY_TIMEOUT, self.cluster.servers());
+        let (mut end, servers) = (None, self.cluster.servers());
         loop {
             let first = self.first.get();
-            for (tried, place) in (first..servers.len()).chain(0..first).enumerate() {
+            for place in (first..servers.len()).chain(0..first) {
                 let node = self
                     .cluster
                     .clone()
                     .with_servers(vec![servers[place].clone()]);
                 let ended = request(&node).await;
-                let is_last = tried + 1 == servers.len() && Instant::now() >= end;
-                if is_last || !matches!(&ended, Err(it) if is_outage(it) && !is_lasting(it)) {
+                // The time counts from the first failure, because one silent node takes longer.
+                let is_late = Instant::now() >= *end.get_or_insert(Instant::now() + RETRY_TIMEOUT);
+                if is_late || !matches!(&ended, Err(it) if is_outage(it) && !is_lasting(it)) {
                     self.first.set(place);
                     return ended;
                 }
