@@ -114,7 +114,7 @@ fn add_fields(table: &mut Table, path: &str, value: &Value) {
                 .replace("microDollars", "amount");
             let amounts = value
                 .as_array()
-                .map_or(std::slice::from_ref(value), Vec::as_slice);
+                .map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
             let amounts = amounts
                 .iter()
                 .filter_map(Value::as_i64)

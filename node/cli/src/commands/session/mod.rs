@@ -54,6 +54,7 @@ pub(crate) async fn run(context: &Context, command: SessionCommand) -> Result<()
     })
 }
 
+#[expect(clippy::cognitive_complexity, reason = "one flat arm for each command")]
 async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Problem> {
     let (cluster, output) = (&context.sessions()?, context.output());
     match command {
@@ -114,12 +115,7 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
         SessionCommand::Watch { id, from, count } => {
             watch::watch(context, cluster, Address::parse(&id)?, from, count).await
         }
-        SessionCommand::Name { id, name } => {
-            let path = Address::parse(&id)?.path() + "/name";
-            let name = Address::name(&name)?.bare().to_owned();
-            let named = send(cluster, Method::PUT, &path, &NameInput { name }).await?;
-            output::text(&id, &named, output)
-        }
+        SessionCommand::Name { id, name } => give_name(cluster, &id, &name, output).await,
         SessionCommand::Unlock { name } => unlock(cluster, &name, output).await,
         SessionCommand::Rm { ids } => for_each(cluster, &ids, Method::DELETE, "", output).await,
         SessionCommand::Undelete { ids } => {
@@ -145,6 +141,18 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
             erase(cluster, &path, receipt_or_erase(receipt), wait, output).await
         }
     }
+}
+
+async fn give_name(
+    cluster: &Http,
+    id: &str,
+    name: &str,
+    output: Option<Output>,
+) -> Result<(), Problem> {
+    let path = Address::parse(id)?.path() + "/name";
+    let name = Address::name(name)?.bare().to_owned();
+    let named = send(cluster, Method::PUT, &path, &NameInput { name }).await?;
+    output::text(id, &named, output)
 }
 
 /// Sends the same request for each session, and prints a line for each. It stops at the first error.

@@ -77,7 +77,8 @@ impl<'a> Nodes<'a> {
                     .with_servers(vec![servers[place].clone()]);
                 let ended = request(&node).await;
                 // The time counts from the first failure, because one silent node takes longer.
-                let is_late = Instant::now() >= *end.get_or_insert(Instant::now() + RETRY_TIMEOUT);
+                let is_late =
+                    Instant::now() >= *end.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT);
                 if is_late || !matches!(&ended, Err(it) if is_outage(it) && !is_lasting(it)) {
                     self.first.set(place);
                     return ended;
