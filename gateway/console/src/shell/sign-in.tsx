@@ -1,0 +1,82 @@
+import { useMutation } from '@tanstack/react-query';
+import { useLocation, useNavigate } from '@tanstack/react-router';
+import { useEffect, useState, type ReactNode } from 'react';
+import { callerChanged } from '../api/queries';
+import { Button, ErrorNotice, Form, Notice, TextField, useTitle } from '../ui';
+
+/** The frame of pages for a visitor who is not signed in. */
+export function Welcome({ title, children }: { title: string; children: ReactNode }) {
+  useTitle(title);
+  return (
+    <main className="welcome">
+      <div className="brand">
+        <img src="/console/icon.svg" alt="" width={28} height={28} />
+        <strong>PSP Edge</strong>
+      </div>
+      <div className="card stack">
+        <h1>{title}</h1>
+        {children}
+      </div>
+    </main>
+  );
+}
+
+interface SignInProps {
+  title: string;
+  keyLabel: string;
+  hint?: ReactNode;
+  /** Why the last sign-in has ended. */
+  reason?: string | null;
+  signIn: (body: { key: string } | { link: string }) => Promise<unknown>;
+  /** Other ways to sign in. */
+  children?: ReactNode;
+}
+
+/**
+ * Signs in with a key, or with the `#link=` of the address. A router's layout shows it at `/sign-in`, and in place of
+ * any page while the visitor is signed out, so that a bookmark leads to its page.
+ */
+export function SignInForm({ title, keyLabel, hint, reason, signIn, children }: SignInProps) {
+  const [key, setKey] = useState('');
+  const navigate = useNavigate();
+  const link = new URLSearchParams(useLocation().hash).get('link');
+  const { mutate, error, isPending, isSuccess } = useMutation({
+    mutationFn: signIn,
+    async onSuccess() {
+      await callerChanged();
+      if (location.pathname === '/console/sign-in') await navigate({ to: '/', replace: true });
+    },
+  });
+  useEffect(() => {
+    if (!link) return;
+    void navigate({ to: '.', hash: '', replace: true });
+    mutate({ link });
+  }, [link, mutate, navigate]);
+  return (
+    <Welcome title={title}>
+      {reason && !error && (
+        <Notice tone="warn" title="You were signed out">
+          {reason}
+        </Notice>
+      )}
+      {isSuccess && <Notice tone="warn">If this form stays, allow cookies for this address and sign in again.</Notice>}
+      <ErrorNotice error={error} />
+      <Form onSubmit={() => mutate({ key: key.trim() })}>
+        <TextField
+          label={keyLabel}
+          hint={hint}
+          type="password"
+          autoComplete="current-password"
+          required
+          autoFocus
+          value={key}
+          onChange={setKey}
+        />
+        <Button type="submit" variant="primary" busy={isPending}>
+          Sign in
+        </Button>
+      </Form>
+      {children}
+    </Welcome>
+  );
+}

@@ -1,0 +1,106 @@
+import type { ReactNode } from 'react';
+import { ApiError } from '../api/error';
+import type { Tone } from './badge';
+import { Button } from './form';
+import { Icon } from './icon';
+
+const ICONS = { ok: 'check', warn: 'alert', bad: 'alert', info: 'info', neutral: 'info' } as const;
+
+/** A message that stands out from the page. */
+export function Notice({
+  tone = 'info',
+  title,
+  action,
+  children,
+}: {
+  tone?: Tone;
+  title?: string;
+  action?: ReactNode;
+  children?: ReactNode;
+}) {
+  return (
+    <div className={`notice ${tone}`} role={tone === 'bad' ? 'alert' : 'status'}>
+      <Icon name={ICONS[tone]} />
+      <div className="notice-text">
+        {title && <strong>{title}</strong>}
+        {children && <div>{children}</div>}
+      </div>
+      {action}
+    </div>
+  );
+}
+
+/** Says that there is nothing, and what to do about it. */
+export function Empty({ title, action, children }: { title: string; action?: ReactNode; children?: ReactNode }) {
+  return (
+    <div className="empty">
+      <strong>{title}</strong>
+      {children && <div className="muted">{children}</div>}
+      {action && <div className="row">{action}</div>}
+    </div>
+  );
+}
+
+/** Holds the place of an answer. */
+export function Loading() {
+  return (
+    <div className="loading" role="status" aria-busy="true" aria-label="Loading">
+      <div />
+      <div />
+      <div />
+    </div>
+  );
+}
+
+function headline(error: ApiError): string | undefined {
+  if (error.outcomeUnknown) return 'This may have been applied. Check before you repeat it.';
+  if (error.regionsAway.length) return `A region is away: ${error.regionsAway.join(', ')}`;
+  if (error.status === 403) return 'Not allowed';
+  if (error.status === 402 || error.status === 429) return 'A limit is reached';
+  return undefined;
+}
+
+/** Says why something has failed. It shows nothing without an error. */
+export function ErrorNotice({ error, retry }: { error: unknown; retry?: () => unknown }) {
+  if (!(error instanceof Error)) return null;
+  const action = retry && <Button onClick={() => void retry()}>Try again</Button>;
+  if (!(error instanceof ApiError))
+    return (
+      <Notice tone="bad" action={action}>
+        {error.message}
+      </Notice>
+    );
+  return (
+    <Notice tone="bad" title={headline(error)} action={error.isTransient && action}>
+      {error.message}
+      {error.body.details && <small>{error.body.details}</small>}
+      {error.status >= 500 && error.body.requestId && <small>Request {error.body.requestId}</small>}
+    </Notice>
+  );
+}
+
+interface LoadedProps<Data> {
+  query: { data: Data | undefined; error: Error | null; refetch: () => unknown };
+  children: (data: Data) => ReactNode;
+}
+
+/** Shows a query's answer, or why there is none. During an outage, the last answer stays with a warning. */
+export function Loaded<Data>({ query: { data, error, refetch }, children }: LoadedProps<Data>) {
+  const isTransient = error instanceof ApiError && error.isTransient;
+  if (error && (data === undefined || !isTransient)) return <ErrorNotice error={error} retry={refetch} />;
+  if (data === undefined) return <Loading />;
+  return (
+    <>
+      {error && (
+        <Notice
+          tone="warn"
+          title="This may be out of date"
+          action={<Button onClick={() => void refetch()}>Try again</Button>}
+        >
+          {error.message}
+        </Notice>
+      )}
+      {children(data)}
+    </>
+  );
+}
