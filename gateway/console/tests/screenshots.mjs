@@ -23,7 +23,10 @@ const browser = await launch();
 let site;
 try {
   site = await startSite(3, ['--demo']);
-  for (const [kind, url, key] of [['tenant', site.url, site.keys.payg], ['operator', site.adminUrl, site.operatorKey]]) {
+  for (const [kind, url, key] of [
+    ['tenant', site.url, site.keys.payg],
+    ['operator', site.adminUrl, site.operatorKey],
+  ]) {
     const page = await openPage(browser, url);
     await visit(page, '/console/sign-in');
     await shoot(page, `${kind}-sign-in`);
@@ -32,7 +35,10 @@ try {
     await page.close();
   }
   const page = await openPage(browser, site.url);
-  const { invitation } = await site.api(site.keys.free)('POST', '/invitations', { name: 'ada@example.com', role: 'member' });
+  const { invitation } = await site.api(site.keys.free)('POST', '/invitations', {
+    name: 'ada@example.com',
+    role: 'member',
+  });
   await visit(page, `/console/invitation#${invitation}`);
   await shoot(page, 'tenant-invitation');
   await signIn(page, site.keys.free);

@@ -1,13 +1,79 @@
-import { api } from '../api/client';
-import { SignInForm } from '../shell/sign-in';
+import { useQuery } from '@tanstack/react-query';
+import { Outlet, RouterProvider, useLocation } from '@tanstack/react-router';
+import { useState } from 'react';
+import { api, data } from '../api/client';
+import { SIGN_IN } from '../api/queries';
+import { createConsoleRouter } from '../shell/router';
+import { Shell, type NavGroup } from '../shell/shell';
+import { SignInForm, Welcome } from '../shell/sign-in';
+import { ErrorNotice, Loading } from '../ui';
+import { HealthPage } from './health';
+import { NodesPage } from './nodes';
+import './operator.css';
+import { PlansPage } from './plans';
+import { ScalingPage } from './scaling';
+import { ShardsPage } from './shards';
+import { TenantPage } from './tenant';
+import { TenantsPage } from './tenants';
+
+const NAV: NavGroup[] = [
+  {
+    links: [
+      { to: '/', label: 'Health', icon: 'pulse' },
+      { to: '/nodes', label: 'Nodes', icon: 'server' },
+      { to: '/shards', label: 'Shards', icon: 'grid' },
+      { to: '/scaling', label: 'Scaling', icon: 'chart' },
+    ],
+  },
+  {
+    title: 'Customers',
+    links: [
+      { to: '/tenants', label: 'Tenants', icon: 'people' },
+      { to: '/plans', label: 'Plans', icon: 'file' },
+    ],
+  },
+];
+
+const PAGES = {
+  '/': HealthPage,
+  '/nodes': NodesPage,
+  '/shards': ShardsPage,
+  '/scaling': ScalingPage,
+  '/tenants': TenantsPage,
+  '/tenants/$name': TenantPage,
+  '/plans': PlansPage,
+  '/sign-in': () => null,
+};
+
+function Layout() {
+  const signIn = useQuery({ queryKey: SIGN_IN, queryFn: () => data(api.GET('/admin/v1/sign-in')) });
+  const { pathname } = useLocation();
+  if (!signIn.data) {
+    return (
+      <Welcome title="Operator’s console">
+        {signIn.error ? <ErrorNotice error={signIn.error} retry={signIn.refetch} /> : <Loading />}
+      </Welcome>
+    );
+  }
+  if (!signIn.data.signedIn || pathname === '/sign-in') {
+    return (
+      <SignInForm
+        title="Sign in as the operator"
+        keyLabel="Operator’s key"
+        hint="The key of secrets.operator_key. Tenants sign in on the client listener."
+        signIn={(body) => api.POST('/admin/v1/sign-in', { body })}
+      />
+    );
+  }
+  return (
+    <Shell scope="Operator" nav={NAV} signOut={() => api.DELETE('/admin/v1/sign-in')}>
+      <Outlet />
+    </Shell>
+  );
+}
 
 /** The console of the admin listener. */
 export function OperatorConsole() {
-  return (
-    <SignInForm
-      title="Sign in as operator"
-      keyLabel="Operator key"
-      signIn={(body) => api.POST('/admin/v1/sign-in', { body })}
-    />
-  );
+  const [router] = useState(() => createConsoleRouter(Layout, PAGES));
+  return <RouterProvider router={router} />;
 }

@@ -21,7 +21,12 @@ export const launch = () => chromium.launch({ executablePath: process.env.CHROMI
 
 /** A page in a new profile, with its `faults`. It may ask `baseURL` and the origins in `others`. */
 export async function openPage(browser, baseURL, others = []) {
-  const context = await browser.newContext({ baseURL, locale: 'en-US', reducedMotion: 'reduce', ...LOOKS['light-wide'] });
+  const context = await browser.newContext({
+    baseURL,
+    locale: 'en-US',
+    reducedMotion: 'reduce',
+    ...LOOKS['light-wide'],
+  });
   context.setDefaultTimeout(30_000);
   const page = await context.newPage();
   const faults = [];
@@ -34,8 +39,11 @@ export async function openPage(browser, baseURL, others = []) {
     if (![baseURL, ...others].includes(new URL(request.url()).origin)) faults.push(`request: ${request.url()}`);
   });
   await page.exposeFunction('noteViolation', (text) => faults.push(`policy: ${text}`));
-  await page.addInitScript(() => globalThis.addEventListener('securitypolicyviolation',
-    (event) => globalThis.noteViolation(`${event.violatedDirective} ${event.blockedURI}`)));
+  await page.addInitScript(() =>
+    globalThis.addEventListener('securitypolicyviolation', (event) =>
+      globalThis.noteViolation(`${event.violatedDirective} ${event.blockedURI}`),
+    ),
+  );
   return Object.assign(page, { faults });
 }
 
@@ -45,7 +53,7 @@ export async function signIn(page, key) {
   const field = page.locator('input[type=password]');
   await field.fill(key);
   await field.press('Enter');
-  await page.getByRole('navigation').first().waitFor();
+  await page.locator('#content').waitFor();
 }
 
 /** Waits until the page has a heading, and nothing on it is loading. */

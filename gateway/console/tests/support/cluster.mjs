@@ -37,8 +37,14 @@ export async function startSite(count, args = []) {
   const cluster = await startCluster(count, { args });
   const { operator_key: operatorKey } = JSON.parse(await readFile(join(cluster.folder, 'dev.json'), 'utf8'));
   const near = cluster.nodes.slice(0, count);
-  const front = await startProxy(near.map((node) => node.http), 'tenant');
-  const admin = await startProxy(near.map((node) => node.admin), 'operator');
+  const front = await startProxy(
+    near.map((node) => node.http),
+    'tenant',
+  );
+  const admin = await startProxy(
+    near.map((node) => node.admin),
+    'operator',
+  );
   return {
     ...cluster,
     operatorKey,

@@ -9,10 +9,15 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream';
 
 /** The server's content security policy. A test compares the two. */
-export const POLICY = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
+export const POLICY =
+  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; " +
   "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-const TYPES = new Map([['console.js', 'text/javascript'], ['console.css', 'text/css'], ['icon.svg', 'image/svg+xml']]);
+const TYPES = new Map([
+  ['console.js', 'text/javascript'],
+  ['console.css', 'text/css'],
+  ['icon.svg', 'image/svg+xml'],
+]);
 
 /** Serves on a free port of loopback until `stop` is called. */
 export async function listen(handler) {
@@ -25,7 +30,10 @@ async function serveBuild(request, response, kind) {
   const name = request.url.slice('/console/'.length);
   const type = TYPES.get(name);
   const text = await readFile(join(process.env.CONSOLE_DIST, type ? name : 'index.html'), 'utf8');
-  response.writeHead(200, { 'Content-Type': `${type ?? 'text/html'}; charset=utf-8`, 'Content-Security-Policy': POLICY });
+  response.writeHead(200, {
+    'Content-Type': `${type ?? 'text/html'}; charset=utf-8`,
+    'Content-Security-Policy': POLICY,
+  });
   response.end(type ? text : text.replace('data-console="tenant"', `data-console="${kind}"`));
 }
 

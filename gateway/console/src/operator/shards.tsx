@@ -1,0 +1,105 @@
+import { Badge, Loaded, Page, Section, Table } from '../ui';
+import { arriving, departing, groupsOf, isLed, isStore, moving, nodesOf } from './cluster';
+import type { Cluster, Group, Node } from './cluster';
+import { useCluster } from './queries';
+
+const nodeNames = (ids: number[]) => ids.map((id) => `Node ${id}`).join(', ') || '—';
+
+function Replica({ group, node }: { group: Group; node: Node }) {
+  if (arriving(group).includes(node.id)) return <Badge tone="warn">arriving</Badge>;
+  if (!group.replicas.includes(node.id)) return null;
+  if (!node.reachable) return <Badge tone="bad">no answer</Badge>;
+  if (group.leader === node.id) return <span className="badge leader">leader</span>;
+  return departing(group).includes(node.id) ? <Badge tone="warn">leaving</Badge> : <Badge>follower</Badge>;
+}
+
+function GroupMap({
+  title,
+  description,
+  cluster,
+  groups,
+  nodes,
+}: {
+  title: string;
+  description?: string;
+  cluster: Cluster;
+  groups: Group[];
+  nodes: Node[];
+}) {
+  const name = (group: Group) => (
+    <>
+      <code>{group.group}</code> {!isLed(cluster, group) && <Badge tone="bad">no leader</Badge>}
+    </>
+  );
+  return (
+    <Section title={title} description={description}>
+      <div className="shard-map">
+        <Table
+          label={title}
+          keepColumns
+          rows={groups}
+          rowKey={({ group }) => group}
+          columns={[
+            { title: 'Group', cell: name },
+            ...nodes.map((node) => ({
+              title: `Node ${node.id}`,
+              cell: (group: Group) => <Replica group={group} node={node} />,
+            })),
+          ]}
+        />
+      </div>
+    </Section>
+  );
+}
+
+function Maps({ cluster }: { cluster: Cluster }) {
+  const meta = cluster.placement?.find(({ group }) => group === 'meta');
+  const moves = moving(cluster);
+  return (
+    <>
+      <Section title="Moves in progress" description={!moves.length && 'None. Every replica is where it should be.'}>
+        {moves.length > 0 && (
+          <Table
+            label="Moves"
+            keepColumns
+            rows={moves}
+            rowKey={({ group }) => group}
+            columns={[
+              { title: 'Group', cell: ({ group }) => <code>{group}</code> },
+              { title: 'From', cell: (group) => nodeNames(departing(group)) },
+              { title: 'To', cell: (group) => nodeNames(arriving(group)) },
+              { title: 'Led by', cell: ({ leader }) => nodeNames(leader ? [leader] : []) },
+            ]}
+          />
+        )}
+      </Section>
+      {cluster.regions?.map((region) => (
+        <GroupMap
+          key={region.region}
+          title={`Region ${region.name}`}
+          cluster={cluster}
+          groups={groupsOf(cluster, region)}
+          nodes={nodesOf(cluster, region).filter(isStore)}
+        />
+      ))}
+      {meta && (
+        <GroupMap
+          title="Meta group"
+          description="It holds the nodes, tenants and plans of all regions."
+          cluster={cluster}
+          groups={[meta]}
+          nodes={cluster.nodes.filter(({ id }) => meta.replicas.includes(id) || meta.target_replicas.includes(id))}
+        />
+      )}
+    </>
+  );
+}
+
+/** Which node has and leads which shard, and what moves. */
+export function ShardsPage() {
+  return (
+    <Page title="Shards" description="Which node has a replica of each group, and which one leads it.">
+      <Loaded query={useCluster()}>{(cluster) => <Maps cluster={cluster} />}</Loaded>
+    </Page>
+  );
+}
