@@ -1,7 +1,7 @@
 # What a person types. Each target first installs what a fresh Debian machine with Rust lacks, and says so.
 
 .DEFAULT_GOAL := help
-.PHONY: help run test full compatibility billing release dist deb deb-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
+.PHONY: help run test full console compatibility billing release dist deb deb-test fmt lint docs chaos soak upgrade mutants fuzz figures kubernetes million bench bench-growth bench-peers
 
 # Debian's ccache, if it is installed.
 export PATH := /usr/lib/ccache:$(PATH)
@@ -23,7 +23,7 @@ run: ## Run a three-node region on this machine (NODES, PORT and DATA change it;
 	@.ci/build run $(if $(PSPD),"$(PSPD)")
 	.run/pspd dev --nodes $(NODES) --port $(PORT) --data $(DATA)
 
-test: ## Run the tests of the merge check: Rust, browser, client packages, Helm chart, scripts (CRATE=gateway runs only that crate's)
+test: ## Run the tests of the merge check: Rust, browser, client packages, console, Helm chart, scripts (CRATE=gateway runs only that crate's)
 	@.ci/setup build test
 	@.ci/test $(if $(CRATE),crate $(CRATE))
 
@@ -33,6 +33,11 @@ full: ## Run those and the long tests; build the documentation and the benchmark
 	@.ci/step .ci/build docs
 	@.ci/step .ci/build benchmarks
 	@.ci/step .ci/chaos s06 s08 s12 s13 s15
+
+console: ## Generate the web console's API types and build its embedded files again (PSPD=path skips the build of the program)
+	@.ci/setup $(if $(PSPD),,build) browser
+	$(BUILD_TESTED)
+	@.ci/console build $(TESTED)
 
 compatibility: ## Save a login with each browser tool, restore it with each other one, and print what each pair keeps (PSPD=path skips the build)
 	@.ci/setup build test
