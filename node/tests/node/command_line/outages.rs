@@ -70,7 +70,7 @@ fn a_save_at_the_limit_of_keys_is_sent_once_without_a_key() {
         scope.spawn(|| user.ends("session save shop state.json --timeout 20", 5));
         let (mut stream, has_key) = receive();
         assert!(has_key);
-        let refusal = b"HTTP/1.0 429 Too Many Requests\r\n\r\n{\"code\":\"too_many_requests\"}";
+        let refusal = b"HTTP/1.0 429 Too Many Requests\r\n\r\n{\"error\":\"Too many\",\"code\":\"too_many_requests\"}";
         stream.write_all(refusal).unwrap();
         drop(stream);
         assert!(!receive().1);
