@@ -1,7 +1,43 @@
-import { api } from '../api/client';
-import { SignInForm } from '../shell/sign-in';
+import { RouterProvider } from '@tanstack/react-router';
+import { useState } from 'react';
+import { createConsoleRouter } from '../shell/router';
+import { InvoicePage } from './billing/invoice';
+import { SettingsPage } from './billing/settings';
+import { SlaPage } from './billing/sla';
+import { UsagePage } from './billing/usage';
+import { Layout } from './layout';
+import { LoginPage } from './login/page';
+import { LoginsPage } from './logins/page';
+import { OverviewPage } from './overview/page';
+import { InvitationPage } from './sign-in/invitation';
+import { SignInPage, SsoPage } from './sign-in/page';
+import { AuditPage } from './team/audit';
+import { KeysPage } from './team/keys';
+import { MembersPage } from './team/members';
+import { WebhookPage } from './team/webhook';
+import { WebhooksPage } from './team/webhooks';
+import './tenant.css';
+
+const PAGES = {
+  '/': OverviewPage,
+  '/logins': LoginsPage,
+  '/logins/$id': LoginPage,
+  '/keys': KeysPage,
+  '/members': MembersPage,
+  '/webhooks': WebhooksPage,
+  '/webhooks/$id': WebhookPage,
+  '/audit': AuditPage,
+  '/usage': UsagePage,
+  '/invoices': InvoicePage,
+  '/sla': SlaPage,
+  '/settings': SettingsPage,
+  '/sign-in': SignInPage,
+  '/sso': SsoPage,
+  '/invitation': InvitationPage,
+};
 
 /** The console of the gateway. */
 export function TenantConsole() {
-  return <SignInForm title="Sign in" keyLabel="API key" signIn={(body) => api.POST('/api/v2/sign-in', { body })} />;
+  const [router] = useState(() => createConsoleRouter(Layout, PAGES));
+  return <RouterProvider router={router} />;
 }

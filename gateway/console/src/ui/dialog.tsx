@@ -39,6 +39,8 @@ interface ActionProps<Result> {
   /** A text that the user must type first. */
   confirmText?: string;
   action: () => Promise<Result>;
+  /** Leaves it to the caller to close the dialog after a success. */
+  staysOpen?: boolean;
   /** Runs after `onClose` if the action has succeeded. */
   onDone?: (result: Result) => void;
   onClose: () => void;
@@ -53,6 +55,7 @@ export function ActionDialog<Result>({
   disabled,
   confirmText,
   action,
+  staysOpen,
   onDone,
   onClose,
   children,
@@ -61,7 +64,7 @@ export function ActionDialog<Result>({
   const { mutate, error, isPending } = useMutation({
     mutationFn: action,
     onSuccess(result) {
-      onClose();
+      if (!staysOpen) onClose();
       onDone?.(result);
     },
   });

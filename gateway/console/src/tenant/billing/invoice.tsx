@@ -1,0 +1,139 @@
+import type { Schema } from '../../api/client';
+import { hasCode } from '../../api/error';
+import {
+  Badge,
+  Button,
+  count,
+  Empty,
+  Facts,
+  Loaded,
+  money,
+  monthName,
+  Page,
+  percentOfPpm,
+  plural,
+  Table,
+} from '../../ui';
+import { useInvoice, useTenant } from '../queries';
+import { MonthSelect, useMonth } from './month';
+
+const ITEMS: Record<Schema<'InvoiceItem'>, string> = {
+  fee: 'Plan fee',
+  keyFee: 'API keys without a member',
+  sessions: 'Active logins',
+  includedSessions: 'Active logins, included',
+  corrections: 'Corrections',
+  slaCredit: 'SLA credit',
+  carriedOver: 'Credit from the month before',
+  carriedForward: 'Credit carried to the next month',
+};
+
+/** Rounded lines would not add up to the total. */
+const exact = (microDollars: number) => money(microDollars, { exact: true });
+
+function Item({ line }: { line: Schema<'InvoiceLine'> }) {
+  const details = [
+    line.plan && `Plan ${line.plan}`,
+    line.per && `per ${line.per}`,
+    line.keys != null && `${plural(line.keys, 'key')}, ${line.keysPerSeat} to a seat`,
+    line.days != null && `${line.days} of ${line.daysOfMonth} days`,
+    line.from != null && line.to != null && `logins ${count(line.from)} to ${count(line.to)}`,
+    line.ofMicroDollars != null && `${line.percent}% of ${exact(line.ofMicroDollars)}`,
+    line.promisedPpm != null && `availability below ${percentOfPpm(line.promisedPpm)}`,
+  ];
+  return (
+    <>
+      <strong>{ITEMS[line.item]}</strong>
+      <small>{details.filter(Boolean).join(' · ')}</small>
+      {line.corrections?.map(({ id, text, microDollars }) => (
+        <small key={id}>
+          {text}: {exact(microDollars)}
+        </small>
+      ))}
+    </>
+  );
+}
+
+function Sheet({ invoice }: { invoice: Schema<'Invoice'> }) {
+  const title = useTenant().data?.title ?? invoice.tenant;
+  const isOpen = invoice.status === 'open';
+  const { totalMicroDollars: forecast, low, high } = invoice.forecast ?? {};
+  return (
+    <article className="card stack invoice">
+      <div className="heading">
+        <div>
+          <small>PSP Edge</small>
+          <h2>Invoice for {monthName(invoice.month)}</h2>
+        </div>
+        <Badge tone={isOpen ? 'info' : 'ok'}>{isOpen ? 'Open, not final' : 'Closed'}</Badge>
+      </div>
+      <Facts
+        facts={{
+          'Billed to': title,
+          Reference: `${invoice.tenant}/${invoice.month}`,
+          Plan: invoice.periods?.map(({ plan }) => plan).join(', then ') || invoice.plan,
+          Currency: invoice.currency,
+        }}
+      />
+      <Table
+        label="Invoice lines"
+        rows={invoice.lines}
+        rowKey={(_, index) => index}
+        empty={<Empty title="No charges" />}
+        columns={[
+          { title: 'Item', cell: (line) => <Item line={line} /> },
+          { title: 'Quantity', kind: 'number', cell: ({ quantity }) => count(quantity) },
+          {
+            title: 'Unit price',
+            kind: 'number',
+            cell: ({ unitMicroDollars }) => (unitMicroDollars == null ? '—' : exact(unitMicroDollars)),
+          },
+          { title: 'Amount', kind: 'number', cell: ({ microDollars }) => exact(microDollars) },
+        ]}
+      />
+      <div className="total">
+        <p>
+          {isOpen ? 'Total so far' : 'Total'} <strong>{exact(invoice.totalMicroDollars)}</strong>
+        </p>
+        {forecast != null && (
+          <small>
+            Forecast for the month: {money(forecast)}
+            {low &&
+              high &&
+              low.totalMicroDollars < high.totalMicroDollars &&
+              ` (${money(low.totalMicroDollars)} to ${money(high.totalMicroDollars)})`}
+          </small>
+        )}
+      </div>
+      <small>
+        A login is active if it was saved or loaded in the month (UTC), and is billed once.
+        {isOpen && ' The invoice closes six hours after the month ends.'}
+      </small>
+    </article>
+  );
+}
+
+/** A month's invoice, fit to print. */
+export function InvoicePage() {
+  const month = useMonth();
+  const invoice = useInvoice(month);
+  return (
+    <Page
+      title="Invoices"
+      actions={
+        <>
+          <MonthSelect />
+          <Button disabled={!invoice.data} onClick={() => print()}>
+            Print
+          </Button>
+        </>
+      }
+    >
+      {hasCode(invoice.error, 'invoice_not_found') ? (
+        <Empty title={`No invoice for ${monthName(month)}`}>Choose another month.</Empty>
+      ) : (
+        <Loaded query={invoice}>{(invoice) => <Sheet invoice={invoice} />}</Loaded>
+      )}
+    </Page>
+  );
+}

@@ -1,0 +1,185 @@
+import { useState } from 'react';
+import { api, type Schema } from '../../api/client';
+import {
+  ActionDialog,
+  Badge,
+  Button,
+  bytes,
+  CheckField,
+  count,
+  Facts,
+  Loaded,
+  money,
+  Notice,
+  Page,
+  parseMoney,
+  plural,
+  Section,
+  TextField,
+  thisMonth,
+} from '../../ui';
+import { usePermissions } from '../caller';
+import { useInvoice, useTenant } from '../queries';
+import { CapNotice } from './cost';
+
+type Tenant = Schema<'Tenant'>;
+
+const change = (body: Schema<'TenantInput'>) => api.PATCH('/api/v2/tenant', { body });
+const dollars = (microDollars?: number | null) => (microDollars == null ? '' : String(microDollars / 1e6));
+
+function SpendingDialog({ tenant, spent, onClose }: { tenant: Tenant; spent?: number; onClose: () => void }) {
+  const [cap, setCap] = useState(dollars(tenant.spendingCapMicroDollars));
+  const [refusesUse, setRefusesUse] = useState(tenant.spendingCapRefusesUse ?? false);
+  const [alerts, setAlerts] = useState(tenant.alertsMicroDollars.map(dollars).join(' '));
+  const save = () =>
+    change({
+      spendingCapMicroDollars: cap.trim() ? parseMoney(cap) : null,
+      spendingCapRefusesUse: refusesUse,
+      alertsMicroDollars: alerts
+        .split(/,?\s+/)
+        .filter(Boolean)
+        .map((amount) => {
+          // `50,100` can be one amount or two.
+          if (amount.includes(','))
+            throw new Error(`“${amount}” is unclear. Separate alerts by spaces, as in 50 1000.`);
+          return parseMoney(amount);
+        }),
+    });
+  return (
+    <ActionDialog title="Spending cap and alerts" submit="Save" action={save} onClose={onClose}>
+      <TextField
+        label="Monthly cap in dollars"
+        hint="At the cap, new logins are refused. Leave it empty for no cap."
+        inputMode="decimal"
+        value={cap}
+        onChange={setCap}
+      />
+      {spent !== undefined && parseFloat(cap.replace(/[$,]/g, '')) * 1e6 <= spent && (
+        <Notice tone="warn">This month costs {money(spent)} already, so this cap applies at once.</Notice>
+      )}
+      <CheckField
+        label="Refuse older logins, too"
+        hint="At the cap, agents also cannot load logins that they have not used this month. Without this, their use can exceed the cap."
+        value={refusesUse}
+        onChange={setRefusesUse}
+      />
+      <TextField
+        label="Alerts in dollars"
+        hint="Up to 16 amounts, as in 50 100. Each is sent to your webhooks as usage.mark."
+        value={alerts}
+        onChange={setAlerts}
+      />
+    </ActionDialog>
+  );
+}
+
+function Spending({ tenant }: { tenant: Tenant }) {
+  const may = usePermissions();
+  const invoice = useInvoice(thisMonth()).data;
+  const [isEditing, setEditing] = useState(false);
+  const { spendingCapMicroDollars: cap, alertsMicroDollars: alerts } = tenant;
+  const alert = (amount: number) =>
+    invoice?.alertsReachedMicroDollars.includes(amount) ? (
+      <Badge key={amount} tone="warn">
+        {money(amount)} reached
+      </Badge>
+    ) : (
+      <Badge key={amount}>{money(amount)}</Badge>
+    );
+  return (
+    <Section
+      title="Spending"
+      actions={may.manage && <Button onClick={() => setEditing(true)}>Change cap and alerts</Button>}
+    >
+      <div className="card">
+        <Facts
+          facts={{
+            'This month': invoice ? money(invoice.totalMicroDollars) : '—',
+            'Monthly cap': cap == null ? 'None' : money(cap),
+            'Refused at the cap':
+              cap != null &&
+              (tenant.spendingCapRefusesUse
+                ? 'New logins, and those not yet used in the month'
+                : 'New logins. Older ones go on, and are billed'),
+            Alerts: alerts.length ? <div className="row">{alerts.map(alert)}</div> : 'None',
+          }}
+        />
+      </div>
+      {isEditing && (
+        <SpendingDialog tenant={tenant} spent={invoice?.totalMicroDollars} onClose={() => setEditing(false)} />
+      )}
+    </Section>
+  );
+}
+
+function Plan({ tenant: { plan, limits, retention, regions } }: { tenant: Tenant }) {
+  const limit = (value?: number | null, format = count) => (value == null ? 'No limit' : format(value));
+  const versions = retention.revisions ?? (retention.revisionDays ? 100 : 0);
+  const ends = [
+    retention.days && `${plural(retention.days, 'day')} after creation`,
+    retention.unwrittenDays && `${plural(retention.unwrittenDays, 'day')} after the last save`,
+  ];
+  return (
+    <Section title="Plan and limits" description="The cluster's operator changes these.">
+      <div className="card">
+        <Facts
+          facts={{
+            Plan: plan,
+            'Stored logins': limit(limits.liveSessions),
+            Storage: limit(limits.storedBytes, bytes),
+            'Calls a day': limit(limits.callsPerDay),
+            'Calls a second': `${count(limits.callsPerSecond)} on each node, ${count(limits.burst)} at once`,
+            'Older versions': versions
+              ? `${versions}${retention.revisionDays ? `, for ${plural(retention.revisionDays, 'day')}` : ''}`
+              : 'None are kept',
+            'Logins expire': ends.filter(Boolean).join(', or ') || 'Only if you set an expiry',
+            Regions: regions?.join(', ') || 'All',
+          }}
+        />
+      </div>
+    </Section>
+  );
+}
+
+function Names({ tenant }: { tenant: Tenant }) {
+  const may = usePermissions();
+  const [title, setTitle] = useState<string>();
+  return (
+    <Section
+      title="Tenant"
+      actions={may.manage && <Button onClick={() => setTitle(tenant.title)}>Change title</Button>}
+    >
+      <div className="card">
+        <Facts facts={{ Name: tenant.name, Title: tenant.title }} />
+      </div>
+      {title !== undefined && (
+        <ActionDialog
+          title="Change the title"
+          submit="Save"
+          action={() => change({ title })}
+          onClose={() => setTitle(undefined)}
+        >
+          <TextField label="Title" hint="Printed invoices show it." required value={title} onChange={setTitle} />
+        </ActionDialog>
+      )}
+    </Section>
+  );
+}
+
+/** The spending cap, the alerts, and the plan's limits. */
+export function SettingsPage() {
+  return (
+    <Page title="Plan and spending">
+      <CapNotice />
+      <Loaded query={useTenant()}>
+        {(tenant) => (
+          <>
+            <Spending tenant={tenant} />
+            <Plan tenant={tenant} />
+            <Names tenant={tenant} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

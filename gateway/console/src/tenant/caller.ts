@@ -1,0 +1,33 @@
+import { createContext, use } from 'react';
+import type { Schema } from '../api/client';
+
+/** The key with which the page is signed in. */
+export type Caller = Schema<'Caller'>;
+
+/** Gives the caller to every page inside the shell. */
+export const CallerContext = createContext<Caller | null>(null);
+
+/** Returns the caller. */
+export const useCaller = () => use(CallerContext)!;
+
+/** What the API lets the caller do. This only hides controls: the server decides. */
+export function usePermissions() {
+  const { role, tag, prefix, noDelete } = useCaller();
+  const isTenantWide = tag == null && prefix == null;
+  const write = role !== 'reader';
+  return {
+    write,
+    delete: write && !noDelete,
+    undelete: write && isTenantWide,
+    breakLock: role === 'owner',
+    seeTenant: isTenantWide,
+    manage: role === 'owner' && isTenantWide,
+  };
+}
+
+/** What a key is limited to, as in `tag ci`. Null if it has all logins. */
+export function scopeOf(key: { tag?: string | null; prefix?: string | null; session?: string | null }): string | null {
+  if (key.session) return 'one login';
+  if (key.prefix != null) return `names ${key.prefix}`;
+  return key.tag == null ? null : `tag ${key.tag}`;
+}

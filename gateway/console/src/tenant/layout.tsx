@@ -1,0 +1,117 @@
+import { Outlet, useRouterState } from '@tanstack/react-router';
+import { api } from '../api/client';
+import { Shell, type NavGroup } from '../shell/shell';
+import { Welcome } from '../shell/sign-in';
+import { Empty, ErrorNotice, Loading, Notice, Page } from '../ui';
+import { CallerContext, scopeOf, useCaller, usePermissions } from './caller';
+import { useSignIn } from './queries';
+import { SecretHost } from './secret';
+import { SignInPage } from './sign-in/page';
+
+type NavLink = NavGroup['links'][number] & { needs?: 'seeTenant' | 'manage' };
+
+const PUBLIC_PATHS = ['/sign-in', '/sso', '/invitation'];
+const NAV: { title?: string; links: NavLink[] }[] = [
+  {
+    links: [
+      { to: '/', label: 'Overview', icon: 'home' },
+      { to: '/logins', label: 'Logins', icon: 'lock' },
+    ],
+  },
+  {
+    title: 'Team',
+    links: [
+      { to: '/keys', label: 'API keys', icon: 'key', needs: 'manage' },
+      { to: '/members', label: 'Members', icon: 'people', needs: 'seeTenant' },
+      { to: '/webhooks', label: 'Webhooks', icon: 'send', needs: 'manage' },
+      { to: '/audit', label: 'Audit log', icon: 'list', needs: 'manage' },
+    ],
+  },
+  {
+    title: 'Billing',
+    links: [
+      { to: '/usage', label: 'Usage', icon: 'chart', needs: 'seeTenant' },
+      { to: '/invoices', label: 'Invoices', icon: 'file', needs: 'seeTenant' },
+      { to: '/sla', label: 'SLA', icon: 'pulse', needs: 'seeTenant' },
+      { to: '/settings', label: 'Plan and spending', icon: 'sliders', needs: 'seeTenant' },
+    ],
+  },
+];
+
+/** The path of the page that the outlet renders. During a navigation, the address is ahead of it. */
+const useRoutePath = (): string => useRouterState({ select: (state) => String(state.matches.at(-1)?.routeId) });
+
+function SignedIn() {
+  const caller = useCaller();
+  const may = usePermissions();
+  const path = useRoutePath();
+  const isAllowed = ({ needs }: NavLink) => !needs || may[needs];
+  const nav = NAV.map((group) => ({ ...group, links: group.links.filter(isAllowed) })).filter(
+    ({ links }) => links.length,
+  );
+  const refused = NAV.flatMap(({ links }) => links).find((link) => !isAllowed(link) && path.startsWith(link.to));
+  const scope = scopeOf(caller);
+  const account = (
+    <div>
+      <strong>{caller.member ?? (caller.keyName || 'API key')}</strong>
+      <small>
+        {caller.role}
+        {scope && ` · ${scope}`}
+      </small>
+    </div>
+  );
+  return (
+    <Shell scope={caller.tenant} nav={nav} account={account} signOut={() => api.DELETE('/api/v2/sign-in')}>
+      {caller.regionsAway.length > 0 && (
+        <Notice tone="warn" title={`A region is away: ${caller.regionsAway.join(', ')}`}>
+          Its logins, lists, billing and new keys may be unavailable until it returns. This page keeps trying.
+        </Notice>
+      )}
+      {refused ? (
+        <Page title={refused.label}>
+          <Empty title="Not allowed">
+            {scope
+              ? `This page is about the whole tenant, and your key is limited to the ${scope}.`
+              : `This page is for owners, and your role is ${caller.role}.`}{' '}
+            Ask an owner, or sign in with another key.
+          </Empty>
+        </Page>
+      ) : (
+        <Outlet />
+      )}
+    </Shell>
+  );
+}
+
+function Gate() {
+  const { data, error, refetch } = useSignIn();
+  if (PUBLIC_PATHS.includes(useRoutePath())) return <Outlet />;
+  if (!data && error)
+    return (
+      <Welcome title="The console is unavailable">
+        <ErrorNotice error={error} retry={refetch} />
+      </Welcome>
+    );
+  if (!data)
+    return (
+      <main className="welcome">
+        <Loading />
+      </main>
+    );
+  if (!data.caller) return <SignInPage />;
+  // Another tab can sign in with another key. No open form must pass to that one.
+  return (
+    <CallerContext value={data.caller}>
+      <SignedIn key={data.caller.key} />
+    </CallerContext>
+  );
+}
+
+/** Shows a page to the callers that may see it, and the sign-in form to visitors. */
+export function Layout() {
+  return (
+    <SecretHost>
+      <Gate />
+    </SecretHost>
+  );
+}

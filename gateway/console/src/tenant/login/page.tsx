@@ -1,0 +1,96 @@
+import { useState } from 'react';
+import { hasCode } from '../../api/error';
+import { usePathParam, useSearchParams } from '../../shell/router';
+import { Loaded, Page, Tabs, Time } from '../../ui';
+import { usePermissions } from '../caller';
+import { ImportButton } from '../logins/import';
+import { Live } from '../logins/live';
+import { Tags } from '../logins/table';
+import { Activity } from './activity';
+import { Conflicts } from './conflicts';
+import { Details } from './details';
+import { Entries } from './entries';
+import { History } from './history';
+import { Expired, Missing } from './missing';
+import { useLogin, useSites, type Login } from './queries';
+import { DeleteButton } from './remove';
+import { RollbackDialog, type Rollback } from './rollback';
+import { LockNotice, SiteTable } from './sites';
+import { Verdict } from './verdict';
+
+const TABS = { sites: 'Sites', entries: 'Values', history: 'History', activity: 'Used by', details: 'Details' };
+
+function Present({ login }: { login: Login }) {
+  const may = usePermissions();
+  const [search] = useSearchParams();
+  const tab = Object.keys(TABS).find((name) => name === search.tab) ?? 'sites';
+  const sites = useSites(login.id);
+  const [rollback, setRollback] = useState<Rollback>();
+  return (
+    <>
+      <div className="stack">
+        <Loaded query={sites}>
+          {({ sites, lock }) => (
+            <>
+              <Verdict login={login} sites={sites} onRollback={setRollback} />
+              {lock && <LockNotice key={lock.holder} id={login.id} lock={lock} />}
+            </>
+          )}
+        </Loaded>
+        {may.seeTenant && <Conflicts login={login} />}
+      </div>
+      <div className="stack">
+        <Tabs label="Parts of the login" current={tab} tabs={TABS} />
+        {tab === 'sites' && sites.data && <SiteTable sites={sites.data.sites} />}
+        {tab === 'entries' && <Entries login={login} />}
+        {tab === 'history' && <History login={login} onRollback={setRollback} />}
+        {tab === 'activity' && <Activity id={login.id} />}
+        {tab === 'details' && <Details login={login} />}
+      </div>
+      {rollback && <RollbackDialog id={login.id} rollback={rollback} onClose={() => setRollback(undefined)} />}
+    </>
+  );
+}
+
+/** One login: whether it works, why not, and what to do. */
+export function LoginPage() {
+  const may = usePermissions();
+  const reference = usePathParam('id');
+  const query = useLogin(reference);
+  // A query without data forgets its error during each refetch, which would close the dialogs of a missing login.
+  const [settled, setSettled] = useState({ reference, error: query.error });
+  if (settled.reference !== reference || (!query.isPending && settled.error !== query.error))
+    setSettled({ reference, error: query.error });
+  const isMissing = hasCode(settled.error, 'session_not_found');
+  const isExpired = hasCode(settled.error, 'session_expired');
+  const login = isMissing || isExpired ? undefined : query.data;
+  const title = query.data?.name ?? (query.data?.label || reference.replace(/^@/, ''));
+  return (
+    <Page
+      key={reference}
+      title={title}
+      parent={{ to: '/logins', label: 'Logins' }}
+      description={
+        login && (
+          <div className="row">
+            <span>
+              Saved <Time at={login.updated} /> · version {login.version}
+            </span>
+            <Tags tags={login.tags} most={6} />
+          </div>
+        )
+      }
+      actions={
+        <>
+          <Live />
+          {login?.name && may.write && <ImportButton name={login.name} />}
+          {login && may.delete && <DeleteButton id={login.id} title={title} version={login.version} />}
+        </>
+      }
+    >
+      {isMissing && <Missing reference={reference} title={title} />}
+      {isExpired && <Expired reference={reference} title={title} />}
+      {!isMissing && !isExpired && <Loaded query={query}>{(login) => <Present key={login.id} login={login} />}</Loaded>}
+    </Page>
+  );
+}

@@ -1,0 +1,44 @@
+// The stream of changes refreshes the queries whose keys begin with `login` and a login's id or `@NAME`.
+
+import { useQuery } from '@tanstack/react-query';
+import { api, data, idempotent } from '../../api/client';
+
+/** The parameters of a request about a login. */
+export const about = (id: string) => ({ params: { path: { id } } });
+
+/** The parameters of a change that applies once, and only to this version if one is given. */
+export const changeOf = ({ id, version }: { id: string; version?: string }) => ({
+  params: { path: { id }, header: { 'If-Match': version && `"${version}"`, ...idempotent() } },
+});
+
+/** Fetches a login's names and entries, without values. */
+export const fetchLogin = (reference: string) => data(api.GET('/api/v2/sessions/{id}/entries', about(reference)));
+
+/** A login without its values. */
+export type Login = Awaited<ReturnType<typeof fetchLogin>>;
+
+/** A login by its id or `@NAME`. */
+export const useLogin = (reference: string) =>
+  useQuery({ queryKey: ['login', reference, 'entries'], queryFn: () => fetchLogin(reference) });
+
+/** A login's lock, and the health of its sites. */
+export const useSites = (id: string) =>
+  useQuery({
+    queryKey: ['login', id, 'sites'],
+    queryFn: () => data(api.GET('/api/v2/sessions/{id}/sites', about(id))),
+  });
+
+/** A login's versions, the current one first. */
+export const useVersions = (id: string) =>
+  useQuery({
+    queryKey: ['login', id, 'revisions'],
+    queryFn: () => data(api.GET('/api/v2/sessions/{id}/revisions', about(id))),
+    select: ({ current, revisions }) => (current ? [current, ...revisions] : revisions),
+  });
+
+/** The keys that have used a login. It also answers for one that is expired, or can be undeleted. */
+export const useActivity = (reference: string) =>
+  useQuery({
+    queryKey: ['login', reference, 'activity'],
+    queryFn: () => data(api.GET('/api/v2/sessions/{id}/activity', about(reference))),
+  });

@@ -1,0 +1,147 @@
+import { Link } from '@tanstack/react-router';
+import type { Schema } from '../../api/client';
+import { Button, CopyBlock, firstFew, Notice, shellWord, Time, useNow } from '../../ui';
+import { usePermissions } from '../caller';
+import { HEALTH, mostUrgent } from '../logins/health';
+import { keyLabel } from './activity';
+import { useVersions, type Login } from './queries';
+import type { Rollback } from './rollback';
+import { Reason } from './sites';
+
+const MAX_SITES = 3;
+const EXPIRY_WARNING_MS = 86_400_000;
+
+/** The command that opens a window in which a person logs in. */
+export function loginCommand(name: string, site: string): string {
+  const endOfOptions = name.startsWith('-') || site.startsWith('-') ? '-- ' : '';
+  return `npx --no psp-edge login ${endOfOptions}${shellWord(name)} ${shellWord(site)}`;
+}
+
+interface VerdictProps {
+  login: Login;
+  sites: Schema<'Sites'>['sites'];
+  onRollback: (rollback: Rollback) => void;
+}
+
+/** Offers the last good version of the sites that were saved over since. */
+function WayBack({ login, sites, onRollback }: VerdictProps) {
+  const may = usePermissions();
+  const versions = useVersions(login.id).data ?? [];
+  const savedOver = versions
+    .slice(1)
+    .flatMap(({ goodFor = [] }) => goodFor)
+    .filter((name) => {
+      const site = sites[name];
+      return site?.health === 'needs_login' && site.reason === 'reported' && !site.isLastGood;
+    });
+  if (!savedOver.length) return null;
+  const save = versions.find(({ sitesChanged }) => sitesChanged?.some((name) => savedOver.includes(name)));
+  return (
+    <div className="heading way-back">
+      <p>
+        <strong>An earlier version worked.</strong>{' '}
+        {save && (
+          <>
+            {keyLabel(save.by)} saved over it <Time at={save.changed ?? save.written} />.{' '}
+            <Link to="." search={{ tab: 'history', version: save.version }}>
+              See what changed
+            </Link>
+          </>
+        )}
+      </p>
+      {may.write && (
+        <Button onClick={() => onRollback({ from: login.version, to: 'last-good', sites: savedOver })}>
+          Restore last good version
+        </Button>
+      )}
+    </div>
+  );
+}
+
+function Remedy({ name, sites }: { name?: string | null; sites: string[] }) {
+  if (!name)
+    return (
+      <p>
+        Save a new login from your agent. To log in by hand, first{' '}
+        <Link to="." search={{ tab: 'details' }}>
+          give it a name
+        </Link>
+        .
+      </p>
+    );
+  return (
+    <div className="field">
+      <strong>Log in again from your computer</strong>
+      {sites.map((site) => (
+        <CopyBlock key={site} text={loginCommand(name, site)} />
+      ))}
+      <small>
+        It opens a browser, and waiting agents go on when you are done. Set <code>PSP_ENDPOINT={location.origin}</code>{' '}
+        and a <code>PSP_API_KEY</code> that may write.
+      </small>
+    </div>
+  );
+}
+
+/** Says whether agents are logged in, why not, and what to do. */
+export function Verdict({ login, sites, onRollback }: VerdictProps) {
+  const now = useNow();
+  const health = mostUrgent(Object.values(sites).map((site) => site.health));
+  const deciding = Object.entries(sites).filter(([, site]) => site.health === health);
+  const shown = deciding.slice(0, MAX_SITES);
+  const names = firstFew(
+    deciding.map(([name]) => name),
+    MAX_SITES,
+  );
+  const isEmpty = !login.entries.length && !login.encrypted;
+  const title = {
+    needs_login: `Not logged in to ${names}`,
+    ends_soon: `The login to ${names} ends soon`,
+    ok: `Logged in to ${names}`,
+    unknown: isEmpty ? 'Not logged in: nothing is stored' : 'Stored, but not checked yet',
+  }[health];
+  return (
+    <div className="stack verdict">
+      <Notice tone={HEALTH[health].tone} title={title}>
+        <div className="stack">
+          {health !== 'unknown' && (
+            <div>
+              {shown.map(([name, site]) => (
+                <p key={name}>
+                  {shown.length > 1 && `${name}: `}
+                  <Reason site={site} />
+                </p>
+              ))}
+            </div>
+          )}
+          {health === 'unknown' &&
+            (isEmpty ? (
+              <p>This login has no cookies and no storage. Import a file, or save it from an agent.</p>
+            ) : (
+              <p>
+                No agent has reported whether it works. Give <code>psp.use</code> a <code>check</code>, and every run
+                reports here.
+              </p>
+            ))}
+          {health === 'unknown' && !isEmpty && login.name && (
+            <div className="field">
+              <strong>See for yourself in a browser</strong>
+              <CopyBlock
+                text={`npx --no psp-edge open ${login.name.startsWith('-') ? '-- ' : ''}${shellWord(login.name)}`}
+              />
+            </div>
+          )}
+          {(health === 'needs_login' || health === 'ends_soon') && (
+            <Remedy name={login.name} sites={shown.map(([name]) => name)} />
+          )}
+          {health === 'needs_login' && <WayBack login={login} sites={sites} onRollback={onRollback} />}
+        </div>
+      </Notice>
+      {login.expires && Date.parse(login.expires) - now < EXPIRY_WARNING_MS && (
+        <Notice tone="warn">
+          The stored login expires <Time at={login.expires} />. Agents cannot load it after that.
+        </Notice>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,25 @@
+import { Badge } from '../../ui';
+
+/** The healths of a site, the most urgent first. */
+export const HEALTH = {
+  needs_login: { label: 'Needs login', tone: 'bad' },
+  ends_soon: { label: 'Ends soon', tone: 'warn' },
+  ok: { label: 'Logged in', tone: 'ok' },
+  unknown: { label: 'Not checked', tone: 'neutral' },
+} as const;
+
+/** The health of a site. */
+export type Health = keyof typeof HEALTH;
+
+/** The names of the healths, the most urgent first. */
+export const HEALTHS = Object.keys(HEALTH) as Health[];
+
+/** The health of a login: the most urgent one of its sites. */
+export const mostUrgent = (healths: string[]): Health =>
+  HEALTHS.find((health) => healths.includes(health)) ?? 'unknown';
+
+/** The most urgent of some healths, in words and colour. */
+export function HealthBadge({ healths }: { healths: string[] }) {
+  const { label, tone } = HEALTH[mostUrgent(healths)];
+  return <Badge tone={tone}>{label}</Badge>;
+}

@@ -1,0 +1,105 @@
+import { Link } from '@tanstack/react-router';
+import { useSearchParams } from '../../shell/router';
+import { Button, count, Empty, Loaded, Page, plural, SelectField } from '../../ui';
+import { usePermissions } from '../caller';
+import { FilterField } from '../filter-field';
+import { HEALTH, HEALTHS } from './health';
+import { ImportButton } from './import';
+import { Live } from './live';
+import { loginPath, useSearch, type Filter } from './search';
+import { LoginTable } from './table';
+
+function NoMatch({ prefix, hasMore }: { prefix?: string; hasMore: boolean }) {
+  const may = usePermissions();
+  if (hasMore) return <Empty title="No match so far">There are more logins to look through.</Empty>;
+  return (
+    <Empty
+      title="No login matches"
+      action={
+        <>
+          <Link className="button" to="/logins" activeOptions={{ exact: true }}>
+            Clear filters
+          </Link>
+          {prefix && may.undelete && (
+            <Link className="button" to={loginPath(`@${prefix}`)}>
+              Look for a deleted login
+            </Link>
+          )}
+        </>
+      }
+    >
+      A name matches by its beginning. Tags, sites and the names of deleted logins must be whole.
+    </Empty>
+  );
+}
+
+/** The search for logins. */
+export function LoginsPage() {
+  const may = usePermissions();
+  const [search, setSearch] = useSearchParams();
+  const filter: Filter = {
+    prefix: search.name?.trim().replace(/^@/, '') || undefined,
+    tag: search.tag || undefined,
+    site: search.site?.trim() || undefined,
+    health: HEALTHS.find((health) => health === search.health),
+  };
+  const isFiltered = Object.values(filter).some(Boolean);
+  const found = useSearch(filter);
+  const empty =
+    isFiltered || found.hasNextPage ? (
+      <NoMatch prefix={filter.prefix} hasMore={found.hasNextPage} />
+    ) : (
+      <Empty title="No logins yet">
+        {may.write ? (
+          <>
+            Drop a file of cookies here, or <Link to="/">save your first login</Link>.
+          </>
+        ) : (
+          'They appear here as your agents save them.'
+        )}
+      </Empty>
+    );
+  return (
+    <Page
+      title="Logins"
+      actions={
+        <>
+          <Live />
+          {may.write && <ImportButton />}
+        </>
+      }
+    >
+      <div className="filters" role="search">
+        <FilterField param="name" label="Name" placeholder="Begins with…" />
+        <FilterField param="site" label="Site" placeholder="Any site" />
+        <FilterField param="tag" label="Tag" placeholder="Any tag" />
+        <SelectField<string>
+          label="Health"
+          value={filter.health ?? ''}
+          onChange={(health) => setSearch({ health })}
+          options={[['', 'Any health'], ...HEALTHS.map((health) => [health, HEALTH[health].label] as const)]}
+        />
+      </div>
+      <Loaded query={found}>
+        {({ logins, total }) => (
+          <div className="stack" aria-busy={found.isPlaceholderData}>
+            <LoginTable label="Logins" logins={logins} empty={empty} />
+            <div className="row">
+              {found.hasNextPage && (
+                <Button busy={found.isFetchingNextPage} onClick={() => void found.fetchNextPage()}>
+                  Show more
+                </Button>
+              )}
+              <small role="status">
+                {logins.length > 0 && plural(logins.length, 'login')}
+                {logins.length > 0 &&
+                  found.hasNextPage &&
+                  `${isFiltered || !may.seeTenant ? ' so far' : ` of ${count(total)}`}. Others may lie between these: search to find one.`}
+              </small>
+            </div>
+          </div>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,127 @@
+import { Link } from '@tanstack/react-router';
+import { count, Empty, Loaded, Loading, Page, Section, Stat } from '../../ui';
+import { dayOf, DAY_MS, UsageChart } from '../billing/chart';
+import { CapNotice, CostStat } from '../billing/cost';
+import { usePermissions } from '../caller';
+import { ImportButton } from '../logins/import';
+import { Live } from '../logins/live';
+import { useSearch } from '../logins/search';
+import { LoginTable } from '../logins/table';
+import { useUsage } from '../queries';
+import { FirstLogin } from './first-login';
+
+type Search = ReturnType<typeof useSearch>;
+
+const MAX_ROWS = 8;
+
+/** A search stops after a page, so a larger number is a lower bound. */
+const found = ({ data, hasNextPage }: Search) => (data ? count(data.logins.length) + (hasNextPage ? '+' : '') : '—');
+
+function Attention({ broken, ending }: { broken: Search; ending: Search }) {
+  const both = broken.data && ending.data && [...broken.data.logins, ...ending.data.logins];
+  const logins = both && [...new Map(both.map((login) => [login.id, login])).values()];
+  const isPartial = broken.hasNextPage || ending.hasNextPage;
+  const empty = isPartial ? (
+    <Empty title="None found so far" />
+  ) : (
+    <Empty title="No login needs a person">
+      A login appears here when an agent finds it logged out, or a day before it ends.
+    </Empty>
+  );
+  return (
+    <Section title="Needs attention">
+      <Loaded
+        query={{
+          data: logins,
+          error: broken.error ?? ending.error,
+          refetch: () => Promise.all([broken.refetch(), ending.refetch()]),
+        }}
+      >
+        {(logins) => (
+          <>
+            <LoginTable label="Logins that need attention" logins={logins.slice(0, MAX_ROWS)} empty={empty} />
+            {(isPartial || logins.length > MAX_ROWS) && (
+              <small>
+                See{' '}
+                <Link to="/logins" search={{ health: 'needs_login' }}>
+                  all that need a person
+                </Link>
+                , or{' '}
+                <Link to="/logins" search={{ health: 'ends_soon' }}>
+                  all that end soon
+                </Link>
+                .
+              </small>
+            )}
+          </>
+        )}
+      </Loaded>
+    </Section>
+  );
+}
+
+function RecentUse() {
+  const usage = useUsage({ from: dayOf(Date.now() - 29 * DAY_MS), to: dayOf(Date.now()) });
+  return (
+    <Section title="Last 30 days">
+      <Loaded query={usage}>
+        {(usage) => (
+          <div className="columns">
+            <UsageChart usage={usage} meter="calls" />
+            <UsageChart usage={usage} meter="writes" />
+          </div>
+        )}
+      </Loaded>
+    </Section>
+  );
+}
+
+/** The first page: what needs a person, and what the month costs. */
+export function OverviewPage() {
+  const may = usePermissions();
+  const all = useSearch({});
+  const broken = useSearch({ health: 'needs_login' });
+  const ending = useSearch({ health: 'ends_soon' });
+  const isNew = all.data?.logins.length === 0 && !all.hasNextPage;
+  return (
+    <Page
+      title="Overview"
+      actions={
+        <>
+          <Live />
+          {may.write && <ImportButton />}
+        </>
+      }
+    >
+      {may.seeTenant && <CapNotice />}
+      <div className="stats">
+        <Link
+          to="/logins"
+          search={{ health: 'needs_login' }}
+          className={broken.data?.logins.length ? 'bad' : undefined}
+        >
+          <Stat label="Need a person" value={found(broken)}>
+            Agents are logged out
+          </Stat>
+        </Link>
+        <Link to="/logins" search={{ health: 'ends_soon' }} className={ending.data?.logins.length ? 'warn' : undefined}>
+          <Stat label="End soon" value={found(ending)}>
+            Within a day
+          </Stat>
+        </Link>
+        <Link to="/logins">
+          <Stat label="Stored" value={may.seeTenant && all.data ? count(all.data.total) : found(all)}>
+            {may.seeTenant ? 'In the whole tenant' : 'For your key'}
+          </Stat>
+        </Link>
+        {may.seeTenant && (
+          <Link to="/invoices">
+            <CostStat />
+          </Link>
+        )}
+      </div>
+      {!all.isFetched ? <Loading /> : isNew ? <FirstLogin /> : <Attention broken={broken} ending={ending} />}
+      {may.seeTenant && !isNew && <RecentUse />}
+    </Page>
+  );
+}

@@ -1,0 +1,30 @@
+import { useQuery } from '@tanstack/react-query';
+import { api, data } from '../api/client';
+import { SIGN_IN } from '../api/queries';
+
+/** The caller, if the page is signed in, and the regions that are away. */
+export const useSignIn = () =>
+  useQuery({
+    queryKey: SIGN_IN,
+    queryFn: () => data(api.GET('/api/v2/sign-in')),
+    refetchInterval: 15_000,
+    retryOnMount: false,
+  });
+
+/** The tenant with its members and limits. */
+export const useTenant = () => useQuery({ queryKey: ['tenant'], queryFn: () => data(api.GET('/api/v2/tenant')) });
+
+/** The tenant's API keys, for an owner. */
+export const useKeys = (enabled = true) =>
+  useQuery({ queryKey: ['keys'], queryFn: async () => (await data(api.GET('/api/v2/keys'))).keys, enabled });
+
+/** The invoice of a month, as in `2026-11`. */
+export const useInvoice = (month: string) =>
+  useQuery({
+    queryKey: ['invoice', month],
+    queryFn: () => data(api.GET('/api/v2/invoices/{month}', { params: { path: { month } } })),
+  });
+
+/** The usage from one day to another, both included. */
+export const useUsage = (query: { from: string; to: string }) =>
+  useQuery({ queryKey: ['usage', query], queryFn: () => data(api.GET('/api/v2/usage', { params: { query } })) });

@@ -1,0 +1,34 @@
+import type { Schema } from '../../api/client';
+import { SelectField } from '../../ui';
+
+/** What a key or a member may do. */
+export type Role = Schema<'Role'>;
+
+const ROLES: Record<Role, string> = {
+  reader: 'Loads logins with their values, and sees usage and invoices.',
+  member: 'Loads, saves and deletes logins.',
+  owner: 'Also manages keys, members, webhooks and spending.',
+};
+
+/** The choice of a role, with what it permits. */
+export function RoleField(props: { value: Role; onChange: (role: Role) => void }) {
+  return (
+    <SelectField<Role>
+      label="Role"
+      hint={ROLES[props.value]}
+      options={[
+        ['reader', 'Reader'],
+        ['member', 'Member'],
+        ['owner', 'Owner'],
+      ]}
+      {...props}
+    />
+  );
+}
+
+/** Whether a key is neither revoked nor expired. */
+export const isLive = ({ revoked, expires }: Schema<'Key'>) =>
+  !revoked && (!expires || Date.parse(expires) > Date.now());
+
+/** Whether a key stands for an invitation. */
+export const isInvitation = ({ name, member }: Schema<'Key'>) => name === 'invitation' && member != null;
