@@ -1,5 +1,5 @@
 import { useMutation } from '@tanstack/react-query';
-import { Link, useRouter } from '@tanstack/react-router';
+import { Link, useRouter, type RouterHistory } from '@tanstack/react-router';
 import { useEffect, useState } from 'react';
 import { api, data } from '../../api/client';
 import { callerChanged } from '../../api/queries';
@@ -53,7 +53,7 @@ export function SignInPage() {
 
 /** The page to which the identity provider returns. */
 export function SsoPage() {
-  const { history } = useRouter();
+  const history = useRouter().history as RouterHistory;
   const { mutate, error } = useMutation({
     async mutationFn() {
       const { code, state, error } = Object.fromEntries(new URLSearchParams(location.search));
