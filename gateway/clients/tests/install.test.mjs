@@ -87,7 +87,7 @@ for (const way of ways) {
 
 for (const [index, way] of ways.filter(({ name }) => name === 'js').entries()) {
   test(`a person logs in for six agents with the program of line ${way.line}`, index ? RARE : ALWAYS, async (t) => {
-    const settings = { ...(await way.installed), program: ['npx', '--no', 'psp-edge'] };
+    const settings = { ...(await way.installed), program: ['npx', '--no', 'psp-edge'], rotates: index > 0 };
     await logInForSixAgents(t, `by-hand-${index}`, settings);
   });
 }

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -527,3 +528,27 @@ def test_an_asynchronous_agent_notes_a_lost_answer_and_leaves_a_frozen_browser(s
         asyncio.run(run())
     with pytest.raises(NotLoggedInError, match="may be spent"):
         PSP().refresh(shop.name, shop.renew)
+
+
+@pytest.mark.parametrize("mode", ["cookies", "localStorage"])
+def test_a_refresh_reaches_a_host_below_localhost(browser: Browser, make_shop: MakeShop, mode: str) -> None:
+    shop = make_shop(mode)
+    below = Shop(shop.url.replace("127.0.0.1", "shop.localhost"), shop.name)
+    options = below.options(sites=["shop.localhost"], refresh="**/{api/refresh,api/moved,echo}")
+    for _ in range(2):
+        with PSP().use(shop.name, browser, **options) as context:
+            page = below.open(context)
+            assert page.evaluate("getTokens('/api/refresh')")
+            assert page.evaluate(REDIRECTED)
+            # This request spends no token.
+            assert page.evaluate("fetch('/echo', { method: 'OPTIONS' }).then(({ ok }) => ok)")
+            assert context.cookies("http://localhost") == []
+    shop.expect(logins=1, rotations=4)
+
+
+def test_a_refresh_that_cannot_be_sent_is_explained(browser: Browser, shop: Shop) -> None:
+    warns = pytest.warns(PSPWarning, match=r"cannot reach http:\S+refresh \(ECONNREFUSED\)")
+    with socket.socket() as closed, warns, PSP().use(shop.name, browser, refresh=REFRESH) as context:
+        closed.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{closed.getsockname()[1]}/api/refresh?secret"
+        assert not shop.open(context).evaluate(f"getTokens('{url}').catch(() => false)")

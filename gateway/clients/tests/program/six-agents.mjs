@@ -7,8 +7,8 @@ import { call, open } from '../sharing/visitors.mjs';
 import { start } from './commands.mjs';
 import { startDisplay, startPerson } from './person.mjs';
 
-/** `settings` are those of `start`, with the cluster in `env`. The agents wait before the person begins. */
-export async function logInForSixAgents(t, name, settings) {
+/** `settings` are those of `start`, with the cluster in `env`. With `rotates`, the token expires during the work. */
+export async function logInForSixAgents(t, name, { rotates, ...settings }) {
   const display = await startDisplay();
   t.after(display.stop);
   const person = await startPerson(t, display);
@@ -16,10 +16,11 @@ export async function logInForSixAgents(t, name, settings) {
   const psp = new PSP({ endpoint: settings.env.PSP_ENDPOINT, apiKey: settings.env.PSP_API_KEY });
   const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
   t.after(() => browser.close());
-  const agents = Promise.allSettled(Array.from({ length: 6 }, () =>
+  const agents = Promise.allSettled(Array.from({ length: 6 }, (_, index) =>
     psp.use(name, browser, { waitForLogin: 120 }, async (context) => {
       context.setDefaultTimeout(120_000);
       const page = await open(context, shop);
+      if (rotates && index === 0) shop.expire();
       return call(page);
     })));
 
@@ -35,7 +36,7 @@ export async function logInForSixAgents(t, name, settings) {
   assert.deepEqual(login.profiles(), []);
 
   assert.deepEqual(await agents, Array(6).fill({ status: 'fulfilled', value: true }));
-  assert.deepEqual(shop.counts, { ...shop.counts, logins: 1, reuses: 0 });
+  assert.deepEqual(shop.counts, { ...shop.counts, logins: 1, rotations: Number(rotates), reuses: 0 });
   const { sites } = await psp.status(name);
   assert.deepEqual(Object.keys(sites), ['shop.localhost']);
   const stored = JSON.stringify(await psp.load(name, { format: 'psp' }));

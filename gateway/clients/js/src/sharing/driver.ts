@@ -19,8 +19,10 @@ interface Redirected {
 }
 
 interface Direct {
-  /** Sends it once. The context gets the answer's cookies, and the page nothing. */
+  /** Sends it once. The context may get the answer's cookies, and the page gets nothing. */
   send(): Promise<Sent>;
+  /** After `not_sent`: the cause, such as ENOTFOUND. */
+  whyNotSent(): string;
 }
 
 interface Held extends SiteRequest {

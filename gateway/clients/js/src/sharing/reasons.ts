@@ -37,6 +37,12 @@ export function redacted(url: string): string {
   return url.replace(/(?<=\/\/)[^/?#]*@/, '').replace(/[;?#].*/s, '');
 }
 
+/** The warning for a refresh that found no connection. The page sees only that its request has failed. */
+export function notSent(url: string, cause: string): string {
+  return `A refresh was not sent: Playwright cannot reach ${redacted(url)} (${cause}). If the browser can, give ` +
+    'Playwright the same `proxy`, hosts or NODE_EXTRA_CA_CERTS, or use `exclusive` without `refresh`.';
+}
+
 /** Where `check` was false, and what to try. */
 export function checkedAt(url: string): string {
   return `(at ${redacted(url)}; if that is the wrong page, set \`url\`; if it renders late, make \`check\` wait)`;

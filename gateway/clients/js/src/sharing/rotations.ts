@@ -10,7 +10,7 @@ import { hasHiddenSpent, hasNewestToken, isSpentByGuess, spentAt, stamped } from
 import type { HeldRequest } from './driver.js';
 import type { Logins, Parts } from './logins.js';
 import { matches } from './patterns.js';
-import { ADVICE, REASONS, notLoggedIn, redacted } from './reasons.js';
+import { ADVICE, REASONS, notLoggedIn, notSent, redacted } from './reasons.js';
 import { divergence, dropsChanges } from './replayed.js';
 import { hostOf, isSame, partOf } from './states.js';
 import { NO_GENERATION, Step, dateOf, hasExpired, replacedTokens, spendsNothing } from './tokens.js';
@@ -238,6 +238,7 @@ export class Rotations {
     if (sent === 'not_sent' || sent.status === 429) {
       copy.sites = await api.cancelRefresh(token, site);
       copy.doubtful.add(site);
+      if (sent === 'not_sent') refresh.warning = notSent(request.url, request.whyNotSent());
       await (sent === 'not_sent' ? request.abort() : request.answer(portable(sent), refresh.isOwnSite));
       return { kind: 'done' };
     }

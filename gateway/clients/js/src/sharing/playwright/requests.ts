@@ -1,16 +1,16 @@
 // Holds a context's refresh requests for the protocol, and knows which document has made each.
 
 import type { BrowserContext, Frame, Page, Request, Route, Worker } from 'playwright-core';
-import { headersFor } from '../answers.js';
 import type { Generations, HeldRequest, Interceptor } from '../driver.js';
 import { endpointOf, matches } from '../patterns.js';
 import { hostOf } from '../states.js';
 import { ApiRequests } from './api-requests.js';
 import type { Opener } from './bare-requests.js';
-import { pass, send, unshared } from './exchanges.js';
+import { unshared } from './exchanges.js';
 import { PADDING_HEADER, guardScript, unpadded } from './guard.js';
 import { type Hop, Redirects } from './redirects.js';
 import { HeldRoutes, bounded, ignore, isUnloaded, unload } from './routes.js';
+import { Sender } from './sender.js';
 import { frameOf, pageHostOf } from './traffic.js';
 
 /** Playwright cannot replace the storage while a navigation waits. After this time, its tab is loaded again, too. */
@@ -22,6 +22,7 @@ export class Requests {
   readonly redirects: Redirects;
   readonly #context: BrowserContext;
   readonly #interceptor: Interceptor;
+  readonly #opener: Opener;
   /** The generations of each frame's document. A new document has a new map. */
   readonly #documents = new WeakMap<Frame, Generations>();
   /** The request for each frame's next document. `framenavigated` alone may be a change of the history. */
@@ -38,6 +39,7 @@ export class Requests {
   constructor(context: BrowserContext, interceptor: Interceptor, opener: Opener) {
     this.#context = context;
     this.#interceptor = interceptor;
+    this.#opener = opener;
     context.on('page', (page) => this.#follow(page));
     for (const page of context.pages()) this.#follow(page);
     context.on('request', (request) => {
@@ -225,6 +227,7 @@ export class Requests {
     const generations = new Map(document);
     const pageHost = pageHostOf(request);
     const headers: Record<string, string> = {};
+    const sender = new Sender(route, this.#context, this.#opener);
     const isLoaded = () =>
       !frame || (!frame.isDetached() && !frame.page().isClosed() && this.#documents.get(frame) === document);
     return {
@@ -238,13 +241,10 @@ export class Requests {
       isAlive: () => isLoaded() && !request.failure(),
       accepts: () => true,
       advance: (site, generation) => document.set(site, generation),
-      send: () => send(route, headers),
-      answer: (answer, isOwnSite) => bounded(route.fulfill({
-        status: answer.status,
-        headers: headersFor(answer, isOwnSite ? headers.origin : undefined),
-        body: Buffer.from(answer.body, 'base64'),
-      })).catch(ignore),
-      pass: () => pass(route, headers),
+      send: () => sender.send(headers),
+      whyNotSent: () => sender.cause,
+      answer: (answer, isOwnSite) => sender.answer(answer, isOwnSite ? headers.origin : undefined),
+      pass: () => sender.pass(headers),
       abort: () => bounded(route.abort()).catch(ignore),
       reload: () => this.reload(frame ? [frame.page()] : [], () => Promise.resolve()),
       unload: () => this.#park(frame?.page()),

@@ -25,6 +25,8 @@ class HeldRequest(Protocol):
     """The document's generations when it made the request."""
     is_unguarded: bool
     """Whether the browser would send it if the agent died."""
+    why_not_sent: str
+    """After `not_sent`: the cause, such as ENOTFOUND."""
     redirect: "UnsharedRequest | None"
     """Set for a redirect's target, which the browser sends at `outcome`. Its answer may redirect, and is not stored."""
 
@@ -38,7 +40,7 @@ class HeldRequest(Protocol):
         """Notes that the document has reached a generation."""
 
     async def send(self) -> Sent:
-        """Sends it once. The context gets the answer's cookies, and the page nothing."""
+        """Sends it once. The context may get the answer's cookies, and the page gets nothing."""
 
     async def answer(self, answer: SiteAnswer, is_own_site: bool) -> None:
         """Gives the page an answer. `is_own_site`: the page may read it, whatever its CORS headers say."""

@@ -44,6 +44,14 @@ def redacted(url: str) -> str:
     return re.sub(r"(?s)(?<=//)[^/?#]*@|[;?#].*", "", url)
 
 
+def not_sent(url: str, cause: str) -> str:
+    """The warning for a refresh that found no connection. The page sees only that its request has failed."""
+    return (
+        f"A refresh was not sent: Playwright cannot reach {redacted(url)} ({cause}). If the browser can, give "
+        "Playwright the same `proxy`, hosts or NODE_EXTRA_CA_CERTS, or use `exclusive` without `refresh`."
+    )
+
+
 def checked_at(url: str) -> str:
     """Where `check` was false, and what to try."""
     return f"(at {redacted(url)}; if that is the wrong page, set `url`; if it renders late, make `check` wait)"

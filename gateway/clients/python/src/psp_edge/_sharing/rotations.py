@@ -15,7 +15,7 @@ from .chain import has_hidden_spent, has_newest_token, is_spent_by_guess, spent_
 from .driver import HeldRequest
 from .logins import Logins, Parts
 from .patterns import matches
-from .reasons import Advice, Reason, not_logged_in, redacted
+from .reasons import Advice, Reason, not_logged_in, not_sent, redacted
 from .replayed import Replayed, divergence, drops_changes
 from .states import host_of, part_of
 from .tokens import NO_GENERATION, Step, date_of, has_expired, replaced_tokens, spends_nothing
@@ -269,6 +269,8 @@ class Rotations:
         if isinstance(sent, str) or sent.status == 429:
             copy.sites = await api.cancel_refresh(token, site)
             copy.doubtful.add(site)
+            if isinstance(sent, str):
+                refresh.warning = not_sent(request.content.url, request.why_not_sent)
             await (request.abort() if isinstance(sent, str) else request.answer(sent, refresh.is_own_site))
             return "done"
         if not 200 <= sent.status < 300:

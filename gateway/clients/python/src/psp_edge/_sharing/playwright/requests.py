@@ -8,17 +8,18 @@ from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
 from ..._tabs import done
-from ..answers import SiteAnswer, headers_for
+from ..answers import SiteAnswer
 from ..driver import Generations, Interceptor, Sent, UnsharedRequest
 from ..patterns import endpoint_of, matches
 from ..runtime import POLL, Runtime
 from ..states import host_of
 from .api_requests import ApiRequests
 from .bare_requests import Opener
-from .exchanges import Unshared, content_of, send
+from .exchanges import Unshared, content_of
 from .guard import PADDING_HEADER, guard_script, unpadded
 from .redirects import Hop, Redirects
 from .routes import HeldRoutes, attempt, is_unloaded, unload
+from .sender import Sender
 from .traffic import frame_of, page_host_of
 
 _STALL = 10.0
@@ -34,7 +35,8 @@ class _Held:
         self._document = requests.document_of(self._frame)
         self.generations = dict(self._document)
         self.page_host, self.content = page_host_of(request), content_of(request)
-        self.is_unguarded = False
+        self.is_unguarded, self.why_not_sent = False, ""
+        self._sender = requests.sender_for(route)
         self.redirect: UnsharedRequest | None = None
 
     def is_alive(self) -> bool:
@@ -51,25 +53,15 @@ class _Held:
         self._document[site] = generation
 
     async def send(self) -> Sent:
-        return await send(self._runtime, self._route, self.content)
+        sent = await self._sender.send(self.content.headers)
+        self.why_not_sent = self._sender.cause
+        return sent
 
     async def answer(self, answer: SiteAnswer, is_own_site: bool) -> None:
-        headers = headers_for(answer, self.content.headers.get("origin") if is_own_site else None)
-        fulfill = partial(self._route.fulfill, status=answer.status, headers=headers, body=answer.body)
-        await attempt(self._runtime.bounded, fulfill)
+        await self._sender.answer(answer, self.content.headers.get("origin") if is_own_site else None)
 
     async def pass_on(self) -> None:
-        route = self._route
-        # Playwright repeats changed headers after each redirect in the browser, also to another origin.
-        may_leak = "authorization" in route.request.headers and not route.request.is_navigation_request()
-        if route.request.headers.get(PADDING_HEADER) != "offline" and not may_leak:
-            await attempt(route.fallback, headers=unpadded(route.request.headers))
-            return
-        # The browser cannot send a request that the guard has kept offline.
-        try:
-            await done(route.fulfill(response=await done(route.fetch(headers=self.content.headers))))
-        except Exception:
-            await self.abort()
+        await self._sender.pass_on(self.content.headers)
 
     async def abort(self) -> None:
         await attempt(self._runtime.bounded, self._route.abort)
@@ -91,7 +83,7 @@ class _HeldHop:
         self._document = requests.document_of(None) if hop.retry_url else self._loaded
         self.content, self.page_host, self.generations = hop.content, hop.page_host, dict(self._document)
         self.send, self.answer, self.pass_on, self.abort = hop.outcome, hop.answer, hop.pass_on, hop.abort
-        self.accepts, self.is_unguarded = hop.accepts, False
+        self.accepts, self.is_unguarded, self.why_not_sent = hop.accepts, False, ""
         self.redirect: UnsharedRequest | None = hop
 
     def is_alive(self) -> bool:
@@ -116,6 +108,7 @@ class Requests:
         self.reloads = 0
         """How often tabs were loaded again."""
         self.redirects = Redirects(runtime, context, self._redirect)
+        self.sender_for = partial(Sender, runtime, context, opener)
         self._api = ApiRequests(runtime, context, interceptor, opener)
         self.held = HeldRoutes(runtime, context, self.is_refresh, self._api, self.redirects)
         self._runtime, self._context, self._interceptor = runtime, context, interceptor
