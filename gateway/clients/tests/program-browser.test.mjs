@@ -166,8 +166,9 @@ test('a fixed port refuses web pages, and tells clients why it is not logged in'
 
 test('a command gets the address but not the key, and its exit code counts', RARE, async (t) => {
   const { name } = await loggedIn(t);
-  const program = start(t, ['browser', name, '--', 'sh', '-c', 'echo "{cdp} $PSP_CDP_URL [$PSP_API_KEY]"; exit 42']);
-  await program.ends(42, /^(http:\S+) \1 \[\]$/m);
+  const script = 'echo "{cdp} $PSP_CDP_URL [$PSP_API_KEY$PSP_OPERATOR_KEY] $PLAYWRIGHT_MCP_CDP_TIMEOUT"; exit 42';
+  const program = start(t, ['browser', name, '--', 'sh', '-c', script], { env: { PSP_OPERATOR_KEY: 'planted' } });
+  await program.ends(42, /^(http:\S+) \1 \[\] 120000$/m);
   assert.deepEqual(program.profiles(), []);
   await start(t, ['browser', name, '--', '/nowhere']).ends(2, /Cannot run/);
 });

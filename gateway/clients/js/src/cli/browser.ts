@@ -6,7 +6,7 @@ import { spawn } from 'cross-spawn';
 import type { CDPSession, LaunchOptions } from 'playwright-core';
 import { hasCode, invalid } from '../errors.js';
 import { bounded, ignore } from '../sharing/playwright/routes.js';
-import { CdpAddress, tabsOf } from './cdp-address.js';
+import { CdpAddress, START_WAIT_MS, tabsOf } from './cdp-address.js';
 import { type Started, launchOptions, startDebuggable } from './chromium.js';
 import { type KeepOptions, KeptLogin } from './kept-login.js';
 import { aborted, interruption } from './signals.js';
@@ -26,8 +26,15 @@ export interface BrowserOptions extends KeepOptions {
 /** Starts a command on this process's input and output. `ended` has its exit code, as a shell reports it. */
 async function startCommand(command: string[], url: string) {
   const [program = '', ...rest] = command.map((word) => word.replaceAll('{cdp}', url));
-  // An agent with the key could read every other login.
-  const env = { ...process.env, PSP_API_KEY: undefined, PSP_CDP_URL: url };
+  const env = {
+    // The command starts before the browser, and @playwright/mcp would give up sooner than the address does.
+    PLAYWRIGHT_MCP_CDP_TIMEOUT: String(2 * START_WAIT_MS),
+    ...process.env,
+    PSP_CDP_URL: url,
+    // An agent with a key could read every other login.
+    PSP_API_KEY: undefined,
+    PSP_OPERATOR_KEY: undefined,
+  };
   const child = spawn(program, rest, { stdio: 'inherit', env });
   await once(child, 'spawn').catch(({ code }: NodeJS.ErrnoException) => {
     throw invalid(`Cannot run "${program}" (${code}). After the name, give -- and an installed command.`);
@@ -44,11 +51,8 @@ async function startCommand(command: string[], url: string) {
   return { ended, stop };
 }
 
-async function tolerateClosedTabs({ browser, context }: Started, session: CDPSession): Promise<void> {
-  // Clients see the tab in which Playwright reads storage, and may close it.
-  const read = context.storageState.bind(context);
-  context.storageState = (options) => read(options).catch(() => read(options));
-  // Without a window, Chromium has dropped its session cookies. That must not be saved as a logout.
+/** Without a window, Chromium has dropped its session cookies. That must not be saved as a logout. */
+async function endWithLastTab({ browser }: Started, session: CDPSession): Promise<void> {
   session.on('Target.targetDestroyed', ({ targetId }) => {
     tabsOf(session).then((tabs) => (tabs.every((id) => id === targetId) ? browser.close() : undefined)).catch(ignore);
   });
@@ -68,7 +72,7 @@ async function serve(
   const started = await startDebuggable(launch, login.identity);
   try {
     const session = await started.browser.newBrowserCDPSession();
-    await tolerateClosedTabs(started, session);
+    await endWithLastTab(started, session);
     await login.run(started, signal, async (save) => {
       const onClose = () =>
         bounded(save(), CLOSE_WAIT_MS).catch(({ message }: Error) => say(`warning: Not saved yet. ${message}`));

@@ -16,7 +16,7 @@ const MAX_CONNECTIONS = 128;
 /** The size of a message is that of Playwright's own limit. */
 const SOCKET_OPTIONS = { maxPayload: 256 * 2 ** 20, perMessageDeflate: false };
 /** How long a client waits for a browser that starts. */
-const START_WAIT_MS = 60_000;
+export const START_WAIT_MS = 60_000;
 const POLL_MS = 50;
 /** The commands that close something are shorter. */
 const MAX_INSPECTED_BYTES = 1_024;
@@ -104,8 +104,10 @@ export class CdpAddress {
   /** Stagehand connects from an extension that it has loaded into this browser. */
   async #isOwnExtension(origin: string): Promise<boolean> {
     if (!origin.startsWith('chrome-extension://') || !this.upstream) return false;
-    const { targetInfos } = await this.upstream.session.send('Target.getTargets');
-    return targetInfos.some(({ type, url }) => type === 'service_worker' && url.startsWith(`${origin}/`));
+    // Without a filter, the session lists only what it watches: tabs.
+    const filter = [{ type: 'service_worker' }];
+    const { targetInfos } = await this.upstream.session.send('Target.getTargets', { filter });
+    return targetInfos.some(({ url }) => url.startsWith(`${origin}/`));
   }
 
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {

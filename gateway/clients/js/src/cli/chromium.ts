@@ -94,6 +94,15 @@ export interface Started {
   close: () => Promise<void>;
 }
 
+/** Prepares a context in which a person or another program acts, too. */
+function shareControl(context: BrowserContext): void {
+  // Without a listener, Playwright would dismiss their dialogs.
+  context.on('dialog', () => undefined);
+  // They see the tab in which Playwright reads storage, and may close it.
+  const read = context.storageState.bind(context);
+  context.storageState = (options) => read(options).catch(() => read(options)).catch(() => read(options));
+}
+
 /** Starts a browser for a person. Its context is in memory, and can still be read when its last window has closed. */
 export async function startPrivate(options: LaunchOptions, identity: BrowserContextOptions = {}): Promise<Started> {
   const browser = await newest().chromium().launch(options).catch((failure: unknown) => {
@@ -102,8 +111,7 @@ export async function startPrivate(options: LaunchOptions, identity: BrowserCont
   try {
     // The page follows the size of its window.
     const context = await browser.newContext({ ...identity, viewport: null });
-    // Without a listener, Playwright would dismiss the person's dialogs.
-    context.on('dialog', () => undefined);
+    shareControl(context);
     return { browser, context, close: () => browser.close() };
   } catch (failure) {
     await browser.close();
@@ -141,7 +149,7 @@ export async function startDebuggable(
       ],
     });
     browser = context.browser() as Browser;
-    context.on('dialog', () => undefined);
+    shareControl(context);
     const [port, path] = (await readFile(join(profile, 'DevToolsActivePort'), 'utf8')).split('\n');
     return { browser, context, close, address: new URL(`ws://127.0.0.1:${port}${path}`) };
   } catch (failure) {
