@@ -121,7 +121,7 @@ for (const [program, other] of [['psp-edge', 'pspd'], ['pspd', 'psp-edge']]) des
     assert.equal(await valueOf('n0'), 'v0');
   });
 
-  test('replaces no login by empty storage or by settings', { todo: program === 'pspd' }, async (t) => {
+  test('replaces no login by empty storage or by settings', async (t) => {
     await psp.save('steel', stateWith('mine'));
     const folder = folderWith(t, {
       'steel.json': { cookies: [], localStorage: { 'https://shop.example': {} } },
@@ -129,6 +129,13 @@ for (const [program, other] of [['psp-edge', 'pspd'], ['pspd', 'psp-edge']]) des
     });
     await exits(1, ['import', folder, '--replace']);
     assert.deepEqual([await names(), await valueOf('steel')], [['steel'], 'mine']);
+  });
+
+  test('fails an export whose filter matches nothing', async (t) => {
+    await psp.save('untagged', stateWith('mine'));
+    for (const filter of [['--tag', 'crawlre'], ['--site', 'shpo.example']]) {
+      assert.match((await exits(6, ['export', folderWith(t), ...filter])).output, /nothing was exported/);
+    }
   });
 
   test('gives up on a cluster that has fallen silent', RARE, async (t) => {

@@ -4,7 +4,7 @@ import { access, constants, mkdir, readFile, readdir, rm } from 'node:fs/promise
 import { join } from 'node:path';
 import type { Summary } from '../../catalog-types.js';
 import { list } from '../../catalog.js';
-import { hasCode, invalid } from '../../errors.js';
+import { PSPError, hasCode, invalid } from '../../errors.js';
 import { bodyWith } from '../../history.js';
 import { checkName } from '../../names.js';
 import type { Transport } from '../../transport.js';
@@ -87,6 +87,10 @@ export async function exportFolder(folder: string, options: ExportOptions): Prom
     .catch((error: NodeJS.ErrnoException) => (error.code === 'ENOENT' ? [] : unusable(error)));
   const transport = new PatientTransport({});
   const listed = await list(transport, { tag, site });
+  if (listed.length === 0 && (tag ?? site) !== undefined) {
+    const message = 'No login has this tag or site, so nothing was exported. `psp-edge ls` shows tags and sites.';
+    throw new PSPError(message, { code: 'session_not_found' });
+  }
   const journal = new Journal<Line>(join(folder, '.psp-export.jsonl'), 'file');
   const items = [];
   for (const session of listed.filter(({ expired }) => !expired)) {
