@@ -7,11 +7,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { chromium } from 'playwright';
-import { launchOptions } from '../js/dist/cli/chromium.js';
+import { launchOptions, startPrivate } from '../js/dist/cli/chromium.js';
 import { parseSites, parseUrl } from '../js/dist/cli/sites.js';
 import { PSP, SessionNotFoundError } from '../js/dist/index.js';
 import { startBoundSite } from './program/bound-site.mjs';
-import { ALWAYS, RARE, start } from './program/commands.mjs';
+import { ALWAYS, CHROMIUM, RARE, start, until } from './program/commands.mjs';
 import { startDisplay, startPerson } from './program/person.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { CLIENTS } from './support/programs.mjs';
@@ -114,6 +114,35 @@ test('a person who gives up leaves the stored login as it was', RARE, async (t) 
   assert.deepEqual([await isUnchanged(), login.profiles()], [true, []]);
 });
 
+test('the warnings name no unchosen site', RARE, async (t) => {
+  const { person, login } = await begin(t);
+  for (const host of ['www.shop', 'myshop']) await person.visits(`${person.at(host)}/large/${host}`);
+  await person.closesWindow();
+  assert.doesNotMatch(await login.ends(0, /warning: .*www\.shop.* too large/), /warning: .*myshop/);
+});
+
+test('a person who quits the browser keeps the login', RARE, async (t) => {
+  const { name, person, login } = await begin(t);
+  await person.givesPassword();
+  await person.givesCode();
+  await person.sees('/done');
+  await until('the browser has quit', () => login.child.exitCode !== null || person.quitsBrowser().then(() => false));
+  await login.ends(0);
+  assert.match(JSON.stringify(await psp.load(name)), /"refresh".*in-the-tab/);
+});
+
+test('a person who also closes the window in which the login is read keeps it', RARE, async (t) => {
+  const { at } = await startPerson(t, display);
+  const { browser, context, close } = await startPrivate(launchOptions({ browser: CHROMIUM, headless: false }));
+  t.after(close);
+  const [page, session] = [await context.newPage(), await browser.newBrowserCDPSession()];
+  await page.goto(`${at('shop')}/note?wanted`);
+  await page.close();
+  await session.send('Target.setDiscoverTargets', { discover: true, filter: [{ type: 'page' }] });
+  session.once('Target.targetCreated', (it) => session.send('Target.closeTarget', it.targetInfo));
+  assert.match(JSON.stringify((await context.storageState()).origins), /wanted/);
+});
+
 test('a login waits for a lock and a cluster that restarts, and ends needs_login', RARE, async (t) => {
   const { name, person, login } = await begin(t, ['--until', 'text=Welcome', '--sites', 'shop.localhost,id.localhost']);
   await psp.report(name, { site: 'shop.localhost', status: 'needs_login' });
@@ -170,6 +199,20 @@ test('--from-cdp takes only the named sites, and leaves the browser as it is', R
     assert.deepEqual(await sitesOf('copied'), ['shop']);
     assert.deepEqual((await psp.load('copied')).origins[0].localStorage, [{ name: 'note', value: 'wanted' }]);
     assert.deepEqual(context.pages().map((it) => it.url()), ['about:blank', `${bank.url}/`]);
+  } finally {
+    await context.close();
+  }
+});
+
+test('--from-cdp takes no stored value for a new one', RARE, async (t) => {
+  const [{ at }, profile] = [await startPerson(t, display), await folderOf(t)];
+  const sessionStorage = [{ name: 'token', value: 'ended' }];
+  await psp.save('stale', { cookies: [], origins: [{ origin: at('shop'), localStorage: [], sessionStorage }] });
+  const args = ['--remote-debugging-port=0'];
+  const context = await chromium.launchPersistentContext(profile, { executablePath: process.env.CHROMIUM, args });
+  try {
+    const [port] = (await readFile(join(profile, 'DevToolsActivePort'), 'utf8')).split('\n');
+    await start(t, ['login', 'stale', at('shop'), '--from-cdp', port]).ends(1, /nothing of shop\.localhost/);
   } finally {
     await context.close();
   }

@@ -9,6 +9,7 @@ import { chromium } from 'playwright';
 import puppeteer from 'puppeteer-core';
 import { until } from '../../../chaos-tests/browser/cluster.mjs';
 import { PSP } from '../js/dist/index.js';
+import { apply, rewrite } from '../js/dist/restore.js';
 import { call, open } from './sharing/visitors.mjs';
 import { startCluster } from './support/cluster.mjs';
 import { CLIENTS, run } from './support/programs.mjs';
@@ -135,6 +136,18 @@ test("a new login in `use` replaces a tab's sessionStorage, and leaves another s
   assert.deepEqual([site.counts.logins, site.counts.reuses], [3, 0]);
 });
 
+test('a new login in `use` leaves a cookie that another site rotates meanwhile', async (t) => {
+  const context = await browser.newContext();
+  t.after(() => context.close());
+  const cookie = (domain, value) => ({ name: 'sid', value, domain, path: '/' });
+  await context.addCookies([cookie('mail.example', 'spent')]);
+  const read = context.storageState.bind(context);
+  context.storageState = () => read().finally(() => context.addCookies([cookie('mail.example', 'rotated')]));
+  const login = { cookies: [cookie('shop.example', 'new')], origins: [] };
+  await rewrite(context, login, (host) => host === 'shop.example', 60_000);
+  assert.deepEqual((await context.cookies()).map(({ value }) => value).sort(), ['new', 'rotated']);
+});
+
 test("an agent that waits for a person takes that person's user agent", RARE, async (t) => {
   const { site, name, client, use } = await setUp(t, 'session');
   site.compareAgents();
@@ -180,7 +193,6 @@ test('a restore writes records of both encodings, files and passkeys', RARE, asy
   const state = await page.context().storageState(all);
   state.origins[0].opfs = [{ path: 'a', type: 'directory' }, { path: 'a/b', type: 'file', base64: 'AQI=' }];
   await client().save(name, state);
-  const { apply } = await import('../js/dist/restore.js');
   for (const playwrightVersion of ['1.65', '1.66']) {
     const context = await browser.newContext();
     await apply({ context }, await client().load(name, { playwrightVersion }), 60_000);

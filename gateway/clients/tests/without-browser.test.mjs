@@ -139,6 +139,19 @@ test('a jar sends the stored user agent, unless the request has one', async () =
   assert.deepEqual([await seen(), await seen({ 'User-Agent': 'Own/1' })], ['Stored/1', 'Own/1']);
 });
 
+for (const saver of ['jar', 'refresh']) {
+  test(`the save of a ${saver} keeps the sessionStorage of a PSP client`, async () => {
+    const name = `tab-${saver}`;
+    await psp.save(name, site.document, { format: 'psp' });
+    const jar = await psp.cookieJar(name);
+    await visit(jar, 'http://shop.test/?set=sid=2');
+    const cookies = jar.cookies('http://shop.test');
+    await (saver === 'jar' ? jar.save() : psp.refresh(name, (state) => ({ ...state, cookies })));
+    assert.equal(await valueOf(name, 'sid'), '2');
+    assert.match(JSON.stringify(await psp.load(name, { format: 'psp' })), /of-the-tab/);
+  });
+}
+
 test('a jar spends a shared token only under the lock that it was opened in', async () => {
   await psp.save('token', login('1'));
   const api = new SessionApi({ transport: new Transport({}) }, 'token');

@@ -6,7 +6,7 @@ import { invalid } from './errors.js';
 import { readIdentity } from './identity.js';
 import { type Reading, withSessionStorage } from './session-storage.js';
 import { openOrigins, originOf, step, visitEmpty, withPage } from './tabs.js';
-import type { WholeState } from './whole.js';
+import type { StorageState } from './types.js';
 
 export { openOrigins, originOf, step };
 
@@ -45,7 +45,7 @@ export const HAS_STORAGE = 'indexedDB.databases().then((all) => all.length + Obj
 const BUSY_TAB_MS = 1_000;
 
 /** The origins of open tabs that have storage, and that a state lacks. */
-async function missedOrigins(context: BrowserContext, state: WholeState): Promise<string[]> {
+async function missedOrigins(context: BrowserContext, state: StorageState): Promise<string[]> {
   const missed = [];
   for (const page of context.pages()) {
     const [origin] = originOf(page.url());
@@ -83,7 +83,7 @@ export function readStorage({ context, attached }: Target, origins: string[], ti
 }
 
 /** Reads the whole login: the storage, and the browser's identity. */
-export async function capture(target: Target, origins: string[], timeoutMs: number): Promise<WholeState> {
+export async function capture(target: Target, origins: string[], timeoutMs: number): Promise<StorageState> {
   const { state } = await readStorage(target, origins, timeoutMs);
   return { ...state, browserContext: await readIdentity(target.context, timeoutMs) };
 }

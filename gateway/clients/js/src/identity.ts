@@ -4,7 +4,7 @@ import type { BrowserContext, Page } from 'playwright-core';
 import { READ_IDENTITY, callOf } from './page-scripts.js';
 import { hostOf, isSame, partOf, relatedTo, sitesIn } from './sharing/states.js';
 import { ask, originOf, step, withPage } from './tabs.js';
-import type { Identity, WholeState } from './whole.js';
+import type { Identity, StorageState } from './types.js';
 
 const LABELS = { userAgent: 'user agent', locale: 'locale', timezoneId: 'time zone', viewport: 'viewport' };
 const MAX_PIXELS = 16_384;
@@ -13,7 +13,7 @@ const fits = (value: unknown, pattern: RegExp) => typeof value === 'string' && p
 const isSize = (pixels = 0) => Number.isInteger(pixels) && pixels > 0 && pixels <= MAX_PIXELS;
 
 /** The well-formed parts of a login's identity, as options of `newContext`. No other stored member becomes one. */
-export function identityOf({ browserContext }: Partial<WholeState>): Identity | undefined {
+export function identityOf({ browserContext }: Partial<StorageState>): Identity | undefined {
   const { userAgent, locale, timezoneId, viewport } = browserContext ?? {};
   const identity = {
     ...(fits(userAgent, /^[ -~]{1,1024}$/) && { userAgent }),
@@ -45,7 +45,7 @@ export function differences(wanted: Identity, actual: Identity = {}): string {
 }
 
 /** Whether a save leaves a stored login as it is: one outside `sites`, or one that the state has unchanged. */
-export function leavesOthers(state: WholeState, stored: WholeState, sites?: string[]): boolean {
+export function leavesOthers(state: StorageState, stored: StorageState, sites?: string[]): boolean {
   const hosts = sitesIn(stored, []);
   // A cookie of the parent domain joins the hosts of one site.
   if (sites) return !hosts.every(relatedTo(hosts.filter(relatedTo(sites.map(hostOf)))));
@@ -54,7 +54,7 @@ export function leavesOthers(state: WholeState, stored: WholeState, sites?: stri
 }
 
 /** A state for a save beside other sites of `stored`, whose logins may depend on the stored identity. */
-export function besideOthers(state: WholeState, stored: WholeState): { state: WholeState; warnings: string[] } {
+export function besideOthers(state: StorageState, stored: StorageState): { state: StorageState; warnings: string[] } {
   const identity = identityOf(stored);
   if (!identity) return { state, warnings: [] };
   const other = differences(identity, identityOf(state));

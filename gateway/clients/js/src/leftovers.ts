@@ -7,7 +7,7 @@ import { HAS_STORAGE, announceOrigins, visitedOrigins } from './browser.js';
 import { differences, identityOf, readIdentity } from './identity.js';
 import { apply } from './restore.js';
 import { openOrigins, originOf, step } from './tabs.js';
-import type { WholeState } from './whole.js';
+import type { StorageState } from './types.js';
 
 const UNCHECKED = "could not be checked for another user's storage. To change users, use a new context or profile.";
 /** Each guessed origin costs two loads of an empty page. */
@@ -18,7 +18,7 @@ const WEB_SCHEMES = [1, 2];
 const TAB_TIMEOUT_MS = 2_000;
 
 /** Whether a login has storage for an origin, or a cookie that its host gets. */
-function covers(saved: WholeState, origin: string): boolean {
+function covers(saved: StorageState, origin: string): boolean {
   if (saved.origins.some((it) => it.origin === origin)) return true;
   const { hostname } = new URL(origin);
   return saved.cookies.some(({ domain }) =>
@@ -26,7 +26,7 @@ function covers(saved: WholeState, origin: string): boolean {
 }
 
 /** The origins of the login's open tabs in which an expression is true. */
-async function tabOriginsWith(context: BrowserContext, saved: WholeState, expression: string): Promise<string[]> {
+async function tabOriginsWith(context: BrowserContext, saved: StorageState, expression: string): Promise<string[]> {
   const found = new Set<string>();
   for (const page of context.pages()) {
     const [origin] = originOf(page.url());
@@ -62,7 +62,7 @@ async function mayBeRestarted(context: BrowserContext): Promise<boolean> {
 }
 
 /** Whether the login may be in the browser's default context. Of each other one, Playwright has seen all origins. */
-async function isInProfile({ context, attached }: Target, saved: WholeState): Promise<boolean> {
+async function isInProfile({ context, attached }: Target, saved: StorageState): Promise<boolean> {
   if (attached) return true;
   if ((context.browser()?.contexts()[0] ?? context) !== context) return false;
   const profile = await askBrowser(context, (session) => session.send('Storage.getCookies'));
@@ -71,7 +71,7 @@ async function isInProfile({ context, attached }: Target, saved: WholeState): Pr
 }
 
 /** The usual origins of the login's cookies. An IP address and `localhost` have no usual port. */
-function usualOrigins({ cookies }: WholeState): string[] {
+function usualOrigins({ cookies }: StorageState): string[] {
   const domains = [...cookies.filter(({ httpOnly }) => httpOnly), ...cookies].map(({ domain }) => domain);
   const hosts = domains
     .filter((domain) => !/(localhost|\.\d+|\])$/.test(domain))
@@ -79,12 +79,12 @@ function usualOrigins({ cookies }: WholeState): string[] {
   return [...new Set(hosts)].flatMap((host) => originOf(`https://${host}`));
 }
 
-function originsInTabs({ origins }: WholeState): string[] {
+function originsInTabs({ origins }: StorageState): string[] {
   return origins.filter(({ sessionStorage }) => sessionStorage?.length).map(({ origin }) => origin);
 }
 
 /** What a running browser cannot take. */
-async function unrestored({ context, attached }: Target, saved: WholeState, timeoutMs: number): Promise<string[]> {
+async function unrestored({ context, attached }: Target, saved: StorageState, timeoutMs: number): Promise<string[]> {
   const [identity, inTabs, warnings] = [identityOf(saved), originsInTabs(saved), [] as string[]];
   if (attached && inTabs.length > 0) {
     warnings.push(`Only open tabs that are blank or show the site have got the sessionStorage of ${inTabs.join(', ')}` +
@@ -98,7 +98,7 @@ async function unrestored({ context, attached }: Target, saved: WholeState, time
   return warnings;
 }
 
-async function leftovers(target: Target, saved: WholeState, known: string[], wasUsed: boolean): Promise<string[]> {
+async function leftovers(target: Target, saved: StorageState, known: string[], wasUsed: boolean): Promise<string[]> {
   const { context } = target;
   const isReplaced = (origin: string) => saved.origins.some((it) => it.origin === origin);
   const isKept = (origin: string) => covers(saved, origin) && !isReplaced(origin);
@@ -126,7 +126,7 @@ async function leftovers(target: Target, saved: WholeState, known: string[], was
 }
 
 /** Applies a login, and returns the warnings. `known` origins are read in addition to those that the tabs know. */
-export async function applyAndCheck(target: Target, saved: WholeState, known: string[], timeoutMs: number) {
+export async function applyAndCheck(target: Target, saved: StorageState, known: string[], timeoutMs: number) {
   const wasUsed = await step('read the cookies', timeoutMs, isUsed(target.context)).catch(() => true);
   await apply(target, saved, timeoutMs);
   const kept = await step('read the storage', timeoutMs, leftovers(target, saved, known, wasUsed))

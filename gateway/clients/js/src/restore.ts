@@ -6,10 +6,9 @@ import type { Target } from './attach.js';
 import { invalid } from './errors.js';
 import { WRITE_ORIGIN, callOf } from './page-scripts.js';
 import { fillTabs, folded, mirror } from './session-storage.js';
-import { type HostFilter, hostOf, partOf, relatedTo, sitesIn, splice } from './sharing/states.js';
+import { type HostFilter, partOf, relatedTo, sitesIn } from './sharing/states.js';
 import { openOrigins, step, visitEmpty, withPage } from './tabs.js';
-import type { Cookie } from './types.js';
-import type { WholeState } from './whole.js';
+import type { Cookie, StorageState } from './types.js';
 
 /** A database cannot be replaced while a page has it open. Chromium can close such connections by force. */
 async function releaseDatabases(context: BrowserContext, origins: string[]): Promise<void> {
@@ -25,7 +24,7 @@ async function releaseDatabases(context: BrowserContext, origins: string[]): Pro
 }
 
 /** The object stores of a state that have records, each as its origin, database and name. */
-function filledStores(state: WholeState): string[] {
+function filledStores(state: StorageState): string[] {
   type Database = { name: string; stores: { name: string; records: unknown[] }[] };
   return state.origins.flatMap(({ origin, indexedDB }) =>
     ((indexedDB ?? []) as Database[]).flatMap(({ name, stores }) =>
@@ -33,7 +32,7 @@ function filledStores(state: WholeState): string[] {
 }
 
 /** Playwright leaves its page before it knows that a database is committed. So the state is read back. */
-async function setWhole(context: BrowserContext, state: WholeState): Promise<void> {
+async function setWhole(context: BrowserContext, state: StorageState): Promise<void> {
   const wanted = filledStores(state);
   for (let attempt = 0; attempt < 3; attempt++) {
     await context.setStorageState(state);
@@ -45,12 +44,12 @@ async function setWhole(context: BrowserContext, state: WholeState): Promise<voi
 }
 
 /** The origins whose databases a tab may have open. */
-function busyOrigins(context: BrowserContext, { origins }: WholeState): string[] {
+function busyOrigins(context: BrowserContext, { origins }: StorageState): string[] {
   const open = new Set(openOrigins(context));
   return origins.filter((it) => it.indexedDB?.length && open.has(it.origin)).map(({ origin }) => origin);
 }
 
-async function writeOrigins(context: BrowserContext, origins: WholeState['origins']): Promise<void> {
+async function writeOrigins(context: BrowserContext, origins: StorageState['origins']): Promise<void> {
   if (origins.length === 0) return;
   const open = openOrigins(context);
   await withPage(context, (page) => visitEmpty(page, origins, async (stored, session) => {
@@ -72,7 +71,7 @@ export async function replaceCookies(context: BrowserContext, cookies: Cookie[],
   await context.addCookies(cookies);
 }
 
-async function addPasskeys(context: BrowserContext, saved: WholeState): Promise<void> {
+async function addPasskeys(context: BrowserContext, saved: StorageState): Promise<void> {
   const { credentials = [] } = saved as { credentials?: { rpId: string; id: string }[] };
   if (credentials.length === 0 || !context.credentials) return;
   for (const { rpId, id } of await context.credentials.get()) {
@@ -83,7 +82,7 @@ async function addPasskeys(context: BrowserContext, saved: WholeState): Promise<
 }
 
 /** Replaces the storage of the login's origins, and the cookies of its hosts, their parents and their subdomains. */
-export function apply({ context, attached }: Target, saved: WholeState, timeoutMs: number): Promise<void> {
+export function apply({ context, attached }: Target, saved: StorageState, timeoutMs: number): Promise<void> {
   const write = async () => {
     await writeOrigins(context, (attached ? saved : folded(saved)).origins);
     await replaceCookies(context, saved.cookies, relatedTo(sitesIn(saved, [])));
@@ -96,18 +95,19 @@ export function apply({ context, attached }: Target, saved: WholeState, timeoutM
 }
 
 /** Gives some hosts of a context of `use` exactly what a state has of them. */
-export function rewrite(context: BrowserContext, state: WholeState, has: HostFilter, timeoutMs: number) {
+export function rewrite(context: BrowserContext, state: StorageState, has: HostFilter, timeoutMs: number) {
   const write = async () => {
-    const present: WholeState = await context.storageState({ indexedDB: true });
+    const present: StorageState = await context.storageState({ indexedDB: true });
     const old = partOf(present, has);
     const wanted = folded(partOf(state, has), old);
-    if (present.origins.some(({ origin }) => !has(hostOf(origin)))) {
+    // Another site may rotate a cookie meanwhile, so its cookies are not written back either.
+    if (!sitesIn(present, []).every(has)) {
       await writeOrigins(context, wanted.origins);
       return replaceCookies(context, wanted.cookies, has);
     }
     // Playwright's own tab is hidden from the work, and from a test's video.
     await releaseDatabases(context, busyOrigins(context, old));
-    await setWhole(context, { ...state, ...splice(present, wanted, has) });
+    await setWhole(context, { ...state, ...wanted });
   };
   return step('restore the login', timeoutMs, write());
 }

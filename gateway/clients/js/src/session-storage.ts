@@ -5,9 +5,9 @@ import type { BrowserContext, Frame } from 'playwright-core';
 import { MIRROR, READ_TAB, WRITE_TAB, callOf } from './page-scripts.js';
 import { EMPTY_STATE, contentOf, hostOf, partOf, relatedTo } from './sharing/states.js';
 import { ask, originOf, visitEmpty } from './tabs.js';
-import type { WholeState } from './whole.js';
+import type { StorageState } from './types.js';
 
-type Origin = WholeState['origins'][number];
+type Origin = StorageState['origins'][number];
 type Entries = Origin['localStorage'];
 
 /** The names that the script `MIRROR` uses in localStorage: for the last restore's number, and for the entries. */
@@ -22,7 +22,7 @@ const mirrors = new WeakMap<BrowserContext, boolean>();
 
 /** What was read of a context. */
 export interface Reading {
-  state: WholeState;
+  state: StorageState;
   /** The origins whose sessionStorage is known, also if it is empty. */
   seen: string[];
   warnings: string[];
@@ -48,7 +48,7 @@ export async function mirror(context: BrowserContext, { everywhere }: { everywhe
 }
 
 /** A state with its sessionStorage in the mirror. It also empties the other origins of the state that it replaces. */
-export function folded(state: WholeState, replaced = EMPTY_STATE): WholeState {
+export function folded(state: StorageState, replaced = EMPTY_STATE): StorageState {
   const emptied = replaced.origins.map(({ origin }): Origin => ({ origin, localStorage: [] }));
   const all = new Map([...emptied, ...state.origins].map((it) => [it.origin, it]));
   const origins = [...all.values()].map(({ sessionStorage = [], localStorage = [], ...rest }) => {
@@ -76,7 +76,7 @@ export async function fillTabs(context: BrowserContext, origins: Origin[]): Prom
 }
 
 /** A state with this sessionStorage. The entries are sorted, so that an unchanged login makes no version. */
-function joined(state: WholeState, found: Map<string, Entries>): WholeState {
+function joined(state: StorageState, found: Map<string, Entries>): StorageState {
   const origins = new Map(state.origins.map((it) => [it.origin, it]));
   for (const [origin, entries] of found) {
     const unique = new Map(entries.filter((it) => !isOurs(it)).map((it) => [it.name, it]));
@@ -87,7 +87,7 @@ function joined(state: WholeState, found: Map<string, Entries>): WholeState {
 }
 
 /** Adds sessionStorage to Playwright's state: that of the mirror, or else of the open tabs, where the newest wins. */
-export async function withSessionStorage(context: BrowserContext, read: () => Promise<WholeState>): Promise<Reading> {
+export async function withSessionStorage(context: BrowserContext, read: () => Promise<StorageState>): Promise<Reading> {
   const [frames, everywhere] = [framesOf(context), mirrors.get(context)];
   const shown = new Set(everywhere ? [] : frames.flatMap((frame) => originOf(frame.url())));
   const tabs = await Promise.all(frames.map((frame) =>
@@ -113,11 +113,11 @@ export async function withSessionStorage(context: BrowserContext, read: () => Pr
 }
 
 /** Keeps the stored sessionStorage of origins without a tab, unless the rest of their login has left the browser. */
-export function keepingUnseen({ state, seen, warnings }: Reading, stored: WholeState): Reading {
+export function keepingUnseen({ state, seen, warnings }: Reading, stored: StorageState): Reading {
   const [kept, doubts] = [new Map<string, Entries>(), [] as string[]];
   for (const { origin, sessionStorage } of stored.origins) {
     if (!sessionStorage?.length || seen.includes(origin)) continue;
-    const restOf = ({ cookies, origins }: WholeState) => contentOf(
+    const restOf = ({ cookies, origins }: StorageState) => contentOf(
       partOf({ cookies, origins: origins.map((it) => ({ ...it, sessionStorage: [] })) }, relatedTo([hostOf(origin)])));
     const [earlier, present] = [restOf(stored), restOf(state)];
     if (earlier.size > 0 && present.size === 0) continue;

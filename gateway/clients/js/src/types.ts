@@ -15,10 +15,26 @@ export interface Cookie {
   sameSite: 'Strict' | 'Lax' | 'None';
 }
 
+/** What a site sees of a browser. The members are options of Playwright's `newContext`. */
+export interface Identity {
+  userAgent?: string;
+  locale?: string;
+  timezoneId?: string;
+  viewport?: { width: number; height: number };
+}
+
 /** A login as Playwright has it: `browser.newContext({ storageState })` takes it. */
 export interface StorageState {
   cookies: Cookie[];
-  origins: { origin: string; localStorage: { name: string; value: string }[]; indexedDB?: unknown[] }[];
+  origins: {
+    origin: string;
+    localStorage: { name: string; value: string }[];
+    /** `use` and `restore` put it into the tabs. Playwright ignores it. */
+    sessionStorage?: { name: string; value: string }[];
+    indexedDB?: unknown[];
+  }[];
+  /** The browser that has logged in. Playwright ignores it here: spread it into the options of `newContext`. */
+  browserContext?: Identity;
 }
 
 /**

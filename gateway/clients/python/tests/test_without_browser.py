@@ -192,6 +192,14 @@ def test_a_jar_sends_the_stored_user_agent_unless_one_is_set(name: str, site: An
     assert http.get("http://shop.test/", headers={"User-Agent": "Own/1"}).headers["Seen-Agent"] == "Own/1"
 
 
+def test_a_jar_keeps_the_session_storage_of_a_psp_client(name: str, site: Any, http: Any) -> None:
+    PSP().save(name, site["document"], format="psp")
+    jar = PSP().cookie_jar(name, http)
+    http.get("http://shop.test/?set=sid=2")
+    assert jar.save().saved == ["shop.test"]
+    assert "of-the-tab" in str(PSP().load(name, format="psp"))
+
+
 def test_a_jar_spends_a_shared_token_only_under_its_lock(name: str, http: Any) -> None:
     (psp := PSP()).save(name, login("1"))
     sites = f"{os.environ['PSP_ENDPOINT']}/api/v2/sessions/@{name}/sites"

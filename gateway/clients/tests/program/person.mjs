@@ -26,7 +26,8 @@ onclick = async () => {
 
 /**
  * Starts `shop`, a rotating site, and its pages for signing in at `url`. The password is asked for at id.localhost.
- * /note?TEXT sets a cookie and localStorage at any host. The methods are what the person does.
+ * /note?TEXT sets a cookie and localStorage at any host, and /large/ more sessionStorage than can be saved.
+ * The methods are what the person does.
  */
 export async function startPerson(t, display) {
   const shop = await startRotatingSite('cookies', 'shop.localhost');
@@ -42,6 +43,7 @@ export async function startPerson(t, display) {
     } else if (path === '/') {
       response.writeHead(302, { Location: `${at('id')}/password`, 'Set-Cookie': 'guest=1' }).end();
     } else if (path === '/note') show(`<script>localStorage.note = '${query}'</script>`, [`note=${query}`]);
+    else if (path.startsWith('/large/')) show('<script>sessionStorage.a = "x".repeat(2e6)</script>', ['large=1']);
     else if (query === 'password=sesame') {
       show(`<form action=${at('shop')}/done><input name=code autocomplete=one-time-code></form>`, ['sso=1; HttpOnly']);
     } else if (query === `code=${code}`) {
@@ -75,6 +77,8 @@ export async function startPerson(t, display) {
     givesPassword: () => fills('/password', 'sesame'),
     givesCode: () => fills('/code', code),
     closesWindow: () => act('key', 'ctrl+shift+w'),
+    // The menu gives no sign when it is open.
+    quitsBrowser: () => act('key', 'alt+f', 'sleep', '1', 'key', 'x'),
     visits(url) {
       link = url;
       return sees(new URL(url).pathname);

@@ -3,14 +3,14 @@
 import { PSPError } from '../errors.js';
 import type { Sites } from '../sharing/api.js';
 import { partOf, sitesIn } from '../sharing/states.js';
-import type { WholeState } from '../whole.js';
+import type { StorageState } from '../types.js';
 import type { Found } from './login-window.js';
 import { cancelled } from './signals.js';
 import { siteAt, sitesOf } from './sites.js';
 import { ask, say } from './terminal.js';
 
 /** What a state has of some sites. */
-export function only(state: WholeState, sites: string[]): WholeState {
+export function only(state: StorageState, sites: string[]): StorageState {
   return { ...partOf(state, (host) => sites.includes(siteAt(host))), browserContext: state.browserContext };
 }
 

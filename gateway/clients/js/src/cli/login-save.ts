@@ -10,7 +10,7 @@ import { besideOthers } from '../identity.js';
 import type { SessionApi, SiteSave } from '../sharing/api.js';
 import { ignore } from '../sharing/playwright/routes.js';
 import { REASONS } from '../sharing/reasons.js';
-import type { WholeState } from '../whole.js';
+import type { StorageState } from '../types.js';
 import { exitCodeOf } from './exit-codes.js';
 import { cancelled } from './signals.js';
 
@@ -22,7 +22,7 @@ const LOCK_WAIT_SECONDS = { first: 1, later: 300 };
 
 /** A login on its way to the cluster. */
 export interface Pending {
-  state: WholeState;
+  state: StorageState;
   save: SiteSave;
   signal?: AbortSignal;
   tell: (text: string) => void;

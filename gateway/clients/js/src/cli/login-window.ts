@@ -55,7 +55,7 @@ export interface WindowOptions {
 
 /** A browser that cannot report device-bound sessions has none here. */
 function boundSites(context: BrowserContext): Promise<string[]> {
-  return withPage(context, async (page) => {
+  const read = () => withPage(context, async (page) => {
     const session = await context.newCDPSession(page);
     const reported = new Promise<string[]>((resolve) => {
       session.once('Network.deviceBoundSessionsAdded', (it) => resolve(it.sessions.map(({ key }) => siteAt(key.site))));
@@ -63,7 +63,9 @@ function boundSites(context: BrowserContext): Promise<string[]> {
     await session.send('Network.enable');
     await session.send('Network.enableDeviceBoundSessions', { enable: true });
     return bounded(reported, LOOK_TIMEOUT_MS);
-  }).catch(() => []);
+  });
+  // The person may close this tab.
+  return read().catch(read).catch(() => []);
 }
 
 async function shows(context: BrowserContext, selector: string): Promise<boolean> {
@@ -125,7 +127,7 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
   await page.waitForLoadState('load', { timeout: LOOK_TIMEOUT_MS }).catch(ignore);
   const first = options.until === undefined && (await readStorage({ context }, [], LOOK_TIMEOUT_MS).catch(ignore));
   await awaitPerson(context, closed, options);
-  if (!context.browser()?.isConnected()) throw notLoggedIn('The whole browser has quit, and not only its window');
+  if (!context.browser()?.isConnected()) throw notLoggedIn('The browser has ended before the login was read');
   await traffic.rest(QUIET_MS);
   let doubt = asksForSecret() ? 'the page still asked for a password or a code' : undefined;
   // A page that goes on running could spend the token that is saved.

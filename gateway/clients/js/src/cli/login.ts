@@ -7,7 +7,7 @@ import { lostOnCapture } from '../losses.js';
 import { keepingUnseen } from '../session-storage.js';
 import { checkUseOptions } from '../sharing/options.js';
 import { hasRefreshToken } from '../sharing/tokens.js';
-import type { WholeState } from '../whole.js';
+import type { StorageState } from '../types.js';
 import { launchOptions } from './chromium.js';
 import { askForSites, groupProblem, notPortable, only, savable } from './login-choice.js';
 import { savePatiently } from './login-save.js';
@@ -54,23 +54,24 @@ async function fromFile(path: string): Promise<Found> {
   if (!Array.isArray(state.cookies) || !Array.isArray(state.origins)) {
     throw invalid(`Cannot read a storage state from "${path}": give the file that a failed login has named.`);
   }
-  return { state: state as unknown as WholeState, seen: [], warnings: [], bound: [] };
+  return { state: state as unknown as StorageState, seen: [], warnings: [], bound: [] };
 }
 
 /** A running browser does not list its origins. So these are read: the given, the stored and the usual ones. */
-async function copyRunning(address: string, given: string[], stored: WholeState): Promise<Found> {
+async function copyRunning(address: string, given: string[], stored: StorageState): Promise<Found> {
   const sites = given.map(siteAt);
   const usual = sites.filter((site) => /\.[a-z]+$/.test(site)).map((site) => `https://www.${site}`);
   const known = only(stored, sites).origins.map(({ origin }) => origin);
   const found = await fromRunning(address, [...given, ...usual, ...known].map((it) => new URL(parseUrl(it)).origin));
-  return { ...found, ...keepingUnseen(found, stored) };
+  // Stored sessionStorage alone would pass for a login of this browser.
+  return { ...found, ...keepingUnseen(found, only(stored, sitesOf(found.state))) };
 }
 
 function warningsOf(found: Found, chosen: string[], unsaved: string[]): string[] {
   const bound = chosen.filter((site) => found.bound.includes(site));
   const empty = unsaved.filter((site) => !sitesOf(found.state).includes(site));
   return [
-    ...found.warnings.filter((warning) => chosen.some((site) => warning.includes(site))),
+    ...found.warnings.filter((warning) => chosen.includes(siteAt(/https?:[^\s,]+/.exec(warning)?.[0] ?? ''))),
     ...lostOnCapture(JSON.stringify(only(found.state, chosen))),
     ...(bound.length > 0 ? [notPortable(bound)] : []),
     ...empty.map((site) => `The browser has nothing of ${site}, so that site stays as it was.`),

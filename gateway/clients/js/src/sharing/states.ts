@@ -1,7 +1,6 @@
 // Divides storage states by site, and compares the parts. It has no I/O.
 
 import type { Cookie, StorageState } from '../types.js';
-import type { WholeState } from '../whole.js';
 
 export const EMPTY_STATE: StorageState = { cookies: [], origins: [] };
 
@@ -64,7 +63,7 @@ function sortedMembers(_: string, value: unknown): unknown {
 }
 
 /** The values of a state by their places. A browser drops expired cookies, so they do not count. */
-export function contentOf(state: WholeState): Map<string, string> {
+export function contentOf(state: StorageState): Map<string, string> {
   const live = state.cookies.filter(({ expires }) => !(expires >= 0 && expires * 1000 < Date.now()));
   const content = new Map(live.map((cookie) => [cookieKey(cookie), cookie.value]));
   for (const { origin, localStorage = [], sessionStorage = [], indexedDB } of state.origins) {

@@ -5,7 +5,6 @@
 
 import { members } from '../errors.js';
 import type { StorageState } from '../types.js';
-import type { WholeState } from '../whole.js';
 import { type SiteAnswer, textOf } from './answers.js';
 import { EMPTY_STATE, isEmpty, newValues } from './states.js';
 
@@ -93,7 +92,7 @@ function answeredFields(answer: SiteAnswer): Field[] {
   return [...bodyFields(textOf(answer)), ...scriptHeaders(answer.headers.map(({ name, value }) => [name, value]))];
 }
 
-function stateFields({ cookies, origins }: WholeState): Field[] {
+function stateFields({ cookies, origins }: StorageState): Field[] {
   const entries = [...cookies, ...origins.flatMap((it) => [...(it.localStorage ?? []), ...(it.sessionStorage ?? [])])];
   const databases = origins.flatMap(({ indexedDB }) => leaves('', indexedDB));
   return [...entries.flatMap(({ name, value }) => leaves(name, value)), ...databases];

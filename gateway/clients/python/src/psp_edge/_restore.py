@@ -11,7 +11,7 @@ from ._browser import Target
 from ._errors import PSPError
 from ._page_scripts import WRITE_ORIGIN, call_of
 from ._session_storage import fill_tabs, folded, mirror
-from ._sharing.states import HostFilter, host_of, part_of, related_to, sites_in, splice
+from ._sharing.states import HostFilter, part_of, related_to, sites_in
 from ._tabs import done, new_page, open_origins, serve_empty, visit_empty
 from ._types import State
 
@@ -104,11 +104,12 @@ async def rewrite(context: Any, state: State, has: HostFilter) -> None:
     present = await done(context.storage_state(indexed_db=True))
     old = part_of(present, has)["origins"]
     wanted = folded(part_of(state, has), old)
-    if any(not has(host_of(it["origin"])) for it in present["origins"]):
+    # Another site may rotate a cookie meanwhile, so its cookies are not written back either.
+    if not all(map(has, sites_in(present, []))):
         await _write_origins(context, wanted["origins"])
         await replace_cookies(context, wanted["cookies"], has)
         return
     # Playwright's own tab is hidden from the work, and from a test's video.
     shown = open_origins(context)
     await _release_databases(context, [it["origin"] for it in old if it.get("indexedDB") and it["origin"] in shown])
-    await _set_whole(context, {**state, **splice(present, wanted, has)})
+    await _set_whole(context, {**state, **wanted})

@@ -7,8 +7,7 @@ import { differences, identityOf, readIdentity } from '../../identity.js';
 import { lostOnCapture } from '../../losses.js';
 import { replaceCookies, rewrite } from '../../restore.js';
 import { folded, mirror } from '../../session-storage.js';
-import type { StorageState } from '../../types.js';
-import type { Identity, WholeState } from '../../whole.js';
+import type { Identity, StorageState } from '../../types.js';
 import type { Agent } from '../agent.js';
 import type { Driver, Interceptor } from '../driver.js';
 import { type HostFilter, hostOf, isEmpty, isSame, partOf, splice } from '../states.js';
@@ -101,7 +100,7 @@ export class PlaywrightDriver implements Driver {
     await requests.intercept();
   }
 
-  async read(): Promise<WholeState> {
+  async read(): Promise<StorageState> {
     await this.#blockIcons(this.#open.interceptor.patterns());
     const { state, warnings } = await readStorage({ context: this.context }, [], this.#timeoutMs);
     const sent = this.#options.context?.userAgent ? undefined : this.#userAgent;
