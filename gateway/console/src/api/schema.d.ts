@@ -340,6 +340,38 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/v1/sign-in": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["showOperatorSignIn"];
+        put?: never;
+        post: operations["signInOperator"];
+        delete: operations["signOutOperator"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/v1/sign-in/links": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["makeOperatorSignInLink"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/v1/tenants": {
         parameters: {
             query?: never;
@@ -676,6 +708,22 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v2/audit/records": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["listAuditRecords"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v2/browsers": {
         parameters: {
             query?: never;
@@ -734,6 +782,70 @@ export interface paths {
         get: operations["listEdges"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/events": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["tenantEvents"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/invitations": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["invite"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/invitations/accept": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["acceptInvitation"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/invitations/preview": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["previewInvitation"];
         delete?: never;
         options?: never;
         head?: never;
@@ -815,6 +927,22 @@ export interface paths {
         put: operations["putMember"];
         post?: never;
         delete: operations["removeMember"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/search": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["searchSessions"];
+        put?: never;
+        post?: never;
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -926,6 +1054,22 @@ export interface paths {
         get?: never;
         put?: never;
         post: operations["connectSession"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/sessions/{id}/entries": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["listEntries"];
+        put?: never;
+        post?: never;
         delete?: never;
         options?: never;
         head?: never;
@@ -1060,6 +1204,22 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v2/sessions/{id}/reveal": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["revealValue"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v2/sessions/{id}/revisions": {
         parameters: {
             query?: never;
@@ -1166,6 +1326,54 @@ export interface paths {
         get?: never;
         put?: never;
         post: operations["undeleteSession"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/sign-in": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get: operations["showSignIn"];
+        put?: never;
+        post: operations["signIn"];
+        delete: operations["signOut"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/sign-in/links": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["makeSignInLink"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/api/v2/sign-in/sso": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post: operations["beginSso"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1412,549 +1620,14 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/api/v2/sign-in": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: never;
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": {
-                            caller: components["schemas"]["Caller"] | null;
-                            reason: string | null;
-                            sso: {
-                                tenant: string | null;
-                            } | null;
-                        };
-                    };
-                };
-            };
-        };
-        put?: never;
-        post: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: {
-                content: {
-                    "application/json": {
-                        key?: string;
-                        link?: string;
-                        code?: string;
-                        state?: string;
-                    };
-                };
-            };
-            responses: {
-                204: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content?: never;
-                };
-            };
-        };
-        delete: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: never;
-            responses: {
-                204: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content?: never;
-                };
-            };
-        };
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/admin/v1/sign-in": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: never;
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": {
-                            signedIn: boolean;
-                        };
-                    };
-                };
-            };
-        };
-        put?: never;
-        post: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: {
-                content: {
-                    "application/json": {
-                        key?: string;
-                        link?: string;
-                        code?: string;
-                        state?: string;
-                    };
-                };
-            };
-            responses: {
-                204: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content?: never;
-                };
-            };
-        };
-        delete: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: never;
-            responses: {
-                204: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content?: never;
-                };
-            };
-        };
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api/v2/sign-in/sso": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        post: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: {
-                content: {
-                    "application/json": {
-                        tenant: string;
-                    };
-                };
-            };
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": {
-                            url: string;
-                        };
-                    };
-                };
-            };
-        };
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api/v2/invitations": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        post: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: {
-                content: {
-                    "application/json": components["schemas"]["MemberInput"];
-                };
-            };
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": {
-                            invitation: string;
-                            id: string;
-                            expires: string;
-                        };
-                    };
-                };
-            };
-        };
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api/v2/invitations/preview": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        post: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: {
-                content: {
-                    "application/json": {
-                        invitation: string;
-                    };
-                };
-            };
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": {
-                            tenant: string;
-                            member: string;
-                            role: components["schemas"]["Role"];
-                            expires: string;
-                        };
-                    };
-                };
-            };
-        };
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api/v2/invitations/accept": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        post: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: {
-                content: {
-                    "application/json": {
-                        invitation: string;
-                        keyName: string;
-                    };
-                };
-            };
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": {
-                            id: string;
-                            key: string;
-                        };
-                    };
-                };
-            };
-        };
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api/v2/search": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get: {
-            parameters: {
-                query?: {
-                    prefix?: string;
-                    tag?: string;
-                    site?: string;
-                    health?: string;
-                    limit?: number;
-                    cursor?: string;
-                };
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: never;
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": components["schemas"]["List"];
-                    };
-                };
-            };
-        };
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api/v2/events": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: never;
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": string;
-                    };
-                };
-            };
-        };
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api/v2/sessions/{id}/entries": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path: {
-                    id: string;
-                };
-                cookie?: never;
-            };
-            requestBody?: never;
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": {
-                            id: string;
-                            name: string | null;
-                            label: string;
-                            tags: string[];
-                            version: string;
-                            created: string;
-                            updated: string;
-                            expires: string | null;
-                            bytes: number;
-                            encrypted: boolean;
-                            truncated: boolean;
-                            entries: {
-                                site: string;
-                                kind: string;
-                                location: string;
-                                name: string;
-                            }[];
-                        };
-                    };
-                };
-            };
-        };
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api/v2/sessions/{id}/reveal": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get?: never;
-        put?: never;
-        post: {
-            parameters: {
-                query?: never;
-                header?: never;
-                path: {
-                    id: string;
-                };
-                cookie?: never;
-            };
-            requestBody?: {
-                content: {
-                    "application/json": components["schemas"]["ChangedEntry"];
-                };
-            };
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": {
-                            value: string;
-                            truncated: boolean;
-                        };
-                    };
-                };
-            };
-        };
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
-    "/api/v2/audit/records": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get: {
-            parameters: {
-                query?: {
-                    before?: number;
-                };
-                header?: never;
-                path?: never;
-                cookie?: never;
-            };
-            requestBody?: never;
-            responses: {
-                200: {
-                    headers: {
-                        [name: string]: unknown;
-                    };
-                    content: {
-                        "application/json": components["schemas"]["AuditLog"];
-                    };
-                };
-            };
-        };
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
 }
 export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
+        AcceptedInvitation: {
+            id: string;
+            key: string;
+        };
         Activity: {
             count: number;
             id: string;
@@ -2065,6 +1738,18 @@ export interface components {
             key: string | null;
             member: string | null;
             name: string;
+        };
+        Caller: {
+            expires: string;
+            key: string | null;
+            keyName: string;
+            member: string | null;
+            noDelete: boolean;
+            prefix: string | null;
+            regionsAway: string[];
+            role: components["schemas"]["Role"];
+            tag: string | null;
+            tenant: string;
         };
         ChangedEntry: {
             kind: string;
@@ -2274,6 +1959,20 @@ export interface components {
             health: string;
             sessions: string;
         };
+        Entries: {
+            bytes: number;
+            created: string;
+            encrypted: boolean;
+            entries: components["schemas"]["SiteEntry"][];
+            expires: string | null;
+            id: string;
+            label: string;
+            name: string | null;
+            tags: string[];
+            truncated: boolean;
+            updated: string;
+            version: string;
+        };
         ErasureMissing: {
             nodes: number[];
             regions: string[];
@@ -2284,7 +1983,7 @@ export interface components {
             capMicroDollars?: number;
             changeWith?: string;
             changedBy?: string;
-            code: "invalid_document" | "invalid_request" | "invalid_query" | "invalid_header" | "invalid_consistency_token" | "invalid_cursor" | "invalid_name" | "invalid_content_coding" | "body_incomplete" | "unauthorized" | "session_limit" | "storage_limit" | "spending_cap" | "forbidden" | "out_of_scope" | "route_not_found" | "session_not_found" | "browser_not_found" | "key_not_found" | "webhook_not_found" | "invoice_not_found" | "conflict_not_found" | "revision_not_found" | "no_good_version" | "tenant_not_found" | "method_not_allowed" | "request_timeout" | "branch_lost" | "correction_exists" | "name_taken" | "already_named" | "lock_lost" | "base_too_old" | "outdated_generation" | "refresh_interrupted" | "refresh_in_progress" | "spent_token" | "session_expired" | "version_mismatch" | "body_too_large" | "target_too_long" | "unsupported_media_type" | "unsupported_content_coding" | "checksum_mismatch" | "idempotency_key_reused" | "locked" | "upgrade_required" | "too_many_requests" | "address_limit" | "key_limit" | "burst_limit" | "daily_limit" | "tenant_busy" | "headers_too_large" | "residency" | "internal" | "browser_unavailable" | "auth_stale" | "region_lease" | "upgrading" | "unavailable" | "overloaded" | "draining" | "outcome_unknown" | "storage_full";
+            code: "invalid_document" | "invalid_request" | "invalid_query" | "invalid_header" | "invalid_consistency_token" | "invalid_cursor" | "invalid_name" | "invalid_content_coding" | "body_incomplete" | "unauthorized" | "session_limit" | "storage_limit" | "spending_cap" | "forbidden" | "out_of_scope" | "route_not_found" | "session_not_found" | "browser_not_found" | "key_not_found" | "webhook_not_found" | "invoice_not_found" | "conflict_not_found" | "revision_not_found" | "entry_not_found" | "no_good_version" | "tenant_not_found" | "method_not_allowed" | "request_timeout" | "branch_lost" | "correction_exists" | "name_taken" | "already_named" | "lock_lost" | "base_too_old" | "outdated_generation" | "refresh_interrupted" | "refresh_in_progress" | "spent_token" | "session_expired" | "version_mismatch" | "body_too_large" | "target_too_long" | "unsupported_media_type" | "unsupported_content_coding" | "checksum_mismatch" | "idempotency_key_reused" | "locked" | "upgrade_required" | "too_many_requests" | "address_limit" | "key_limit" | "burst_limit" | "daily_limit" | "tenant_busy" | "headers_too_large" | "residency" | "internal" | "browser_unavailable" | "auth_stale" | "region_lease" | "upgrading" | "unavailable" | "overloaded" | "draining" | "outcome_unknown" | "storage_full";
             details?: string;
             error: string;
             expired?: string;
@@ -2370,6 +2069,21 @@ export interface components {
             expires: string;
             holder: string;
             token: string;
+        };
+        Invitation: {
+            expires: string;
+            id: string;
+            invitation: string;
+        };
+        InvitationInput: {
+            invitation: string;
+            keyName?: string | null;
+        };
+        InvitationPreview: {
+            expires: string;
+            member: string;
+            role: components["schemas"]["Role"];
+            tenant: string;
         };
         Invoice: {
             activeSessions: number;
@@ -2614,6 +2328,7 @@ export interface components {
             role?: string;
             rtt_micros?: number | null;
             version?: string;
+            yielding?: boolean;
             zone: string;
         };
         ObjectStore: {
@@ -2624,6 +2339,9 @@ export interface components {
             records?: components["schemas"]["StoreRecord"][];
         } & {
             [key: string]: unknown;
+        };
+        OperatorSignInStatus: {
+            signedIn: boolean;
         };
         OperatorTenantInput: {
             alertsMicroDollars?: number[] | null;
@@ -2850,6 +2568,10 @@ export interface components {
             revisions?: number | null;
             unwrittenDays?: number | null;
         };
+        RevealedValue: {
+            truncated: boolean;
+            value: string;
+        };
         Revision: {
             by?: components["schemas"]["By"];
             bytes: number;
@@ -3014,6 +2736,24 @@ export interface components {
         } & {
             [key: string]: unknown;
         };
+        SignInInput: {
+            code?: string | null;
+            key?: string | null;
+            link?: string | null;
+            state?: string | null;
+        };
+        SignInLink: {
+            expires: string;
+            link: string;
+        };
+        SignInLinkInput: {
+            key: string;
+        };
+        SignInStatus: {
+            caller: components["schemas"]["Caller"] | null;
+            reason: string | null;
+            sso: components["schemas"]["SsoOffer"] | null;
+        };
         SilentSuccessor: "stop" | "degrade";
         Site: {
             ends?: string;
@@ -3032,6 +2772,12 @@ export interface components {
             added: components["schemas"]["ChangedEntry"][];
             changed: components["schemas"]["ChangedEntry"][];
             removed: components["schemas"]["ChangedEntry"][];
+        };
+        SiteEntry: {
+            kind: string;
+            location: string;
+            name: string;
+            site: string;
         };
         SiteInput: {
             group?: string[] | null;
@@ -3082,6 +2828,15 @@ export interface components {
             type?: string;
         } & {
             [key: string]: unknown;
+        };
+        SsoInput: {
+            tenant: string;
+        };
+        SsoOffer: {
+            tenant: string | null;
+        };
+        SsoRedirect: {
+            url: string;
         };
         StateHash: {
             applied_index: number;
@@ -3210,6 +2965,11 @@ export interface components {
             title: string;
             version: number;
         };
+        TenantChanges: {
+            removed: string[];
+            resync: boolean;
+            sessions: components["schemas"]["Summary"][];
+        };
         TenantInput: {
             alertsMicroDollars?: number[] | null;
             spendingCapMicroDollars?: number | null;
@@ -3322,7 +3082,7 @@ export interface components {
             capMicroDollars?: number;
             changeWith?: string;
             changedBy?: string;
-            code: "invalid_document" | "invalid_request" | "invalid_query" | "invalid_header" | "invalid_consistency_token" | "invalid_cursor" | "invalid_name" | "invalid_content_coding" | "body_incomplete" | "unauthorized" | "session_limit" | "storage_limit" | "spending_cap" | "forbidden" | "out_of_scope" | "route_not_found" | "session_not_found" | "browser_not_found" | "key_not_found" | "webhook_not_found" | "invoice_not_found" | "conflict_not_found" | "revision_not_found" | "no_good_version" | "tenant_not_found" | "method_not_allowed" | "request_timeout" | "branch_lost" | "correction_exists" | "name_taken" | "already_named" | "lock_lost" | "base_too_old" | "outdated_generation" | "refresh_interrupted" | "refresh_in_progress" | "spent_token" | "session_expired" | "version_mismatch" | "body_too_large" | "target_too_long" | "unsupported_media_type" | "unsupported_content_coding" | "checksum_mismatch" | "idempotency_key_reused" | "locked" | "upgrade_required" | "too_many_requests" | "address_limit" | "key_limit" | "burst_limit" | "daily_limit" | "tenant_busy" | "headers_too_large" | "residency" | "internal" | "browser_unavailable" | "auth_stale" | "region_lease" | "upgrading" | "unavailable" | "overloaded" | "draining" | "outcome_unknown" | "storage_full";
+            code: "invalid_document" | "invalid_request" | "invalid_query" | "invalid_header" | "invalid_consistency_token" | "invalid_cursor" | "invalid_name" | "invalid_content_coding" | "body_incomplete" | "unauthorized" | "session_limit" | "storage_limit" | "spending_cap" | "forbidden" | "out_of_scope" | "route_not_found" | "session_not_found" | "browser_not_found" | "key_not_found" | "webhook_not_found" | "invoice_not_found" | "conflict_not_found" | "revision_not_found" | "entry_not_found" | "no_good_version" | "tenant_not_found" | "method_not_allowed" | "request_timeout" | "branch_lost" | "correction_exists" | "name_taken" | "already_named" | "lock_lost" | "base_too_old" | "outdated_generation" | "refresh_interrupted" | "refresh_in_progress" | "spent_token" | "session_expired" | "version_mismatch" | "body_too_large" | "target_too_long" | "unsupported_media_type" | "unsupported_content_coding" | "checksum_mismatch" | "idempotency_key_reused" | "locked" | "upgrade_required" | "too_many_requests" | "address_limit" | "key_limit" | "burst_limit" | "daily_limit" | "tenant_busy" | "headers_too_large" | "residency" | "internal" | "browser_unavailable" | "auth_stale" | "region_lease" | "upgrading" | "unavailable" | "overloaded" | "draining" | "outcome_unknown" | "storage_full";
             details?: string;
             error: string;
             expired?: string;
@@ -3382,18 +3142,6 @@ export interface components {
         };
         WriteAnswer: {
             session: components["schemas"]["SessionInput"];
-        };
-        Caller: {
-            tenant: string;
-            key: string | null;
-            keyName: string;
-            member: string | null;
-            role: components["schemas"]["Role"];
-            tag: string | null;
-            prefix: string | null;
-            noDelete: boolean;
-            expires: string;
-            regionsAway: string[];
         };
     };
     responses: {
@@ -4414,6 +4162,126 @@ export interface operations {
             503: components["responses"]["NodeError"];
         };
     };
+    showOperatorSignIn: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["OperatorSignInStatus"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            429: components["responses"]["E429"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
+    signInOperator: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SignInInput"];
+            };
+        };
+        responses: {
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            429: components["responses"]["E429"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
+    signOutOperator: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            429: components["responses"]["E429"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
+    makeOperatorSignInLink: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SignInLinkInput"];
+            };
+        };
+        responses: {
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SignInLink"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            429: components["responses"]["E429"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
     listTenants: {
         parameters: {
             query?: {
@@ -5377,6 +5245,40 @@ export interface operations {
             507: components["responses"]["E507"];
         };
     };
+    listAuditRecords: {
+        parameters: {
+            query?: {
+                before?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AuditLog"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
     listBrowsers: {
         parameters: {
             query?: never;
@@ -5493,6 +5395,151 @@ export interface operations {
             500: components["responses"]["E500"];
             503: components["responses"]["E503"];
             504: components["responses"]["E504"];
+        };
+    };
+    tenantEvents: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/event-stream": components["schemas"]["TenantChanges"];
+                };
+            };
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            405: components["responses"]["E405"];
+            414: components["responses"]["E414"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
+    invite: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["MemberInput"];
+            };
+        };
+        responses: {
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Invitation"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    acceptInvitation: {
+        parameters: {
+            query?: never;
+            header?: {
+                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["InvitationInput"];
+            };
+        };
+        responses: {
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AcceptedInvitation"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    previewInvitation: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["InvitationInput"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["InvitationPreview"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
         };
     };
     invoice: {
@@ -5745,6 +5792,42 @@ export interface operations {
             503: components["responses"]["E503"];
             504: components["responses"]["E504"];
             507: components["responses"]["E507"];
+        };
+    };
+    searchSessions: {
+        parameters: {
+            query?: {
+                prefix?: string;
+                tag?: string;
+                site?: string;
+                health?: "ok" | "ends_soon" | "needs_login" | "unknown";
+                limit?: number;
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["List"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            405: components["responses"]["E405"];
+            414: components["responses"]["E414"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
         };
     };
     listSessions: {
@@ -6295,6 +6378,43 @@ export interface operations {
             503: components["responses"]["E503"];
             504: components["responses"]["E504"];
             507: components["responses"]["E507"];
+        };
+    };
+    listEntries: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Entries"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
         };
     };
     showErasure: {
@@ -6934,6 +7054,50 @@ export interface operations {
             507: components["responses"]["E507"];
         };
     };
+    revealValue: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["Id"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ChangedEntry"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RevealedValue"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            402: components["responses"]["E402"];
+            403: components["responses"]["E403"];
+            404: components["responses"]["E404"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            409: components["responses"]["E409"];
+            410: components["responses"]["E410"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
     listRevisions: {
         parameters: {
             query?: never;
@@ -7280,6 +7444,176 @@ export interface operations {
             412: components["responses"]["E412"];
             413: components["responses"]["E413"];
             414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    showSignIn: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SignInStatus"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            405: components["responses"]["E405"];
+            414: components["responses"]["E414"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+        };
+    };
+    signIn: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SignInInput"];
+            };
+        };
+        responses: {
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    signOut: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            405: components["responses"]["E405"];
+            414: components["responses"]["E414"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    makeSignInLink: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SignInLinkInput"];
+            };
+        };
+        responses: {
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SignInLink"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
+            422: components["responses"]["E422"];
+            429: components["responses"]["E429"];
+            431: components["responses"]["E431"];
+            500: components["responses"]["E500"];
+            503: components["responses"]["E503"];
+            504: components["responses"]["E504"];
+            507: components["responses"]["E507"];
+        };
+    };
+    beginSso: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SsoInput"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SsoRedirect"];
+                };
+            };
+            400: components["responses"]["E400"];
+            401: components["responses"]["E401"];
+            403: components["responses"]["E403"];
+            405: components["responses"]["E405"];
+            408: components["responses"]["E408"];
+            413: components["responses"]["E413"];
+            414: components["responses"]["E414"];
+            415: components["responses"]["E415"];
             422: components["responses"]["E422"];
             429: components["responses"]["E429"];
             431: components["responses"]["E431"];
