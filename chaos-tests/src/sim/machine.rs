@@ -474,7 +474,7 @@ impl EventSink for EventObserver {
                         }
                     }
                     EventKind::Deleted => ledger.deletion_applied(event.session, event.version),
-                    EventKind::Expired | EventKind::Moved => {}
+                    EventKind::Expired | EventKind::Moved | EventKind::Shared => {}
                 }
             }
         }

@@ -228,7 +228,9 @@ impl ServiceHandler for Service {
 }
 
 impl EventSink for Service {
-    fn committed(&self, group: GroupId, events: Vec<Event>) {
+    fn committed(&self, group: GroupId, mut events: Vec<Event>) {
+        self.parts.lists.journals.committed(group, &events);
+        events.retain(|event| event.kind != EventKind::Shared);
         // A deleted session must not stay in memory as plaintext.
         let gone = events.iter().filter(|it| it.kind == EventKind::Deleted);
         gone.for_each(|it| {
@@ -253,5 +255,6 @@ impl EventSink for Service {
         // No event says which of the group's sessions are deleted.
         self.parts.core.documents.cache.clear();
         self.parts.watches.hub.replaced(group);
+        self.parts.lists.journals.replaced(group);
     }
 }

@@ -36,6 +36,7 @@ pub(super) struct Metrics {
     pub(super) cache_bytes: Gauge,
     pub(super) watchers: Gauge,
     pub(super) resyncs: Counter,
+    pub(super) list_records: Counter,
     pub(super) keys_ending: Gauge,
     pub(super) copies_sent: Counter,
     pub(super) copies_degraded: Counter,
@@ -60,6 +61,7 @@ impl Metrics {
             cache_bytes: gauge!("psp_service_cache_bytes"),
             watchers: gauge!("psp_service_watchers"),
             resyncs: counter!("psp_service_watch_resyncs_total"),
+            list_records: counter!("psp_list_records_total"),
             keys_ending: gauge!("psp_api_keys_ending"),
             copies_sent: counter!("psp_copies_sent_total"),
             copies_degraded: counter!("psp_copies_degraded_total"),
@@ -117,6 +119,8 @@ fn describe() {
         gauge "psp_service_watchers";
         /// Watches that had to skip versions.
         counter "psp_service_watch_resyncs_total";
+        /// Records of sessions that this node has read for lists and searches.
+        counter "psp_list_records_total";
         /// API keys of this region that expire within two weeks and have no successor; 0 except on the node that leads
         /// the region's directory.
         gauge "psp_api_keys_ending";

@@ -29,6 +29,7 @@ pub(crate) fn status(inner: &Arc<Inner>) -> ClusterStatus {
     let placement = placement(inner);
     let lost = silence::lost_nodes(inner);
     let node = |(id, record): (&NodeId, &NodeRecord)| {
+        let yielding = inner.peers.lock().get(id).is_some_and(|peer| peer.draining);
         let count = |has: &dyn Fn(&GroupPlacement) -> bool| {
             placement.iter().filter(|it| has(it)).count() as u64
         };
@@ -37,6 +38,7 @@ pub(crate) fn status(inner: &Arc<Inner>) -> ClusterStatus {
             replicas: count(&|group| group.is_shard() && group.replicas.contains(&id.0)),
             lost: lost.contains(id),
             disk_short: inner.is_disk_short(*id),
+            yielding,
             ..node_status(inner, *id, record)
         }
     };

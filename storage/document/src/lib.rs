@@ -73,5 +73,5 @@ pub use serve::{Served, serve, serve_v1};
 pub use sites::lost_sites_warning;
 pub use size_limit::MAX_CONVERTED_BYTES;
 pub use stats::stats;
-pub use summary::{ListEntry, Summary, write_list_entry};
+pub use summary::{ListEntry, Summary, fold_case, write_list_entry};
 pub use v1::create_v1;

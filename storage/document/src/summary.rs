@@ -218,7 +218,23 @@ pub(crate) fn push_number(out: &mut Vec<u8>, name: &str, number: u64) {
     out.extend_from_slice(format!(",\"{name}\":{number}").as_bytes());
 }
 
+/// A name, or its beginning, as a search compares it. No letter depends on the ones after it.
+#[must_use]
+pub fn fold_case(text: &str) -> String {
+    text.chars().flat_map(char::to_lowercase).collect()
+}
+
 impl Summary {
+    /// The name by which a search finds the session: its unique name, else its label. Empty if it was given neither.
+    #[must_use]
+    pub fn given_name(&self) -> &str {
+        match &self.unique_name {
+            Some(name) => name.as_str(),
+            None if self.name == DEFAULT_NAME => "",
+            None => &self.name,
+        }
+    }
+
     /// Whether the session exists for an API key with this scope.
     #[must_use]
     pub fn is_in(&self, scope: Option<&KeyScope>) -> bool {

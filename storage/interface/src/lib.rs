@@ -15,6 +15,8 @@ mod history;
 mod list;
 mod names;
 mod permit;
+mod read;
+mod search;
 mod sharing;
 mod watch;
 mod write_op;
@@ -26,6 +28,11 @@ pub use list::{Cursor, ListReply, ListRequest, ListedSession};
 pub use model::service::{ExpiredSession, Failure, GatewayInfo, NameState, Receipt, Refused};
 pub use names::{LastSession, NamedRead, NamedSessions, NamedWrite};
 pub use permit::{LOCAL_WORK_TIME, NoPermit, Released, RunPermit, release_after, wait_released};
+pub use read::{Consistency, ReadReply, ReadRequest};
+pub use search::{
+    ChangedSessions, IndexPosition, JournalPosition, JournalPositions, SearchCursor, SearchReply,
+    SearchRequest,
+};
 pub use sharing::{LockStatus, ShareOp, SharingReport};
 pub use watch::{Watch, WatchEvent, WatchStream};
 pub use write_op::WriteOp;
@@ -124,72 +131,6 @@ pub struct WriteReply {
     pub replayed: bool,
     /// What else the client should know, if [`WriteOptions::wants_report`] is set.
     pub report: WriteReport,
-}
-
-/// Which writes a read must show.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Consistency {
-    /// All that were acknowledged before the read began.
-    Linearizable,
-    /// Those that the nearest replica or copy has.
-    Local,
-}
-
-/// A read of one session.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct ReadRequest {
-    /// The session's owner.
-    pub tenant: TenantId,
-    /// The session.
-    pub session: SessionId,
-    /// Which writes the answer must show.
-    pub consistency: Consistency,
-    /// The version in the client's `PSP-Consistency` token. The answer is not older and belongs to the same history.
-    pub at_least: Option<Version>,
-    /// Versions that the client has. If the session has one of them, the answer needs no document.
-    pub known_versions: Vec<Version>,
-    /// The time limit.
-    pub timeout: Duration,
-    /// If set, the caller can only see these sessions.
-    pub scope: Option<KeyScope>,
-    /// The older version to read instead of the current one.
-    pub revision: Option<Version>,
-}
-
-impl ReadRequest {
-    /// A linearizable read of the current version, by a caller that can see all sessions of the tenant.
-    #[must_use]
-    pub const fn new(tenant: TenantId, session: SessionId, timeout: Duration) -> Self {
-        Self {
-            tenant,
-            session,
-            consistency: Consistency::Linearizable,
-            at_least: None,
-            known_versions: Vec::new(),
-            timeout,
-            scope: None,
-            revision: None,
-        }
-    }
-}
-
-/// An answer to a read.
-#[derive(Clone, Debug)]
-pub enum ReadReply {
-    /// The session.
-    Found {
-        /// Its document.
-        stored: Box<StoredSession>,
-        /// The upper bound of a local answer's age. `None` for a linearizable read.
-        staleness: Option<Duration>,
-    },
-    /// The session has this version, which the client already has.
-    Unchanged {
-        /// The version.
-        version: Version,
-        /// See [`ReadReply::Found`].
-        staleness: Option<Duration>,
-    },
 }
 
 /// A choice that ends a conflict.
@@ -451,6 +392,27 @@ pub trait Sessions: Send + Sync + 'static {
         request: ListRequest,
         permit: &dyn RunPermit,
     ) -> Result<ListReply, Failure>;
+
+    /// Finds a page of a tenant's sessions, with work that does not grow with the tenant.
+    ///
+    /// # Errors
+    /// See [`Failure`]; [`Failure::Upgrading`] before format 15.
+    async fn search(&self, _request: SearchRequest) -> Result<SearchReply, Failure> {
+        Err(Failure::Upgrading)
+    }
+
+    /// The sessions within `filter` that have changed after `positions`, which it advances. The changes of a shard that
+    /// does not answer come with a later call.
+    ///
+    /// # Errors
+    /// As [`Self::search`].
+    async fn changed(
+        &self,
+        _filter: &ListRequest,
+        _positions: &mut JournalPositions,
+    ) -> Result<ChangedSessions, Failure> {
+        Err(Failure::Upgrading)
+    }
 
     /// Delivers the changes of a session after the version `from`, or from now on with `None`. The stream ends when the
     /// session is deleted or the node stops.

@@ -44,6 +44,23 @@ pub struct ListRequest {
 }
 
 impl ListRequest {
+    /// The first page of all sessions of a tenant.
+    #[must_use]
+    pub const fn new(tenant: TenantId, limit: usize, timeout: Duration) -> Self {
+        Self {
+            tenant,
+            after: None,
+            offset: 0,
+            limit,
+            tag: None,
+            name: None,
+            site: None,
+            health: None,
+            scope: None,
+            timeout,
+        }
+    }
+
     /// Whether the request leaves out sessions by their content.
     #[must_use]
     pub const fn is_filtered(&self) -> bool {

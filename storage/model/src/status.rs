@@ -285,6 +285,9 @@ pub struct NodeStatus {
     /// Whether its disk is short of space, so that it takes no more replicas.
     #[serde(default)]
     pub disk_short: bool,
+    /// Whether it has told the node that answers that it gives its leaderships away: it stops, drains or is unfit to lead.
+    #[serde(default)]
+    pub yielding: bool,
     /// The version of the program that it runs; empty while it is not known.
     #[serde(default)]
     pub version: String,

@@ -119,6 +119,7 @@ pub(super) const fn read_request(
         known_versions: Vec::new(),
         timeout,
         scope: None,
+        unbilled: model::tagged::Added(false),
         revision: None,
     }
 }

@@ -3,13 +3,19 @@
 //! A token is the beginning of a keyed BLAKE3 hash. The key is random and belongs to one tenant in one shard. A disk
 //! without keys shows which of a tenant's sessions have a text in common, and not which text. The index key is stored
 //! and wrapped like the keys of sessions.
+//!
+//! Searches need ranges of tokens. So the disk also shows how long a beginning two names have in common, about how long
+//! a name is, and the hours in which logins end.
 
-use document::Summary;
+use std::ops::RangeInclusive;
+
 use document::sharing::{Health, SiteTable};
+use document::{Summary, fold_case};
 use model::id::{SessionKey, TenantId};
 use model::name::SessionName;
 use model::shard::{INDEX_KEY_ID, IndexToken, NameToken, SITES_INDEXED, TenantKeys};
 use model::state::{Key, StateRead};
+use model::time::UnixMillis;
 
 use crate::encryption::content::ContentError;
 use crate::encryption::keys::{KeyRing, SealingKey};
@@ -22,6 +28,23 @@ const UNIQUE_NAME: u8 = 3;
 const SITE: u8 = 4;
 const HEALTH: u8 = 5;
 const PLACEHOLDER_KEY: u8 = 6;
+const NAME_HEAD: u8 = 7;
+const NAME_BYTE: u8 = 8;
+
+/// A name has a token for each chunk of so many bytes. The token's first bytes are a hash of the chunks before it.
+const CHUNK_BYTES: usize = 5;
+const HEAD_BYTES: usize = size_of::<IndexToken>() - CHUNK_BYTES;
+/// The index has so many bytes of a name. A search compares the rest.
+const MAX_PREFIX_BYTES: usize = 12 * CHUNK_BYTES;
+/// The first bytes of the tokens of [`of_end`], which sort before [`MORE_SITES`].
+const END: [u8; 4] = *b"\xffend";
+
+/// The token of the sessions with one of [`SiteTable::ends`] in this hour. A later hour has a greater token.
+pub(crate) fn of_end(end: UnixMillis) -> IndexToken {
+    let mut token = (end.0 / 3_600_000).min(u32::MAX.into()).to_be_bytes();
+    token[..END.len()].copy_from_slice(&END);
+    token
+}
 
 /// The token of the sessions with more sites than their table has. Each filter by site or health opens their documents.
 pub(crate) const MORE_SITES: IndexToken = *b"\xffmore\xff\xff\xff";
@@ -32,7 +55,9 @@ const MAX_OUTDATED_TOKENS: usize = 4;
 /// Adds the `former` tokens that the sorted `tokens` lack, if they are few. Sites of third parties come and go between
 /// saves, and each change would write a row on every replica. Lists check each session that a token finds.
 pub(crate) fn keep_outdated(tokens: &mut Vec<IndexToken>, mut former: Vec<IndexToken>) {
-    former.retain(|token| *token != MORE_SITES && tokens.binary_search(token).is_err());
+    former.retain(|token| {
+        *token != MORE_SITES && !token.starts_with(&END) && tokens.binary_search(token).is_err()
+    });
     if former.len() <= MAX_OUTDATED_TOKENS {
         tokens.append(&mut former);
         tokens.sort_unstable();
@@ -63,9 +88,9 @@ impl IndexTokenizer {
         Ok(Some(Self(key)))
     }
 
-    fn token<const BYTES: usize>(&self, what: u8, text: &str) -> [u8; BYTES] {
+    fn token<const BYTES: usize>(&self, what: u8, text: impl AsRef<[u8]>) -> [u8; BYTES] {
         let mut hasher = blake3::Hasher::new_keyed(self.0.bytes());
-        hasher.update(&[what]).update(text.as_bytes());
+        hasher.update(&[what]).update(text.as_ref());
         let mut token = [0; BYTES];
         hasher.finalize_xof().fill(&mut token);
         token
@@ -79,6 +104,49 @@ impl IndexTokenizer {
     /// The token under which a name's binding is stored.
     pub(crate) fn of_unique_name(&self, name: &SessionName) -> NameToken {
         self.token(UNIQUE_NAME, name.as_str())
+    }
+
+    /// The token of the last chunk of `text`, filled up with `fill`.
+    fn of_chunk(&self, text: &[u8], fill: u8) -> IndexToken {
+        let head = text.len().saturating_sub(1) / CHUNK_BYTES * CHUNK_BYTES;
+        let mut token = [fill; 8];
+        token[..HEAD_BYTES].copy_from_slice(&self.token::<HEAD_BYTES>(NAME_HEAD, &text[..head]));
+        for (place, at) in token[HEAD_BYTES..].iter_mut().zip(head..text.len()) {
+            *place = self.permute(&text[..at], text[at]);
+        }
+        token
+    }
+
+    /// A keyed permutation of bytes, another one after each text: a byte's rank among 256 hashes (Black and Rogaway's prefix
+    /// cipher). With a plain hash, a rare beginning could share its range with a frequent one.
+    fn permute(&self, before: &[u8], byte: u8) -> u8 {
+        let hashes = self.token::<1024>(NAME_BYTE, before);
+        let hashes = hashes.as_chunks::<4>().0;
+        let own = (u32::from_le_bytes(hashes[usize::from(byte)]), byte);
+        let all = hashes
+            .iter()
+            .map(|hash| u32::from_le_bytes(*hash))
+            .zip(0..=u8::MAX);
+        all.map(|other| u8::from(other < own)).sum()
+    }
+
+    /// The range in which each name with this beginning has a token. The text is as [`fold_case`] writes it.
+    pub(crate) fn of_prefix(&self, prefix: &str) -> RangeInclusive<IndexToken> {
+        let text = &prefix.as_bytes()[..prefix.len().min(MAX_PREFIX_BYTES)];
+        self.of_chunk(text, 0)..=self.of_chunk(text, u8::MAX)
+    }
+
+    /// The tokens by which [`Self::of_prefix`] finds a name.
+    fn of_chunks(&self, name: &str) -> impl Iterator<Item = IndexToken> {
+        let mut text = fold_case(name).into_bytes();
+        text.resize(
+            text.len()
+                .next_multiple_of(CHUNK_BYTES)
+                .min(MAX_PREFIX_BYTES),
+            0,
+        );
+        let ends = (CHUNK_BYTES..=text.len()).step_by(CHUNK_BYTES);
+        ends.map(move |end| self.of_chunk(&text[..end], 0))
     }
 
     /// The token of a tag.
@@ -107,6 +175,8 @@ impl IndexTokenizer {
         let mut index_tokens: Vec<IndexToken> = tags.chain([self.of_name(&summary.name)]).collect();
         if let Some(table) = table {
             index_tokens.push(SITES_INDEXED);
+            index_tokens.extend(self.of_chunks(summary.given_name()));
+            index_tokens.extend(table.ends().map(of_end));
             index_tokens.extend(table.is_partial().then_some(MORE_SITES));
             index_tokens.extend(table.sites().map(|site| self.of_site(site)));
             index_tokens.extend(table.possible_health().map(|health| self.of_health(health)));
@@ -120,6 +190,24 @@ impl IndexTokenizer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_is_in_the_range_of_each_of_its_beginnings_and_of_no_other() {
+        let tokenizer = IndexTokenizer(Secret::new([7; 32]));
+        let name = "shop.eu.buyer+7@example.com";
+        let tokens: Vec<IndexToken> = tokenizer.of_chunks(&name.to_uppercase()).collect();
+        for length in 0..name.len() {
+            for last in ' '..='~' {
+                let prefix = format!("{}{last}", &name[..length]);
+                let range = tokenizer.of_prefix(&prefix);
+                assert_eq!(
+                    tokens.iter().any(|token| range.contains(token)),
+                    name.starts_with(&prefix),
+                    "{prefix}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn a_token_is_of_one_text_of_one_kind_under_one_key() {

@@ -62,7 +62,7 @@ impl Parts {
             Request::Write(it, _) | Request::WriteNamed(it, ..) if share_op(it).is_none() => {
                 Some(SessionKey::new(it.tenant, it.session))
             }
-            Request::Read(it) => Some(SessionKey::new(it.tenant, it.session)),
+            Request::Read(it) if !*it.unbilled => Some(SessionKey::new(it.tenant, it.session)),
             _ => None,
         };
         let reply = self.answer_request(&local, request).await?;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use interface::{
-    ActivityLog, ConflictChoice, ConflictSummary, Failure, GatewayInfo, History, ListReply,
-    ListRequest, NamedSessions, ReadReply, ReadRequest, Receipt, RegionOutages, RunPermit,
-    Sessions, Undeleted, Watch, WriteReply, WriteRequest,
+    ActivityLog, ChangedSessions, ConflictChoice, ConflictSummary, Failure, GatewayInfo, History,
+    JournalPositions, ListReply, ListRequest, NamedSessions, ReadReply, ReadRequest, Receipt,
+    RegionOutages, RunPermit, SearchReply, SearchRequest, Sessions, Undeleted, Watch, WriteReply,
+    WriteRequest,
 };
 use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::placement;
@@ -236,6 +237,20 @@ impl Sessions for Service {
         permit: &dyn RunPermit,
     ) -> Result<ListReply, Failure> {
         self.parts.lists.list(&request, permit).await
+    }
+
+    async fn search(&self, request: SearchRequest) -> Result<SearchReply, Failure> {
+        let found = self.parts.lists.search(&request).await;
+        found.map_err(|error| error.into_failure(false))
+    }
+
+    async fn changed(
+        &self,
+        filter: &ListRequest,
+        positions: &mut JournalPositions,
+    ) -> Result<ChangedSessions, Failure> {
+        let changed = self.parts.lists.changed(filter, positions).await;
+        changed.map_err(|error| error.into_failure(false))
     }
 
     async fn watch(

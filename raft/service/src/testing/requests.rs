@@ -47,48 +47,25 @@ pub(crate) fn read_current(
     consistency: Consistency,
 ) -> ReadRequest {
     ReadRequest {
-        tenant,
-        session,
         consistency,
-        at_least: None,
-        known_versions: Vec::new(),
-        timeout: Duration::from_secs(5),
-        scope: None,
-        revision: None,
+        ..ReadRequest::new(tenant, session, Duration::from_secs(5))
     }
 }
 
 /// The first page of all sessions of a tenant.
 pub(crate) fn first_page(tenant: TenantId, limit: usize, timeout: Duration) -> ListRequest {
-    ListRequest {
-        tenant,
-        after: None,
-        offset: 0,
-        limit,
-        tag: None,
-        name: None,
-        site: None,
-        health: None,
-        scope: None,
-        timeout,
-    }
+    ListRequest::new(tenant, limit, timeout)
 }
 
 /// A key with the role `member`, and without a scope or an end.
 pub(crate) fn new_key(tenant: TenantId) -> NewKey {
-    NewKey {
+    NewKey::new(
         tenant,
-        id: KeyId(random()),
-        hash: KeyHash(random()),
-        name: "a key".to_owned(),
-        role: Role::Member,
-        member: None,
-        scope: None,
-        no_delete: false,
-        session: None,
-        calls_per_second: None,
-        lifetime: None,
-    }
+        KeyId(random()),
+        KeyHash(random()),
+        "a key".to_owned(),
+        Role::Member,
+    )
 }
 
 impl FakeRegion {

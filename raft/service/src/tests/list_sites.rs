@@ -12,7 +12,7 @@ use super::*;
 use crate::testing::requests::first_page;
 
 /// A document with a login cookie for each host, which ends after so many hours.
-fn logins(region: &FakeRegion, hosts: &[(&str, u64)]) -> String {
+pub(super) fn logins(region: &FakeRegion, hosts: &[(&str, u64)]) -> String {
     let cookies = hosts.iter().map(|(host, hours)| {
         let ends = region.clock.now().0 / 1000 + hours * 3600;
         format!(
@@ -23,7 +23,7 @@ fn logins(region: &FakeRegion, hosts: &[(&str, u64)]) -> String {
     format!(r#"{{"cookies":[{cookies}]}}"#)
 }
 
-async fn log_in(region: &FakeRegion, hosts: &[(&str, u64)]) -> SessionId {
+pub(super) async fn log_in(region: &FakeRegion, hosts: &[(&str, u64)]) -> SessionId {
     create_session(region, &logins(region, hosts)).await
 }
 
@@ -70,7 +70,7 @@ fn is_indexed(region: &FakeRegion) -> bool {
 }
 
 /// Runs the indexer for some rounds of the paused clock.
-async fn run_indexer(region: &FakeRegion) {
+pub(super) async fn run_indexer(region: &FakeRegion) {
     let service = region.service(1);
     let rounds = service.parts.site_indexer.index_sites();
     let ended = tokio::time::timeout(Duration::from_mins(3), rounds).await;

@@ -10,6 +10,7 @@ mod names;
 mod older_leader;
 mod read;
 mod scope;
+mod search;
 mod sharing;
 mod stored;
 mod unchanged;

@@ -1,5 +1,7 @@
 //! The status and health of each site. Both follow from the table, the lock and the time; neither is stored.
 
+use std::ops::RangeInclusive;
+
 use primitives::id::Version;
 use primitives::sharing::SharingRefusal;
 use primitives::time::UnixMillis;
@@ -10,6 +12,19 @@ use super::types::{Circumstances, Health, HealthReason, RefreshState, SiteStatus
 use crate::error::DocumentError;
 use crate::sections::Sections;
 use crate::site::digests;
+
+impl Health {
+    /// A table in which a site has this health has one of its [`SiteTable::ends`] in this range. `None` if the ends do not
+    /// tell.
+    #[must_use]
+    pub fn ends(self, now: UnixMillis) -> Option<RangeInclusive<UnixMillis>> {
+        match self {
+            Self::NeedsLogin => Some(UnixMillis(0)..=now),
+            Self::EndsSoon => Some(now..=now.plus(SOON)),
+            Self::Ok | Self::Unknown => None,
+        }
+    }
+}
 
 impl SiteTable {
     /// All sites of the table and the site `also`, sorted. Removed sites are among them, because a client needs their
@@ -118,6 +133,22 @@ impl SiteTable {
         Health::ALL
             .into_iter()
             .filter(move |health| possible & bit(*health) != 0)
+    }
+
+    /// The times from which sites may need a login, unless the table changes. Zero stands for any time.
+    pub fn ends(&self) -> impl Iterator<Item = UnixMillis> {
+        let ends = self
+            .listed()
+            .filter_map(|entry| match entry.details().report {
+                Some(report) if !report.is_ok => Some(UnixMillis(0)),
+                _ => self.end_of(entry),
+            });
+        ends.chain(
+            self.entries
+                .iter()
+                .any(Entry::is_rotating)
+                .then_some(UnixMillis(0)),
+        )
     }
 
     /// When the time alone may next change a site's health. The end of a lock can change it, too.

@@ -146,7 +146,7 @@ impl Changes {
     }
 }
 
-fn shortened(name: &[u8]) -> String {
+pub(super) fn shortened(name: &[u8]) -> String {
     match name.split_at_checked(MAX_NAME_BYTES) {
         Some((start, [_, ..])) => {
             let start = String::from_utf8_lossy(start);

@@ -10,6 +10,7 @@ use super::json::{
 };
 use super::notes::extra;
 use super::tally::{Seed, chain, hash};
+use super::values::Value;
 use crate::error::DocumentError;
 use crate::field::Field;
 use crate::object::Object;
@@ -62,6 +63,7 @@ impl Location {
             kind,
             name,
             content,
+            value: None,
         }
     }
 }
@@ -72,6 +74,7 @@ pub(super) struct Entry<'a> {
     pub(super) name: &'a [u8],
     /// The hash of its value.
     pub(super) content: u64,
+    pub(super) value: Option<Value<'a>>,
 }
 
 impl Entry<'_> {
@@ -93,7 +96,10 @@ fn cookies(sections: &Sections, visit: Visit<'_>) -> Result<(), DocumentError> {
         let reader = &mut Reader::for_checked_text(raw.text, "");
         if let Some(cookie) = unless_wrong_type(CookieFields::read(reader))?.named() {
             let location = Location::new(cookie.site, cookie.host_and_path);
-            visit(&location.entry(EntryKind::Cookie, &cookie.name, cookie.content));
+            visit(&Entry {
+                value: Some(Value::Member(raw.text)),
+                ..location.entry(EntryKind::Cookie, &cookie.name, cookie.content)
+            });
         }
         Ok(())
     })
@@ -164,7 +170,10 @@ fn storage(
 ) -> Result<(), DocumentError> {
     let mut pass = |key: Text<'_>, value: Option<Text<'_>>| {
         let content = hash(Seed::Json, &value.map(Text::content).unwrap_or_default());
-        visit(&location.entry(kind, &key.content(), content));
+        visit(&Entry {
+            value: value.map(Value::Text),
+            ..location.entry(kind, &key.content(), content)
+        });
     };
     if let Some(map @ [b'{', ..]) = area {
         let mut reader = Reader::for_checked_text(map, "");

@@ -30,6 +30,7 @@ mod tally;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod values;
 
 use std::fmt;
 
@@ -51,6 +52,7 @@ pub use splice::splice;
 pub(crate) use splice::{Siteless, splice_with};
 pub(crate) use storage::read_origins;
 pub(crate) use tally::{Tallies, TallyCache};
+pub use values::value_of;
 
 /// What a document has of one site.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -54,12 +54,27 @@ pub fn sessions_with_token(
     from: SessionId,
     limit: usize,
 ) -> Result<Vec<SessionId>, StateError> {
-    let rows = state.scan(&Key::IndexToken(tenant, token, from), limit)?;
+    let rows = index_rows(state, tenant, (token, from), token, limit)?;
+    Ok(rows.into_iter().map(|(_, session)| session).collect())
+}
+
+/// The rows of a tenant's index in their order, from `from` on and up to the token `last`, at most `limit`.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn index_rows(
+    state: &impl StateRead,
+    tenant: TenantId,
+    from: (IndexToken, SessionId),
+    last: IndexToken,
+    limit: usize,
+) -> Result<Vec<(IndexToken, SessionId)>, StateError> {
+    let rows = state.scan(&Key::IndexToken(tenant, from.0, from.1), limit)?;
     let own = rows.into_iter().map_while(|(key, _)| {
-        let Key::IndexToken(owner, under, session) = key else {
+        let Key::IndexToken(owner, token, session) = key else {
             return None;
         };
-        ((owner, under) == (tenant, token)).then_some(session)
+        (owner == tenant && token <= last).then_some((token, session))
     });
     Ok(own.collect())
 }

@@ -104,7 +104,7 @@ pub use audit::{
     AuditEvent, AuditRecord, MAX_AUDIT_RECORDS, audit_head, audit_records, removed_audit_records,
 };
 pub use billing::BillingStep;
-pub use blind_index::{INDEX_KEY_ID, IndexToken, sessions_with_token};
+pub use blind_index::{INDEX_KEY_ID, IndexToken, index_rows, sessions_with_token};
 pub use call_grants::{CallRequest, GrantedCalls};
 pub use call_reports::{
     CallCounts, CallsByRegion, KeyCalls, OTHER_KEYS, Report, calls_by_region, daily_calls, day_of,
@@ -428,7 +428,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
                 chunk,
                 data,
             } => chunk::put(state, *tenant, *chunk, data, now)?,
-            Command::Share(share) => share.apply(state, now)?,
+            Command::Share(share) => share.apply(state, now, &mut applied.events)?,
             Command::StoreActivity(updates) => activity::store(state, updates)?,
             Command::Sweep => sweep::apply(state, now, false, &mut applied.events)?,
             Command::Activate { tenant, session } => {

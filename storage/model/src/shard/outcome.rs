@@ -141,4 +141,6 @@ pub enum EventKind {
     Expired,
     /// Moved to another region.
     Moved,
+    /// Its lock or its site table has changed, without a new version.
+    Shared,
 }

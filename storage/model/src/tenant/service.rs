@@ -69,6 +69,24 @@ pub struct NewKey {
 }
 
 impl NewKey {
+    /// A key without a member, limits or an end.
+    #[must_use]
+    pub const fn new(tenant: TenantId, id: KeyId, hash: KeyHash, name: String, role: Role) -> Self {
+        Self {
+            tenant,
+            id,
+            hash,
+            name,
+            role,
+            member: None,
+            scope: None,
+            no_delete: false,
+            session: None,
+            calls_per_second: None,
+            lifetime: None,
+        }
+    }
+
     /// The stored record of the key if it is created at this time.
     #[must_use]
     pub fn record(self, now: UnixMillis) -> ApiKey {

@@ -28,7 +28,9 @@ use crate::routing::router::query::{GroupQuery, NodeRequest};
 use crate::routing::wire::{Encoded, NotUnderstood};
 use crate::sessions::activity::{ActivityQuery, ActivityRequest, HandOver};
 use crate::sessions::erase::{ErasureQuery, PurgedErasures};
+use crate::sessions::list::journal::JournalQuery;
 use crate::sessions::list::merge::IdsQuery;
+use crate::sessions::list::search::SearchQuery;
 use crate::sessions::names::cleanup::NameErasureQuery;
 use crate::sessions::names::repeats::IdempotencyQuery;
 use crate::sessions::reads::history::HistoryQuery;
@@ -111,6 +113,8 @@ impl Parts {
             SealTargetQuery: node,
             OpenTargetsQuery: node,
             DetailsQuery: node,
+            SearchQuery: &self.lists,
+            JournalQuery: &self.lists,
         };
         answer.await
     }

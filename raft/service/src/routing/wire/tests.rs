@@ -91,6 +91,7 @@ fn requests() -> Vec<Request> {
             known_versions: vec![Version::FIRST],
             timeout: Duration::from_secs(1),
             scope: None,
+            unbilled: Added(false),
             revision: None,
         }),
         Request::Count(TenantId(1), Duration::from_secs(1)),

@@ -9,9 +9,11 @@
 //!
 //! A list does not show one point in time. Each shard's part does.
 
+pub(crate) mod journal;
 pub(crate) mod merge;
 mod moved;
 mod scan;
+pub(crate) mod search;
 pub(crate) mod site_indexer;
 mod sites;
 
@@ -93,6 +95,7 @@ pub(crate) struct Lists {
     leases: Arc<Leases>,
     replication: Arc<Replication>,
     successors: Arc<Successors>,
+    pub(crate) journals: journal::Journals,
 }
 
 impl Lists {
@@ -104,6 +107,7 @@ impl Lists {
             leases: Arc::clone(&core.leases),
             replication: Arc::clone(&core.replication),
             successors: Arc::clone(&core.successors),
+            journals: journal::Journals::default(),
         }
     }
 
@@ -340,8 +344,9 @@ impl Lists {
                 now,
                 notes: &notes,
                 opens_documents,
+                among: &among,
             };
-            reader.scan(among)
+            reader.scan()
         };
         let work = if filters_sites {
             usize::MAX
@@ -349,6 +354,10 @@ impl Lists {
             records.saturating_mul(BYTES_OF_WORK_PER_RECORD)
         };
         let scanned = self.node.worker_threads.run(work, job).await??;
+        self.node
+            .metrics
+            .list_records
+            .increment(scanned.part.scanned as u64);
         self.replication
             .until_all_acknowledged(group, tenant, &scanned.changes, deadline)
             .await?;

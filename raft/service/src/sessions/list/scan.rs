@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use document::fold_case;
 use document::sharing::Health;
 use model::codec;
 use model::id::{SessionId, SessionKey, TenantId};
@@ -11,6 +12,7 @@ use model::state::{Key, StateError, StateRead};
 use model::tagged::Added;
 use model::time::UnixMillis;
 
+use super::search::Search;
 use super::sites::{lacks_table, needs_document, table_of_document};
 use crate::encryption::content::{self, ContentError};
 use crate::encryption::index_tokens::{IndexTokenizer, MORE_SITES};
@@ -32,11 +34,12 @@ const DOCUMENT_BYTES_PER_RECORD: usize = 1024;
 const MAX_ID_RECORDS: usize = 10_000;
 
 /// Which sessions are read.
-#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Selection {
     All,
     /// Sessions that have come from other regions lately.
     RecentlyMoved,
+    Search(Search),
+    Changed(BTreeSet<SessionId>),
 }
 
 /// A part, and what must hold before it is shown.
@@ -50,6 +53,11 @@ pub(super) struct Scanned {
     pub(super) shown_acknowledged: Vec<shard::FeedPosition>,
     /// The positions in the feed of all sessions that determined the part.
     pub(super) changes: Vec<(SessionId, shard::FeedPosition)>,
+    /// For a search by the index: the token by which each session was found, and that of the last row that was read.
+    pub(super) tokens: HashMap<SessionId, IndexToken>,
+    pub(super) last_token: Option<IndexToken>,
+    /// For changed sessions: those that were deleted or erased.
+    pub(super) removed: Vec<SessionId>,
 }
 
 /// A tenant's next records in order of their ids, at most `limit`. With index tokens, only those of sessions that
@@ -136,18 +144,21 @@ pub(super) struct Reader<'a, V> {
     pub(super) notes: &'a HashMap<SessionId, AcknowledgedVersion>,
     /// Whether the request filters by site or health, and the index lacks the sites of some sessions.
     pub(super) opens_documents: bool,
+    pub(super) among: &'a Selection,
 }
 
 impl<V: StateRead> Reader<'_, V> {
-    /// Reads records in order of their ids, until the part is full.
-    pub(super) fn scan(&self, among: Selection) -> Result<Scanned, ContentError> {
-        match among {
+    /// Reads records until the part is full.
+    pub(super) fn scan(&self) -> Result<Scanned, ContentError> {
+        match self.among {
             Selection::All => self.all(),
             Selection::RecentlyMoved => self.arrived(),
+            Selection::Search(search) => self.search(search),
+            Selection::Changed(sessions) => self.changed(sessions),
         }
     }
 
-    fn all(&self) -> Result<Scanned, ContentError> {
+    pub(super) fn all(&self) -> Result<Scanned, ContentError> {
         let (tenant, request) = (self.request.tenant, self.request);
         let mut scanned = Scanned::default();
         let mut bytes = 0;
@@ -228,13 +239,13 @@ impl<V: StateRead> Reader<'_, V> {
     }
 
     /// Whether the part has reached a limit: of rows, of records that were read, or of bytes.
-    fn is_full(&self, bytes: usize, part: &mut Part) -> bool {
+    pub(super) fn is_full(&self, bytes: usize, part: &mut Part) -> bool {
         let full = part.rows.len() >= self.request.limit || bytes >= MAX_PART_BYTES;
         full || part.scanned >= self.request.scan
     }
 
     /// Adds a session to the part if it is to be shown and matches the request. Returns the bytes of its summary.
-    fn add_shown(
+    pub(super) fn add_shown(
         &self,
         session: SessionId,
         record: Record,
@@ -259,7 +270,7 @@ impl<V: StateRead> Reader<'_, V> {
 
     /// Adds a session in the version that is shown. Returns the bytes of its summary, or 0 if it is skipped or does not
     /// match.
-    fn add(
+    pub(super) fn add(
         &self,
         session: SessionId,
         live: &Live,
@@ -282,7 +293,9 @@ impl<V: StateRead> Reader<'_, V> {
                 .name
                 .as_ref()
                 .is_none_or(|name| summary.name == *name);
-        if !matches {
+        let lacks_prefix = matches!(self.among, Selection::Search(Search { prefix: Some(prefix), .. })
+            if !fold_case(summary.given_name()).starts_with(prefix));
+        if !matches || lacks_prefix {
             return Ok(0);
         }
         let sites = self.health(&key, session_key, live, part)?;

@@ -157,8 +157,10 @@ impl Reads {
         if let Some(local) = links.directory.local_replica(group) {
             // The replica here gets half of the time, and leaves the other half for the leader.
             let until = Instant::now() + time_left(deadline)? / 2;
-            self.access_log
-                .note_local_use(group, SessionKey::new(request.tenant, request.session));
+            if !*request.unbilled {
+                self.access_log
+                    .note_local_use(group, SessionKey::new(request.tenant, request.session));
+            }
             match self.read_here(&local, &request, until, permit).await {
                 Err(TryError::NotLeader(_) | TryError::NotReady(_) | TryError::Damaged) => {}
                 end => return end,
@@ -258,7 +260,8 @@ impl Reads {
                     let replicated = self.replication.until_replicated(group, key, deadline);
                     Box::pin(wait_released(permit, replicated)).await?;
                 }
-                let activates = self.activations.must_activate(group, &live)?;
+                let activates =
+                    !*request.unbilled && self.activations.must_activate(group, &live)?;
                 let answer = self.answer(&view, &live, request, None).await?;
                 // Check again: another region may have taken over in the meantime.
                 self.leases.may_serve(group.id(), live.feed_position)?;

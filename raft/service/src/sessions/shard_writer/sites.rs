@@ -21,6 +21,7 @@ use model::time::UnixMillis;
 use super::WriteJob;
 use super::change::from_document_error;
 use super::merge::Merged;
+use crate::encryption::index_tokens::of_end;
 use crate::encryption::keys::SealingKey;
 use crate::encryption::pack::Coding;
 use crate::encryption::sharing::{open_answers, open_sites, seal_sites};
@@ -85,6 +86,7 @@ fn indexed(table: &SiteTable) -> Vec<u8> {
         text.push(b' ');
     }
     text.extend(table.possible_health().map(|health| health as u8));
+    text.extend(table.ends().flat_map(of_end));
     text.push(u8::from(table.is_partial()));
     text
 }
@@ -202,7 +204,7 @@ impl SiteWrite {
             || self.base.index_tokens.contains(&SITES_INDEXED)
             || node.writes_format(Format::VERSION_LISTS) == Ok(true);
         let (old, new) = (stored.summary(), &merged.document.summary);
-        if old.name != new.name || old.tags != new.tags {
+        if old.name != new.name || old.tags != new.tags || old.unique_name != new.unique_name {
             self.base.index_tokens.clear();
         }
         let table = open_sites(key, self.session, &self.base.state)?;

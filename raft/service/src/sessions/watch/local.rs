@@ -144,7 +144,7 @@ impl Local {
         let is_news = match &event.kind {
             EventKind::Deleted | EventKind::Updated(..) => version > watched.last_version,
             EventKind::Expired => version >= watched.last_version,
-            EventKind::Moved => false,
+            EventKind::Moved | EventKind::Shared => false,
         };
         if is_news {
             until_acknowledged(watched, replica).await?;
@@ -171,7 +171,10 @@ impl Local {
                 }
             }
             EventKind::Moved => Ok(Some(Next::AskOthers)),
-            EventKind::Deleted | EventKind::Expired | EventKind::Updated(..) => Ok(None),
+            EventKind::Deleted
+            | EventKind::Expired
+            | EventKind::Updated(..)
+            | EventKind::Shared => Ok(None),
         }
     }
 

@@ -1,6 +1,6 @@
 //! `Share`: changes a session's lock, site table or answers, by compare-and-swap on its version and sequence.
 //!
-//! It makes no version and no event, is not billed, and leaves the session's times as they are. It moves the session to
+//! It makes no version, is not billed, and leaves the session's times as they are. It moves the session to
 //! the end of the feed, so copies get the change.
 
 use bincode::{Decode, Encode};
@@ -9,7 +9,8 @@ use super::{Lock, SharingState, SitesUpdate, placeholder};
 use crate::id::{SessionKey, Version};
 use crate::shard::alerts::{self, AlertCheck};
 use crate::shard::{
-    IndexToken, Live, Outcome, Record, Rejection, TenantKeys, blind_index, replication, versions,
+    Event, EventKind, IndexToken, Live, Outcome, Record, Rejection, TenantKeys, blind_index,
+    replication, versions,
 };
 use crate::sharing::{LockToken, MAX_TICKETS, Ticket};
 use crate::state::{StateError, StateWrite};
@@ -78,12 +79,13 @@ impl Share {
         &self,
         state: &mut impl StateWrite,
         now: UnixMillis,
+        events: &mut Vec<Event>,
     ) -> Result<Outcome, StateError> {
         if now > self.not_after {
             return Ok(Outcome::Rejected(Rejection::Late));
         }
         match Record::load(state, self.key.tenant, self.key.session)? {
-            Some(Record::Live(live)) => self.change_session(state, live, now),
+            Some(Record::Live(live)) => self.change_session(state, live, now, events),
             Some(Record::Moved(moved)) => Ok(moved.rejection()),
             Some(Record::Replica(replica)) => Ok(replica.pointer.rejection()),
             None if self.expected == Version::ZERO && self.update.is_none() => {
@@ -100,6 +102,7 @@ impl Share {
         state: &mut impl StateWrite,
         mut live: Live,
         now: UnixMillis,
+        events: &mut Vec<Event>,
     ) -> Result<Outcome, StateError> {
         if live.moving.is_some() {
             return Ok(Outcome::Rejected(Rejection::Moving));
@@ -123,6 +126,12 @@ impl Share {
             live.index_tokens.clone_from(tokens);
         }
         live.feed_position = replication::refresh_position(state, self.key, live.feed_position)?;
+        events.push(Event::new(
+            self.key.tenant,
+            self.key.session,
+            live.version,
+            EventKind::Shared,
+        ));
         Record::Live(live).put(state, self.key);
         Ok(CHANGED)
     }

@@ -1,0 +1,224 @@
+//! Searches a tenant's sessions in the order of the index, so that the work does not grow with the tenant.
+//!
+//! The beginning of a name and the end of a login are ranges of index tokens. Unlike a list, a search may miss or repeat a
+//! session that changes or moves between two pages.
+
+use std::ops::RangeInclusive;
+use std::pin::pin;
+
+use bincode::{Decode, Encode};
+use document::fold_case;
+use futures::stream::{self, StreamExt as _};
+use interface::{IndexPosition, SearchCursor, SearchReply, SearchRequest};
+use model::format::Format;
+use model::id::{GroupId, SessionId};
+use model::scope::KeyScope;
+use model::shard::{self, IndexToken, Record};
+use model::state::StateRead;
+
+use super::moved::part_of;
+use super::scan::{Reader, Scanned, Selection};
+use super::{Lists, listed};
+use crate::encryption::content::ContentError;
+use crate::encryption::index_tokens::{IndexTokenizer, MORE_SITES, of_end};
+use crate::error::TryError;
+use crate::routing::deadline::deadline_in;
+use crate::routing::router::query::{GroupQuery, Queried};
+use crate::routing::wire::payloads::{PartRequest, Row};
+
+/// Most records that one shard reads for a page.
+const MAX_RECORDS: usize = 1000;
+/// Shards that are asked at a time.
+const CONCURRENT_SHARDS: usize = 16;
+/// Rows of the index that are read at a time.
+const PAGE_ROWS: usize = 64;
+
+/// What a search adds to the filters of a list.
+#[derive(Clone, Encode, Decode)]
+pub(super) struct Search {
+    /// As [`fold_case`] writes it.
+    pub(super) prefix: Option<String>,
+    after: Option<IndexPosition>,
+}
+
+/// One shard's part of a page. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct SearchQuery(PartRequest, Search);
+
+/// The sessions that a shard has found.
+#[derive(Encode, Decode)]
+pub(crate) struct Found {
+    rows: Vec<(IndexPosition, Row)>,
+    /// The last row that was read, if others may follow.
+    stopped_at: Option<IndexPosition>,
+}
+
+impl GroupQuery for SearchQuery {
+    const NUMBER: u8 = 71;
+    type Answer = Found;
+    type Part = Lists;
+
+    async fn answer(&self, lists: &Lists, at: Queried<'_>) -> Result<Found, TryError> {
+        let Self(request, search) = self;
+        let among = Selection::Search(search.clone());
+        let Scanned {
+            part,
+            tokens,
+            last_token,
+            ..
+        } = lists.scan_here(at.group, request.clone(), among).await?;
+        let position = |session| IndexPosition {
+            token: tokens.get(&session).copied(),
+            session,
+        };
+        Ok(Found {
+            rows: part
+                .rows
+                .into_iter()
+                .map(|row| (position(row.session), row))
+                .collect(),
+            stopped_at: part
+                .last
+                .filter(|_| part.more)
+                .map(|session| IndexPosition {
+                    token: last_token,
+                    session,
+                }),
+        })
+    }
+}
+
+impl Lists {
+    /// See [`interface::Sessions::search`].
+    pub(crate) async fn search(&self, request: &SearchRequest) -> Result<SearchReply, TryError> {
+        self.node.needs_format(Format::SHARING)?;
+        let (filter, links) = (&request.filter, self.node.links()?);
+        let deadline = deadline_in(filter.timeout);
+        self.successors
+            .until_taken_over(&links, filter.tenant, deadline)
+            .await?;
+        let mut groups = self.successors.serving_shards(&links, filter.tenant)?;
+        groups.retain(|group| request.after.is_none_or(|after| after.group <= *group));
+        let ask = |group: GroupId| async move {
+            let after = request
+                .after
+                .filter(|cursor| cursor.group == group)
+                .and_then(|cursor| cursor.after);
+            let part = PartRequest {
+                limit: filter.limit,
+                scan: MAX_RECORDS.min(self.node.config.max_list_records),
+                ..part_of(filter, after.map(|after| after.session), filter.timeout)
+            };
+            let prefix = request.prefix.as_deref().map(fold_case);
+            let query = SearchQuery(part, Search { prefix, after });
+            (
+                group,
+                after,
+                self.router.query_with(self, group, query, deadline).await,
+            )
+        };
+        let mut answers = pin!(stream::iter(groups).map(ask).buffered(CONCURRENT_SHARDS));
+        let mut sessions = Vec::new();
+        let next = 'page: loop {
+            let Some((group, mut after, found)) = answers.next().await else {
+                break None;
+            };
+            let Found { rows, stopped_at } = found?;
+            for (position, row) in rows {
+                if sessions.len() >= filter.limit {
+                    break 'page Some(SearchCursor { group, after });
+                }
+                sessions.push(listed(row));
+                after = Some(position);
+            }
+            if stopped_at.is_some() {
+                break Some(SearchCursor {
+                    group,
+                    after: stopped_at,
+                });
+            }
+        };
+        Ok(SearchReply { sessions, next })
+    }
+}
+
+impl<V: StateRead> Reader<'_, V> {
+    /// Reads the candidates of a search, until the part is full.
+    pub(super) fn search(&self, search: &Search) -> Result<Scanned, ContentError> {
+        let tenant = self.request.tenant;
+        let Some(ranges) = self.ranges(search)? else {
+            return self.all();
+        };
+        let is_sought = |token: &&IndexToken| ranges.iter().any(|range| range.contains(*token));
+        let mut after = search
+            .after
+            .and_then(|after| Some((after.token?, after.session)));
+        let (mut scanned, mut bytes) = (Scanned::default(), 0);
+        for range in &ranges {
+            loop {
+                let first = (*range.start(), SessionId::FIRST);
+                let from = after.map_or(first, |after| after.max(first));
+                let mut rows = shard::index_rows(self.view, tenant, from, *range.end(), PAGE_ROWS)?;
+                rows.retain(|row| Some(*row) > after);
+                if rows.is_empty() {
+                    break;
+                }
+                for (token, session) in rows {
+                    after = Some((token, session));
+                    let Some(Record::Live(live)) = Record::load(self.view, tenant, session)? else {
+                        continue;
+                    };
+                    // A session with several sought tokens is shown at the first one.
+                    if live.index_tokens.iter().filter(is_sought).min() == Some(&token) {
+                        scanned.tokens.insert(session, token);
+                        bytes += self.add_shown(session, Record::Live(live), &mut scanned)?;
+                    } else {
+                        scanned.part.scanned += 1;
+                    }
+                    if self.is_full(bytes, &mut scanned.part) {
+                        (scanned.part.last, scanned.part.more) = (Some(session), true);
+                        scanned.last_token = Some(token);
+                        return Ok(scanned);
+                    }
+                }
+            }
+        }
+        Ok(scanned)
+    }
+
+    /// Ascending ranges in which each sought session has a token. `None` if the shard is read as for a list.
+    fn ranges(
+        &self,
+        search: &Search,
+    ) -> Result<Option<Vec<RangeInclusive<IndexToken>>>, ContentError> {
+        let request = self.request;
+        // A search keeps the order in which it has begun a shard.
+        let has_index = match search.after {
+            Some(after) => after.token.is_some(),
+            None => !shard::has_unindexed_sites(self.view, request.tenant)?,
+        };
+        let tokenizer = IndexTokenizer::load(self.view, self.keys, request.tenant)?;
+        let Some(tokenizer) = tokenizer.filter(|_| has_index) else {
+            return Ok(None);
+        };
+        let by_name = |prefix: &str| vec![tokenizer.of_prefix(prefix)];
+        let ends = request
+            .sites
+            .health
+            .and_then(|health| health.ends(self.now));
+        let by_end = ends.map(|ends| {
+            vec![
+                of_end(*ends.start())..=of_end(*ends.end()),
+                MORE_SITES..=MORE_SITES,
+            ]
+        });
+        let of_scope = request.scope.as_ref().and_then(KeyScope::prefix);
+        let by_scope = || of_scope.map(|prefix| by_name(&fold_case(prefix.as_str())));
+        Ok(search
+            .prefix
+            .as_deref()
+            .map(by_name)
+            .or(by_end)
+            .or_else(by_scope))
+    }
+}

@@ -1,0 +1,158 @@
+//! Searches, and the journal of changed sessions. Node 2 has no replica.
+
+use document::sharing::Health;
+use interface::{JournalPositions, ListRequest, SearchRequest};
+use model::format::Format;
+
+use super::list_sites::{log_in, logins, run_indexer};
+use super::*;
+
+fn page(limit: usize) -> ListRequest {
+    ListRequest::new(TENANT, limit, Duration::from_secs(5))
+}
+
+/// The sorted ids of all pages, and the number of pages.
+async fn search(
+    region: &FakeRegion,
+    prefix: Option<&str>,
+    health: Option<Health>,
+) -> (Vec<SessionId>, usize) {
+    let mut request = SearchRequest {
+        filter: ListRequest { health, ..page(3) },
+        prefix: prefix.map(str::to_owned),
+        after: None,
+    };
+    let mut found = Vec::new();
+    for pages in 1..100 {
+        let page = region.service(2).search(request.clone()).await.unwrap();
+        assert!(page.sessions.len() <= 3);
+        found.extend(page.sessions.iter().map(|listed| listed.session));
+        request.after = page.next;
+        if page.next.is_none() {
+            found.sort_unstable();
+            return (found, pages);
+        }
+    }
+    panic!("the pages do not end");
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_beginning_finds_its_names_once_also_those_of_an_older_format() {
+    let region = region(2, 1);
+    region.write_format(Format::SESSION_NAMES);
+    let long = "x".repeat(70);
+    let names = (0..25).map(|number| format!("Shop-{number}"));
+    let mut sessions = Vec::new();
+    for name in names.chain([
+        "s".to_owned(),
+        "\u{dc}bung".to_owned(),
+        format!("{long}1"),
+        format!("{long}2"),
+    ]) {
+        sessions.push((
+            create_session(&region, &format!(r#"{{"name":"{name}"}}"#)).await,
+            name.to_lowercase(),
+        ));
+    }
+    sessions.sort();
+    region.write_format(Format::SHARING);
+    for _ in 0..2 {
+        for prefix in [
+            "S",
+            "shop-",
+            "shop-1",
+            "shop-17",
+            "shop-177",
+            "hop",
+            "\u{fc}",
+            &long,
+            &format!("{long}2"),
+        ] {
+            let wanted = sessions
+                .iter()
+                .filter(|(_, name)| name.starts_with(&prefix.to_lowercase()));
+            let wanted: Vec<_> = wanted.map(|(session, _)| *session).collect();
+            assert_eq!(
+                search(&region, Some(prefix), None).await.0,
+                wanted,
+                "{prefix}"
+            );
+        }
+        run_indexer(&region).await;
+    }
+}
+
+#[tokio::test]
+async fn a_search_does_not_read_the_logins_that_it_does_not_seek() {
+    let region = FakeRegion::new(
+        2,
+        1,
+        1,
+        &ServiceConfig {
+            max_list_records: 8,
+            ..config()
+        },
+    );
+    for _ in 0..40 {
+        log_in(&region, &[("a.example", 100)]).await;
+    }
+    let named = create_session(&region, r#"{"name":"shop"}"#).await;
+    let ending = log_in(
+        &region,
+        &[("a.example", 2), ("b.example", 5), ("c.example", 9)],
+    )
+    .await;
+    let (soon, ended) = (Some(Health::EndsSoon), Some(Health::NeedsLogin));
+    assert_eq!(search(&region, Some("s"), None).await, (vec![named], 1));
+    assert_eq!(search(&region, None, soon).await, (vec![ending], 1));
+    assert_eq!(search(&region, None, ended).await, (vec![], 1));
+    region.clock.advance(Duration::from_hours(6));
+    for health in [soon, ended] {
+        assert_eq!(search(&region, None, health).await, (vec![ending], 1));
+    }
+    put(
+        &region,
+        ending,
+        &logins(
+            &region,
+            &[("a.example", 50), ("b.example", 50), ("c.example", 50)],
+        ),
+    )
+    .await
+    .unwrap();
+    assert_eq!(search(&region, None, ended).await, (vec![], 1));
+    region.clock.advance(Duration::from_hours(30));
+    assert_eq!(search(&region, None, soon).await, (vec![ending], 1));
+}
+
+#[tokio::test]
+async fn the_journal_has_each_changed_session_once_or_says_that_it_has_a_gap() {
+    let region = region(2, 1);
+    let mut positions = JournalPositions::new();
+    let mut changed = async || {
+        let changed = region
+            .service(2)
+            .changed(&page(100), &mut positions)
+            .await
+            .unwrap();
+        (
+            changed
+                .sessions
+                .iter()
+                .map(|listed| listed.version)
+                .collect::<Vec<_>>(),
+            changed.resync,
+        )
+    };
+    assert_eq!(changed().await, (vec![], true));
+    let session = create_session(&region, "{}").await;
+    put(&region, session, r#"{"name":"a"}"#).await.unwrap();
+    assert_eq!(changed().await, (vec![version(2)], false));
+    assert_eq!(changed().await, (vec![], false));
+    for number in 0..257 {
+        put(&region, session, &format!(r#"{{"name":"{number}"}}"#))
+            .await
+            .unwrap();
+    }
+    assert_eq!(changed().await, (vec![], true));
+}
