@@ -8,7 +8,7 @@
 //! - Requests about tenants and backups need the operator's key, which is checked before the body is read. All other
 //!   requests need no key.
 //! - No secret is shown, except a new API key to its creator.
-//! - Web pages cannot change anything through this listener: it refuses changes that have an `Origin` header.
+//! - No web page but the signed-in console can change anything: other changes with an `Origin` header are refused.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -23,6 +23,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures::Stream;
 use http::header::{self, HeaderValue};
+use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
@@ -31,6 +32,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use interface::{Failure, Refused};
 use model::backup::{ExportRequest, Unopened};
+use secrecy::ExposeSecret as _;
 use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -40,6 +42,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::app::App;
 use crate::auth::unauthorized;
+use crate::console::{self, Audience, PublicCall, cookie};
 use crate::error::{ApiError, Code};
 use crate::operator::{self, OperatorRequest};
 use crate::respond::append_warning;
@@ -213,23 +216,57 @@ impl Admin {
         Ok(answered.unwrap_or_else(|error| error.render(&hex::encode(rand::random::<[u8; 16]>()))))
     }
 
-    /// Checks what the request's row needs, reads the body, and calls the handler.
-    async fn answer(self, request: Request<Incoming>) -> Answered {
-        let (parts, body) = request.into_parts();
-        let (method, path) = (&parts.method, parts.uri.path());
-        if !is_read(method)
-            && path.starts_with(PREFIX)
-            && parts.headers.contains_key(header::ORIGIN)
-        {
+    /// Checks a request's key or cookie, and its origin.
+    fn authorize(&self, parts: &Parts, is_protected: bool) -> Result<(), ApiError> {
+        let (path, headers, auth) = (parts.uri.path(), &parts.headers, &self.app.auth);
+        let is_change = !is_read(&parts.method) && path.starts_with(PREFIX);
+        if cookie::is_from_console(headers) {
+            let key = cookie::key(&self.app, Audience::Operator, headers)?;
+            if !auth.is_operator_key(key.expose_secret().as_bytes()) {
+                return Err(unauthorized());
+            }
+            if is_change || is_protected {
+                AdminRoute::find(&parts.method, path)?
+                    .operation
+                    .check_console()?;
+            }
+        } else if is_change && headers.contains_key(header::ORIGIN) {
             let why = "The admin listener takes no changes from web pages: send no Origin header";
             return Err(ApiError::new(Code::Forbidden, why));
-        }
-        let is_protected = AdminRoute::is_protected(path);
-        if is_protected && !self.app.auth.is_operator(&parts.headers) {
+        } else if is_protected && !auth.is_operator(headers) {
             return Err(unauthorized());
         }
+        Ok(())
+    }
+
+    /// Checks what the request's row needs, reads the body, and calls the handler.
+    async fn answer(self, request: Request<Incoming>) -> Answered {
+        let (method, path) = (request.method(), request.uri().path());
+        if let Some(file) =
+            console::files::answer(Audience::Operator, method, path, request.headers())
+        {
+            return Ok(file);
+        }
+        let route = AdminRoute::find(method, path);
+        if let Some(handler) = route
+            .as_ref()
+            .ok()
+            .and_then(|route| route.handler.signs_in())
+        {
+            return PublicCall::answer(
+                &self.app,
+                Audience::Operator,
+                request.map(Body::new),
+                handler,
+            )
+            .await;
+        }
+        let (parts, body) = request.into_parts();
+        let (method, path) = (&parts.method, parts.uri.path());
+        let is_protected = AdminRoute::is_protected(path);
+        self.authorize(&parts, is_protected)?;
         let body = receive(body, if is_protected { MAX_RESTORE } else { MAX_BODY });
-        let route = AdminRoute::find(method, path)?;
+        let route = route?;
         let body = if route.handler.is_probe() {
             Bytes::new()
         } else {
@@ -251,6 +288,11 @@ impl Admin {
             AdminHandler::Export => self.export(&request).await,
             AdminHandler::Prove => self.prove(&body),
             AdminHandler::Check => self.check_backup(body).await,
+            // They were answered above.
+            AdminHandler::ShowSignIn
+            | AdminHandler::SignIn
+            | AdminHandler::SignOut
+            | AdminHandler::MakeLink => Err(Code::Internal.into()),
             AdminHandler::Restore => {
                 let restored = self.hooks.restore(body).await?;
                 Ok(answer(200, &Restored { restored }))

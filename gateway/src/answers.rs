@@ -2,10 +2,10 @@
 //!
 //! Documents are inserted as the model serialized them, without parsing or copying them.
 
-use api::sessions::{List, Outcome, Status, Written};
+use api::sessions::{List, Outcome, Status, TenantChanges, Written};
 use bytes::Bytes;
 use document::{ListEntry, Served, forms};
-use interface::{ListReply, ListedSession, StoredSession};
+use interface::{ChangedSessions, ListReply, ListedSession, StoredSession};
 use model::id::SessionId;
 
 use crate::error::ApiError;
@@ -82,11 +82,30 @@ pub(crate) fn list_reply(reply: &ListReply, page: Page, next_cursor: Option<Stri
         total: reply.total,
         sessions: Vec::new(),
     };
-    let head = serde_json::to_string(&head).expect("it has only strings and numbers");
+    with_sessions(&head, &reply.sessions)
+}
+
+/// The JSON of a [`TenantChanges`].
+pub(crate) fn tenant_changes(changed: &ChangedSessions) -> Bytes {
+    let head = TenantChanges {
+        resync: changed.resync,
+        removed: changed.removed.iter().map(ToString::to_string).collect(),
+        sessions: Vec::new(),
+    };
+    // A session's `source` is the client's JSON. A line end between its members would end the event.
+    with_sessions(&head, &changed.sessions)
+        .into_iter()
+        .filter(|byte| !b"\r\n".contains(byte))
+        .collect()
+}
+
+/// Fills the empty list that is the last member of `head`.
+fn with_sessions(head: &impl serde::Serialize, sessions: &[ListedSession]) -> Bytes {
+    let head = serde_json::to_string(head).expect("it has only strings and numbers");
     let head = head.strip_suffix("]}").expect("`sessions` is last");
-    let mut out = Vec::with_capacity(512_usize.saturating_mul(reply.sessions.len().max(1)));
+    let mut out = Vec::with_capacity(512_usize.saturating_mul(sessions.len().max(1)));
     out.extend_from_slice(head.as_bytes());
-    for (place, listed) in reply.sessions.iter().enumerate() {
+    for (place, listed) in sessions.iter().enumerate() {
         if place > 0 {
             out.push(b',');
         }

@@ -7,11 +7,13 @@ use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
-use http::HeaderValue;
-use interface::{Sessions, UseKind};
+use http::{HeaderMap, HeaderValue};
+use interface::{RegionOutages, Sessions, UseKind};
 use model::id::{SessionId, SessionKey};
 use model::tenant::service::Tenancy;
 use model::time::{Clock, UnixMillis};
+use secrecy::SecretString;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -22,13 +24,16 @@ use crate::admit::call_counts::UnreportedCalls;
 use crate::admit::daily_limit::LedgerClient;
 use crate::admit::rate_limit::RateLimiter;
 use crate::admit::spending_cap::SpendingCaps;
-use crate::auth::{Authenticator, Identity};
+use crate::auth::{Authenticator, Identity, explain_ended_key};
 use crate::config::{LimitsConfig, Secrets};
+use crate::console::PublicCall;
+use crate::console::sso::IdentityProvider;
 use crate::error::{ApiError, Code};
 use crate::export::Signer;
 use crate::limits::{Admission, ConnectionLimit};
 use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
+use crate::sealed::Sealer;
 use crate::streams::Streams;
 use crate::tenancy::{AuditedAdmin, Denials};
 use crate::token::Tokens;
@@ -42,6 +47,7 @@ pub(crate) struct App {
     pub(crate) limits: LimitsConfig,
     pub(crate) auth: Authenticator,
     pub(crate) tokens: Tokens,
+    pub(crate) sealer: Sealer,
     pub(crate) signer: Arc<Signer>,
     pub(crate) admission: Admission,
     pub(crate) metrics: Metrics,
@@ -70,6 +76,9 @@ pub(crate) struct App {
     /// The value of `Alt-Svc` (RFC 7838), which tells clients on TCP that HTTP/3 is available.
     pub(crate) alt_svc: OnceLock<HeaderValue>,
     pub(crate) address_check: OnceLock<Arc<dyn AddressCheck>>,
+    pub(crate) identity_provider: OnceLock<Arc<dyn IdentityProvider>>,
+    /// The places of requests that sign in.
+    pub(crate) public_places: Arc<Semaphore>,
 }
 
 impl App {
@@ -98,6 +107,7 @@ impl App {
             refusals: LogLimit::default(),
             tenancy,
             tokens: Tokens::new(&secrets.cluster),
+            sealer: Sealer::new(&secrets.cluster),
             signer: Arc::new(Signer::new(&secrets.cluster)),
             admission: Admission::new(&limits),
             metrics,
@@ -110,6 +120,8 @@ impl App {
             connections: ConnectionLimit::new(&limits),
             alt_svc: OnceLock::new(),
             address_check: OnceLock::new(),
+            identity_provider: OnceLock::new(),
+            public_places: Arc::new(Semaphore::new(PublicCall::PLACES)),
             sessions,
             clock,
             limits,
@@ -127,13 +139,35 @@ impl App {
             }
             (Code::SpendingCap, _) => error.until_end_of_month(self.clock.now()),
             (Code::OutOfScope, Some(scope)) => error.with_key_scope(scope),
-            (Code::Unavailable | Code::RegionLease, _) => {
-                let residency = access.residency.as_ref();
-                let has_data = |region| residency.is_none_or(|it| it.may_have_data(region));
-                error.with_outages(self.sessions.outages(&has_data))
-            }
+            (Code::Unavailable | Code::RegionLease, _) => error.with_outages(self.outages(caller)),
             _ => error,
         }
+    }
+
+    /// Those regions of the caller's tenant that are away.
+    pub(crate) fn outages(&self, caller: &Identity) -> RegionOutages {
+        let residency = caller.access.residency.as_ref();
+        let has_data = |region| residency.is_none_or(|it| it.may_have_data(region));
+        self.sessions.outages(&has_data)
+    }
+
+    /// The caller that has `key`, or one of the keys in `headers`.
+    pub(crate) async fn identify(
+        &self,
+        key: Option<&SecretString>,
+        headers: &HeaderMap,
+    ) -> Result<Identity, ApiError> {
+        let tenancy = &*self.tenancy;
+        let caller = match self.auth.authenticate(tenancy, key, headers) {
+            Err(error) if error.code() == Code::Unauthorized => {
+                let remote = self.auth.authenticate_remote(tenancy, key, headers);
+                let explain = |error| explain_ended_key(tenancy, key, headers, error);
+                remote.await.map_err(explain)?
+            }
+            known => known?,
+        };
+        caller.check_creator(tenancy).await?;
+        Ok(caller)
     }
 
     /// The id of the session at an address. See [`Address::resolve`].

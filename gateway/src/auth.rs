@@ -234,9 +234,12 @@ impl Authenticator {
         let values = headers.get_all(header::AUTHORIZATION).iter();
         let mut keys = values.filter_map(scheme_and_credential);
         keys.any(|(scheme, key)| {
-            scheme.eq_ignore_ascii_case(b"bearer")
-                && Some(blake3::keyed_hash(&self.hash_key, key)) == self.operator
+            scheme.eq_ignore_ascii_case(b"bearer") && self.is_operator_key(key)
         })
+    }
+
+    pub(crate) fn is_operator_key(&self, key: &[u8]) -> bool {
+        Some(blake3::keyed_hash(&self.hash_key, key)) == self.operator
     }
 
     /// Authenticates a request with the keys that this node has.
@@ -362,6 +365,11 @@ fn stale() -> ApiError {
 /// The error for a request without a valid key.
 pub(crate) fn unauthorized() -> ApiError {
     with_challenge(Code::Unauthorized.into())
+}
+
+/// The same with a text of its own.
+pub(crate) fn unauthorized_because(text: impl Into<String>) -> ApiError {
+    with_challenge(ApiError::new(Code::Unauthorized, text.into()))
 }
 
 /// Replaces a general 401 by the reason why one of the request's keys has ended, if this node knows one.

@@ -10,12 +10,14 @@ use std::time::Duration;
 use axum::body::Body;
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
-use interface::{Consistency, LOCAL_WORK_TIME, RunPermit, UseKind, release_after};
+use interface::{Consistency, LOCAL_WORK_TIME, ReadRequest, RunPermit, UseKind, release_after};
+use model::format::Format;
 use model::id::{RequestId, SessionId, Version};
 use model::limits::MAX_DOCUMENT_BYTES;
 use model::name::SessionName;
 use model::scope::KeyScope;
 use model::shard::IdempotencyTag;
+use model::tagged::Added;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -24,6 +26,7 @@ use crate::admit::fair_queue::TenantPermit;
 use crate::app::App;
 use crate::auth::Identity;
 use crate::body::{self, ReceivedBody};
+use crate::console::cookie::is_from_console;
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Tag};
 use crate::media::{self, Accepts};
@@ -144,6 +147,17 @@ impl Call {
         }
     }
 
+    /// A read of the session in the path. It is not billed to the console, whose routes return no document.
+    pub(crate) fn read_request(&self) -> Result<ReadRequest, ApiError> {
+        let unbilled =
+            is_from_console(&self.parts.headers) && self.app.tenancy.format() >= Format::SHARING;
+        Ok(ReadRequest {
+            scope: self.caller.access.scope.clone(),
+            unbilled: Added(unbilled),
+            ..ReadRequest::new(self.caller.tenant, self.session()?, self.deadline(0).time)
+        })
+    }
+
     /// The name in the path, if there is one.
     pub(crate) const fn name(&self) -> Option<&SessionName> {
         match &self.address {
@@ -225,7 +239,7 @@ impl Call {
         self.condition(&header::IF_NONE_MATCH)
     }
 
-    /// Whether the client wants no document back (RFC 7240).
+    /// Whether the client wants no document back (RFC 7240). The console never gets one.
     pub(crate) fn prefers_minimal(&self) -> Result<bool, ApiError> {
         let value = self.header(&PREFER)?.unwrap_or_default();
         let first = value.split([',', ';']).find_map(|part| {
@@ -235,7 +249,7 @@ impl Call {
                 .eq_ignore_ascii_case("return")
                 .then(|| value.eq_ignore_ascii_case("minimal"))
         });
-        Ok(first.unwrap_or(false))
+        Ok(first.unwrap_or(false) || is_from_console(&self.parts.headers))
     }
 
     /// The versions that the client has seen, from its consistency token.

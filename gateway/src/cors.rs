@@ -1,5 +1,5 @@
-//! Cross-origin requests (CORS). Any origin is allowed, because requests are authenticated by an API key and never by
-//! cookies.
+//! Cross-origin requests (CORS). Any origin is allowed, because its requests need an API key. Credentials are not
+//! allowed, and the console's cookie counts only for our own origin.
 
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request};

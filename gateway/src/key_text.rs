@@ -10,7 +10,15 @@ use secrecy::SecretString;
 /// the number of a region that has the key, where gateways of other regions look it up. The text of a key for a single
 /// session names the key that created it.
 pub(crate) fn new_text(residency: Option<&Residency>, maker: Option<KeyId>) -> SecretString {
-    let random: [u8; 20] = rand::random();
+    text_of(rand::random(), residency, maker)
+}
+
+/// The text of a key with these random bytes.
+pub(crate) fn text_of(
+    random: [u8; 20],
+    residency: Option<&Residency>,
+    maker: Option<KeyId>,
+) -> SecretString {
     let mut text = format!("psp_{}", hex::encode(random));
     if let Some(maker) = maker {
         text.push_str(&format!("_k{maker}"));

@@ -29,6 +29,7 @@ pub mod auth;
 pub mod body;
 mod call;
 pub mod config;
+mod console;
 mod cors;
 mod discard;
 pub mod error;
@@ -51,6 +52,7 @@ pub mod query;
 mod refused_events;
 mod respond;
 pub mod routes;
+mod sealed;
 mod server;
 mod streams;
 mod tenancy;
@@ -77,6 +79,7 @@ use tokio_util::task::TaskTracker;
 
 pub use crate::admin::{AdminHooks, AdminReply, AdminRequest, ByteStream};
 pub use crate::config::{GatewayConfig, LimitsConfig, Secrets, TlsConfig};
+pub use crate::console::sso::{IdentityProvider, SsoAttempt, SsoError};
 pub use crate::export::{InvalidWebhookSecret, WebhookSigner, event_of};
 pub use crate::tls::TlsError;
 
@@ -218,6 +221,11 @@ impl Gateway {
     /// Sets the check of new webhook endpoints' addresses, once. Before, their registration answers 503.
     pub fn set_address_check(&self, check: Arc<dyn webhooks::AddressCheck>) {
         self.app.address_check.get_or_init(|| check);
+    }
+
+    /// Turns single sign-on on, once.
+    pub fn set_identity_provider(&self, provider: Arc<dyn IdentityProvider>) {
+        self.app.identity_provider.get_or_init(|| provider);
     }
 
     /// The calls that this gateway may still serve for tenants with a daily limit. Other nodes can take them over.

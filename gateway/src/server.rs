@@ -26,15 +26,17 @@ use secrecy::SecretString;
 use tokio::time::Instant;
 
 use crate::address::check_name;
+use crate::admit::daily_limit::DailyCall;
 use crate::admit::{Admitted, RateLimitStatus};
 use crate::app::App;
-use crate::auth::{Identity, explain_ended_key};
+use crate::auth::Identity;
 use crate::call::{Call, wait_for_regions};
 use crate::config::LimitsConfig;
+use crate::console::{self, Audience, PublicCall, cookie};
 use crate::error::{ApiError, Code};
 use crate::limits::ConnectionPermit;
 use crate::respond::{append_warning, empty};
-use crate::routes::{self, Action, Matched, Route};
+use crate::routes::{self, Action, ConsoleUse, Matched, Route};
 use crate::{cors, path};
 
 /// `X-Request-Id`.
@@ -137,13 +139,30 @@ impl Server {
         if request.method() == Method::OPTIONS {
             return Ok(empty(StatusCode::NO_CONTENT));
         }
-        let _place = self.app.admission.acquire_request()?;
+        if let Some(file) =
+            console::files::answer(Audience::Tenant, request.method(), path, request.headers())
+        {
+            return Ok(file);
+        }
+        let takes_place = !matches!(matched.action, Action::Public(_));
+        let _place = takes_place
+            .then(|| self.app.admission.acquire_request())
+            .transpose()?;
         if request.uri().path() != path {
             *request.uri_mut() = target(path, request.uri().query())?;
         }
         let (route, handler) = match matched.action {
             Action::Refuse(reason) => return Err(reason.into()),
             Action::Answer(handler) => return Ok(handler(&self.app)),
+            Action::Public(handler) => {
+                return Box::pin(PublicCall::answer(
+                    &self.app,
+                    Audience::Tenant,
+                    request,
+                    handler,
+                ))
+                .await;
+            }
             Action::Admit { route, handler } => (route, handler),
         };
         let (parts, body) = request.into_parts();
@@ -184,21 +203,38 @@ impl Server {
                 append_warning(response.headers_mut(), warning);
             }
         }
+        self.account(
+            &identity,
+            &method,
+            admitted.is_counted,
+            admitted.daily_call.as_mut(),
+            outcome,
+        )
+    }
+
+    /// Counts an admitted call, and completes its answer.
+    fn account(
+        &self,
+        identity: &Identity,
+        method: &Method,
+        is_counted: bool,
+        taken: Option<&mut DailyCall>,
+        outcome: Result<Response, ApiError>,
+    ) -> Result<Response, ApiError> {
         let failed = is_our_fault(&outcome);
         let now = self.app.clock.now();
-        self.app
-            .call_counts
-            .record(&identity, &method, !failed, now);
-        match &outcome {
-            Ok(_) => self.app.note_key_use(&identity, now),
-            Err(error) => self.app.denials.note(&identity, error.code()),
+        if is_counted {
+            self.app.call_counts.record(identity, method, !failed, now);
         }
-        let taken = admitted.daily_call.as_mut();
+        match &outcome {
+            Ok(_) => self.app.note_key_use(identity, now),
+            Err(error) => self.app.denials.note(identity, error.code()),
+        }
         let rate = taken.map(|taken| {
             taken.refund_on_drop = failed;
             taken.rate
         });
-        let outcome = outcome.map_err(|error| self.app.explain(&identity, error));
+        let outcome = outcome.map_err(|error| self.app.explain(identity, error));
         with_rate_headers(outcome, rate)
     }
 }
@@ -210,17 +246,20 @@ async fn admit(
     parts: &Parts,
     route: &Route,
 ) -> Result<(Identity, Admitted), ApiError> {
-    let (tenancy, headers) = (&*app.tenancy, &parts.headers);
-    let caller = match app.auth.authenticate(tenancy, key, headers) {
-        Err(error) if error.code() == Code::Unauthorized => {
-            let remote = app.auth.authenticate_remote(tenancy, key, headers);
-            let explain = |error| explain_ended_key(tenancy, key, headers, error);
-            remote.await.map_err(explain)?
-        }
-        known => known?,
+    let is_console = cookie::is_from_console(&parts.headers);
+    let caller = if is_console {
+        let key = cookie::key(app, Audience::Tenant, &parts.headers)?;
+        route.operation.check_console()?;
+        Box::pin(app.identify(Some(&key), &HeaderMap::new())).await?
+    } else {
+        app.identify(key, &parts.headers).await?
     };
-    caller.check_creator(tenancy).await?;
-    let taken = if route.control && route.needs.check(&caller).is_ok() {
+    let is_control = route.control && route.needs.check(&caller).is_ok();
+    if is_console && route.operation.console == ConsoleUse::Free {
+        let admitted = Box::pin(app.call_limits.take_console(&caller, is_control)).await?;
+        return Ok((caller, admitted));
+    }
+    let taken = if is_control {
         app.call_limits.take_control(&caller).await
     } else {
         app.call_limits.take(&caller).await

@@ -25,6 +25,7 @@ pub(crate) fn check(config: &Config) -> Result<(), Problem> {
         let keys = read_master_keys(&secrets.master_key);
         keys.or_problem(Exit::Config, || "cannot read the master key")?;
     }
+    drop(crate::sso::OidcProvider::from_config(config)?);
     drop(usage_sink::Credentials::read(config)?);
     if let Some((certificate, key)) = secrets.tls_certificate.clone().zip(secrets.tls_key.clone()) {
         let checked = gateway::check_certificate(TlsConfig {

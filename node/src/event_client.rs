@@ -1,5 +1,5 @@
-//! The HTTP client that posts events, to the operator's usage sink and to the webhooks of tenants. Each request has a
-//! time limit, and no redirect is followed.
+//! The HTTP client for the operator's usage sink and identity provider, and for the webhooks of tenants. Each request
+//! has a time limit, and no redirect is followed.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | commands | `start`, `recover`, `check`, `serve` |
-//! | parts of a node | `host_admin`, `admin`, `scale`, `usage_sink`, `webhooks`, `event_client`, `certificates`, `tasks`, `metrics`, `telemetry` |
+//! | parts of a node | `host_admin`, `admin`, `scale`, `usage_sink`, `webhooks`, `sso`, `event_client`, `certificates`, `tasks`, `metrics`, `telemetry` |
 //! | a node's identity and folder | `rebuild`, `retained`, `join`, `cluster_id`, `lease_clock` |
 
 use std::process::ExitCode;
@@ -29,6 +29,7 @@ mod recover;
 mod retained;
 mod scale;
 mod serve;
+mod sso;
 mod start;
 mod tasks;
 mod telemetry;

@@ -87,6 +87,8 @@ codes! {
     ConflictNotFound 404 "conflict_not_found" "The session has no such conflict"
     /// This version is not kept. List the revisions.
     RevisionNotFound 404 "revision_not_found" "This version of the session is not kept"
+    /// The session has no cookie or storage key with this kind, location and name. A save may have removed it.
+    EntryNotFound 404 "entry_not_found" "The session has no such entry"
     /// No stored version was reported as `ok`. Go back to a version or a time, or log in again.
     NoGoodVersion 404 "no_good_version" "No stored version of the session was reported as ok"
     /// The tenant does not exist, or was erased.

@@ -6,6 +6,7 @@
 pub mod activity;
 pub mod admin;
 pub mod document;
+pub mod entries;
 pub mod error;
 pub mod export;
 pub mod history;
@@ -19,6 +20,7 @@ pub mod scale;
 pub mod server;
 pub mod sessions;
 pub mod sharing;
+pub mod sign_in;
 pub mod tenants;
 pub mod usage;
 pub mod watch;

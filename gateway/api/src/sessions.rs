@@ -329,3 +329,14 @@ pub enum Keep {
     /// The session becomes what it was in the lost region.
     Conflict,
 }
+
+/// The event `changes`: the sessions that were saved, reported, locked or deleted since the event before.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct TenantChanges {
+    /// Whether others may have changed, too, so that the client should list them again. It is true in the first event.
+    pub resync: bool,
+    /// The ids of deleted and erased sessions. A key for a tag or a prefix gets none.
+    pub removed: Vec<String>,
+    /// The sessions as they are now, at most 100.
+    pub sessions: Vec<Summary>,
+}

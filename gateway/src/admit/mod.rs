@@ -5,6 +5,7 @@
 //! | `rate_limit.rs` | calls per second and in a burst, of an address, a key and a tenant, on this node |
 //! | `daily_limit.rs` | calls of a tenant in a day, over all nodes |
 //! | `fair_queue.rs` | fair scheduling when several tenants use this node |
+//! | `console.rs` | the console's allowance, which replaces the limits of calls |
 //! | `call_counts.rs` | counts of answered calls |
 //! | `spending_cap.rs` | the spending cap before format 13, checked when a session is created |
 //!
@@ -16,6 +17,7 @@
 //! own. Otherwise an owner could not revoke the key that used the limits up.
 
 pub(crate) mod call_counts;
+mod console;
 pub(crate) mod daily_limit;
 pub(crate) mod fair_queue;
 pub(crate) mod rate_limit;
@@ -89,6 +91,8 @@ const CHANGE_RATE: (u32, u32) = (10, 2000);
 pub(crate) struct Admitted {
     /// The call that was taken from the tenant's day, if the tenant has a daily limit.
     pub(crate) daily_call: Option<DailyCall>,
+    /// Whether the call counts in the tenant's usage and SLA.
+    pub(crate) is_counted: bool,
     /// The run permit. It is released while the request waits for another region.
     pub(crate) permit: Arc<TenantPermit>,
 }
@@ -111,6 +115,7 @@ pub(crate) struct CallLimits {
     control_rates: RateLimiter<(TenantId, KeyId)>,
     /// Rate limits of audited changes.
     change_rates: RateLimiter<TenantId>,
+    console: console::ConsoleRates,
     daily_limits: Arc<DailyLimits>,
     ledger: LedgerClient,
     fair_queue: FairQueue,
@@ -125,6 +130,7 @@ impl CallLimits {
             tenant_rates: RateLimiter::default(),
             control_rates: RateLimiter::default(),
             change_rates: RateLimiter::default(),
+            console: console::ConsoleRates::default(),
             daily_limits: Arc::default(),
             ledger,
             // One tenant may have half of the request places waiting. The rest is for others.
@@ -141,15 +147,21 @@ impl CallLimits {
     /// Applies the rate limits of the key and of its tenant to one call. The key's limit comes first, so that refused
     /// calls of one key use up nothing of its tenant's limit.
     pub(crate) fn check_rate(&self, caller: &Identity) -> Result<(), ApiError> {
-        if let Some(rate) = caller.access.calls_per_second {
-            let key = (caller.tenant, caller.access.key);
-            let taken = self.key_rates.take(key, rate, rate);
-            taken.map_err(|status| status.refuse(ApiError::key_limit(rate)))?;
-        }
+        self.check_key_rate(caller)?;
         let limits = caller.access.limits;
         self.tenant_rates
             .take(caller.tenant, limits.calls_per_second, limits.burst)
             .map_err(|status| status.refuse(ApiError::burst_limit(&limits)))
+    }
+
+    fn check_key_rate(&self, caller: &Identity) -> Result<(), ApiError> {
+        let Some(rate) = caller.access.calls_per_second else {
+            return Ok(());
+        };
+        let taken = self
+            .key_rates
+            .take((caller.tenant, caller.access.key), rate, rate);
+        taken.map_err(|status| status.refuse(ApiError::key_limit(rate)))
     }
 
     /// Applies the rate limit of a tenant's audited changes to one change.
@@ -183,6 +195,7 @@ impl CallLimits {
         }
         Ok(Admitted {
             daily_call,
+            is_counted: true,
             permit: Arc::new(permit),
         })
     }
@@ -203,6 +216,7 @@ impl CallLimits {
             own.map_err(|_used_up| refused)?;
             Ok(Admitted {
                 daily_call: None,
+                is_counted: true,
                 permit: Arc::new(self.fair_queue.acquire_now(caller.tenant)),
             })
         })

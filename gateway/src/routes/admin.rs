@@ -11,6 +11,7 @@ use api::invoices::{BookedCorrection, CorrectionInput, Invoice};
 use api::keys::{AddedKey, KeyInput, Keys, MadeKey, RevokedKey, RotateInput};
 use api::records::{AuditLog, ClearedEvents, RefusedEvents};
 use api::scale::ScaleStatus;
+use api::sign_in::{OperatorSignInStatus, SignInInput, SignInLink, SignInLinkInput};
 use api::tenants::{
     MemberInput, NewTenantInput, OperatorTenantInput, Plans, SealingKeyStatus, Tenant,
     TenantReceipt, Tenants,
@@ -21,12 +22,19 @@ use http::header::{self, HeaderValue};
 use model::status::{ClusterStatus, MasterKeyStatus, RegionRequest, RegionsReport, StateHashes};
 use model::tenant::Plan;
 
-use self::AdminHandler::{Check, Export, Live, Metrics, Node, Prove, Ready, Restore, Tenancy};
-use super::openapi::parts::{
-    AFTER_RECORD, AFTER_TENANT, CHANGED_SINCE, FIRST_DAY, FORCE, LAST_DAY, MEMBER, MOVED_SINCE,
+use self::AdminHandler::{
+    Check, Export, Live, MakeLink, Metrics, Node, Prove, Ready, Restore, ShowSignIn, SignIn,
+    SignOut, Tenancy,
 };
-use super::openapi::schemas::{frames, json, text};
+use super::PublicHandler;
+use super::openapi::parts::{
+    AFTER_RECORD, AFTER_TENANT, CHANGED_SINCE, FIRST_DAY, FORCE, IDEMPOTENCY, LAST_DAY, MEMBER,
+    MOVED_SINCE,
+};
+use super::openapi::schemas::{frames, json, nothing, text};
+use super::operation::ConsoleUse::Free;
 use super::operation::Operation;
+use crate::console::{links, sign_in};
 use crate::error::{ApiError, Code};
 
 /// What answers a route of the admin listener.
@@ -50,9 +58,28 @@ pub enum AdminHandler {
     Restore,
     /// The check that a backup's frames open.
     Check,
+    /// The state of the console's sign-in.
+    ShowSignIn,
+    /// The exchange of a key or a link for the console's cookie.
+    SignIn,
+    /// The removal of that cookie.
+    SignOut,
+    /// A new link that signs in.
+    MakeLink,
 }
 
 impl AdminHandler {
+    /// The console's handler, which finds the credential by itself.
+    pub(crate) fn signs_in(self) -> Option<PublicHandler> {
+        match self {
+            ShowSignIn => Some(|call| Box::pin(sign_in::show(call))),
+            SignIn => Some(|call| Box::pin(sign_in::sign_in(call))),
+            SignOut => Some(|call| Box::pin(sign_in::sign_out(call))),
+            MakeLink => Some(|call| Box::pin(links::make(call))),
+            _ => None,
+        }
+    }
+
     /// Whether it only reports on the process, and reads no body.
     pub(crate) const fn is_probe(self) -> bool {
         matches!(self, Live | Ready | Metrics)
@@ -78,7 +105,7 @@ impl AdminRoute {
     pub const fn needs_operator_key(&self) -> bool {
         match self.handler {
             Tenancy | Export | Prove | Restore | Check => true,
-            Live | Ready | Metrics | Node => false,
+            Live | Ready | Metrics | Node | ShowSignIn | SignIn | SignOut | MakeLink => false,
         }
     }
 
@@ -155,6 +182,15 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
         .ok(json::<Readiness>).answer(503, json::<Readiness>, &[]);
     GET "/metrics" Metrics metrics "Returns the metrics in Prometheus' text format.".ok(text);
 
+    GET "/admin/v1/sign-in" ShowSignIn showOperatorSignIn "Shows whether the console is signed in."
+        .ok(json::<OperatorSignInStatus>);
+    POST "/admin/v1/sign-in" SignIn signInOperator "Exchanges the operator's key, or a link, for the console's cookie."
+        .parameters(&[IDEMPOTENCY]).body(json::<SignInInput>).answer(204, nothing, &[]);
+    DELETE "/admin/v1/sign-in" SignOut signOutOperator "Removes the console's cookie.".answer(204, nothing, &[]);
+    POST "/admin/v1/sign-in/links" MakeLink makeOperatorSignInLink
+        "Makes a link that signs in once, with the operator's key in the body."
+        .body(json::<SignInLinkInput>).answer(201, json::<SignInLink>, &[]);
+
     GET "/admin/v1/cluster" Node showCluster "Returns this node's view of the cluster.".ok(json::<ClusterStatus>);
     GET "/admin/v1/scale" Node showScale "Returns the autoscaler's decision for this region.".ok(json::<ScaleStatus>);
     GET "/admin/v1/regions" Node showRegions "Reports on the regions. It reads the record of every session."
@@ -184,8 +220,8 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
         .parameters(&[FORCE]).ok(json::<NodeChanged>);
     POST "/admin/v1/nodes/{node}/keep" Node keepNode "Cancels the removal of a node.".ok(json::<NodeChanged>);
     POST "/admin/v1/nodes/{node}/drain" Node drainNode "Moves a node's leaderships and replicas to other nodes."
-        .ok(json::<NodeChanged>);
-    POST "/admin/v1/nodes/{node}/undrain" Node undrainNode "Makes a draining node active again."
+        .console(Free).ok(json::<NodeChanged>);
+    POST "/admin/v1/nodes/{node}/undrain" Node undrainNode "Makes a draining node active again.".console(Free)
         .ok(json::<NodeChanged>);
 
     POST "/admin/v1/backup" Restore restoreBackup "Restores a part of a backup, of at most 16 MiB."
@@ -199,34 +235,36 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
     POST "/admin/v1/backup/{group}" Export exportPartOfGroup "Exports some sessions of a group, or its ledgers."
         .body(json::<BackupInput>).ok(frames);
 
-    GET "/admin/v1/plans" Tenancy listPlans "Lists the plans.".ok(json::<Plans>);
-    PUT "/admin/v1/plans/{plan}" Tenancy putPlan "Creates a plan, or its next version."
+    GET "/admin/v1/plans" Tenancy listPlans "Lists the plans.".console(Free).ok(json::<Plans>);
+    PUT "/admin/v1/plans/{plan}" Tenancy putPlan "Creates a plan, or its next version.".console(Free)
         .body(json::<Plan>).ok(json::<Plans>);
     GET "/admin/v1/audit" Tenancy showOperatorAudit "Returns the audit log of changes that concern no single tenant."
-        .parameters(&[AFTER_RECORD]).ok(json::<AuditLog>);
-    GET "/admin/v1/tenants" Tenancy listTenants "Lists the tenants.".parameters(&[AFTER_TENANT]).ok(json::<Tenants>);
-    POST "/admin/v1/tenants" Tenancy makeTenant "Creates a tenant."
+        .console(Free).parameters(&[AFTER_RECORD]).ok(json::<AuditLog>);
+    GET "/admin/v1/tenants" Tenancy listTenants "Lists the tenants."
+        .console(Free).parameters(&[AFTER_TENANT]).ok(json::<Tenants>);
+    POST "/admin/v1/tenants" Tenancy makeTenant "Creates a tenant.".console(Free)
         .body(json::<NewTenantInput>).answer(201, json::<Tenant>, &[]);
-    GET "/admin/v1/tenants/{tenant}" Tenancy showAnyTenant "Returns a tenant.".ok(json::<Tenant>);
+    GET "/admin/v1/tenants/{tenant}" Tenancy showAnyTenant "Returns a tenant.".console(Free).ok(json::<Tenant>);
     PATCH "/admin/v1/tenants/{tenant}" Tenancy changeAnyTenant "Changes a tenant's plan, limits or other settings."
-        .body(json::<OperatorTenantInput>).ok(json::<Tenant>);
-    GET "/admin/v1/tenants/{tenant}/keys" Tenancy listTenantKeys "Lists a tenant's API keys.".ok(json::<Keys>);
+        .console(Free).body(json::<OperatorTenantInput>).ok(json::<Tenant>);
+    GET "/admin/v1/tenants/{tenant}/keys" Tenancy listTenantKeys "Lists a tenant's API keys."
+        .console(Free).ok(json::<Keys>);
     POST "/admin/v1/tenants/{tenant}/keys" Tenancy makeTenantKey "Creates an API key, or adds one by its hash."
-        .body(json::<KeyInput>).answer(201, json::<AddedKey>, &[]);
-    DELETE "/admin/v1/tenants/{tenant}/keys/{key}" Tenancy revokeTenantKey "Revokes an API key."
+        .console(Free).body(json::<KeyInput>).answer(201, json::<AddedKey>, &[]);
+    DELETE "/admin/v1/tenants/{tenant}/keys/{key}" Tenancy revokeTenantKey "Revokes an API key.".console(Free)
         .ok(json::<RevokedKey>);
     POST "/admin/v1/tenants/{tenant}/keys/{key}/rotate" Tenancy rotateTenantKey "Replaces an API key."
         .optional_body(json::<RotateInput>).answer(201, json::<MadeKey>, &[]);
     PUT "/admin/v1/tenants/{tenant}/members" Tenancy putTenantMember "Adds a member, or changes a member's role."
-        .body(json::<MemberInput>).ok(json::<Tenant>);
+        .console(Free).body(json::<MemberInput>).ok(json::<Tenant>);
     DELETE "/admin/v1/tenants/{tenant}/members" Tenancy removeTenantMember "Removes a member."
         .parameters(&[MEMBER]).ok(json::<Tenant>);
     GET "/admin/v1/tenants/{tenant}/usage" Tenancy showTenantUsage "Returns a tenant's usage by month and day."
-        .parameters(&[FIRST_DAY, LAST_DAY]).ok(json::<Usage>);
+        .console(Free).parameters(&[FIRST_DAY, LAST_DAY]).ok(json::<Usage>);
     GET "/admin/v1/tenants/{tenant}/invoices/{month}" Tenancy showTenantInvoice "Returns the invoice of a month."
-        .ok(json::<Invoice>);
+        .console(Free).ok(json::<Invoice>);
     GET "/admin/v1/tenants/{tenant}/audit" Tenancy showTenantAudit
-        "Returns a tenant's audit log. That of `default` includes the operator's."
+        "Returns a tenant's audit log. That of `default` includes the operator's.".console(Free)
         .parameters(&[AFTER_RECORD]).ok(json::<AuditLog>);
     POST "/admin/v1/tenants/{tenant}/corrections" Tenancy bookCorrection "Books a correction in a tenant's ledger."
         .body(json::<CorrectionInput>).answer(201, json::<BookedCorrection>, &[]).errors(&[409]);

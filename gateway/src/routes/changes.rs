@@ -108,19 +108,22 @@ fn by_site(entries: Vec<EntryChange>) -> BTreeMap<String, SiteChanges> {
             Difference::Changed => &mut site.changed,
             Difference::Removed => &mut site.removed,
         };
-        let kind = match entry.kind {
-            EntryKind::Cookie => "cookie",
-            EntryKind::LocalStorage => "localStorage",
-            EntryKind::SessionStorage => "sessionStorage",
-            EntryKind::Database => "indexedDB",
-            EntryKind::File => "file",
-            EntryKind::Passkey => "passkey",
-        };
         list.push(ChangedEntry {
-            kind: kind.into(),
+            kind: kind_name(entry.kind).into(),
             location: entry.location,
             name: entry.name,
         });
     }
     sites
+}
+
+pub(super) const fn kind_name(kind: EntryKind) -> &'static str {
+    match kind {
+        EntryKind::Cookie => "cookie",
+        EntryKind::LocalStorage => "localStorage",
+        EntryKind::SessionStorage => "sessionStorage",
+        EntryKind::Database => "indexedDB",
+        EntryKind::File => "file",
+        EntryKind::Passkey => "passkey",
+    }
 }

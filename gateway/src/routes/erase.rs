@@ -11,7 +11,7 @@ use model::name::SessionName;
 use model::shard::IdempotencyTag;
 
 use super::named_writes::{STRICT, prefers};
-use super::{check_exists, sessions, sharing};
+use super::{sessions, sharing};
 use crate::address::{by_name, visible};
 use crate::answers::outcome;
 use crate::auth::Permission;
@@ -122,7 +122,7 @@ async fn answer(call: &Call, receipt: &Receipt) -> Result<Response, ApiError> {
 /// A key with a scope may only erase sessions that it sees, so no deleted ones.
 async fn check_visible(call: &Call) -> Result<(), ApiError> {
     match call.caller.access.scope {
-        Some(_) => check_exists(&call.app, &call.caller, call.session()?).await,
+        Some(_) => super::check_visible(call).await,
         None => Ok(()),
     }
 }

@@ -12,10 +12,13 @@ use http::header::{self, HeaderValue};
 use super::{reads, sessions, watch};
 use crate::app::App;
 use crate::call::Call;
-use crate::error::ApiError;
+use crate::console::PublicCall;
+use crate::error::{ApiError, Code};
 
 /// Answers a request without a key.
 pub(crate) type OpenHandler = fn(&App) -> Response;
+/// Answers a request whose credential is in its body or its cookie.
+pub(crate) type PublicHandler = fn(PublicCall) -> BoxFuture<'static, Result<Response, ApiError>>;
 type BoxedHandler = fn(Call) -> BoxFuture<'static, Result<Response, ApiError>>;
 
 /// The handler of a route.
@@ -23,6 +26,8 @@ type BoxedHandler = fn(Call) -> BoxFuture<'static, Result<Response, ApiError>>;
 pub(crate) enum Handler {
     /// Needs no key.
     Open(OpenHandler),
+    /// Finds the credential by itself.
+    Public(PublicHandler),
     /// Creates a session.
     Create,
     /// Reads a session.
@@ -64,6 +69,8 @@ impl Handler {
             Self::Patch => sessions::patch(call).await,
             Self::Delete => sessions::delete(call).await,
             Self::Open(handler) => Ok(handler(&call.app)),
+            // Its requests are not admitted.
+            Self::Public(_) => Err(Code::Internal.into()),
             Self::WebSocket => watch::socket(call).await,
             Self::Plain(handler) => handler(call).await.map(with_length),
             Self::ById(handler) => {

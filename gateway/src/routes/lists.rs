@@ -1,10 +1,11 @@
-//! Lists a tenant's sessions, a page at a time.
+//! Lists and searches a tenant's sessions, a page at a time.
 
 use axum::response::Response;
 use document::sharing::Health;
 use document::site::site_of;
 use http::StatusCode;
-use interface::ListRequest;
+use interface::{ListReply, ListRequest, SearchRequest};
+use model::codec;
 use model::limits::MAX_LIST;
 use model::scope::KeyScope;
 use tokio::time::timeout_at;
@@ -13,65 +14,20 @@ use super::reads::timeout_error;
 use crate::answers::{self, Page};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
+use crate::query::Query;
 use crate::respond::{Answer, append_warning};
+
+/// Most sessions in a page of a search. Each shard may read as many.
+const MAX_FOUND: usize = 200;
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let query = call.query()?;
-    let number = |name: &str, default: usize| match query.get(name) {
-        None | Some("") => Ok(default),
-        Some(text) if text.bytes().all(|byte| byte.is_ascii_digit()) => {
-            // A number that is too large counts as the largest possible one.
-            Ok(text.parse().unwrap_or(usize::MAX))
-        }
-        Some(_) => Err(ApiError::new(
-            Code::InvalidQuery,
-            format!("{name} must be a whole number"),
-        )),
-    };
-    let limit = number("limit", MAX_LIST)?.min(MAX_LIST);
-    let offset = number("offset", 0)?;
-    if limit == 0 {
-        return Err(ApiError::new(
-            Code::InvalidQuery,
-            "limit must be at least 1",
-        ));
-    }
-    let after = match query.get("cursor").filter(|cursor| !cursor.is_empty()) {
-        None => None,
-        Some(cursor) => {
-            let after = call.app.tokens.open_cursor(call.caller.tenant, cursor);
-            Some(after.map_err(|_bad| ApiError::from(Code::InvalidCursor))?)
-        }
-    };
-    let text = |name: &str| {
-        query
-            .get(name)
-            .filter(|text| !text.is_empty())
-            .map(str::to_owned)
-    };
-    let deadline = call.deadline(0);
     let request = ListRequest {
-        tenant: call.caller.tenant,
-        after,
-        offset,
-        limit,
-        tag: text("tag"),
-        name: text("name"),
-        site: text("site").as_deref().map(parse_site).transpose()?,
-        health: text("health").as_deref().map(parse_health).transpose()?,
-        timeout: deadline.time,
-        scope: call.caller.access.scope.clone(),
+        offset: number(&query, "offset", 0)?,
+        name: text(&query, "name"),
+        ..filter(&call, &query, MAX_LIST)?
     };
-    let reply = timeout_at(deadline.at, call.app.sessions.list(request, call.permit())).await;
-    let reply = reply.map_err(|_late| timeout_error())??;
-    let (tokens, tenant) = (&call.app.tokens, call.caller.tenant);
-    let next = reply.next.map(|after| match call.caller.access.scope {
-        // Prefixes have no index, so a page can end at any session of the tenant.
-        Some(KeyScope::Prefix(_)) => tokens.seal_hidden_cursor(tenant, after),
-        Some(KeyScope::Tag(_)) | None => tokens.seal_cursor(tenant, after),
-    });
-    let body = answers::list_reply(&reply, Page { limit, offset }, next);
-    let mut answer = Answer::json(StatusCode::OK, vec![body]);
+    let mut answer = page(&call, request, text(&query, "cursor")).await?;
     for filter in ["tag", "name", "site", "health"] {
         if query.get(filter) == Some("") {
             let text = format!("the filter `{filter}` is ignored, because it is empty");
@@ -79,6 +35,131 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
         }
     }
     answer.send(&call).await
+}
+
+async fn page(
+    call: &Call,
+    mut request: ListRequest,
+    cursor: Option<String>,
+) -> Result<Answer, ApiError> {
+    let (tokens, tenant) = (&call.app.tokens, call.caller.tenant);
+    let after = cursor.map(|cursor| tokens.open_cursor(tenant, &cursor));
+    request.after = after.transpose().map_err(|_bad| Code::InvalidCursor)?;
+    let page = Page {
+        limit: request.limit,
+        offset: request.offset,
+    };
+    let reply = timeout_at(
+        call.deadline(0).at,
+        call.app.sessions.list(request, call.permit()),
+    )
+    .await;
+    let reply = reply.map_err(|_late| timeout_error())??;
+    let next = reply.next.map(|after| match call.caller.access.scope {
+        // The page can end at any session of the tenant.
+        Some(KeyScope::Prefix(_)) => tokens.seal_hidden_cursor(tenant, after),
+        Some(KeyScope::Tag(_)) | None => tokens.seal_cursor(tenant, after),
+    });
+    Ok(Answer::json(
+        StatusCode::OK,
+        vec![answers::list_reply(&reply, page, next)],
+    ))
+}
+
+pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
+    let query = call.query()?;
+    let (filter, prefix, cursor) = (
+        filter(&call, &query, MAX_FOUND)?,
+        text(&query, "prefix"),
+        text(&query, "cursor"),
+    );
+    if prefix.is_none() && !filter.is_filtered() {
+        return page(&call, filter, cursor).await?.send(&call).await;
+    }
+    // Each filter has an order of its own, so a cursor is for one search.
+    let context = api::to_text(&(
+        "search",
+        filter.tenant.0,
+        &prefix,
+        &filter.tag,
+        &filter.site,
+        filter.health.map(Health::as_str),
+    ));
+    let sealer = &call.app.sealer;
+    let open = |cursor: &str| {
+        codec::decode(&hex::decode(sealer.open::<String>(&context, cursor)?).ok()?).ok()
+    };
+    let after = cursor
+        .map(|cursor| open(&cursor).ok_or(Code::InvalidCursor))
+        .transpose()?;
+    let page = Page {
+        limit: filter.limit,
+        offset: 0,
+    };
+    let found = call.wait_for_regions(call.app.sessions.search(SearchRequest {
+        filter,
+        prefix,
+        after,
+    }));
+    let found = timeout_at(call.deadline(0).at, found)
+        .await
+        .map_err(|_late| timeout_error())??;
+    let next = found
+        .next
+        .map(|next| sealer.seal(&context, &hex::encode(codec::encode(&next))));
+    let reply = ListReply {
+        total: found.sessions.len() as u64,
+        sessions: found.sessions,
+        next: None,
+    };
+    Answer::json(
+        StatusCode::OK,
+        vec![answers::list_reply(&reply, page, next)],
+    )
+    .send(&call)
+    .await
+}
+
+/// What lists and searches have in common.
+fn filter(call: &Call, query: &Query<'_>, max_limit: usize) -> Result<ListRequest, ApiError> {
+    let limit = number(query, "limit", max_limit)?.min(max_limit);
+    if limit == 0 {
+        return Err(ApiError::new(
+            Code::InvalidQuery,
+            "limit must be at least 1",
+        ));
+    }
+    Ok(ListRequest {
+        tag: text(query, "tag"),
+        site: text(query, "site").as_deref().map(parse_site).transpose()?,
+        health: text(query, "health")
+            .as_deref()
+            .map(parse_health)
+            .transpose()?,
+        scope: call.caller.access.scope.clone(),
+        ..ListRequest::new(call.caller.tenant, limit, call.deadline(0).time)
+    })
+}
+
+fn text(query: &Query<'_>, name: &str) -> Option<String> {
+    query
+        .get(name)
+        .filter(|text| !text.is_empty())
+        .map(str::to_owned)
+}
+
+fn number(query: &Query<'_>, name: &str, default: usize) -> Result<usize, ApiError> {
+    match query.get(name) {
+        None | Some("") => Ok(default),
+        // A number that is too large counts as the largest possible one.
+        Some(text) if text.bytes().all(|byte| byte.is_ascii_digit()) => {
+            Ok(text.parse().unwrap_or(usize::MAX))
+        }
+        Some(_) => Err(ApiError::new(
+            Code::InvalidQuery,
+            format!("{name} must be a whole number"),
+        )),
+    }
 }
 
 /// The error does not repeat the text, because a URL may have a token.

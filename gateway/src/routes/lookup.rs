@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 use http::Method;
 use http::header::{self, HeaderValue};
 
-use super::handler::{Handler, OpenHandler};
+use super::handler::{Handler, OpenHandler, PublicHandler};
 use super::route::Route;
 use super::table::ROUTES;
 use crate::call::PathParameters;
@@ -43,6 +43,8 @@ pub(crate) enum Action {
     Refuse(NoHandler),
     /// Answers it without a look at its key.
     Answer(OpenHandler),
+    /// Reads its body, which may have a credential.
+    Public(PublicHandler),
     /// Admits it as the route requires, then runs the handler.
     Admit {
         route: &'static Route,
@@ -184,6 +186,7 @@ impl Resource {
         };
         match (route.is_open(), handler) {
             (true, Ok(Handler::Open(handler))) => Action::Answer(handler),
+            (true, Ok(Handler::Public(handler))) => Action::Public(handler),
             (true, Err(refusal)) => Action::Refuse(refusal),
             _ => Action::Admit { route, handler },
         }
@@ -205,7 +208,7 @@ mod tests {
             assert_eq!(label_of(&matched), row.path);
             match matched.action {
                 // An open route is answered before the check of its format.
-                Action::Answer(_) => {
+                Action::Answer(_) | Action::Public(_) => {
                     assert!(row.is_open() && row.operation.since.is_none(), "{row:?}");
                 }
                 Action::Admit { route, handler } => {

@@ -3,13 +3,14 @@
 //! | file | routes |
 //! |---|---|
 //! | `sessions` | version 2: create, change, delete, clean |
-//! | `reads`, `lists` | version 2: read, stats; list |
+//! | `reads`, `lists` | version 2: read, stats; list, search |
 //! | `forms` | for these routes: the forms of tools |
 //! | `named_writes` | for these routes: writes by name |
 //! | `sharing` | locks, sites, refreshes and reports of health |
 //! | `names` | gives a session a name |
 //! | `expiry` | warns that a restored or named session is expired |
 //! | `revisions`, `changes`, `rollback` | the versions of a session, their differences, and the way back |
+//! | `entries` | the names in a session, and one of its values |
 //! | `activity` | the API keys that have used a session |
 //! | `erase` | erases a session; restores a deleted one |
 //! | `home` | moves a session to another region |
@@ -38,6 +39,7 @@ mod browsers;
 mod changes;
 mod conflicts;
 mod edges;
+mod entries;
 mod erase;
 mod expiry;
 mod forms;
@@ -67,11 +69,13 @@ use model::id::SessionId;
 
 use crate::app::App;
 use crate::auth::Identity;
+use crate::call::Call;
 use crate::error::{ApiError, Code};
 
 pub use admin::{ADMIN_ROUTES, AdminHandler, AdminRoute};
+pub(crate) use handler::PublicHandler;
 pub(crate) use lookup::{Action, Matched, find, labels};
-pub use operation::Operation;
+pub use operation::{ConsoleUse, Operation};
 pub use route::{RequiredPermissions, Route, Scope};
 pub(crate) use sharing::saves::check_honored;
 pub use table::ROUTES;
@@ -79,8 +83,22 @@ pub use table::ROUTES;
 /// Checks that the session exists and that the caller may see it. For streams, and for routes that have released
 /// their run permit.
 async fn check_exists(app: &App, caller: &Identity, session: SessionId) -> Result<(), ApiError> {
-    match read_latest(app, caller, session).await {
-        // The cap is checked last, so the caller may see the session.
+    unless_capped(read_latest(app, caller, session).await)
+}
+
+/// The same for the session in the path, by [`Call::read_request`].
+async fn check_visible(call: &Call) -> Result<(), ApiError> {
+    let read = call
+        .app
+        .sessions
+        .read(call.read_request()?, &NoPermit)
+        .await;
+    unless_capped(read.map(drop).map_err(ApiError::from))
+}
+
+/// A spending cap is checked last, so a caller that it refuses may see the session.
+fn unless_capped(read: Result<(), ApiError>) -> Result<(), ApiError> {
+    match read {
         Err(error) if error.code() == Code::SpendingCap => Ok(()),
         read => read,
     }

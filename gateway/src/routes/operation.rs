@@ -8,11 +8,22 @@ use model::tenant::service::Tenancy;
 
 use super::openapi::parts::{Header, Parameter};
 use super::openapi::schemas::Content;
-use crate::error::ApiError;
+use crate::error::{ApiError, Code};
 use crate::query::Query;
 
 /// The status that stands for the messages of a WebSocket, for which OpenAPI has no place.
 pub(super) const MESSAGES: u16 = 0;
+
+/// Whether a route takes the console's cookie. No route that does returns a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConsoleUse {
+    /// It needs a key.
+    Refused,
+    /// The call has the console's allowance, and is neither counted nor billed.
+    Free,
+    /// The call counts as one with the key does.
+    Counted,
+}
 
 /// The description of a route.
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +41,8 @@ pub struct Operation {
     pub(super) errors: &'static [u16],
     /// The oldest format that the route needs.
     pub(super) since: Option<Format>,
+    /// Whether it takes the console's cookie.
+    pub console: ConsoleUse,
 }
 
 /// An answer that is no error.
@@ -52,6 +65,7 @@ impl Operation {
             answers: [None; 2],
             errors: &[],
             since: None,
+            console: ConsoleUse::Refused,
         }
     }
 
@@ -89,6 +103,22 @@ impl Operation {
             headers,
         });
         self
+    }
+
+    pub(super) const fn console(mut self, console: ConsoleUse) -> Self {
+        self.console = console;
+        self
+    }
+
+    /// Checks that the route takes the console's cookie.
+    pub(crate) fn check_console(&self) -> Result<(), ApiError> {
+        if self.console == ConsoleUse::Refused {
+            return Err(ApiError::new(
+                Code::Forbidden,
+                "The console cannot use this route: call it with a key",
+            ));
+        }
+        Ok(())
     }
 
     pub(super) const fn errors(mut self, statuses: &'static [u16]) -> Self {

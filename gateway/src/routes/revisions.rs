@@ -8,7 +8,7 @@ use model::date::format_date;
 use model::id::{SessionKey, Version};
 use tokio::time::timeout_at;
 
-use super::check_exists;
+use super::check_visible;
 use super::forms::View;
 use super::reads::timeout_error;
 use super::rollback::LAST_GOOD;
@@ -42,7 +42,7 @@ pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
 /// The versions of the session in the path, if the caller may see it.
 pub(super) async fn fetch_history(call: &Call) -> Result<History, ApiError> {
     let key = SessionKey::new(call.caller.tenant, call.session()?);
-    check_exists(&call.app, &call.caller, key.session).await?;
+    check_visible(call).await?;
     Ok(call
         .app
         .sessions
@@ -94,13 +94,18 @@ fn shown(entry: HistoryEntry) -> StoredVersion {
 
 /// Reads one version of the session in the path.
 pub(super) async fn fetch(call: &Call, version: Version) -> Result<StoredSession, ApiError> {
-    let session = call.session()?;
-    let deadline = call.deadline(0);
     let request = ReadRequest {
-        scope: call.caller.access.scope.clone(),
         revision: Some(version),
-        ..ReadRequest::new(call.caller.tenant, session, deadline.time)
+        ..call.read_request()?
     };
+    fetch_with(call, request).await
+}
+
+pub(super) async fn fetch_with(
+    call: &Call,
+    request: ReadRequest,
+) -> Result<StoredSession, ApiError> {
+    let deadline = call.deadline(0);
     let reply = timeout_at(deadline.at, call.app.sessions.read(request, call.permit())).await;
     match reply.map_err(|_late| timeout_error())?? {
         ReadReply::Found { stored, .. } => Ok(*stored),
@@ -113,8 +118,7 @@ pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     let view = View::of(&call)?;
     let Ok(version) = call.item().parse() else {
         // A key must not learn from the error whether a session outside its scope exists.
-        call.wait_for_regions(check_exists(&call.app, &call.caller, session))
-            .await?;
+        call.wait_for_regions(check_visible(&call)).await?;
         return Err(Code::RevisionNotFound.into());
     };
     let mut stored = fetch(&call, version).await?;
@@ -123,6 +127,6 @@ pub(super) async fn read(call: Call) -> Result<Response, ApiError> {
     let kept = retention.end(stored.created, stored.updated);
     stored.expires = stored.expires.into_iter().chain(kept).min();
     let answer = view.answer(&call, stored, HeaderMap::new()).await?;
-    call.note_use(call.session()?, UseKind::Read);
+    call.note_use(session, UseKind::Read);
     answer.send(&call).await
 }

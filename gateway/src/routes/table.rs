@@ -4,9 +4,11 @@
 
 use api::activity::Activity;
 use api::document::{SessionInputV1, SessionV1};
-use api::history::{Changes, Revisions, RollbackInput, RolledBack};
+use api::entries::{Entries, RevealedValue};
+use api::history::{ChangedEntry, Changes, Revisions, RollbackInput, RolledBack};
 use api::invoices::{Invoice, Sla};
 use api::keys::{KeyInput, Keys, MadeKey, RevokedKey, RotateInput, SessionKeyInput};
+use api::records::AuditLog;
 use api::server::{Browsers, Edges, Health, Root};
 use api::sessions::{
     Cleaned, ConflictInput, ConflictingSessions, Conflicts, List, MoveInput, Moved, NameInput,
@@ -14,6 +16,10 @@ use api::sessions::{
 };
 use api::sharing::{
     AnswerInput, HeldLock, LockInput, RefreshInput, RenewalInput, ReportInput, SiteInput, Sites,
+};
+use api::sign_in::{
+    AcceptedInvitation, Invitation, InvitationInput, InvitationPreview, SignInInput, SignInLink,
+    SignInLinkInput, SignInStatus, SsoInput, SsoRedirect,
 };
 use api::tenants::{MemberInput, Tenant, TenantInput};
 use api::usage::{Analytics, Usage};
@@ -25,25 +31,27 @@ use model::format::Format;
 
 use super::handler::Handler;
 use super::openapi::parts::{
-    AFTER_GENERATION, AFTER_RECORD, AS_OF, BASE, BREAK_LOCK, CONFLICT, CONSISTENCY, CURSOR, ETAG,
-    EXPORT_FORMAT, FIRST_DAY, FROM_VERSION, GENERATIONS, HEALTH_FILTER, IDEMPOTENCY, IF_MATCH,
-    IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, KEPT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER, LIMIT,
-    LOCATION, LOCK, MEMBER, NAME, OF_MONTH, OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT,
-    PLAYWRIGHT, PREFER, REFRESH, REPLACE, SEEN, SHARING, SINCE, SITE_FILTER, SITE_GROUP, SITES,
-    STALENESS, TAG, TICKET, TOKEN, URL, WARNING, WHOLE, WITH_HEALTH,
+    AFTER_GENERATION, AFTER_RECORD, AS_OF, BASE, BEFORE_RECORD, BREAK_LOCK, CONFLICT, CONSISTENCY,
+    CURSOR, ETAG, EXPORT_FORMAT, FIRST_DAY, FROM_VERSION, GENERATIONS, HEALTH_FILTER, IDEMPOTENCY,
+    IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, KEPT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER,
+    LIMIT, LOCATION, LOCK, MEMBER, NAME, OF_MONTH, OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT,
+    PLAYWRIGHT, PREFER, PREFIX, REFRESH, REPLACE, SEARCH_LIMIT, SEEN, SHARING, SINCE, SITE_FILTER,
+    SITE_GROUP, SITES, STALENESS, TAG, TICKET, TOKEN, URL, WARNING, WHOLE, WITH_HEALTH,
 };
 use super::openapi::schemas::{
     events, input_forms, json, json_lines, ledger, merge_patch, messages, nothing, object,
-    output_forms,
+    output_forms, tenant_events,
 };
+use super::operation::ConsoleUse::{Counted, Free};
 use super::operation::{MESSAGES, Operation};
 use super::route::{RequiredPermissions, Route, Scope};
 use super::sharing::{self, locks, sites};
 use super::{
-    activity, browsers, changes, conflicts, edges, erase, health, home, lists, names, reads,
-    revisions, rollback, sessions, tenants, v1, watch, webhooks,
+    activity, browsers, changes, conflicts, edges, entries, erase, health, home, lists, names,
+    reads, revisions, rollback, sessions, tenants, v1, watch, webhooks,
 };
 use crate::auth::Permission;
+use crate::console::{invitations, links, sign_in, sso};
 
 const NO_KEY: RequiredPermissions = RequiredPermissions::Nothing;
 const READ_SESSION: RequiredPermissions =
@@ -68,6 +76,13 @@ const MANAGE_TENANT: RequiredPermissions =
 macro_rules! plain {
     ($handler:path) => {
         Handler::Plain(|call| Box::pin($handler(call)))
+    };
+}
+
+/// A handler that finds the credential by itself.
+macro_rules! public {
+    ($handler:path) => {
+        Handler::Public(|call| Box::pin($handler(call)))
     };
 }
 
@@ -129,11 +144,11 @@ pub const ROUTES: &[Route] = rows! {
         openapi "Returns the OpenAPI document.".ok(object);
 
     GET "/api/v2/sessions" READ_SESSIONS Direct plain!(lists::list),
-        listSessions "Lists sessions, without the values of cookies and storage."
+        listSessions "Lists sessions, without the values of cookies and storage.".console(Free)
         .parameters(&[TAG, LABEL, SITE_FILTER, HEALTH_FILTER, LIMIT, OFFSET, CURSOR])
         .answer(200, json::<List>, &[WARNING]);
     POST "/api/v2/sessions" WRITE_SESSIONS Direct Handler::Create,
-        createSession "Creates a session."
+        createSession "Creates a session.".console(Counted)
         .parameters(&[INPUT_FORMAT, INPUT_URL, IDEMPOTENCY, PREFER, SEEN]).optional_body(input_forms)
         .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, LEADER]).errors(&[402, 451]);
     GET "/api/v2/sessions/{id}" READ_SESSION Direct Handler::Read,
@@ -143,52 +158,64 @@ pub const ROUTES: &[Route] = rows! {
         .answer(304, nothing, &[ETAG, TOKEN, STALENESS]);
     PUT "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Put,
         updateSession "Replaces the fields that the body has, except null ones. With `@NAME`, it creates a missing session."
-        .parameters(&[INPUT_FORMAT, INPUT_URL, REPLACE, IF_MATCH, ONLY_CREATE, IDEMPOTENCY, PREFER, SEEN,
+        .console(Counted).parameters(&[INPUT_FORMAT, INPUT_URL, REPLACE, IF_MATCH, ONLY_CREATE, IDEMPOTENCY, PREFER, SEEN,
             LOCK, SITES, BASE, GENERATIONS, CONFLICT, REFRESH, SITE_GROUP]).body(input_forms)
         .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER, KEPT])
         .answer(201, outcome!(Written, Created), &[LOCATION, ETAG, TOKEN, NAME, LEADER]).errors(&[423, 451]);
     PATCH "/api/v2/sessions/{id}" WRITE_SESSION Direct Handler::Patch,
-        patchSession "Applies a JSON merge patch (RFC 7396). Null removes a field."
+        patchSession "Applies a JSON merge patch (RFC 7396). Null removes a field.".console(Counted)
         .parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK]).body(merge_patch).errors(&[423])
         .answer(200, outcome!(Written, Updated), &[ETAG, TOKEN, NAME, LEADER]);
     DELETE "/api/v2/sessions/{id}" DELETE_SESSION Direct Handler::Delete,
-        deleteSession "Deletes a session.".parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK]).errors(&[423])
+        deleteSession "Deletes a session."
+        .console(Counted).parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK]).errors(&[423])
         .answer(200, outcome!(Outcome, Deleted), &[TOKEN, LEADER]).answer(204, nothing, &[]);
     GET "/api/v2/sessions/{id}/stats" READ_SESSION Direct by_id!(reads::stats),
         sessionStats "Counts a session's cookies, storage entries and domains."
         .parameters(&[CONSISTENCY, SEEN]).answer(200, json::<Stats>, &[TOKEN, STALENESS]);
     GET "/api/v2/sessions/{id}/revisions" READ_SESSION Waiting by_id!(revisions::list),
-        listRevisions "Lists the stored versions, with their writers and changed sites.".ok(json::<Revisions>);
+        listRevisions "Lists the stored versions, with their writers and changed sites."
+        .console(Free).ok(json::<Revisions>);
     GET "/api/v2/sessions/{id}/revisions/{version}" READ_SESSION Direct by_id!(revisions::read),
         readRevision "Returns an older version of a session."
         .parameters(&[OUTPUT_FORMAT, PLAYWRIGHT, WHOLE, URL]).answer(200, output_forms, &[ETAG, WARNING]);
     GET "/api/v2/sessions/{id}/revisions/{version}/changes" READ_SESSION Direct by_id!(changes::show),
         listChanges "Names the cookies, storage keys and databases that a version changed, without their values."
-        .since(Format::VERSION_LISTS).parameters(&[SINCE]).ok(json::<Changes>);
+        .console(Free).since(Format::VERSION_LISTS).parameters(&[SINCE]).ok(json::<Changes>);
     POST "/api/v2/sessions/{id}/rollback" WRITE_SESSION Direct plain!(rollback::roll_back),
         rollBackSession "Restores the login of a version or a time, or the last good one, as a new version."
+        .console(Counted)
         .since(Format::VERSION_LISTS).parameters(&[IF_MATCH, IDEMPOTENCY, PREFER, SEEN, LOCK]).body(json::<RollbackInput>)
         .answer(200, outcome!(RolledBack, RolledBack), &[ETAG, TOKEN, NAME, LEADER]).errors(&[423]);
     GET "/api/v2/sessions/{id}/activity" READ_SESSION Waiting by_id!(activity::show),
-        sessionActivity "Lists the last 32 API keys that have used a session.".since(Format::ACTIVITY).ok(json::<Activity>);
+        sessionActivity "Lists the last 32 API keys that have used a session."
+        .console(Free).since(Format::ACTIVITY).ok(json::<Activity>);
+    GET "/api/v2/sessions/{id}/entries" READ_SESSION Direct by_id!(entries::list),
+        listEntries "Names a session's cookies, storage keys and databases, without their values. It is not billed."
+        .console(Free).since(Format::SHARING).ok(json::<Entries>);
+    POST "/api/v2/sessions/{id}/reveal" READ_SESSION Direct by_id!(entries::reveal),
+        revealValue "Returns the value of one cookie or storage key, and notes that in the audit log."
+        .console(Counted).since(Format::SHARING).body(json::<ChangedEntry>).ok(json::<RevealedValue>);
     GET "/api/v2/sessions/{id}/conflicts" READ_TENANT Waiting by_id!(conflicts::list),
-        listConflicts "Lists a session's conflicts: versions that only a lost region had.".ok(json::<Conflicts>);
+        listConflicts "Lists a session's conflicts: versions that only a lost region had."
+        .console(Free).ok(json::<Conflicts>);
     POST "/api/v2/sessions/{id}/conflicts/{version}" DELETE_IN_TENANT Waiting by_id!(conflicts::choose),
-        chooseConflict "Resolves a conflict: keeps the current version, or restores the lost one."
+        chooseConflict "Resolves a conflict: keeps the current version, or restores the lost one.".console(Counted)
         .parameters(&[IF_MATCH]).body(json::<ConflictInput>).ok(outcome!(Outcome, Chosen)).errors(&[451]);
     PUT "/api/v2/sessions/{id}/name" WRITE_SESSIONS Waiting by_id!(names::give),
-        nameSession "Gives a name to a session that has none. It can be repeated."
+        nameSession "Gives a name to a session that has none. It can be repeated.".console(Counted)
         .body(json::<NameInput>).answer(200, outcome!(Named, Named), &[NAME]).errors(&[423]);
     POST "/api/v2/sessions/{id}/move" WRITE_SESSION Waiting by_id!(home::relocate),
         moveSession "Moves a session to another region."
         .body(json::<MoveInput>).answer(200, outcome!(Moved, Moved), &[ETAG]).errors(&[451]);
     POST "/api/v2/sessions/{id}/erase" DELETE_SESSION Control plain!(erase::erase),
-        eraseSession "Destroys a live or deleted session and its encryption key. This cannot be undone."
+        eraseSession "Destroys a live or deleted session and its encryption key. This cannot be undone.".console(Counted)
         .parameters(&[IF_MATCH, IDEMPOTENCY]).ok(json::<SessionReceipt>);
     GET "/api/v2/sessions/{id}/erase" READ_SESSION Control by_id!(erase::show),
-        showErasure "Returns the receipt of a session's erasure.".ok(json::<SessionReceipt>);
+        showErasure "Returns the receipt of a session's erasure.".console(Free).ok(json::<SessionReceipt>);
     POST "/api/v2/sessions/{id}/undelete" WRITE_SESSION Waiting plain!(erase::undelete),
         undeleteSession "Restores a session that was deleted in the last 7 days. Keys limited to a tag or a prefix cannot use it."
+        .console(Counted)
         .parameters(&[PREFER]).answer(200, outcome!(Outcome, Undeleted), &[ETAG, WARNING]).errors(&[409, 412]);
     // The name is not resolved first: a repeated request must find the session of its first try.
     POST "/api/v2/sessions/{id}/clean" WRITE_SESSION Direct plain!(sessions::clean),
@@ -205,10 +232,11 @@ pub const ROUTES: &[Route] = rows! {
         renewLock "Renews a lock.".since(Format::SHARING).parameters(&[LOCK, TICKET])
         .optional_body(json::<RenewalInput>).answer(200, json::<HeldLock>, &[SHARING, NAME, LEADER]);
     DELETE "/api/v2/sessions/{id}/lock" WRITE_SESSION Direct sharing!(locks::release),
-        releaseLock "Releases a lock. An owner can break it.".since(Format::SHARING)
+        releaseLock "Releases a lock. An owner can break it.".console(Counted).since(Format::SHARING)
         .parameters(&[LOCK, BREAK_LOCK, TICKET]).answer(204, nothing, &[SHARING, NAME, LEADER]);
     GET "/api/v2/sessions/{id}/sites" READ_SESSION Direct sharing!(sites::show),
-        listSites "Returns a session's lock, and the generation and health of each site.".since(Format::SHARING)
+        listSites "Returns a session's lock, and the generation and health of each site."
+        .console(Free).since(Format::SHARING)
         .parameters(&[AS_OF]).answer(200, json::<Sites>, &[SHARING, NAME]);
     PATCH "/api/v2/sessions/{id}/sites" WRITE_SESSION Direct sharing!(sites::configure),
         configureSite "Changes a site's refresh patterns and group.".since(Format::SHARING)
@@ -234,10 +262,17 @@ pub const ROUTES: &[Route] = rows! {
         listBrowsers "Returns an empty list: this server has no browser pool.".ok(json::<Browsers>);
     DELETE "/api/v2/browsers/{id}" WRITE_SESSION Direct plain!(browsers::close),
         closeBrowser "Answers 404: this server has no browser pool.".ok(outcome!(Outcome, Closed));
+    GET "/api/v2/search" READ_SESSIONS Direct plain!(lists::search),
+        searchSessions "Finds sessions quickly, also by the beginning of the name. One that changes meanwhile may be missed or repeated."
+        .console(Free).parameters(&[PREFIX, TAG, SITE_FILTER, HEALTH_FILTER, SEARCH_LIMIT, CURSOR]).ok(json::<List>);
+    GET "/api/v2/events" READ_SESSIONS Direct Handler::Plain(|call| Box::pin(std::future::ready(watch::tenant_events(&call)))),
+        tenantEvents "Streams the summaries of changed sessions for ten minutes, as server-sent events. They are not billed."
+        .console(Free).since(Format::SHARING).ok(tenant_events);
     GET "/api/v2/conflicts" READ_TENANT Waiting plain!(conflicts::all),
-        listSessionsWithConflicts "Lists the sessions that have unresolved conflicts.".ok(json::<ConflictingSessions>);
+        listSessionsWithConflicts "Lists the sessions that have unresolved conflicts."
+        .console(Free).ok(json::<ConflictingSessions>);
     GET "/api/v2/edges" READ_SESSION Direct plain!(edges::list),
-        listEdges "Lists the gateways of all regions, the nearest first.".ok(json::<Edges>);
+        listEdges "Lists the gateways of all regions, the nearest first.".console(Free).ok(json::<Edges>);
     GET "/api/v2/ws" READ_SESSION Direct Handler::WebSocket,
         watch "Opens a WebSocket that delivers the changes of many sessions.".parameters(&[WITH_HEALTH])
         .answer(101, nothing, &[]).answer(MESSAGES, messages, &[]).errors(&[426]);
@@ -256,58 +291,85 @@ pub const ROUTES: &[Route] = rows! {
         closeBrowserV1 "Answers 404, as in version 2.".ok(outcome!(Outcome, Closed));
 
     GET "/api/v2/tenant" READ_TENANT Control plain!(tenants::show),
-        showTenant "Returns the key's tenant.".ok(json::<Tenant>);
+        showTenant "Returns the key's tenant.".console(Free).ok(json::<Tenant>);
     PATCH "/api/v2/tenant" MANAGE_TENANT Control plain!(tenants::change),
-        changeTenant "Changes the tenant's title, spending cap and alerts."
+        changeTenant "Changes the tenant's title, spending cap and alerts.".console(Free)
         .optional_body(json::<TenantInput>).ok(json::<Tenant>);
     GET "/api/v2/keys" MANAGE_TENANT Control plain!(tenants::keys),
-        listKeys "Lists the tenant's API keys, without their texts.".ok(json::<Keys>);
+        listKeys "Lists the tenant's API keys, without their texts.".console(Free).ok(json::<Keys>);
     POST "/api/v2/keys" MANAGE_TENANT Control plain!(tenants::make_key),
-        makeKey "Creates an API key. Only this answer shows its text."
+        makeKey "Creates an API key. Only this answer shows its text.".console(Free)
         .body(json::<KeyInput>).answer(201, json::<MadeKey>, &[]);
     DELETE "/api/v2/keys/{key}" MANAGE_TENANT Control plain!(tenants::revoke_key),
-        revokeKey "Revokes an API key. Every reachable node refuses it from now on.".ok(json::<RevokedKey>);
+        revokeKey "Revokes an API key. Every reachable node refuses it from now on.".console(Free).ok(json::<RevokedKey>);
     POST "/api/v2/keys/{key}/rotate" MANAGE_TENANT Control plain!(tenants::rotate_key),
-        rotateKey "Replaces an API key. The old one stays valid for a grace period."
+        rotateKey "Replaces an API key. The old one stays valid for a grace period.".console(Free)
         .optional_body(json::<RotateInput>).answer(201, json::<MadeKey>, &[]);
     POST "/api/v2/sessions/{id}/keys" WRITE_TENANT Control by_id!(tenants::make_session_key),
         makeSessionKey "Creates a short-lived API key for one session."
         .optional_body(json::<SessionKeyInput>).answer(201, json::<MadeKey>, &[]);
     PUT "/api/v2/members" MANAGE_TENANT Control plain!(tenants::put_member),
-        putMember "Adds a member, or changes a member's role.".body(json::<MemberInput>).ok(json::<Tenant>);
+        putMember "Adds a member, or changes a member's role.".console(Free).body(json::<MemberInput>).ok(json::<Tenant>);
     DELETE "/api/v2/members" MANAGE_TENANT Control plain!(tenants::remove_member),
-        removeMember "Removes a member. The member's API keys become invalid.".parameters(&[MEMBER]).ok(json::<Tenant>);
+        removeMember "Removes a member. The member's API keys become invalid."
+        .console(Free).parameters(&[MEMBER]).ok(json::<Tenant>);
     GET "/api/v2/webhooks" MANAGE_TENANT Control plain!(webhooks::list),
-        listWebhooks "Lists the tenant's webhook endpoints, without their secrets.".since(Format::WEBHOOKS)
+        listWebhooks "Lists the tenant's webhook endpoints, without their secrets.".console(Free).since(Format::WEBHOOKS)
         .ok(json::<Webhooks>);
     POST "/api/v2/webhooks" MANAGE_TENANT Control plain!(webhooks::add),
-        addWebhook "Registers a webhook endpoint. Only this answer shows its secret.".since(Format::WEBHOOKS)
+        addWebhook "Registers a webhook endpoint. Only this answer shows its secret.".console(Free).since(Format::WEBHOOKS)
         .parameters(&[IDEMPOTENCY]).body(json::<WebhookInput>).answer(201, json::<MadeWebhook>, &[]);
     DELETE "/api/v2/webhooks/{webhook}" MANAGE_TENANT Control plain!(webhooks::remove),
-        removeWebhook "Removes a webhook endpoint, and the events that wait for it.".since(Format::WEBHOOKS)
+        removeWebhook "Removes a webhook endpoint, and the events that wait for it.".console(Free).since(Format::WEBHOOKS)
         .ok(json::<RemovedWebhook>);
     POST "/api/v2/webhooks/{webhook}/test" MANAGE_TENANT Control plain!(webhooks::send_test),
-        testWebhook "Queues a test event for a webhook endpoint.".since(Format::WEBHOOKS)
+        testWebhook "Queues a test event for a webhook endpoint.".console(Free).since(Format::WEBHOOKS)
         .parameters(&[IDEMPOTENCY]).answer(202, json::<WebhookTest>, &[]);
     POST "/api/v2/webhooks/{webhook}/resume" MANAGE_TENANT Control plain!(webhooks::resume),
-        resumeWebhook "Resumes a webhook endpoint that a restore has paused.".since(Format::WEBHOOKS)
+        resumeWebhook "Resumes a webhook endpoint that a restore has paused.".console(Free).since(Format::WEBHOOKS)
         .ok(json::<Webhook>);
     GET "/api/v2/webhooks/{webhook}/deliveries" MANAGE_TENANT Control plain!(webhooks::deliveries),
-        listDeliveries "Lists the last and the next deliveries of a webhook endpoint.".since(Format::WEBHOOKS)
+        listDeliveries "Lists the last and the next deliveries of a webhook endpoint.".console(Free).since(Format::WEBHOOKS)
         .ok(json::<Deliveries>);
     GET "/api/v2/usage" READ_TENANT Control plain!(tenants::usage),
-        usage "Returns the tenant's usage by month and day.".parameters(&[FIRST_DAY, LAST_DAY]).ok(json::<Usage>);
+        usage "Returns the tenant's usage by month and day."
+        .console(Free).parameters(&[FIRST_DAY, LAST_DAY]).ok(json::<Usage>);
     GET "/api/v2/usage/export" READ_TENANT Control plain!(tenants::export),
-        exportUsage "Exports the tenant's ledger, followed by its signed head."
+        exportUsage "Exports the tenant's ledger, followed by its signed head.".console(Free)
         .parameters(&[EXPORT_FORMAT, AFTER_RECORD]).ok(ledger);
     GET "/api/v2/audit" MANAGE_TENANT Control plain!(tenants::audit),
-        exportAudit "Exports the tenant's audit log, followed by its signed head."
+        exportAudit "Exports the tenant's audit log, followed by its signed head.".console(Free)
         .parameters(&[AFTER_RECORD]).ok(json_lines);
+    GET "/api/v2/audit/records" MANAGE_TENANT Control plain!(tenants::audit_records),
+        listAuditRecords "Returns 100 records of the tenant's audit log, by default the newest."
+        .console(Free).parameters(&[BEFORE_RECORD]).ok(json::<AuditLog>);
     GET "/api/v2/invoices/{month}" READ_TENANT Control plain!(tenants::invoice),
-        invoice "Returns the invoice of a month.".ok(json::<Invoice>);
+        invoice "Returns the invoice of a month.".console(Free).ok(json::<Invoice>);
     GET "/api/v2/sla" READ_TENANT Control plain!(tenants::sla),
-        sla "Returns the promised and the measured availability of a month.".parameters(&[OF_MONTH]).ok(json::<Sla>);
+        sla "Returns the promised and the measured availability of a month."
+        .console(Free).parameters(&[OF_MONTH]).ok(json::<Sla>);
     GET "/api/v2/analytics" READ_TENANT Control plain!(tenants::analytics),
-        analytics "Returns statistics of the tenant's sessions, and the calls of each key."
+        analytics "Returns statistics of the tenant's sessions, and the calls of each key.".console(Free)
         .parameters(&[FIRST_DAY, LAST_DAY]).ok(json::<Analytics>);
+
+    POST "/api/v2/invitations" MANAGE_TENANT Control plain!(invitations::invite),
+        invite "Adds a member, and makes a link with which the member makes one API key within three days."
+        .console(Free).body(json::<MemberInput>).answer(201, json::<Invitation>, &[]);
+    POST "/api/v2/invitations/preview" NO_KEY Direct public!(invitations::preview),
+        previewInvitation "Shows what an invitation offers.".body(json::<InvitationInput>).ok(json::<InvitationPreview>);
+    POST "/api/v2/invitations/accept" NO_KEY Direct public!(invitations::accept),
+        acceptInvitation "Makes the invited member's API key, and signs in with it."
+        .parameters(&[IDEMPOTENCY]).body(json::<InvitationInput>).answer(201, json::<AcceptedInvitation>, &[]);
+    GET "/api/v2/sign-in" NO_KEY Direct public!(sign_in::show),
+        showSignIn "Shows whether the console is signed in, and with which key.".ok(json::<SignInStatus>);
+    POST "/api/v2/sign-in" NO_KEY Direct public!(sign_in::sign_in),
+        signIn "Exchanges a key, a link or the code of a single sign-on for the console's cookie."
+        .parameters(&[IDEMPOTENCY]).body(json::<SignInInput>).answer(204, nothing, &[]);
+    DELETE "/api/v2/sign-in" NO_KEY Direct public!(sign_in::sign_out),
+        signOut "Removes the console's cookie.".answer(204, nothing, &[]);
+    POST "/api/v2/sign-in/links" NO_KEY Direct public!(links::make),
+        makeSignInLink "Makes a link that signs in once, with the owner's key in the body."
+        .body(json::<SignInLinkInput>).answer(201, json::<SignInLink>, &[]);
+    POST "/api/v2/sign-in/sso" NO_KEY Direct public!(sso::begin),
+        beginSso "Begins a single sign-on.".body(json::<SsoInput>).ok(json::<SsoRedirect>);
 };

@@ -175,12 +175,12 @@ pub(super) async fn invoice(call: Call) -> Result<Response, ApiError> {
 
 pub(super) async fn export(call: Call) -> Result<Response, ApiError> {
     let format = ExportFormat::named(call.query()?.get("format"))?;
-    let after = after(&call)?;
+    let after = record_number(&call, "after")?.unwrap_or(0);
     export_response(&call, ExportedLog::Usage(format), after).await
 }
 
 pub(super) async fn audit(call: Call) -> Result<Response, ApiError> {
-    let after = after(&call)?;
+    let after = record_number(&call, "after")?.unwrap_or(0);
     export_response(&call, ExportedLog::Audit, after).await
 }
 
@@ -195,12 +195,23 @@ async fn export_response(call: &Call, log: ExportedLog, after: u64) -> Result<Re
     Ok(response)
 }
 
-/// The number of the record after which the export begins.
-fn after(call: &Call) -> Result<u64, ApiError> {
-    match call.query()?.get("after") {
-        None | Some("") => Ok(0),
-        Some(text) => text.parse().map_err(|_not_a_number| {
-            ApiError::new(Code::InvalidQuery, "after must be the number of a record")
-        }),
-    }
+pub(super) async fn audit_records(call: Call) -> Result<Response, ApiError> {
+    let before = record_number(&call, "before")?.unwrap_or(u64::MAX);
+    let log = tenancy::log_before(&*call.app.tenancy, call.caller.tenant, before).await?;
+    send_json(&call, StatusCode::OK, &log).await
+}
+
+/// The number of a record in the query.
+fn record_number(call: &Call, name: &str) -> Result<Option<u64>, ApiError> {
+    let number = call
+        .query()?
+        .get(name)
+        .filter(|text| !text.is_empty())
+        .map(str::parse);
+    number.transpose().map_err(|_not_a_number| {
+        ApiError::new(
+            Code::InvalidQuery,
+            format!("{name} must be the number of a record"),
+        )
+    })
 }

@@ -1,4 +1,4 @@
-//! Audit logs, for the operator.
+//! Pages of audit logs.
 
 use api::records::{AuditLog, AuditRecord};
 use futures::future::try_join;
@@ -20,6 +20,25 @@ pub(crate) async fn log(
     let (records, head) = tenancy.audit_records(of, after, MAX_PAGE_RECORDS).await?;
     Ok(AuditLog {
         records: records.iter().map(AuditRecord::from).collect(),
+        of: head.records,
+    })
+}
+
+/// The last hundred records of a log before a number.
+pub(crate) async fn log_before(
+    tenancy: &dyn Tenancy,
+    of: TenantId,
+    before: u64,
+) -> Result<AuditLog, Failure> {
+    const RECORDS: u8 = 100;
+    let (_, head) = tenancy.audit_records(of, 0, 1).await?;
+    let last = head.records.min(before.saturating_sub(1));
+    let (records, head) = tenancy
+        .audit_records(of, last.saturating_sub(RECORDS.into()), RECORDS.into())
+        .await?;
+    let records = records.iter().filter(|record| record.number <= last);
+    Ok(AuditLog {
+        records: records.map(AuditRecord::from).collect(),
         of: head.records,
     })
 }

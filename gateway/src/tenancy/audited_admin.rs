@@ -70,26 +70,27 @@ async fn write(
 }
 
 impl<'a> AuditedAdmin<'a> {
+    /// For changes that the log attributes to `by`.
+    pub(crate) const fn new(
+        tenancy: &'a Arc<dyn Tenancy>,
+        tasks: &'a TaskTracker,
+        by: String,
+    ) -> Self {
+        Self { tenancy, tasks, by }
+    }
+
     /// For changes by the caller.
     pub(crate) fn for_caller(
         tenancy: &'a Arc<dyn Tenancy>,
         tasks: &'a TaskTracker,
         caller: &Identity,
     ) -> Self {
-        Self {
-            tenancy,
-            tasks,
-            by: by(caller),
-        }
+        Self::new(tenancy, tasks, by(caller))
     }
 
     /// For changes by the operator.
     pub(crate) fn for_operator(tenancy: &'a Arc<dyn Tenancy>, tasks: &'a TaskTracker) -> Self {
-        Self {
-            tenancy,
-            tasks,
-            by: "the operator".to_owned(),
-        }
+        Self::new(tenancy, tasks, "the operator".to_owned())
     }
 
     /// Carries out a grant. It is recorded first, and not carried out if that fails. If the grant fails or its outcome

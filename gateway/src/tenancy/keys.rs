@@ -13,7 +13,7 @@ use model::id::{NodeId, SessionId, TenantId};
 use model::scope::{KeyScope, NamePrefix};
 use model::tenant::key::MAX_SESSION_KEYS;
 use model::tenant::service::{Access, NewKey, Propagation, Tenancy};
-use model::tenant::{ApiKey, KeyHash, KeyId, Tenant, is_sealed};
+use model::tenant::{ApiKey, KeyHash, KeyId, Member, Tenant, is_sealed};
 use model::time::UnixMillis;
 use secrecy::{ExposeSecret, SecretString};
 
@@ -96,7 +96,7 @@ pub(crate) async fn make_key(
         calls_per_second: request.calls_per_second,
         lifetime: lifetime.transpose()?,
     };
-    let (made, spread) = make(admin, new).await?;
+    let (made, spread) = store_key(admin, new).await?;
     Ok(AddedKey {
         details: shown(&made),
         key: text.map(|text| text.expose_secret().to_owned()),
@@ -104,7 +104,29 @@ pub(crate) async fn make_key(
     })
 }
 
-async fn make(admin: &AuditedAdmin<'_>, new: NewKey) -> Result<(ApiKey, Propagation), ApiError> {
+/// Creates a key with a member's role. Returns its id and its text.
+pub(crate) async fn make_member_key(
+    admin: &AuditedAdmin<'_>,
+    of: &Tenant,
+    member: &Member,
+    name: &str,
+    lifetime: Duration,
+) -> Result<(KeyId, String), ApiError> {
+    let (id, text) = (KeyId(rand::random()), new_text(Some(&of.residency), None));
+    let new = NewKey {
+        member: Some(member.name.clone()),
+        lifetime: Some(lifetime),
+        ..NewKey::new(of.id, id, hash_of(&text), name.to_owned(), member.role)
+    };
+    store_key(admin, new).await?;
+    Ok((id, text.expose_secret().to_owned()))
+}
+
+/// Checks, audits and stores a new key.
+pub(crate) async fn store_key(
+    admin: &AuditedAdmin<'_>,
+    new: NewKey,
+) -> Result<(ApiKey, Propagation), ApiError> {
     // The check does not use the time.
     let key = new.clone().record(UnixMillis(0));
     let checked = key.check(Format::OLDEST);
@@ -174,7 +196,7 @@ pub(crate) async fn make_session_key(
         calls_per_second: maker.calls_per_second,
         lifetime: Some(lifetime.min(left)),
     };
-    let (made, spread) = make(admin, new).await.map_err(of_a_session_key)?;
+    let (made, spread) = store_key(admin, new).await.map_err(of_a_session_key)?;
     Ok(made_key(&made, &text, &spread))
 }
 

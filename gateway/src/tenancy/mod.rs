@@ -2,7 +2,7 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `audit.rs` | audit logs, for the operator |
+//! | `audit.rs` | pages of audit logs |
 //! | `audited_admin.rs` | changes of tenants, with audit records |
 //! | `keys.rs` | creates, replaces and revokes keys |
 //! | `regions.rs` | names of regions |
@@ -23,11 +23,13 @@ mod regions;
 mod reports;
 mod usage;
 
-pub(crate) use audit::{log, log_of_default};
+pub(crate) use audit::{log, log_before, log_of_default};
 pub(crate) use audited_admin::{AuditedAdmin, Denials};
 pub(crate) use changes::{change, operator_changes, owner_changes};
 pub(crate) use invoices::{charges, invoice_of, spent};
-pub(crate) use keys::{key_id, keys_of, make_key, make_session_key, revoke_key, rotate_key};
+pub(crate) use keys::{
+    key_id, keys_of, make_key, make_member_key, make_session_key, revoke_key, rotate_key, store_key,
+};
 pub(crate) use regions::RegionNames;
 pub(crate) use reports::{analytics, sla_of};
 pub(crate) use usage::{days, month, usage};

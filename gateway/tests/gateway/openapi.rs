@@ -8,7 +8,9 @@ use std::path::Path;
 
 use gateway::auth::Permission;
 use gateway::error::Code;
-use gateway::routes::{ADMIN_ROUTES, AdminRoute, ROUTES, RequiredPermissions, Route, Scope};
+use gateway::routes::{
+    ADMIN_ROUTES, AdminRoute, ConsoleUse, ROUTES, RequiredPermissions, Route, Scope,
+};
 use serde_json::Value;
 
 use crate::schema::DOCUMENT;
@@ -35,7 +37,8 @@ fn open_routes_are_open_and_the_others_may_answer_401() {
         );
         assert_eq!(
             operation["responses"]["401"].is_null(),
-            route.is_open(),
+            // Those below `/api` take a credential in the body or the cookie.
+            route.is_open() && !route.path.starts_with("/api"),
             "{route:?}"
         );
         let names = operation["parameters"].to_string();
@@ -136,9 +139,14 @@ fn route_line(route: &Route) -> String {
             },
         ),
     };
+    let console = match route.operation.console {
+        ConsoleUse::Refused => "",
+        ConsoleUse::Free => "free",
+        ConsoleUse::Counted => "counted",
+    };
     let Route { method, path, .. } = route;
     format!(
-        "| `{method} {path}` | {} | {role} | {scoped} |\n",
+        "| `{method} {path}` | {} | {role} | {scoped} | {console} |\n",
         route.operation.summary
     )
 }
@@ -189,7 +197,7 @@ fn the_api_pages_have_every_route_and_every_error() {
     check_page("routes.md", |written| {
         let page = with_rows(
             written,
-            "| route | purpose | role | scoped keys |",
+            "| route | purpose | role | scoped keys | console |",
             ROUTES.iter().map(route_line),
         );
         with_rows(

@@ -37,7 +37,10 @@ async fn ask(setup: &Setup, base: &str, line: &str, token: Option<&str>, body: V
 async fn no_change_ignores_a_malformed_token_or_a_list_of_sites() {
     let setup = Setup::new().await;
     let id = create(&setup, KEY, json!({})).await.to_string();
-    for route in ROUTES.iter().filter(|route| !route.method.is_safe()) {
+    for route in ROUTES
+        .iter()
+        .filter(|route| !route.method.is_safe() && !route.is_open())
+    {
         let path = route.path.replace("{id}", &id).replace(['{', '}'], "");
         let line = format!("{} {path}", route.method);
         let body = match route.operation.id {

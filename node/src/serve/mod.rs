@@ -38,6 +38,7 @@ use tokio::time::{Instant, interval, sleep, timeout};
 use crate::admin::Hooks;
 use crate::host_admin::HostAdmin;
 use crate::metrics::Registry;
+use crate::sso::OidcProvider;
 use crate::tasks::{self, Tasks};
 use crate::usage_sink::UsageSink;
 use crate::webhooks::{AddressGuard, WebhookSender};
@@ -118,6 +119,9 @@ impl Node {
         .map_err(gateway_problem)?;
         let guard = AddressGuard::new(config.webhooks.clone());
         gateway.set_address_check(Arc::new(guard.clone()));
+        if let Some(provider) = OidcProvider::from_config(config)? {
+            gateway.set_identity_provider(Arc::new(provider));
+        }
         service.set_allowances(gateway.allowances());
         let addresses = gateway.addresses();
         tracing::info!(http = %addresses.http, admin = %addresses.admin, "gateway listens");

@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 use self::parts::{Header, IF_MATCH, IN_PATHS, Parameter};
 use self::schemas::{Content, Schemas, node_error};
 use super::admin::{ADMIN_ROUTES, AdminHandler, AdminRoute};
+use super::handler::Handler;
 use super::operation::{MESSAGES, Operation};
 use super::route::Route;
 use super::table::ROUTES;
@@ -26,9 +27,11 @@ const DESCRIPTION: &str = "Paths are case-insensitive, apart from keys and the n
     slash. A client that cannot send a header puts its key in front: /k/KEY/api/v2/sessions. Bodies may be compressed \
     with gzip or zstd in both directions, and have at most 52,428,800 bytes after decoding. OPTIONS answers 204 on \
     every path, and HEAD works wherever GET does. After 500 or 504, a write may have been applied. After every other \
-    error, nothing was changed.";
+    error, nothing was changed. The console sends a cookie instead of a key, together with a secret of its page in \
+    the header PSP-Console. The routes that set or read the cookie need that header, too.";
 const ADMIN_DESCRIPTION: &str = "Served only by the admin listener, which clients must not reach. Its paths are \
-    case-sensitive, and its bodies are not compressed. It refuses changes that have an Origin header.";
+    case-sensitive, and its bodies are not compressed. It refuses changes that have an Origin header, \
+    unless the console is signed in.";
 
 fn document() -> Value {
     let mut generator = Generator::default();
@@ -89,6 +92,10 @@ impl Generator {
         let errors: &[(bool, &[u16])] = &[
             (true, &[405, 414, 429, 431, 500, 503]),
             (!route.is_open(), &[401, 403, 504]),
+            (
+                matches!(route.handler, Handler::Public(_)),
+                &[400, 401, 403, 504],
+            ),
             (has_input, &[400]),
             (operation.body.is_some(), &[408, 413, 415]),
             (route.path.contains('{'), &[400, 404]),
@@ -113,6 +120,7 @@ impl Generator {
             (true, &[405]),
             (!route.handler.is_probe(), &[400, 404, 408, 500, 503]),
             (changes, &[403]),
+            (route.handler.signs_in().is_some(), &[401, 403, 429, 504]),
             (needs_key, &[401, 422, 504]),
             (needs_key && changes, &[429, 507]),
         ];

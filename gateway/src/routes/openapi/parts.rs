@@ -111,6 +111,13 @@ parameters! {
     /// A repetition with this key is not carried out twice. A request for a lock keeps its place, or gets its lock again.
     TICKET: header "Idempotency-Key" as Ticket, r#"{"type": "string", "minLength": 1, "maxLength": 255}"#;
 
+    /// Finds only sessions whose name, or else whose label, begins with this, in any letter case.
+    PREFIX: query "prefix", TEXT;
+    /// The most sessions in a page.
+    SEARCH_LIMIT: query "limit", r#"{"type": "integer", "minimum": 1, "maximum": 200, "default": 200}"#;
+    /// The page ends before the record with this number. By default, it ends with the newest one.
+    BEFORE_RECORD: query "before", COUNT;
+
     /// Saves only these sites, as in `a.example,b.example`. The other sites stay.
     SITES: query "sites", TEXT;
     /// The version or ETag that the client loaded, or `0.0` for a free name. The save is merged site by site.

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use api::admin::AdminError;
 use api::document::{CookieList, Session, SessionInput, StorageState, WriteAnswer};
 use api::error::Error;
-use api::sessions::Status;
+use api::sessions::{Status, TenantChanges};
 use api::to_json;
 use api::watch::{WatchMessage, WatchRequest};
 use serde_json::{Map, Value, json};
@@ -210,6 +210,11 @@ pub(crate) fn merge_patch(schemas: &mut Schemas) -> Value {
 /// Server-sent events. The schema is that of each event's data.
 pub(crate) fn events(schemas: &mut Schemas) -> Value {
     json!({"text/event-stream": {"schema": schemas.reference::<WatchMessage>()}})
+}
+
+/// The server-sent events of a tenant.
+pub(crate) fn tenant_events(schemas: &mut Schemas) -> Value {
+    json!({"text/event-stream": {"schema": schemas.reference::<TenantChanges>()}})
 }
 
 /// The messages of a WebSocket in both directions, or an error.

@@ -24,7 +24,7 @@ use crate::streams::KeyInvalidation;
 use crate::watch::EventId;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-const HEARTBEAT: &[u8] = b": still here\n\n";
+pub(super) const HEARTBEAT: &[u8] = b": still here\n\n";
 
 /// `GET /api/v2/sessions/{id}/events`.
 pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> {
@@ -51,6 +51,10 @@ pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> 
     };
     let hello = stream::once(future::ready(Ok(greeting(feed.id_of(watch.after)))));
     let body = Body::from_stream(hello.chain(stream::unfold(feed, Feed::next)));
+    Ok(event_stream(body))
+}
+
+pub(super) fn event_stream(body: Body) -> Response {
     let mut response = Response::new(body);
     let headers = response.headers_mut();
     headers.insert(
@@ -60,7 +64,13 @@ pub(in crate::routes) async fn events(call: Call) -> Result<Response, ApiError> 
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     // Tells proxies not to buffer events.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
-    Ok(response)
+    response
+}
+
+/// The event that says why a stream ends.
+pub(super) fn ended_event(why: ApiError) -> Bytes {
+    let message = api::to_text(&WatchMessage::Ended(why.into_refusal()));
+    format!("event: ended\ndata: {message}\n\n").into()
 }
 
 /// The version of `session` after which the client wants to continue.
@@ -160,9 +170,7 @@ impl Feed {
     /// The last event, with the reason why the stream ends.
     fn final_event(mut self, why: ApiError) -> (Result<Bytes, ApiErrorText>, Self) {
         self.changes = None;
-        let message = api::to_text(&WatchMessage::Ended(why.into_refusal()));
-        let event = format!("event: ended\ndata: {message}\n\n");
-        (Ok(event.into()), self)
+        (Ok(ended_event(why)), self)
     }
 }
 

@@ -12,9 +12,11 @@
 mod events;
 mod health;
 mod socket;
+mod tenant;
 
 pub(super) use events::events;
 pub(super) use socket::socket;
+pub(super) use tenant::tenant_events;
 
 use std::future;
 use std::sync::Arc;

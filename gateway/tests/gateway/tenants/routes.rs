@@ -25,6 +25,8 @@ GET /api/v2/sessions/{id}/revisions/{version} read session
 GET /api/v2/sessions/{id}/revisions/{version}/changes read session
 POST /api/v2/sessions/{id}/rollback write session
 GET /api/v2/sessions/{id}/activity read session
+GET /api/v2/sessions/{id}/entries read session
+POST /api/v2/sessions/{id}/reveal read session
 GET /api/v2/sessions/{id}/conflicts read tenant
 POST /api/v2/sessions/{id}/conflicts/{version} delete tenant
 PUT /api/v2/sessions/{id}/name write sessions
@@ -47,6 +49,8 @@ DELETE /api/v2/sessions/{id}/refresh write session
 POST /api/v2/sessions/{id}/connect write session
 GET /api/v2/browsers read session
 DELETE /api/v2/browsers/{id} write session
+GET /api/v2/search read sessions
+GET /api/v2/events read sessions
 GET /api/v2/conflicts read tenant
 GET /api/v2/edges read session
 GET /api/v2/ws read session
@@ -72,9 +76,18 @@ GET /api/v2/webhooks/{webhook}/deliveries own tenant
 GET /api/v2/usage read tenant
 GET /api/v2/usage/export read tenant
 GET /api/v2/audit own tenant
+GET /api/v2/audit/records own tenant
 GET /api/v2/invoices/{month} read tenant
 GET /api/v2/sla read tenant
 GET /api/v2/analytics read tenant
+POST /api/v2/invitations own tenant
+POST /api/v2/invitations/preview -
+POST /api/v2/invitations/accept -
+GET /api/v2/sign-in -
+POST /api/v2/sign-in -
+DELETE /api/v2/sign-in -
+POST /api/v2/sign-in/links -
+POST /api/v2/sign-in/sso -
 ";
 
 fn shown(route: &Route) -> String {

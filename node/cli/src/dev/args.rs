@@ -38,6 +38,9 @@ pub(crate) struct DevCluster {
     /// delayed by half of that.
     #[arg(long, value_name = "A-B=MS,...", requires = "regions")]
     pub(crate) rtt: Option<RoundTrips>,
+    /// Fills the tenant `payg` with made-up logins and use, to look at in the console.
+    #[arg(long)]
+    pub(crate) demo: bool,
     /// Log levels of the nodes, by module. Their logs are in DATA/node-i/pspd.log.
     #[arg(
         long,

@@ -5,9 +5,11 @@ use std::path::Path;
 
 use environment::dev_file::DevFile;
 
+use super::welcome::ConsoleLinks;
+
 /// Creates the message.
-pub(super) fn ready_message(record: &DevFile, folder: &Path) -> String {
-    let key = &record.api_key;
+pub(super) fn ready_message(record: &DevFile, links: &ConsoleLinks, folder: &Path) -> String {
+    let (key, ConsoleLinks { tenant, operator }) = (&record.api_key, links);
     let endpoint = |at: usize| {
         let at = at.min(record.nodes.len().saturating_sub(1));
         format!(
@@ -29,6 +31,7 @@ pub(super) fn ready_message(record: &DevFile, folder: &Path) -> String {
     let curl = format!("curl -sS -H 'Authorization: Bearer {key}'");
     format!(
         "PSP Edge is ready: {count} node{s} in {folder}\n\n{nodes}\n  API key  {key}\n\n\
+         Each of these links signs in once:\n\n  Console  {tenant}\n  Operator {operator}\n\n\
          Store a session through one node, read it through another, list all through a third:\n\n\
          {curl} -H 'Content-Type: application/json' -d '{{\"name\":\"first\"}}' {create} | tee {first}; echo\n\n\
          {curl} {get}/$(grep -oE '[0-9a-f]{{8}}(-[0-9a-f]{{4}}){{3}}-[0-9a-f]{{12}}' {first} | head -n 1); echo\n\n\
@@ -75,7 +78,11 @@ mod tests {
             operator_key: "psp_o".into(),
             nodes: (0..3).map(node).collect(),
         };
-        let text = ready_message(&record, Path::new("/a folder/it's"));
+        let text = ready_message(
+            &record,
+            &ConsoleLinks::default(),
+            Path::new("/a folder/it's"),
+        );
         let lines: Vec<&str> = text
             .lines()
             .filter(|line| line.starts_with("curl "))

@@ -13,6 +13,7 @@
 //! | [`members`] | asks the cluster which nodes belong to it |
 //! | [`control`] | the socket for `pspd dev node ...` |
 //! | [`tenants`] | creates a tenant for each plan |
+//! | [`welcome`], [`demo`] | links to the console, and made-up logins |
 //! | [`relay`] | simulates the distance between regions |
 //! | [`message`] | the message when the cluster is ready |
 //!
@@ -37,6 +38,7 @@ pub(crate) mod args;
 mod child;
 mod cluster;
 mod control;
+mod demo;
 mod layout;
 mod members;
 mod message;
@@ -45,6 +47,7 @@ mod readiness;
 mod relay;
 mod supervisor;
 mod tenants;
+mod welcome;
 
 /// A command for one node of a running `pspd dev`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
@@ -130,7 +133,7 @@ async fn run_cluster(args: DevCluster) -> Result<(), Problem> {
         Exit::Failed,
         || "cannot start the relays between the regions",
     )?;
-    supervisor::run(layout, relays, &args.log, args.settings).await
+    supervisor::run(layout, relays, &args.log, args.settings, args.demo).await
 }
 
 /// Checks a region's name: 1 to 16 of `a-z` and `0-9`.

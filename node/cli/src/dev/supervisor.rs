@@ -25,6 +25,7 @@ use super::members::members;
 use super::node_states::{Action, NodeStates, Phase};
 use super::readiness::{Start, until_ready};
 use super::relay::Relays;
+use super::welcome::{self, ConsoleLinks, Welcome};
 use super::{Verb, cluster, message, tenants};
 use crate::commands::make_join_token;
 
@@ -56,7 +57,7 @@ enum Event {
     /// The cluster was asked about a node that had ended as this process.
     Checked { node: u16, pid: u32, is_gone: bool },
     /// The tenants of a new cluster were created, or could not be.
-    Tenants(Result<(), Problem>),
+    Tenants(Result<ConsoleLinks, Problem>),
 }
 
 struct Supervisor {
@@ -79,8 +80,7 @@ struct Supervisor {
     deferred: Vec<Pending>,
     /// True until all nodes were ready once and the tenants exist.
     booting: bool,
-    /// Whether the creation of the tenants has begun.
-    tenants: bool,
+    welcome: Welcome,
 }
 
 /// Runs the cluster until a signal stops it.
@@ -89,6 +89,7 @@ pub(super) async fn run(
     relays: Relays,
     log: &str,
     settings: Vec<String>,
+    demo: bool,
 ) -> Result<(), Problem> {
     let mut signals = Signals::listen().or_problem(Exit::Failed, || "cannot listen for signals")?;
     let mut control = Control::listen(layout.folder(), relays.links())
@@ -105,7 +106,7 @@ pub(super) async fn run(
         waits: JoinSet::new(),
         deferred: Vec::new(),
         booting: true,
-        tenants: false,
+        welcome: Welcome::Due { demo },
         relays,
         layout,
     };
@@ -170,7 +171,7 @@ impl Supervisor {
             Event::Ended(node, status) => self.ended(node, status)?,
             Event::Checked { node, pid, is_gone } => self.checked(node, pid, is_gone)?,
             Event::Tenants(made) => {
-                made?;
+                self.welcome = Welcome::Ready(made?);
                 self.publish()?;
             }
         }
@@ -178,15 +179,10 @@ impl Supervisor {
     }
 
     /// Creates a tenant for each plan.
-    fn make_tenants(&mut self) -> Result<(), Problem> {
-        self.tenants = true;
-        let operator = cluster::operator_key(&self.layout)?;
-        let http = Http::new(self.admin_urls(), Some(operator))?;
-        let keys = tenants::PLANS
-            .map(|plan| tenants::key(&self.layout, plan).map(|(_, hash)| (plan, hash)));
-        let keys = keys.into_iter().collect::<Result<Vec<_>, _>>()?;
-        self.waits
-            .spawn(async move { Event::Tenants(tenants::make(http, keys).await) });
+    fn make_tenants(&mut self, demo: bool) -> Result<(), Problem> {
+        self.welcome = Welcome::Preparing;
+        let work = welcome::prepare(&self.layout, self.admin_urls(), demo)?;
+        self.waits.spawn(async move { Event::Tenants(work.await) });
         Ok(())
     }
 
@@ -379,9 +375,11 @@ impl Supervisor {
         if self.booting && !self.slots.all_ready_or_down() {
             return Ok(());
         }
-        if !self.tenants {
-            return self.make_tenants();
-        }
+        let links = match &self.welcome {
+            Welcome::Due { demo } => return self.make_tenants(*demo),
+            Welcome::Preparing => return Ok(()),
+            Welcome::Ready(links) => links,
+        };
         let regions = self.layout.regions();
         let node = |(id, pid): (u16, u32)| DevFileNode {
             id,
@@ -417,7 +415,7 @@ impl Supervisor {
         } else {
             written?;
             self.booting = false;
-            let text = message::ready_message(&record, self.layout.folder());
+            let text = message::ready_message(&record, links, self.layout.folder());
             console::line(&text).or_problem(Exit::Failed, || "cannot write to the terminal")?;
         }
         Ok(())

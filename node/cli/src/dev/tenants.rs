@@ -41,11 +41,11 @@ pub(super) fn key(layout: &Layout, plan: &str) -> Result<(String, KeyHash), Prob
 }
 
 /// Creates the tenants and keys that are missing.
-pub(super) async fn make(http: Http, keys: Vec<(&'static str, KeyHash)>) -> Result<(), Problem> {
+pub(super) async fn make(http: &Http, keys: Vec<(&'static str, KeyHash)>) -> Result<(), Problem> {
     let end = Instant::now() + RETRY_TIMEOUT;
     for (plan, hash) in keys {
         loop {
-            match make_one(&http, plan, hash).await {
+            match make_one(http, plan, hash).await {
                 Ok(()) => break,
                 Err(problem) if Instant::now() >= end => return Err(problem),
                 Err(_) => sleep(RETRY_INTERVAL).await,

@@ -21,6 +21,7 @@ mod overlay;
 #[cfg(test)]
 mod page;
 mod scale;
+mod sso;
 #[cfg(test)]
 mod tests;
 mod webhooks;
@@ -28,6 +29,7 @@ mod webhooks;
 pub use cluster::{ClusterConfig, Join, Member, OtherRegion, Rebuild, Role};
 pub use overlay::Source;
 pub use scale::{KubernetesConfig, ProviderKind, ScaleConfig, Thousandths};
+pub use sso::SsoConfig;
 pub use webhooks::{AddressRange, WebhooksConfig};
 
 /// Upper bound of `gateway.large_request_timeout`. It keeps `not_after` within the model's bound.
@@ -67,6 +69,9 @@ pub struct Config {
     /// The [webhooks](webhooks.md) of tenants. Set the same values on all nodes.
     #[serde(default)]
     pub webhooks: WebhooksConfig,
+    /// Single sign-on to the [console](console.md). Set the same values on all nodes.
+    #[serde(default)]
+    pub sso: SsoConfig,
     /// The autoscaler: see [Scaling](scaling.md). Set the same values on all nodes of a region.
     #[serde(default)]
     pub scale: ScaleConfig,
@@ -126,7 +131,7 @@ pub struct SecretFiles {
     #[serde(default)]
     pub master_key_command: Vec<String>,
     /// File with the cluster secret: 64 hexadecimal digits, the same on every node. It authenticates consistency tokens
-    /// and list cursors, and signs exports.
+    /// and list cursors, signs exports, and seals the console's cookies and links.
     pub cluster_secret: PathBuf,
     /// File with the API key of `default`, the cluster's own tenant: at least 22 letters, digits, `-`, `_` or `.`, the
     /// same on every node.
@@ -140,6 +145,8 @@ pub struct SecretFiles {
     pub usage_sink_token: Option<PathBuf>,
     /// File with the secrets that sign requests to `usage.sink`, one in each line. Default: no signature.
     pub usage_sink_secret: Option<PathBuf>,
+    /// File with the secret of `sso.client_id`. Default: the console is a public client.
+    pub sso_client_secret: Option<PathBuf>,
     /// Certificate chain of the client listener, in PEM. Set it together with `secrets.tls_key`. The node reads both
     /// files again every 10 seconds. Default: the client listener speaks HTTP without TLS.
     #[serde(default)]
@@ -291,6 +298,7 @@ impl Config {
         .chain(&mut secrets.operator_key)
         .chain(&mut secrets.usage_sink_token)
         .chain(&mut secrets.usage_sink_secret)
+        .chain(&mut secrets.sso_client_secret)
         .chain(&mut secrets.tls_certificate)
         .chain(&mut secrets.tls_key)
         .chain(self.cluster.join.as_mut().map(|join| &mut join.token));
@@ -317,6 +325,10 @@ impl Config {
             (
                 self.secrets.tls_certificate.is_some() == self.secrets.tls_key.is_some(),
                 "only one of secrets.tls_certificate and secrets.tls_key is set: set both or neither",
+            ),
+            (
+                self.sso.issuer.is_some() == self.sso.client_id.is_some(),
+                "only one of sso.issuer and sso.client_id is set: set both or neither",
             ),
             (
                 self.gateway.requests > 0 && self.gateway.connections > 0,

@@ -8,6 +8,7 @@
 //! them.
 
 mod activity;
+mod console;
 mod daily_versions;
 mod expected;
 mod hooks;

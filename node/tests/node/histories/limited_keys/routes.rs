@@ -16,6 +16,7 @@ fn sample(route: &Route) -> (&'static str, Value) {
         "listAnswers" | "cancelRefresh" => return ("?site=shop.test", Value::Null),
         "updateSession" | "patchSession" => login("b"),
         "nameSession" => json!({"name": "ci.other"}),
+        "revealValue" => json!({"kind": "cookie", "location": "shop.test/", "name": "sid"}),
         "moveSession" => json!({"region": "nowhere"}),
         "chooseConflict" => json!({"keep": "current"}),
         "rollBackSession" => json!({"to": "1.1"}),

@@ -1,0 +1,162 @@
+//! Exchanges a key, a link or the code of a single sign-on for the cookie; shows the sign-in; and ends it.
+
+use std::time::Duration;
+
+use api::sign_in::{Caller, OperatorSignInStatus, SignInInput, SignInStatus, SsoOffer};
+use axum::response::Response;
+use http::StatusCode;
+use model::date::format_date;
+use model::id::TenantId;
+use model::scope::KeyScope;
+use model::tenant::is_sealed;
+use model::time::UnixMillis;
+use tokio::time::timeout;
+
+use super::cookie::SignIn;
+use super::public_call::json;
+use super::{Audience, PublicCall, links, sso};
+use crate::auth::{Identity, unauthorized_because};
+use crate::error::{ApiError, Code};
+use crate::respond::empty;
+use crate::tenancy;
+
+/// How long the names of a pinned tenant may take to open. Afterwards they are shown sealed.
+const NAMES_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) async fn sign_in(call: PublicCall) -> Result<Response, ApiError> {
+    let (page, now) = (call.page()?, call.app.clock.now());
+    let SignInInput {
+        key,
+        link,
+        code,
+        state,
+    } = call.input()?;
+    let sign_in = match (key, link, code.zip(state)) {
+        (Some(key), None, None) => {
+            check_key(&call, key.trim()).await?;
+            SignIn::new(key.trim().to_owned(), now)
+        }
+        (None, Some(link), None) => SignIn::new(links::redeem(&call, &link).await?, now),
+        (None, None, Some((code, state))) => SignIn {
+            owns_key: true,
+            ..SignIn::new(sso::finish(&call, &code, &state).await?, now)
+        },
+        _ => {
+            return Err(ApiError::new(
+                Code::InvalidRequest,
+                "Give `key`, or `link`, or `code` and `state`",
+            ));
+        }
+    };
+    Ok(page.set_cookie(&call.app, Some(&sign_in), empty(StatusCode::NO_CONTENT)))
+}
+
+/// Checks that a key can sign in on the request's listener. Returns its caller, or `None` for the operator.
+pub(super) async fn check_key(call: &PublicCall, key: &str) -> Result<Option<Identity>, ApiError> {
+    if call.audience == Audience::Operator {
+        let wrong = || {
+            unauthorized_because(
+                "This is not the operator's key, which is in the file `secrets.operator_key`",
+            )
+        };
+        return call
+            .app
+            .auth
+            .is_operator_key(key.as_bytes())
+            .then_some(None)
+            .ok_or_else(wrong);
+    }
+    let caller = call.identify(key).await?;
+    if caller.access.session.is_some() {
+        return Err(ApiError::new(
+            Code::Forbidden,
+            "A key for a single session cannot sign in: use a key without `session`",
+        ));
+    }
+    Ok(Some(caller))
+}
+
+pub(crate) async fn show(call: PublicCall) -> Result<Response, ApiError> {
+    let sign_in = call.page()?.sign_in(&call.app);
+    if call.audience == Audience::Operator {
+        let signed_in =
+            sign_in.is_some_and(|sign_in| call.app.auth.is_operator_key(sign_in.key.as_bytes()));
+        return Ok(json(StatusCode::OK, &OperatorSignInStatus { signed_in }));
+    }
+    let (caller, reason) = match sign_in {
+        None => (None, None),
+        Some(sign_in) => match caller_of(&call, &sign_in).await {
+            Err(error) if error.code() == Code::Unauthorized => {
+                (None, Some(error.text().to_owned()))
+            }
+            found => (Some(found?), None),
+        },
+    };
+    let provider = call.app.identity_provider.get();
+    let sso = provider.map(|provider| SsoOffer {
+        tenant: provider.default_tenant(),
+    });
+    Ok(json(
+        StatusCode::OK,
+        &SignInStatus {
+            caller,
+            reason,
+            sso,
+        },
+    ))
+}
+
+async fn caller_of(call: &PublicCall, sign_in: &SignIn) -> Result<Caller, ApiError> {
+    let caller = call.identify(&sign_in.key).await?;
+    call.app.call_limits.check_console_rate(&caller)?;
+    let access = &caller.access;
+    let (mut key_name, mut member) = (access.actor.name.clone(), access.member.clone());
+    if is_sealed(&key_name)
+        && let Ok(Ok(keys)) = timeout(NAMES_TIMEOUT, call.app.tenancy.keys(caller.tenant)).await
+        && let Some(key) = keys.into_iter().find(|key| key.id == access.key)
+    {
+        (key_name, member) = (key.name, key.member);
+    }
+    let (scope, outages, ends) = (
+        access.scope.as_ref(),
+        call.app.outages(&caller),
+        UnixMillis(sign_in.ends),
+    );
+    Ok(Caller {
+        tenant: tenant_name(call, caller.tenant)?,
+        key: access.actor.key.map(|id| id.to_string()),
+        key_name,
+        member,
+        role: access.role,
+        tag: scope.and_then(KeyScope::tag).cloned(),
+        prefix: scope.and_then(KeyScope::prefix).map(ToString::to_string),
+        no_delete: access.no_delete,
+        expires: format_date(access.expires.map_or(ends, |end| end.min(ends))),
+        regions_away: [outages.lost, outages.unreachable].concat(),
+    })
+}
+
+pub(super) fn tenant_name(call: &PublicCall, tenant: TenantId) -> Result<String, ApiError> {
+    Ok(call
+        .app
+        .tenancy
+        .stored_tenant(tenant)?
+        .ok_or(Code::TenantNotFound)?
+        .name)
+}
+
+pub(crate) async fn sign_out(call: PublicCall) -> Result<Response, ApiError> {
+    let page = call.page()?;
+    // The cookie goes in any case, and no other place has the key's text.
+    if let Some(sign_in) = page.sign_in(&call.app).filter(|sign_in| sign_in.owns_key)
+        && let Ok(caller) = call.identify(&sign_in.key).await
+        && let Err(error) =
+            tenancy::revoke_key(&call.admin(&caller), caller.tenant, caller.access.key).await
+    {
+        tracing::warn!(
+            code = error.code().word(),
+            "the key of a single sign-on stays until it expires"
+        );
+    }
+    Ok(page.set_cookie(&call.app, None, empty(StatusCode::NO_CONTENT)))
+}
