@@ -91,14 +91,14 @@ test('metrics count from the thresholds of the alerts', () => {
       'psp_conflicts_waiting_other 1',
       `psp_certificate_expires_seconds{for="nodes"} ${1e9 + days * 86_400}`,
       `psp_meta_staleness_seconds ${stale}`,
-      `psp_node_sick{reason="clock"} ${sick}`,
+      `psp_node_sick{reason="disk"} ${sick}`,
     ];
     return metricFindings(lines.join('\n'), 1e9)
       .map(({ title }) => title)
       .join('; ');
   };
   assert.equal(titles(22, 9.5, 0), '');
-  assert.match(titles(20, 10.5, 1), /^[^;]*clock is wrong; [^;]*revoked keys; A certificate[^;]*$/);
+  assert.match(titles(20, 10.5, 1), /^[^;]*disk is too slow to lead; [^;]*revoked keys; A certificate[^;]*$/);
 });
 
 test('each metric is one that an alert uses, and so exists', () => {

@@ -5,7 +5,7 @@ import type { Schema } from '../api/client';
 /** One node's view. */
 export type Cluster = Schema<'ClusterStatus'>;
 /** A node in that view. */
-export type Node = Schema<'NodeStatus'> & { yielding?: boolean };
+export type Node = Schema<'NodeStatus'>;
 /** A region in that view. */
 export type Region = Schema<'RegionStatus'>;
 /** Where a Raft group is, and where it should be. */

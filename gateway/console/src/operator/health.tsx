@@ -37,7 +37,7 @@ function Findings({ cluster, isFresh }: { cluster: Cluster; isFresh: boolean }) 
         <FindingNotice key={finding.title} {...finding} />
       ))}
       {isFresh && metrics.error && (
-        <Notice tone="warn" title="Certificates, clocks and damage are not checked">
+        <Notice tone="warn" title="Certificates and damage are not checked">
           /metrics has failed: {metrics.error.message}
         </Notice>
       )}

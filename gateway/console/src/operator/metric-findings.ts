@@ -15,19 +15,18 @@ interface Rule {
 
 /** The rules. A test checks that each metric is one that the alerts use. */
 export const RULES: Rule[] = [
-  { series: 'psp_node_sick{reason="clock"}', title: 'This node’s clock is wrong', advice: 'Mend NTP.' },
   {
-    series: 'psp_node_sick{reason="slow-disk"}',
+    series: 'psp_node_sick{reason="disk"}',
     title: 'This node’s disk is too slow to lead',
     advice: 'Look for what else uses the disk.',
   },
   {
-    series: 'psp_node_sick{reason="slow-cpu"}',
+    series: 'psp_node_sick{reason="cpu"}',
     title: 'This node’s processor is too slow to lead',
     advice: 'Look for what else uses the processor, or add nodes.',
   },
   {
-    series: 'psp_node_sick{reason="no-master-key"}',
+    series: 'psp_node_sick{reason="master-key"}',
     title: 'This node lacks the master key',
     advice: 'Give it the master key that the cluster uses: see docs/deploy.md.',
   },

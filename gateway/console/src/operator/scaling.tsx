@@ -54,11 +54,16 @@ function Decision({ scale }: { scale: Schema<'ScaleStatus'> }) {
   );
 }
 
+function undecided(error: unknown): null {
+  if (!hasCode(error, 'unavailable')) throw error;
+  return null;
+}
+
 /** What the autoscaler of the answering node's region wants, and why. */
 export function ScalingPage() {
   const query = useQuery({
     queryKey: ['scale'],
-    queryFn: () => data(api.GET('/admin/v1/scale')),
+    queryFn: () => data(api.GET('/admin/v1/scale')).catch(undecided),
     refetchInterval: 5000,
   });
   const cluster = useCluster().data;
@@ -68,12 +73,12 @@ export function ScalingPage() {
       title="Scaling"
       description={`What the autoscaler wants for ${name ? `region ${name}` : 'this region'}, and why.`}
     >
-      {hasCode(query.error, 'unavailable') ? (
+      {query.data === null && !query.error ? (
         <Empty title="No node decides now">
           The leader of the region’s directory decides, some seconds after its election. This page goes on asking.
         </Empty>
       ) : (
-        <Loaded query={query}>{(scale) => <Decision scale={scale} />}</Loaded>
+        <Loaded query={query}>{(scale) => scale && <Decision scale={scale} />}</Loaded>
       )}
     </Page>
   );

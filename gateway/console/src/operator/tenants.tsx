@@ -80,6 +80,7 @@ function TenantTable({ tenants }: { tenants: Schema<'Tenant'>[] }) {
       />
       <Table
         label="Tenants"
+        keepColumns
         rows={tenants.filter(({ name, title, plan }) => `${name} ${title} ${plan}`.toLowerCase().includes(wanted))}
         rowKey={({ name }) => name}
         empty={<Empty title={isPaged ? 'No tenant of this page matches' : 'No tenant matches'} />}

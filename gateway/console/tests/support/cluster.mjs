@@ -61,3 +61,17 @@ export async function startSite(count, args = []) {
     },
   };
 }
+
+/** A login to shop.example with one cookie, which ends in a year unless `cookie` says otherwise. */
+export function login(value, cookie = {}) {
+  const expires = Math.floor(Date.now() / 1000) + 365 * 86_400;
+  const flags = { httpOnly: true, secure: true, sameSite: 'Lax' };
+  return { cookies: [{ name: 'sid', value, domain: 'shop.example', path: '/', expires, ...flags, ...cookie }] };
+}
+
+/** Reports on a login's present version, as an agent does. Returns that version. */
+export async function report(api, name, status) {
+  const { version } = await api('GET', `/sessions/@${name}/sites`);
+  await api('POST', `/sessions/@${name}/health`, { site: 'shop.example', status, version });
+  return version;
+}

@@ -46,17 +46,20 @@ async function connectToAny(targets, first) {
   return undefined;
 }
 
-/** Balances over the URLs in `targets`, which the caller may change. `kind` is `tenant` or `operator`. */
+/** Balances over the URLs in `targets`; an answer's `X-Target` has the index. `kind` is `tenant` or `operator`. */
 export function startProxy(targets, kind) {
   let turn = 0;
   return listen(async (request, response) => {
+    // As a browser's proxy, it stands for any host name.
+    request.url = request.url.replace(/^http:\/\/[^/]+/, '');
     if (process.env.CONSOLE_DIST && /^\/console($|[/?])/.test(request.url)) return serveBuild(request, response, kind);
     const fail = () => (response.headersSent ? response.destroy() : response.writeHead(502).end('Bad Gateway'));
     const socket = await connectToAny(targets, turn++);
     if (!socket) return fail();
+    const target = targets.findIndex((url) => url.endsWith(`:${socket.remotePort}`));
     const { method, url: path, headers } = request;
     const forwarded = send({ method, path, headers, createConnection: () => socket }, (answer) => {
-      response.writeHead(answer.statusCode, answer.rawHeaders).flushHeaders();
+      response.writeHead(answer.statusCode, [...answer.rawHeaders, 'X-Target', target]).flushHeaders();
       pipeline(answer, response, () => undefined);
     });
     response.once('close', () => socket.destroy());
