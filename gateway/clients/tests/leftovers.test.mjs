@@ -13,6 +13,7 @@ import { run } from './support/programs.mjs';
 const executablePath = process.env.CHROMIUM;
 const [USUAL, UNUSUAL] = ['https://www.shop.example', 'https://app.shop.example:8443'];
 const EMPTY = { contentType: 'text/html', body: '<link rel=icon href=data:,>' };
+const COOKIES = [{ name: 'sid', value: 'ada', domain: '.shop.example', path: '/' }];
 const UNCHECKED = /been used.*new context or profile/;
 const PYTHON = `
 import sys
@@ -67,7 +68,7 @@ describe('a restore', { skip: !process.env.RARE }, () => {
   before(async () => {
     cluster = await startCluster(1);
     psp = new PSP({ endpoint: cluster.env.PSP_ENDPOINT, apiKey: cluster.env.PSP_API_KEY });
-    await psp.save('ada', [{ name: 'sid', value: 'ada', domain: '.shop.example', path: '/' }]);
+    await psp.save('ada', COOKIES);
   });
   after(() => cluster?.stop());
 
@@ -77,6 +78,13 @@ describe('a restore', { skip: !process.env.RARE }, () => {
         assert.equal((await restore((await launch(t)).wsEndpoint(), way)).trim(), '');
       });
     }
+
+    test(`in ${name} does not take its own page for an earlier use`, async (t) => {
+      const origins = [{ origin: USUAL, localStorage: [], sessionStorage: [{ name: 'token', value: 'ada' }] }];
+      await psp.save('ada', { cookies: COOKIES, origins });
+      t.after(() => psp.delete('ada').then(() => psp.save('ada', COOKIES)));
+      assert.doesNotMatch(await restore((await launch(t)).wsEndpoint(), 'address'), UNCHECKED);
+    });
 
     test(`in ${name} warns after a tab was closed that left no cookie, but not in a new context`, async (t) => {
       const browser = await launch(t);

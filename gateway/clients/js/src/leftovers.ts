@@ -98,14 +98,18 @@ async function unrestored({ context, attached }: Target, saved: StorageState, ti
   return warnings;
 }
 
-async function leftovers(target: Target, saved: StorageState, known: string[], wasUsed: boolean): Promise<string[]> {
-  const { context } = target;
+/** What a browser has done before a restore, which itself loads pages. */
+interface Past {
+  wasUsed: boolean;
+  visited: string[];
+}
+
+async function leftovers(target: Target, saved: StorageState, known: string[], past: Past): Promise<string[]> {
+  const [{ context }, { wasUsed, visited }] = [target, past];
   const isReplaced = (origin: string) => saved.origins.some((it) => it.origin === origin);
   const isKept = (origin: string) => covers(saved, origin) && !isReplaced(origin);
   let isUnchecked = false;
   if (await isInProfile(target, saved)) {
-    // Only Chromium tells a tab's history.
-    const visited = [...(await visitedOrigins(context).catch(() => openOrigins(context)))];
     isUnchecked = saved.cookies.length > 0 && (wasUsed || visited.length > 0);
     const guesses = isUnchecked ? [] : usualOrigins(saved).filter(isKept).slice(0, MAX_GUESSES);
     isUnchecked ||= saved.cookies.length > 0 && (await mayBeRestarted(context));
@@ -128,8 +132,11 @@ async function leftovers(target: Target, saved: StorageState, known: string[], w
 /** Applies a login, and returns the warnings. `known` origins are read in addition to those that the tabs know. */
 export async function applyAndCheck(target: Target, saved: StorageState, known: string[], timeoutMs: number) {
   const wasUsed = await step('read the cookies', timeoutMs, isUsed(target.context)).catch(() => true);
+  // Only Chromium tells a tab's history.
+  const history = step('read the tabs', timeoutMs, visitedOrigins(target.context));
+  const visited = [...(await history.catch(() => openOrigins(target.context)))];
   await apply(target, saved, timeoutMs);
-  const kept = await step('read the storage', timeoutMs, leftovers(target, saved, known, wasUsed))
+  const kept = await step('read the storage', timeoutMs, leftovers(target, saved, known, { wasUsed, visited }))
     .catch(() => [`The login is restored, but the browser ${UNCHECKED}`]);
   return [...kept, ...(await unrestored(target, saved, timeoutMs))];
 }

@@ -130,7 +130,7 @@ async def _unrestored(target: Target, saved: State) -> list[str]:
     return warnings
 
 
-async def _leftovers(target: Target, saved: State, known: list[str], was_used: bool) -> list[str]:
+async def _leftovers(target: Target, saved: State, known: list[str], was_used: bool, visited: list[str]) -> list[str]:
     context = target.context
     replaced = {it["origin"] for it in saved["origins"]}
 
@@ -139,10 +139,6 @@ async def _leftovers(target: Target, saved: State, known: list[str], was_used: b
 
     is_unchecked = False
     if await _is_in_profile(target, saved):
-        visited = open_origins(context)
-        # Only Chromium tells a tab's history.
-        with suppress(Exception):
-            visited = origins_of(await visited_urls(context))
         is_unchecked = bool(saved["cookies"] and (was_used or visited))
         guesses = [] if is_unchecked else kept(_usual_origins(saved))[:_MAX_GUESSES]
         is_unchecked = is_unchecked or bool(saved["cookies"] and await _may_be_restarted(context))
@@ -167,9 +163,13 @@ async def apply_and_check(target: Target, saved: State, known: list[str]) -> lis
     was_used = True
     with suppress(Exception):
         was_used = await _is_used(target.context)
+    visited = open_origins(target.context)
+    # Only Chromium tells a tab's history. It is read first, because the restore itself loads pages.
+    with suppress(Exception):
+        visited = origins_of(await visited_urls(target.context))
     await apply(target, saved)
     try:
-        kept = await _leftovers(target, saved, known, was_used)
+        kept = await _leftovers(target, saved, known, was_used, visited)
     except Exception:
         kept = [f"The login is restored, but the browser {_UNCHECKED}"]
     return kept + await _unrestored(target, saved)
