@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
-import { storage } from './sharing/scripted.mjs';
+import { SITE, storage } from './sharing/scripted.mjs';
 import { EXPIRED, FIRST, base64, client, loggedIn, psp, refresh, scripted } from './sharing/scripted-logins.mjs';
 
 /** A page that sets these entries together with its new token. */
@@ -289,4 +289,19 @@ test('the errors after a deletion name the way back', async () => {
   await psp.save(name, storage({ refresh: FIRST }));
   await assert.rejects(psp.undelete(name), { code: 'name_taken', message: /run these commands in order\.$/ });
   await assert.rejects(psp.undelete(id), new RegExp(`takes a name.*pspd session undelete ${id}`));
+});
+
+test("a misspelt name gets similar ones, and a visitor's cookie a warning each time", async () => {
+  const [{ name, use }, warnings] = [await loggedIn(), []];
+  const by = client((warning) => warnings.push(warning));
+  await psp.delete(name);
+  await psp.save(`${name}s`, storage({ refresh: FIRST }));
+  const similar = new RegExp(`Similar names: ${name}s`);
+  await assert.rejects(use(assert.fail, { check: scripted }), similar);
+  const cookies = [{ name: 'visitor', value: randomUUID(), domain: SITE, path: '/', expires: -1 }];
+  for (const expected of [similar, /may begin logged out/]) {
+    await use((page) => (page.state = { cookies, origins: [] }), { by });
+    assert.match(warnings.splice(0).join(), expected);
+  }
+  await assert.rejects(psp.use(name, { launch() {} }, assert.fail), /chromium\.launch/);
 });

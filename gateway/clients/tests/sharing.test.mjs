@@ -399,7 +399,7 @@ test('without `check`, a login, an unshared rotation and a logout warn', RARE, a
   unverified.length = 0;
   await tab((page) => (site.expire(), call(page)), { refresh: undefined });
   await tab((page) => page.evaluate('localStorage.clear(); localStorage.visitor = 1'));
-  assert.match(warnings.join(), /no pattern matched.*removed the credentials/);
+  assert.match(warnings.join(), /no pattern matched.*A logout of/);
   assert.deepEqual([await health(), unverified.length], ['needs_login', 1]);
 });
 

@@ -90,7 +90,7 @@ def sites(shop: Shop) -> Any:
 class TestSynchronousUse:
     def test_a_logout_without_check_needs_a_login(self, browser: Browser, shop: Shop) -> None:
         options = shop.options(check=None)
-        with pytest.warns(PSPWarning, match="removed the cred"), PSP().use(shop.name, browser, **options) as context:
+        with pytest.warns(PSPWarning, match="A logout of"), PSP().use(shop.name, browser, **options) as context:
             shop.open(context).evaluate("localStorage.clear(); localStorage.visitor = 1")
         assert sites(shop)["sites"]["127.0.0.1"]["health"] == "needs_login"
 

@@ -2,6 +2,7 @@
 
 import { NotLoggedInError, PSPError, invalid } from '../errors.js';
 import { identityOf } from '../identity.js';
+import { similarNames } from '../similar.js';
 import type { StorageState } from '../types.js';
 import type { Snapshot } from './api.js';
 import type { Capture, Generations, HeldRequest, Interceptor, UnsharedRequest } from './driver.js';
@@ -15,7 +16,7 @@ import { ADVICE, REASONS, notLoggedIn } from './reasons.js';
 import { Rotations } from './rotations.js';
 import { changedSites, saveChanges } from './saves.js';
 import { isSame } from './states.js';
-import { keepsLogin, mayLoseLogin } from './tokens.js';
+import { keepsLogin, mayLoseLogin, seemsLoggedOut } from './tokens.js';
 import { containUnshared } from './unshared.js';
 
 /** Tries without the lock, so that many agents check at once. Later tries hold it, so the login cannot change. */
@@ -209,8 +210,12 @@ export class Agent implements Interceptor {
     this.#requireGuards();
     const reason = this.#logins.problemOf(snapshot);
     if (reason === REASONS.missing && settings.mayStartEmpty) {
-      api.warn('No login is stored, so the work begins logged out. Pass `login` or `check` to prevent that.');
+      const similar = snapshot.sites.body.id ? '' : await similarNames(api.connection.transport, api.name);
+      api.warn(`No login is stored, so the work begins logged out.${similar} ${ADVICE.verify}`);
     } else if (reason !== undefined) return { snapshot, reason };
+    else if (settings.mayStartEmpty && seemsLoggedOut(snapshot.state)) {
+      api.warn(`No stored cookie looks like a credential, so the work may begin logged out. ${ADVICE.verify}`);
+    }
     api.id = snapshot.sites.body.id;
     for (const host of snapshot.sites.body.id ? (settings.sites ?? []) : []) {
       if (snapshot.sites.anyInGroup(copy.siteOf(host), ({ stored }) => stored)) continue;

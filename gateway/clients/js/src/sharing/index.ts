@@ -49,7 +49,8 @@ export class Sharing {
     const options = (rest.length > 1 ? (rest[0] ?? {}) : {}) as UseOptions<Page>;
     const work = rest.at(-1) as (context: BrowserContext) => unknown;
     if (typeof (browser as Browser | undefined)?.newContext !== 'function') {
-      throw invalid('`use` needs a Playwright browser, not a context. Other tools have `lock`, `refresh` and `sites`.');
+      throw invalid('`use` needs a Playwright browser, as `await chromium.launch()` returns it: not a context, ' +
+        'a page or `chromium` itself. Other tools have `lock`, `refresh` and `sites`.');
     }
     checkFunction('The last argument of `use`', work);
     checkUseOptions(options);

@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { besideOthers } from '../identity.js';
+import { similarNames } from '../similar.js';
 import type { SessionApi, Snapshot } from './api.js';
 import { type WorkingCopy, onlySite } from './copy.js';
 import type { Driver, NewLogin } from './driver.js';
@@ -173,7 +174,8 @@ export class Logins {
       const { id, version } = (await copy.inspect()).body;
       if (id !== failed.sites.body.id || version !== failed.version || (wasDown && !isDown())) return;
     }
-    throw notLoggedIn(api.name, site, reason, ADVICE.wait);
+    const similar = failed.sites.body.id ? '' : await similarNames(api.connection.transport, api.name);
+    throw notLoggedIn(api.name, site, reason, ADVICE.wait + similar);
   }
 
   /** The sites that a login replaces. One that it has not touched may have a login of its own. */

@@ -6,7 +6,7 @@ export const REASONS = {
   missing: 'no login is stored',
   check: '`check` returned false',
   turnedAway: 'the site was out of reach for a refresh, or answered it with status 429',
-  reported: 'an agent has reported that the login no longer works',
+  reported: 'an agent has reported that the login no longer works, or a logout was saved',
   end: 'its cookies and tokens have expired',
   interrupted: 'a refresh ended without a stored answer, so its token may be spent',
   unsaved: 'the stored login lacks the newest answer to a refresh, so its token is spent',
@@ -24,6 +24,7 @@ export const REASONS = {
 export const ADVICE = {
   logIn: 'Pass `login` for this site, or log in and save the session again.',
   wait: 'Pass `login` for this site, or log in and save the session again. `waitForLogin` waits for that.',
+  verify: 'Pass `login` or `check` to prevent that.',
   takeTurns: 'To be safe, use `exclusive` in every agent.',
   keepAll: 'To keep the changes of all agents, use `exclusive` in each.',
   goBack: 'If it was deleted, `undelete` it before a new login takes its name. ' +

@@ -85,7 +85,7 @@ export async function saveChanges(parts: Parts, logins: Logins, state: StorageSt
       if (!isTurnedAway && !keepsLogin(theirs, ours)) copy.noted.delete(site);
     }
     for (const site of loggedOut.filter((it) => !kept.includes(it))) {
-      warnings.push(`The work has removed the credentials of ${site}, so it needs a new login. Pass \`check\`.`);
+      warnings.push(`A logout of ${site} was saved, so it needs a new login, or a \`rollback\`.`);
       await logins.report('needs_login', (await copy.inspect()).body.version, site);
     }
     if (kept.length > 0) {

@@ -191,6 +191,16 @@ function credentialsOf(state: StorageState): Field[] {
   return firstFilled(fields.filter(isRefreshToken), named);
 }
 
+/** The names of a state's HttpOnly cookies, and of its values that are named like credentials. */
+export function credentialNames(state: StorageState): string[] {
+  return [...state.cookies.filter(({ httpOnly }) => httpOnly), ...credentialsOf(state)].map(({ name }) => name);
+}
+
+/** Whether a state has only cookies, none of which looks like a credential. */
+export function seemsLoggedOut(state: StorageState): boolean {
+  return state.origins.length === 0 && credentialNames(state).length === 0;
+}
+
 /** Whether all credentials of `earlier` have gone. */
 export function losesLogin(earlier: StorageState, state: StorageState): boolean {
   const [credentials, fields] = [credentialsOf(earlier), stateFields(state)];

@@ -19,8 +19,9 @@ from .queue import Queue
 from .reasons import Advice, Reason, not_logged_in
 from .rotations import Rotations
 from .saves import changed_sites, save_changes
+from .similar import similar_names
 from .states import is_same, unique
-from .tokens import keeps_login, may_lose_login
+from .tokens import keeps_login, may_lose_login, seems_logged_out
 from .unshared import contain_unshared
 
 _UNLOCKED_TRIES = 3
@@ -178,9 +179,12 @@ class Agent:
         self._require_guards()
         reason = self._logins.problem_of(snapshot)
         if reason == Reason.MISSING and self._settings.may_start_empty:
-            api.warn("No login is stored, so the work begins logged out. Pass `login` or `check` to prevent that.")
+            similar = "" if snapshot.sites.id else await similar_names(api)
+            api.warn(f"No login is stored, so the work begins logged out.{similar} {Advice.VERIFY}")
         elif reason:
             return _Failed(snapshot, reason)
+        elif self._settings.may_start_empty and seems_logged_out(snapshot.state):
+            api.warn(f"No stored cookie looks like a credential, so the work may begin logged out. {Advice.VERIFY}")
         api.id = snapshot.sites.id
         for host in self._settings.sites if snapshot.sites.id else []:
             if not any(it.stored for it in snapshot.sites.members(copy.site_of(host))):

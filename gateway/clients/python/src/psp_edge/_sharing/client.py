@@ -54,7 +54,10 @@ class Sharing:
     ) -> AsyncIterator[Any]:
         api = self._api(name)
         if not hasattr(browser, "new_context"):
-            raise PSPError("`use` needs a Playwright browser, not a context. Other tools have `lock` and `refresh`.")
+            raise PSPError(
+                "`use` needs a Playwright browser, as `chromium.launch()` returns it: not a context, a page or "
+                "`chromium` itself. Other tools have `lock` and `refresh`."
+            )
         is_lent, login = isinstance(browser, Lent), options.login
         settings = Settings(
             sites=[] if options.sites is None else hosts_in("sites", options.sites),

@@ -14,6 +14,7 @@ from .copy import WorkingCopy, only_site
 from .driver import Driver, NewLogin
 from .lock import Lock
 from .reasons import Advice, Reason, checked_at, not_logged_in
+from .similar import similar_names
 from .states import host_of, is_empty, sites_in, supersedes, unique
 
 _POLL = 1.0
@@ -191,7 +192,8 @@ class Logins:
             sites = await self._copy.inspect()
             if sites.id != failed.sites.id or sites.version != failed.version or (was_down and not is_down()):
                 return
-        raise not_logged_in(self._api.name, site, reason, Advice.WAIT)
+        similar = "" if failed.sites.id else await similar_names(self._api)
+        raise not_logged_in(self._api.name, site, reason, Advice.WAIT + similar)
 
     def _sites_of(self, login: NewLogin, failed: Snapshot, site: str | None) -> list[str]:
         """The sites that a login replaces. One that it has not touched may have a login of its own."""

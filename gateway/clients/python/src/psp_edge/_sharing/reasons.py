@@ -9,7 +9,7 @@ class Reason:
     MISSING = "no login is stored"
     CHECK = "`check` returned false"
     TURNED_AWAY = "the site was out of reach for a refresh, or answered it with status 429"
-    REPORTED = "an agent has reported that the login no longer works"
+    REPORTED = "an agent has reported that the login no longer works, or a logout was saved"
     END = "its cookies and tokens have expired"
     INTERRUPTED = "a refresh ended without a stored answer, so its token may be spent"
     UNSAVED = "the stored login lacks the newest answer to a refresh, so its token is spent"
@@ -29,6 +29,7 @@ class Reason:
 class Advice:
     LOG_IN = "Pass `login` for this site, or log in and save the session again."
     WAIT = f"{LOG_IN} `wait_for_login` waits for that."
+    VERIFY = "Pass `login` or `check` to prevent that."
     TAKE_TURNS = "To be safe, use `exclusive` in every agent."
     KEEP_ALL = "To keep the changes of all agents, use `exclusive` in each."
     GO_BACK = (

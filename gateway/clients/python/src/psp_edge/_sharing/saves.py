@@ -94,7 +94,7 @@ async def save_changes(parts: Parts, logins: Logins, state: State, unsafe: list[
             if not is_turned_away and not keeps_login(theirs, ours):
                 copy.noted.discard(site)
         for site in (it for it in logged_out if it not in kept):
-            warnings.append(f"The work has removed the credentials of {site}, so it needs a new login. Pass `check`.")
+            warnings.append(f"A logout of {site} was saved, so it needs a new login, or a `rollback`.")
             await logins.report("needs_login", (await copy.inspect()).version, site)
     if kept:
         fact = f"The changes to {', '.join(kept)} were not saved: another agent or a refresh has changed the login."

@@ -226,6 +226,11 @@ def _credential_names(state: State) -> set[str]:
     return _names([it for it in fields if it.is_refresh_token] or named)
 
 
+def seems_logged_out(state: State) -> bool:
+    """Whether a state has only cookies, none of which looks like a credential."""
+    return not (state["origins"] or any(it.get("httpOnly") for it in state["cookies"]) or _credential_names(state))
+
+
 def loses_login(earlier: State, state: State) -> bool:
     """Whether all credentials of `earlier` have gone."""
     credentials = _credential_names(earlier)
