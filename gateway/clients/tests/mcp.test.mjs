@@ -193,7 +193,7 @@ test('a person logs in in the window', async (t) => {
   for (const { next } of answers) assert.match(next, /shop\.localhost in the new window/);
   await person.givesPassword();
   assert.equal(windows(), 1);
-  await psp.save('window', stateWith('anonymous', 'shop.localhost'));
+  await psp.save('window', [{ ...stateWith('anonymous', 'shop.localhost').cookies[0], name: 'refresh' }]);
   assert.equal(await wait('window'), 'waiting');
   await person.givesCode();
   await person.sees('/done');

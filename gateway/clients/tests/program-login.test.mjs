@@ -41,7 +41,7 @@ async function folderOf(t) {
 /** A name with an earlier login at two sites, and a window that asks for the password. */
 async function begin(t, words = [], settings = {}) {
   const [name, person] = [randomUUID(), await startPerson(t, display)];
-  await psp.save(name, [cookie('shop'), cookie('other')]);
+  await psp.save(name, [{ ...cookie('shop'), name: 'refresh' }, cookie('other')]);
   const { etag } = await psp.get(name);
   const login = start(t, ['login', name, person.url, ...words], settings);
   await login.says(/Log in in the window/);
@@ -96,7 +96,7 @@ test('at a terminal, the person chooses the sites, and ends an interrupted refre
   login.child.stdin.write('1, id.localhost\n');
   await login.ends(0);
   assert.deepEqual(await sitesOf(name), ['id', 'other', 'shop']);
-  assert.notEqual(await health(), 'needs_login');
+  assert.deepEqual([await health(), (await psp.history(name))[0].goodFor], ['ok', ['shop.localhost']]);
 });
 
 test('a person who gives up leaves the stored login as it was', RARE, async (t) => {
@@ -114,8 +114,39 @@ test('a person who gives up leaves the stored login as it was', RARE, async (t) 
   assert.deepEqual([await isUnchanged(), login.profiles()], [true, []]);
 });
 
+test("a visitor's cookie replaces no login", RARE, async (t) => {
+  const { person, login, isUnchanged } = await begin(t);
+  await person.visits(`${person.url}/note?visitor`);
+  await person.closesWindow();
+  await login.ends(1, /Nothing was saved: no password/);
+  assert.ok(await isUnchanged());
+});
+
+test('a wrong selector or site loses no login', RARE, async (t) => {
+  for (const terminal of [true, false]) {
+    const words = ['--until', 'Welcome', '--sites', 'shop.localhost,shpo.localhost'];
+    const { name, person, login } = await begin(t, words, { terminal });
+    await person.givesPassword();
+    await person.givesCode();
+    await person.sees('/done');
+    await person.closesWindow();
+    if (terminal) {
+      await login.says(/nothing of shpo\.localhost.*text=Welcome.*Save which/s);
+      login.child.stdin.write('1\n');
+      await login.ends(0);
+    } else {
+      const [, again, file] = /psp-edge (login .*) "(.*)"/.exec(await login.ends(1));
+      await start(t, [...again.split(' '), file]).ends(0);
+    }
+    assert.match(JSON.stringify(await psp.load(name)), /in-the-tab/);
+  }
+});
+
 test('the warnings name no unchosen site', RARE, async (t) => {
   const { person, login } = await begin(t);
+  await person.givesPassword();
+  await person.givesCode();
+  await person.sees('/done');
   for (const host of ['www.shop', 'myshop']) await person.visits(`${person.at(host)}/large/${host}`);
   await person.closesWindow();
   assert.doesNotMatch(await login.ends(0, /warning: .*www\.shop.* too large/), /warning: .*myshop/);
@@ -126,7 +157,9 @@ test('a person who quits the browser keeps the login', RARE, async (t) => {
   await person.givesPassword();
   await person.givesCode();
   await person.sees('/done');
-  await until('the browser has quit', () => login.child.exitCode !== null || person.quitsBrowser().then(() => false));
+  let isReading = false;
+  login.child.stderr.on('data', (chunk) => (isReading ||= chunk.includes('Reading the login')));
+  await until('the browser has quit', () => isReading || person.quitsBrowser().then(() => false));
   await login.ends(0);
   assert.match(JSON.stringify(await psp.load(name)), /"refresh".*in-the-tab/);
 });

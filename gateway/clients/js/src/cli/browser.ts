@@ -32,6 +32,7 @@ async function startCommand(command: string[], url: string) {
     ...process.env,
     PSP_CDP_URL: url,
     // An agent with a key could read every other login.
+    PSP_ENDPOINT: process.env.PSP_ENDPOINT?.replace(/\/k\/[^/,]*/g, ''),
     PSP_API_KEY: undefined,
     PSP_OPERATOR_KEY: undefined,
   };
@@ -90,7 +91,7 @@ async function serve(
 /** Runs the command. */
 export async function browser(name: string, command: string[], options: BrowserOptions): Promise<void> {
   const launch = launchOptions({ browser: options.browser, headless: !options.headed });
-  const login = await KeptLogin.load(name, options);
+  const login = await KeptLogin.load(name, options, { mayBeFree: true });
   const [address, end] = [new CdpAddress(), new AbortController()];
   const url = await address.listen(options.port ?? 0);
   void aborted(interruption()).then(() => end.abort());

@@ -2,7 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { PSP } from '../client.js';
-import { NotLoggedInError } from '../errors.js';
+import { NotLoggedInError, hasCode } from '../errors.js';
 import { identityOf } from '../identity.js';
 import type { SessionApi, Sites, Snapshot } from '../sharing/api.js';
 import { onlySite } from '../sharing/copy.js';
@@ -11,6 +11,7 @@ import { Lent } from '../sharing/playwright/driver.js';
 import { ignore } from '../sharing/playwright/routes.js';
 import { REASONS } from '../sharing/reasons.js';
 import type { Started } from './chromium.js';
+import { throwWithSimilar } from './files/similar.js';
 import { writableSession } from './session.js';
 import { aborted, unlessCancelled } from './signals.js';
 import { parseSites } from './sites.js';
@@ -48,11 +49,14 @@ export class KeptLogin {
     public snapshot: Snapshot,
   ) {}
 
-  /** Throws `SessionNotFoundError` for a free name. */
-  static async load(name: string, { sites, refresh }: KeepOptions): Promise<KeptLogin> {
+  /** Throws `SessionNotFoundError` for a free name, unless it `mayBeFree`. */
+  static async load(name: string, { sites, refresh }: KeepOptions, { mayBeFree = false } = {}): Promise<KeptLogin> {
     checkUseOptions({ refresh });
     const [options, psp] = [{ sites: sites && parseSites(sites), refresh }, connect()];
-    await psp.status(name);
+    await psp.status(name).catch((error: unknown) => throwWithSimilar(name, error)).catch((error: Error) => {
+      if (!mayBeFree || !hasCode(error, 'session_not_found')) throw error;
+      say(`warning: ${error.message}`);
+    });
     const api = await writableSession(psp, name, (warning) => say(`warning: ${warning}`));
     return new KeptLogin(psp, api, options, await api.load());
   }

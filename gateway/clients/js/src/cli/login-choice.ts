@@ -47,6 +47,8 @@ export async function askForSites(
   const offered = suggested.filter((site) => present.includes(site));
   const listed = [...new Set([...offered, ...present])];
   say(`The browser has:\n${listed.map((site, index) => `  ${index + 1}  ${describe(found, site)}`).join('\n')}`);
+  const absent = suggested.filter((site) => !present.includes(site));
+  if (absent.length > 0) say(`It has nothing of ${absent.join(', ')}.`);
   if (found.doubt) say(`You seem not to be logged in: ${found.doubt}.`);
   const preset = found.doubt || offered.length === 0 ? [] : suggested;
   const question = `Save which sites? Type numbers or names, or none${preset.length ? ` [${preset.join()}]` : ''}: `;

@@ -47,11 +47,11 @@ function mayPass(error: unknown): boolean {
 }
 
 /** Writes the login to a file that only this user can read, and adds to the error how to save it from there. */
-async function rescue(name: string, { state, save }: Pending, error: Error): Promise<void> {
+export async function rescue(name: string, { state, save }: Pending, error: Error, when: string): Promise<void> {
   const file = join(await mkdtemp(join(tmpdir(), 'psp-edge-unsaved-')), 'login.json');
   await writeFile(file, JSON.stringify(state), { mode: 0o600 });
   const refresh = save.refresh ? ` --refresh "${save.refresh}"` : '';
-  error.message += '\nThe login is kept in a file. When the cause is mended, run this, and delete the file:\n' +
+  error.message += `\nThe state is kept in a file. ${when}, run this, and delete the file:\n` +
     `  npx --no psp-edge login ${name} --sites ${save.sites.join()}${refresh} --from-file "${file}"`;
 }
 
@@ -69,7 +69,7 @@ export async function savePatiently(psp: PSP, api: SessionApi, pending: Pending,
       if (version !== undefined) return version;
       if (pending.signal?.aborted || hasCode(error, 'spent_token')) throw error;
       if (!mayPass(error) || performance.now() > end) {
-        if (rescues) await rescue(api.name, pending, error as Error).catch(ignore);
+        if (rescues) await rescue(api.name, pending, error as Error, 'When the cause is mended').catch(ignore);
         throw error;
       }
       const holder = /held by ".*"/.exec(String(error))?.[0] ?? 'held by another agent';

@@ -10,8 +10,8 @@ import { type Reading, mirror } from '../session-storage.js';
 import { bounded, ignore, unload } from '../sharing/playwright/routes.js';
 import { Traffic } from '../sharing/playwright/traffic.js';
 import { redacted } from '../sharing/reasons.js';
-import { isSame } from '../sharing/states.js';
 import { withPage } from '../tabs.js';
+import type { StorageState } from '../types.js';
 import { lastTabClosed, startPrivate } from './chromium.js';
 import { cancelled, unlessCancelled } from './signals.js';
 import { siteAt } from './sites.js';
@@ -24,8 +24,12 @@ const POLL_MS = 200;
 const LOOK_TIMEOUT_MS = 2_000;
 /** A page may store its tokens a moment after it shows that it is logged in. */
 const QUIET_MS = 500;
-/** Reports whether a tab shows a field for a secret. A tab that the person has closed cannot be asked. */
-const REPORT_SECRET_FIELDS = `if (self === top) {
+/** Reports whether a tab shows a field for a secret, and input into one. A closed tab cannot be asked. */
+const REPORT_SECRET_FIELDS = `{
+  const secret = 'input[type=password], input[autocomplete$=-password], input[autocomplete=one-time-code]';
+  addEventListener('input', (event) => event.composedPath()[0].matches?.(secret) && pspEdgeGotSecret(), true);
+}
+if (self === top) {
   let reported;
   const look = () => {
     const fields = document.querySelectorAll('input[type=password], input[autocomplete=one-time-code]');
@@ -42,6 +46,20 @@ export interface Found extends Reading {
   bound: string[];
   /** Why the person seems not to have logged in. */
   doubt?: string;
+  /** What a new window has seen. */
+  window?: Secrets & {
+    /** The state before the person began. */
+    first?: StorageState;
+    /** Whether a page has shown `until`. */
+    isShown: boolean;
+  };
+}
+
+interface Secrets {
+  /** Whether each open tab, or else the last one, asks for a password or a code. */
+  asksForSecret: boolean;
+  /** Whether the person has entered one. */
+  gotSecret: boolean;
 }
 
 /** The settings of `fromWindow`. */
@@ -78,21 +96,30 @@ function notLoggedIn(fact: string): PSPError {
   return new PSPError(`${fact}, so nothing was saved. Log in again.`, { code: 'login_unfinished' });
 }
 
-/** Returns a test of whether each open tab, or else the last one, asks for a password or a code. */
-async function watchSecretFields(context: BrowserContext): Promise<() => boolean> {
+async function watchSecretFields(context: BrowserContext): Promise<() => Secrets> {
+  let gotSecret = false;
   const asks = new WeakMap<Page, boolean>();
   let lastClosed: Page[] = [];
   context.on('page', (page) => page.once('close', () => (lastClosed = [page])));
   await context.exposeBinding('pspEdgeAsksForSecret', ({ page }, value) => void asks.set(page, value === true));
+  await context.exposeBinding('pspEdgeGotSecret', () => void (gotSecret = true));
   await context.addInitScript(REPORT_SECRET_FIELDS);
-  return () => (context.pages().length > 0 ? context.pages() : lastClosed).every((page) => asks.get(page));
+  const pages = () => (context.pages().length > 0 ? context.pages() : lastClosed);
+  return () => ({ gotSecret, asksForSecret: pages().every((page) => asks.get(page)) });
 }
 
-async function awaitPerson(context: BrowserContext, closed: Promise<void>, options: WindowOptions): Promise<void> {
+/** Bare words are a valid selector, but of tags. */
+function described(selector: string): string {
+  const isWords = /^[\p{L}\p{N} -]+$/u.test(selector);
+  return isWords ? `an element <${selector}> (for words, write --until "text=${selector}")` : selector;
+}
+
+/** Returns whether a page has shown `until`. */
+async function awaitPerson(context: BrowserContext, closed: Promise<void>, options: WindowOptions): Promise<boolean> {
   const { until, isInteractive, tell } = options;
   const done = new AbortController();
   void closed.then(() => done.abort());
-  if (until !== undefined) tell(`Log in in the window. It closes when it shows ${until}.`);
+  if (until !== undefined) tell(`Log in in the window. It closes when it shows ${described(until)}.`);
   else if (!isInteractive) tell('Log in in the window, and then close it.');
   else {
     void ask('Log in in the window. Then close it, or press Enter here.\n', done.signal)
@@ -100,8 +127,8 @@ async function awaitPerson(context: BrowserContext, closed: Promise<void>, optio
   }
   try {
     for (const end = performance.now() + LOGIN_TIMEOUT_MS; ; await sleep(POLL_MS)) {
-      if (until === undefined ? done.signal.aborted : await shows(context, until)) return;
-      if (done.signal.aborted) throw notLoggedIn(`The window was closed before it showed ${until}`);
+      if (until !== undefined && (await shows(context, until))) return true;
+      if (done.signal.aborted) return false;
       if (performance.now() > end) throw notLoggedIn('The login was not done within an hour');
     }
   } finally {
@@ -110,8 +137,9 @@ async function awaitPerson(context: BrowserContext, closed: Promise<void>, optio
 }
 
 async function observe(context: BrowserContext, url: string, options: WindowOptions): Promise<Found> {
+  const { until } = options;
   await mirror(context, { everywhere: true });
-  const asksForSecret = options.until === undefined ? await watchSecretFields(context) : () => false;
+  const secrets = await watchSecretFields(context);
   const [traffic, page] = [new Traffic(context), await context.newPage()];
   const closed = lastTabClosed(context);
   await page.locator(options.until ?? 'html').count().catch(() => {
@@ -122,20 +150,22 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
     const why = /net::\w+/.exec(String(failure))?.[0];
     // The person can answer a question about a certificate or a password, or wait for a slow site.
     if (!why || /CERT|AUTH|ABORTED/.test(why)) return;
-    throw new PSPError(`Cannot open ${redacted(url)} (${why}). Check the address.`, { code: 'site_failed' });
+    const advice = 'Check the address, and the order: `login NAME URL`.';
+    throw new PSPError(`Cannot open ${redacted(url)} (${why}). ${advice}`, { code: 'site_failed' });
   });
   await page.waitForLoadState('load', { timeout: LOOK_TIMEOUT_MS }).catch(ignore);
-  const first = options.until === undefined && (await readStorage({ context }, [], LOOK_TIMEOUT_MS).catch(ignore));
-  await awaitPerson(context, closed, options);
+  const first = until === undefined ? await readStorage({ context }, [], LOOK_TIMEOUT_MS).catch(ignore) : undefined;
+  const isShown = await awaitPerson(context, closed, options);
   if (!context.browser()?.isConnected()) throw notLoggedIn('The browser has ended before the login was read');
+  options.tell('Reading the login. If a window appears, leave it open.');
   await traffic.rest(QUIET_MS);
-  let doubt = asksForSecret() ? 'the page still asked for a password or a code' : undefined;
+  const window = { ...secrets(), first: first?.state, isShown };
   // A page that goes on running could spend the token that is saved.
   context.on('dialog', (dialog) => void dialog.accept().catch(ignore));
   await Promise.all(context.pages().map(unload));
   const reading = await readStorage({ context }, [], STEP_TIMEOUT_MS);
-  if (first && isSame(first.state, reading.state)) doubt = 'nothing has changed since the page was opened';
-  return { ...reading, state: { ...reading.state, browserContext }, bound: await boundSites(context), doubt };
+  const doubt = until && !isShown ? `the window was closed before it showed ${described(until)}` : undefined;
+  return { ...reading, state: { ...reading.state, browserContext }, bound: await boundSites(context), doubt, window };
 }
 
 /** Opens a window, waits for the person, and ends the browser. */

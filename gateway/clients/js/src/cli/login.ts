@@ -6,11 +6,13 @@ import { PSPError, invalid, members } from '../errors.js';
 import { lostOnCapture } from '../losses.js';
 import { keepingUnseen } from '../session-storage.js';
 import { checkUseOptions } from '../sharing/options.js';
+import { ignore } from '../sharing/playwright/routes.js';
 import { hasRefreshToken } from '../sharing/tokens.js';
 import type { StorageState } from '../types.js';
 import { launchOptions } from './chromium.js';
 import { askForSites, groupProblem, notPortable, only, savable } from './login-choice.js';
-import { savePatiently } from './login-save.js';
+import { rescue, savePatiently } from './login-save.js';
+import { judge } from './login-verdict.js';
 import { type Found, fromRunning, fromWindow } from './login-window.js';
 import { writableSession } from './session.js';
 import { aborted, interruption, unlessCancelled } from './signals.js';
@@ -46,6 +48,8 @@ export interface LoggedIn {
   /** The chosen sites that were not: they are empty, or bound to the device. */
   unsaved: string[];
   version: string;
+  /** Whether `until`, an entered password or code, or the person's answer speaks for the login. */
+  isConfirmed: boolean;
   warnings: string[];
 }
 
@@ -90,6 +94,7 @@ export async function logInByHand(
   if (url === undefined && (opensWindow || !options.sites)) {
     throw invalid(opensWindow ? 'Give a name and a URL, as in `login shop shop.example`.' : 'Give --sites, or a URL.');
   }
+  if (name.includes('/')) throw invalid('The name looks like a URL. The name comes first: `login NAME URL`.');
   const start = url === undefined ? '' : parseUrl(url);
   const named = options.sites && parseSites(options.sites);
   checkUseOptions({ refresh });
@@ -109,12 +114,21 @@ export async function logInByHand(
   } else found = await fromWindow(start, { launch, until, isInteractive, signal, tell });
 
   const present = sitesOf(found.state);
-  const isSettled = (named || until !== undefined) && !found.doubt && chosen.some((site) => present.includes(site));
-  if (opensWindow && isInteractive && !isSettled && present.length > 0) {
-    chosen = await askForSites(found, { suggested: chosen, stored: stored.sites, signal });
-  } else if (found.doubt) {
-    const advice = 'Log in before you close the window. If you did, name a sign of the login with --until.';
-    throw new PSPError(`Nothing was saved: ${found.doubt}. ${advice}`, { code: 'login_unfinished' });
+  // Another login may have been saved while the window was open.
+  const latest = found.window?.isShown === false ? await unlessCancelled(api.load().catch(ignore), signal) : undefined;
+  // With a file, the person confirms a state that was in doubt.
+  const { sign, doubt } = options.fromFile === undefined ? judge(found, chosen, latest ?? stored) : {};
+  const isStrong = !doubt && (sign === 'selector' || sign === 'secret');
+  const isSettled = (named || until !== undefined) && isStrong && chosen.some((site) => present.includes(site));
+  const asks = opensWindow && isInteractive && !isSettled && present.length > 0;
+  if (asks) chosen = await askForSites({ ...found, doubt }, { suggested: chosen, stored: stored.sites, signal });
+  else if (doubt) {
+    const advice = opensWindow ? 'Log in before you close the window. In a terminal, `login` asks.' : 'Log in there.';
+    const error = new PSPError(`Nothing was saved: ${doubt}. ${advice}`, { code: 'login_unfinished' });
+    if (!sign && opensWindow) throw error;
+    const save = { sites: savable(found, chosen, stored.sites), refresh };
+    await rescue(name, { state: only(found.state, save.sites), save, tell }, error, 'If you did log in').catch(ignore);
+    throw error;
   }
   const others = present.filter((site) => !chosen.includes(site));
   if (opensWindow && others.length > 0) tell(`Left out: ${others.join(', ')}. If the login needs one, use --sites.`);
@@ -129,6 +143,15 @@ export async function logInByHand(
       throw new PSPError('Cancelled before the cluster confirmed the save.', { code: 'cancelled' });
     }),
   ]);
+  // A guess must not take the mark from an earlier version: a rollback to `last-good` undoes a wrong guess.
+  const isGood = (site: string) => sign === 'selector' || asks || !(latest ?? stored).sites.status(site).stored;
+  const home = opensWindow && isStrong ? sites.find((site) => site === siteAt(start)) : undefined;
+  if (home !== undefined && isGood(home)) {
+    await psp.report(name, { site: home, status: 'ok', version })
+      .catch(({ message }: Error) => warnings.push(`The version was not marked as good. ${message}`));
+  }
+  const isConfirmed = isStrong || asks;
+  if (opensWindow && !isConfirmed) warnings.push('The login is unconfirmed: no password or code was entered. Try it.');
   const unsaved = chosen.filter((site) => !sites.includes(site));
   warnings.push(...warningsOf(found, chosen, unsaved));
   if (hasRefreshToken(state) && options.fromCdp !== undefined) {
@@ -137,7 +160,7 @@ export async function logInByHand(
   if (hasRefreshToken(state) && !refresh && sites.every((site) => stored.sites.status(site).refresh.length === 0)) {
     warnings.push('The login has a refresh token. If that works only once, give agents its request as `refresh`.');
   }
-  return { sites, unsaved, version, warnings };
+  return { sites, unsaved, version, isConfirmed, warnings };
 }
 
 /** Runs the command. */

@@ -8,6 +8,7 @@ import { exitCodeOf } from './exit-codes.js';
 import { register as registerFiles } from './files/index.js';
 import { register as registerMcp } from './mcp/index.js';
 import { say } from './terminal.js';
+import { register as registerVersions } from './versions.js';
 
 const { version } = createRequire(__filename)('../../package.json') as { version: string };
 const program = new Command('psp-edge')
@@ -17,6 +18,7 @@ const program = new Command('psp-edge')
 
 registerBrowsers(program);
 registerFiles(program);
+registerVersions(program);
 registerMcp(program);
 
 program.parseAsync().catch((error: unknown) => {

@@ -47,3 +47,15 @@ export function lacksLogin(text: string): boolean {
   const isExported = isFilled(value) && typeof value.id === 'string' && typeof value.checksum === 'string';
   return !isExported && !hasEntries(value, 0);
 }
+
+/** Whether `load` may have written a text, so that another `load` may replace it. */
+export function isLoginFile(text: string, format: string): boolean {
+  if (/^# (Netscape )?HTTP Cookie File/.test(text)) return true;
+  try {
+    const value: unknown = JSON.parse(text);
+    if (Array.isArray(value)) return value.every((it) => isFilled(it) && 'name' in it && 'value' in it);
+    return hasEntries(value, 0) || (isFilled(value) && (Array.isArray(value.cookies) || 'sessionData' in value));
+  } catch {
+    return format === 'cookie-header' && /^[^\s=]+=.*\n?$/.test(text);
+  }
+}

@@ -17,6 +17,8 @@ import { Journal, sha256Of } from './journal.js';
 import { counted } from './output.js';
 import { versionOf, warningsOf } from './sessions.js';
 
+const JOURNAL = '.psp-export.jsonl';
+
 /** The options of the command. */
 export interface ExportOptions {
   format: string;
@@ -83,7 +85,7 @@ export async function exportFolder(folder: string, options: ExportOptions): Prom
   const unusable = (error: NodeJS.ErrnoException): never => {
     throw invalid(`Cannot use the folder ${folder}: ${reasonOf(error)}.`);
   };
-  const present = await readdir(folder)
+  const present: string[] = await readdir(folder)
     .catch((error: NodeJS.ErrnoException) => (error.code === 'ENOENT' ? [] : unusable(error)));
   const transport = new PatientTransport({});
   const listed = await list(transport, { tag, site });
@@ -91,7 +93,11 @@ export async function exportFolder(folder: string, options: ExportOptions): Prom
     const message = 'No login has this tag or site, so nothing was exported. `psp-edge ls` shows tags and sites.';
     throw new PSPError(message, { code: 'session_not_found' });
   }
-  const journal = new Journal<Line>(join(folder, '.psp-export.jsonl'), 'file');
+  if (!present.includes(JOURNAL) && listed.length > 1 && listed.some(({ name }) => name === folder.replace(/^@/, ''))) {
+    throw invalid(`"${folder}" is a login, but \`export\` writes all logins to a folder. ` +
+      `For this one, run \`load ${folder} FILE\`; for all, \`export ./${folder}\`.`);
+  }
+  const journal = new Journal<Line>(join(folder, JOURNAL), 'file');
   const items = [];
   for (const session of listed.filter(({ expired }) => !expired)) {
     // A name becomes a part of a path.

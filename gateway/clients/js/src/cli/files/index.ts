@@ -67,6 +67,7 @@ export function register(program: Command): void {
     .addOption(new Option('--format <FORMAT>', 'the form').choices(FORMATS).default('playwright'))
     .option('--url <URL>', 'for cookie-header and selenium: the address of the request or page')
     .option('--playwright-version <VERSION>', 'convert IndexedDB for this version of Playwright')
+    .option('--replace', 'overwrite a file that has no login')
     .action(loadFile);
   program.command('import')
     .description('Save each file of a folder under its name. Run it again to go on after an interruption')

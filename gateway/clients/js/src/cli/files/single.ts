@@ -1,10 +1,11 @@
 // `psp-edge save` and `load`: one login from or to a file.
 
 import { realpath, stat, writeFile } from 'node:fs/promises';
-import { hasCode } from '../../errors.js';
+import { PSPError, hasCode, invalid } from '../../errors.js';
 import { checkName } from '../../names.js';
 import { Transport } from '../../transport.js';
 import { printable, say } from '../terminal.js';
+import { isLoginFile, lacksLogin, textOf } from './content.js';
 import { readLogin, reasonOf, writePrivate } from './disk.js';
 import { print } from './output.js';
 import { addLabels, store, warningsOf } from './sessions.js';
@@ -26,6 +27,7 @@ export interface LoadFileOptions {
   format: string;
   url?: string;
   playwrightVersion?: string;
+  replace?: boolean;
 }
 
 /** `pspd` shows names after an `@`. */
@@ -47,6 +49,10 @@ export async function saveFile(given: string, file: string, options: SaveFileOpt
   const { format, url } = options;
   const query = { ...(format && { format }), ...(url && { url }) };
   const request = { name, query, headers: conditionOf(options), body: await readLogin(file) };
+  if (lacksLogin(textOf(request.body))) {
+    const message = 'The file has no login: no cookies and no storage. Nothing was stored.';
+    throw new PSPError(message, { code: 'invalid_document', status: 400 });
+  }
   const stored = await store(transport, request).catch((error: Error) => {
     if (options.ifAbsent && hasCode(error, 'version_mismatch')) {
       error.message = `The name "${name}" is taken. Without --if-absent, a save replaces its login.`;
@@ -59,11 +65,19 @@ export async function saveFile(given: string, file: string, options: SaveFileOpt
   print(printable(options.output ? JSON.stringify({ id, pspName: name, status, version, warnings }) : id));
 }
 
+async function refuseOtherFile(file: string, format: string): Promise<void> {
+  const present = await stat(file).catch(() => undefined);
+  if (!present?.isFile() || present.size === 0) return;
+  if (await readLogin(file).then((bytes) => isLoginFile(textOf(bytes), format), () => false)) return;
+  throw invalid(`${file} exists, and has no login. --replace overwrites it.`);
+}
+
 /** Prints a login, or writes it to a file that only its owner can read. */
 export async function loadFile(given: string, file: string | undefined, options: LoadFileOptions): Promise<void> {
   const name = bare(given);
   const { format, url, playwrightVersion: version } = options;
   const query = { format, ...(url && { url }), ...(version && { version }) };
+  if (file !== undefined && file !== '-' && !options.replace) await refuseOtherFile(file, format);
   const answer = await new Transport({}).send({ method: 'GET', name, query })
     .catch((error: unknown) => throwWithSimilar(name, error));
   for (const warning of warningsOf(answer)) say(`warning: ${warning}`);

@@ -3,7 +3,7 @@
 import { invalid } from '../../errors.js';
 import { checkName } from '../../names.js';
 import { hostsIn } from '../../sharing/options.js';
-import { siteAt } from '../sites.js';
+import { parseUrl, siteAt } from '../sites.js';
 
 /** A request for a login. After `checked`, the sites include that of the URL. */
 export interface Wanted {
@@ -15,10 +15,8 @@ export interface Wanted {
 /** The request in printable ASCII, without a character that ends single quotes in any shell. */
 export function checked({ name, url, sites = [] }: Wanted): Required<Wanted> {
   checkName(name);
-  const page = URL.canParse(url) ? new URL(url) : undefined;
-  if (!page || !/^https?:$/.test(page.protocol) || page.username || page.password) {
-    throw invalid('`url` must begin with https:// or http://, and have no user or password.');
-  }
+  const page = new URL(parseUrl(url));
+  if (page.username || page.password) throw invalid('`url` must have no user or password.');
   const hosts = [...new Set(hostsIn('sites', [page.origin, ...sites]).map(siteAt))];
   const odd = hosts.find((host) => !/^[\w[][-\w.:\]]*$/.test(host));
   if (odd !== undefined) throw invalid(`${JSON.stringify(odd)} is no host: write it as in shop.example.`);

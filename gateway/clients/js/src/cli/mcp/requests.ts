@@ -123,7 +123,8 @@ export class LoginRequests {
       !now.anyInGroup(site, ({ health }) => health === 'needs_login');
     if (saved?.unsaved.includes(site)) return failed(`${site} was not saved. ${saved.warnings.join(' ')}`);
     if (saved && !isUsable) return failed(`The person's login was saved, but ${site} needs a login again.`);
-    if (saved) return { status: 'logged_in', ...saved, next: 'Reload the site, and go on.' };
+    if (saved?.isConfirmed) return { status: 'logged_in', ...saved, next: 'Reload the site, and go on.' };
+    if (saved) return { status: 'renewed', ...saved, next: 'Reload the site, and check that you are logged in.' };
     if (!isUsable || !(await this.#isRenewed(request, now))) return unfinished(request);
     const next = `Another program has saved new credentials for ${site}. Reload it, and check that you are logged in.`;
     return { status: 'renewed', version: now.body.version, next };

@@ -96,14 +96,14 @@ export function registerTools(server: McpServer, psp: () => PSP, requests: Login
       'they run. Tell them what `next` says, then call wait_for_login. Never ask for a password or a code yourself.',
     inputSchema: z.strictObject({
       name: name.describe('The name of the login to renew, or a new name'),
-      url: z.string().max(2048).describe('The page to open, on the site that you need. It begins with https://'),
+      url: z.string().max(2048).describe('The page to open, on the site that you need'),
       sites: sites.describe('Further sites to save, such as that of a single sign-on'),
     }),
     annotations: { destructiveHint: true, openWorldHint: true },
   }, handler((request) => requests.open(request)));
 
   server.registerTool('wait_for_login', {
-    description: 'Waits for the person after request_login. The status is logged_in, renewed (saved elsewhere), ' +
+    description: 'Waits for the person after request_login. The status is logged_in, renewed (not confirmed), ' +
       'failed or waiting. While it is waiting, call again: a person needs minutes.',
     inputSchema: z.strictObject({ name, seconds: z.int().min(0).max(MAX_WAIT_SECONDS).default(25) }),
     annotations: READS,

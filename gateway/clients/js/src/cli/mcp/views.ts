@@ -36,10 +36,11 @@ export function listView(all: Summary[], page: { nameContains?: string; after?: 
   return { total: named.length, logins, nextAfter: logins.length < rest.length ? logins.at(-1)?.name : undefined };
 }
 
-function explain({ health, reason }: SiteHealth): string {
+/** The reason for a site's health, in words. */
+export function explain({ health, reason }: SiteHealth): string {
   if (health === 'needs_login') {
     if (reason === 'end' || reason === 'interrupted') return REASONS[reason];
-    return `${REASONS.reported}, or has saved a logout`;
+    return REASONS.reported;
   }
   if (health === 'ends_soon') return 'its cookies and tokens expire within a day';
   if (health === 'unknown') return 'there is no report, and no known end: open the site to find out';
@@ -58,7 +59,7 @@ export function statusView({ version, sites, lock }: Status): object {
 /** The versions of a login, the newest first. */
 export function historyView(all: StoredVersion[]): object {
   const versions = fitting(all.map(({ version, current, changed, written, by, sitesChanged, goodFor, ...rest }) => ({
-    version, current, changed: changed ?? written, by: by?.name.slice(0, MAX_TEXT), sitesChanged,
+    version, current, changed: changed ?? written, by: by?.name.slice(0, MAX_TEXT) || undefined, sitesChanged,
     goodFor: goodFor.slice(0, MAX_IN_ROW), rolledBackTo: rest.rolledBackTo,
   })));
   return { versions, moreVersions: all.length - versions.length || undefined };
