@@ -52,12 +52,18 @@ export function Loading() {
   );
 }
 
+/** A text of the server as a sentence, with its `names` as code. */
+export function Message({ text }: { text: string }) {
+  const parts = text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).split(/`([^`]+)`/);
+  return parts.map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part));
+}
+
 function headline(error: ApiError): string | undefined {
   if (error.outcomeUnknown) return 'This may have been applied. Check before you repeat it.';
   if (error.regionsAway.length) return `A region is away: ${error.regionsAway.join(', ')}`;
   if (error.status === 403) return 'Not allowed';
   if (error.status === 402 || error.status === 429) return 'A limit is reached';
-  return undefined;
+  return error.isTransient ? 'The cluster is not available right now' : undefined;
 }
 
 /** Says why something has failed. It shows nothing without an error. */
@@ -72,7 +78,7 @@ export function ErrorNotice({ error, retry }: { error: unknown; retry?: () => un
     );
   return (
     <Notice tone="bad" title={headline(error)} action={error.isTransient && action}>
-      {error.message}
+      <Message text={error.message} />
       {error.body.details && <small>{error.body.details}</small>}
       {error.status >= 500 && error.body.requestId && <small>Request {error.body.requestId}</small>}
     </Notice>

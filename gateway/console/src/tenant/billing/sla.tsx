@@ -36,7 +36,7 @@ function Report({ sla }: { sla: Schema<'Sla'> }) {
           Of {plural(sla.totalCalls, 'call')}
         </Stat>
         {promisedPpm != null && (
-          <Stat label="Error budget left" value={count(errorBudget.left)}>
+          <Stat label="Error budget used" value={count(errorBudget.used)}>
             Of {plural(errorBudget.calls, 'call')} that may fail
           </Stat>
         )}
@@ -101,7 +101,7 @@ export function SlaPage() {
     queryFn: () => data(api.GET('/api/v2/sla', { params: { query: { month } } })),
   });
   return (
-    <Page title="SLA" description="The availability that your calls have met." actions={<MonthSelect />}>
+    <Page title="SLA" description="Availability, as measured by your own calls." actions={<MonthSelect />}>
       <Loaded query={sla}>{(sla) => <Report sla={sla} />}</Loaded>
     </Page>
   );

@@ -10,7 +10,8 @@ const exportLedger = () =>
 
 function Figures({ usage }: { usage: Schema<'Usage'> }) {
   const active = usage.months[0]?.activeSessions ?? 0;
-  const last = usage.days.at(-1);
+  const days = usage.days.filter(({ meters }) => Object.values(meters).some(Boolean));
+  const last = days.at(-1);
   if (!last && !active) return <Empty title="No use in this month">New use appears within about a minute.</Empty>;
   return (
     <>
@@ -31,7 +32,7 @@ function Figures({ usage }: { usage: Schema<'Usage'> }) {
       <Section title="By day">
         <Table
           label="Usage by day"
-          rows={usage.days.toReversed()}
+          rows={days.toReversed()}
           rowKey={({ day }) => day}
           keepColumns
           columns={[

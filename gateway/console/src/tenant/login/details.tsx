@@ -45,7 +45,7 @@ export function Details({ login }: { login: Login }) {
         <Facts
           facts={{
             Name: login.name ?? (may.write ? <NameButton id={login.id} /> : 'None'),
-            Label: login.label !== login.name && login.label,
+            Label: ![login.name, 'Untitled Session'].includes(login.label) && login.label,
             ID: <code>{login.id}</code>,
             Tags: login.tags.length > 0 && <Tags tags={login.tags} />,
             Created: <Time at={login.created} exact />,

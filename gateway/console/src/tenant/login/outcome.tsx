@@ -1,5 +1,5 @@
 import { ApiError } from '../../api/error';
-import { Notice } from '../../ui';
+import { Message, Notice } from '../../ui';
 
 /** Rethrows an error. If an agent came first, it says so without the terms of HTTP. */
 export function explainRace(error: unknown): never {
@@ -19,10 +19,12 @@ export function explainRace(error: unknown): never {
 export function Warnings({ warnings = [] }: { warnings?: string[] }) {
   if (!warnings.length) return null;
   return (
-    <Notice tone="warn" title="Saved, with warnings">
+    <Notice tone="warn" title="Check these warnings">
       <ul>
         {warnings.map((warning, index) => (
-          <li key={index}>{warning}</li>
+          <li key={index}>
+            <Message text={warning} />
+          </li>
         ))}
       </ul>
     </Notice>

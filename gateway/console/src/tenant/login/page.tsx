@@ -5,6 +5,7 @@ import { Loaded, Page, Tabs, Time } from '../../ui';
 import { usePermissions } from '../caller';
 import { ImportButton } from '../logins/import';
 import { Live } from '../logins/live';
+import { rememberedName } from '../logins/search';
 import { Tags } from '../logins/table';
 import { Activity } from './activity';
 import { Conflicts } from './conflicts';
@@ -64,7 +65,7 @@ export function LoginPage() {
   const isMissing = hasCode(settled.error, 'session_not_found');
   const isExpired = hasCode(settled.error, 'session_expired');
   const login = isMissing || isExpired ? undefined : query.data;
-  const title = query.data?.name ?? (query.data?.label || reference.replace(/^@/, ''));
+  const title = query.data?.name ?? (query.data?.label || rememberedName(reference) || reference.replace(/^@/, ''));
   return (
     <Page
       key={reference}
@@ -82,7 +83,7 @@ export function LoginPage() {
       }
       actions={
         <>
-          <Live />
+          <Live isSilent={!login} />
           {login?.name && may.write && <ImportButton name={login.name} />}
           {login && may.delete && <DeleteButton id={login.id} title={title} version={login.version} />}
         </>

@@ -1,7 +1,7 @@
 // The stream of changes refreshes the queries whose keys begin with `login` and a login's id or `@NAME`.
 
 import { useQuery } from '@tanstack/react-query';
-import { api, data, idempotent } from '../../api/client';
+import { api, data, idempotent, type Schema } from '../../api/client';
 
 /** The parameters of a request about a login. */
 export const about = (id: string) => ({ params: { path: { id } } });
@@ -15,7 +15,7 @@ export const changeOf = ({ id, version }: { id: string; version?: string }) => (
 export const fetchLogin = (reference: string) => data(api.GET('/api/v2/sessions/{id}/entries', about(reference)));
 
 /** A login without its values. */
-export type Login = Awaited<ReturnType<typeof fetchLogin>>;
+export type Login = Schema<'Entries'>;
 
 /** A login by its id or `@NAME`. */
 export const useLogin = (reference: string) =>

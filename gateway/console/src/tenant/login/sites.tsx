@@ -4,8 +4,11 @@ import { ActionDialog, Badge, Button, Empty, Notice, Table, Time } from '../../u
 import { usePermissions } from '../caller';
 import { HealthBadge, HEALTHS, mostUrgent } from '../logins/health';
 
+/** Whether a site is only remembered, as after a save that has removed it. */
+export const isAbsent = ({ stored, health }: Schema<'Site'>) => !stored && health === 'unknown';
+
 /** Says in a sentence why a site has its health. */
-export function Reason({ site: { health, reason, ends, reported } }: { site: Schema<'Site'> }) {
+export function Reason({ site: { health, reason, ends, reported, stored } }: { site: Schema<'Site'> }) {
   const when = reported && (
     <>
       {' '}
@@ -43,7 +46,8 @@ export function Reason({ site: { health, reason, ends, reported } }: { site: Sch
         Its credentials end <Time at={ends} />. No agent has confirmed them yet.
       </>
     );
-  return 'No agent has reported on it, and its end is not known.';
+  if (!stored) return 'The login has no cookies or storage of this site now.';
+  return 'No agent has reported on this state, and its end is not known.';
 }
 
 /** A login's sites, the most urgent first. */
@@ -73,7 +77,7 @@ export function SiteTable({ sites }: { sites: Schema<'Sites'>['sites'] }) {
           title: 'Health',
           cell: (site) => (
             <div className="row">
-              <HealthBadge healths={[site.health]} />
+              {isAbsent(site) ? <Badge>Not stored</Badge> : <HealthBadge healths={[site.health]} />}
               {site.refreshState === 'refreshing' && <Badge tone="info">Refreshing</Badge>}
             </div>
           ),

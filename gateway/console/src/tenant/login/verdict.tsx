@@ -6,7 +6,7 @@ import { HEALTH, mostUrgent } from '../logins/health';
 import { keyLabel } from './activity';
 import { useVersions, type Login } from './queries';
 import type { Rollback } from './rollback';
-import { Reason } from './sites';
+import { isAbsent, Reason } from './sites';
 
 const MAX_SITES = 3;
 const EXPIRY_WARNING_MS = 86_400_000;
@@ -23,7 +23,7 @@ interface VerdictProps {
   onRollback: (rollback: Rollback) => void;
 }
 
-/** Offers the last good version of the sites that were saved over since. */
+/** Offers the last good version of the sites that were saved over or removed since. */
 function WayBack({ login, sites, onRollback }: VerdictProps) {
   const may = usePermissions();
   const versions = useVersions(login.id).data ?? [];
@@ -32,17 +32,18 @@ function WayBack({ login, sites, onRollback }: VerdictProps) {
     .flatMap(({ goodFor = [] }) => goodFor)
     .filter((name) => {
       const site = sites[name];
-      return site?.health === 'needs_login' && site.reason === 'reported' && !site.isLastGood;
+      if (!site || isAbsent(site)) return !login.encrypted;
+      return site.health === 'needs_login' && site.reason === 'reported' && !site.isLastGood;
     });
   if (!savedOver.length) return null;
   const save = versions.find(({ sitesChanged }) => sitesChanged?.some((name) => savedOver.includes(name)));
   return (
     <div className="heading way-back">
       <p>
-        <strong>An earlier version worked.</strong>{' '}
+        <strong>An earlier version worked for {firstFew(savedOver)}.</strong>{' '}
         {save && (
           <>
-            {keyLabel(save.by)} saved over it <Time at={save.changed ?? save.written} />.{' '}
+            {keyLabel(save.by)} last changed it <Time at={save.changed ?? save.written} />.{' '}
             <Link to="." search={{ tab: 'history', version: save.version }}>
               See what changed
             </Link>
@@ -76,8 +77,8 @@ function Remedy({ name, sites }: { name?: string | null; sites: string[] }) {
         <CopyBlock key={site} text={loginCommand(name, site)} />
       ))}
       <small>
-        It opens a browser, and waiting agents go on when you are done. Set <code>PSP_ENDPOINT={location.origin}</code>{' '}
-        and a <code>PSP_API_KEY</code> that may write.
+        It opens a browser. It needs the npm package, <code>PSP_ENDPOINT={location.origin}</code> and a{' '}
+        <code>PSP_API_KEY</code> that may write.
       </small>
     </div>
   );
@@ -93,11 +94,12 @@ export function Verdict({ login, sites, onRollback }: VerdictProps) {
     deciding.map(([name]) => name),
     MAX_SITES,
   );
+  const confirmed = deciding.filter(([, site]) => site.reason === 'reported').map(([name]) => name);
   const isEmpty = !login.entries.length && !login.encrypted;
   const title = {
     needs_login: `Not logged in to ${names}`,
     ends_soon: `The login to ${names} ends soon`,
-    ok: `Logged in to ${names}`,
+    ok: confirmed.length ? `Logged in to ${firstFew(confirmed, MAX_SITES)}` : `Probably logged in to ${names}`,
     unknown: isEmpty ? 'Not logged in: nothing is stored' : 'Stored, but not checked yet',
   }[health];
   return (
@@ -119,8 +121,7 @@ export function Verdict({ login, sites, onRollback }: VerdictProps) {
               <p>This login has no cookies and no storage. Import a file, or save it from an agent.</p>
             ) : (
               <p>
-                No agent has reported whether it works. Give <code>psp.use</code> a <code>check</code>, and every run
-                reports here.
+                No agent has reported on this version. The next <code>psp.use</code> with a <code>check</code> will.
               </p>
             ))}
           {health === 'unknown' && !isEmpty && login.name && (
@@ -134,7 +135,7 @@ export function Verdict({ login, sites, onRollback }: VerdictProps) {
           {(health === 'needs_login' || health === 'ends_soon') && (
             <Remedy name={login.name} sites={shown.map(([name]) => name)} />
           )}
-          {health === 'needs_login' && <WayBack login={login} sites={sites} onRollback={onRollback} />}
+          <WayBack login={login} sites={sites} onRollback={onRollback} />
         </div>
       </Notice>
       {login.expires && Date.parse(login.expires) - now < EXPIRY_WARNING_MS && (

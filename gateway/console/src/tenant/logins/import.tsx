@@ -5,7 +5,7 @@ import { useCaller } from '../caller';
 import { explainRace, Warnings } from '../login/outcome';
 import { useFileDrop } from './drop';
 import { loginPath } from './search';
-import { findOccupant, upload, type Occupant, type Upload } from './upload';
+import { checkFile, findOccupant, upload, type Occupant, type Upload } from './upload';
 
 type Step =
   | { is: 'choose'; files: File[] }
@@ -34,6 +34,7 @@ function ChooseDialog({
   const name = typedName ?? (stem.startsWith(prefix) ? stem : prefix + stem);
   async function submit(): Promise<Step> {
     const input = { file: file!, name: name.trim().replace(/^@/, ''), url: url || undefined };
+    await checkFile(input.file);
     const occupant = await findOccupant(input.name);
     return occupant ? { is: 'confirm', input, occupant } : save(input);
   }
@@ -110,7 +111,7 @@ export function ImportButton({ name }: { name?: string }) {
           </p>
           <Notice tone="warn" title={`${step.input.file.name} replaces all its cookies and storage`}>
             Agents are logged out of every site that the file lacks.{' '}
-            {step.occupant.sites.length > 0 && `It now has ${firstFew(step.occupant.sites, 8)}.`}
+            {step.occupant.sites.length > 0 && `The stored login has ${firstFew(step.occupant.sites, 8)}.`}
           </Notice>
         </ActionDialog>
       )}

@@ -1,15 +1,11 @@
 import type { Query } from '@tanstack/react-query';
 import { EventSourceParserStream } from 'eventsource-parser/stream';
 import { useEffect, useState } from 'react';
-import { api, data, sleep } from '../../api/client';
+import { api, data, sleep, type Schema } from '../../api/client';
 import { queryClient, SIGN_IN } from '../../api/queries';
 import { nameOf, type Filter, type SearchPages, type Summary } from './search';
 
-interface Changes {
-  sessions: Summary[];
-  removed: string[];
-  resync: boolean;
-}
+type Changes = Schema<'TenantChanges'>;
 
 const MAX_RECONNECT_DELAY_MS = 15_000;
 /** The server ends a stream after ten minutes. One that lasts longer has lost its connection. */
@@ -91,7 +87,7 @@ async function follow(stop: AbortSignal, setConnected: (isConnected: boolean) =>
 }
 
 /** Keeps the page's logins up to date, and says so. A hidden tab frees its connection: browsers have only six. */
-export function Live() {
+export function Live({ isSilent = false }) {
   const [isConnected, setConnected] = useState(false);
   useEffect(() => {
     let stream = new AbortController();
@@ -107,5 +103,10 @@ export function Live() {
       stream.abort();
     };
   }, []);
-  return <span className={`live ${isConnected ? 'ok' : 'neutral'}`}>{isConnected ? 'Live' : 'Connecting'}</span>;
+  if (isSilent) return null;
+  return (
+    <span title="Changes appear without a reload" className={`live ${isConnected ? 'info' : 'neutral'}`}>
+      {isConnected ? 'Live' : 'Connecting'}
+    </span>
+  );
 }

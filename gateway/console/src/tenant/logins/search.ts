@@ -1,5 +1,6 @@
 import { keepPreviousData, useInfiniteQuery, type InfiniteData } from '@tanstack/react-query';
 import { api, data, type Schema } from '../../api/client';
+import { queryClient } from '../../api/queries';
 import type { Health } from './health';
 
 /** A login in a list. */
@@ -54,4 +55,12 @@ export function useSearch(filter: Filter, limit = 100) {
     placeholderData: keepPreviousData,
     select: merge,
   });
+}
+
+/** The name that a recent search had for an id. The routes of an expired or deleted login do not tell it. */
+export function rememberedName(id: string): string | undefined {
+  const pages = queryClient
+    .getQueriesData<SearchPages>({ queryKey: ['search'] })
+    .flatMap(([, found]) => found?.pages ?? []);
+  return pages.flatMap((page) => page.sessions).find((login) => login.id === id)?.pspName;
 }

@@ -42,8 +42,10 @@ export function LoginTable({ label, logins, empty }: { label: string; logins: Su
           title: 'Name',
           cell: (login) => (
             <>
-              <Link to={loginPath(login.id)}>{nameOf(login)}</Link>
-              {!login.pspName && <span className="muted"> (no name)</span>}
+              <Link className="login-name" to={loginPath(login.id)}>
+                {nameOf(login)}
+              </Link>
+              {!login.pspName && <small>No name · {login.id.slice(0, 8)}</small>}
               <small className="narrow-only">{firstFew(sitesOf(login), 1)}</small>
             </>
           ),

@@ -101,7 +101,7 @@ export function OverviewPage() {
           className={broken.data?.logins.length ? 'bad' : undefined}
         >
           <Stat label="Need a person" value={found(broken)}>
-            Agents are logged out
+            To log in again
           </Stat>
         </Link>
         <Link to="/logins" search={{ health: 'ends_soon' }} className={ending.data?.logins.length ? 'warn' : undefined}>
@@ -110,7 +110,7 @@ export function OverviewPage() {
           </Stat>
         </Link>
         <Link to="/logins">
-          <Stat label="Stored" value={may.seeTenant && all.data ? count(all.data.total) : found(all)}>
+          <Stat label="Stored logins" value={may.seeTenant && all.data ? count(all.data.total) : found(all)}>
             {may.seeTenant ? 'In the whole tenant' : 'For your key'}
           </Stat>
         </Link>

@@ -1,25 +1,38 @@
 import { useMutation } from '@tanstack/react-query';
 import { Link, useLocation, useNavigate } from '@tanstack/react-router';
 import { useEffect, useState } from 'react';
-import { api, data, idempotent } from '../../api/client';
+import { api, data, idempotent, randomId } from '../../api/client';
+import { ApiError } from '../../api/error';
 import { callerChanged } from '../../api/queries';
 import { Welcome } from '../../shell/sign-in';
 import { Button, ErrorNotice, Facts, Form, Loading, Notice, TextField, Time } from '../../ui';
 import { useSignIn } from '../queries';
 import { useShowSecret } from '../secret';
+import { keepAttempt, openAttempt } from './attempt';
+
+async function acceptInvitation(invitation: string, keyName: string) {
+  const attempt = openAttempt(invitation) ?? { invitation, keyName, idempotencyKey: randomId() };
+  const { idempotencyKey, ...body } = attempt;
+  keepAttempt(attempt);
+  try {
+    return await data(api.POST('/api/v2/invitations/accept', { body, headers: { 'Idempotency-Key': idempotencyKey } }));
+  } catch (error) {
+    if (error instanceof ApiError && !error.isTransient) keepAttempt(null);
+    throw error;
+  }
+}
 
 function AcceptForm({ invitation }: { invitation: string }) {
-  const [keyName, setKeyName] = useState('personal');
-  // One key for all clicks: after a lost answer, the next click gets the API key that the first has made.
-  const [headers] = useState(idempotent);
+  const [keyName, setKeyName] = useState(openAttempt(invitation)?.keyName ?? 'personal');
   const caller = useSignIn().data?.caller;
   const navigate = useNavigate();
   const showSecret = useShowSecret();
   const accept = useMutation({
-    mutationFn: () => data(api.POST('/api/v2/invitations/accept', { body: { invitation, keyName }, headers })),
+    mutationFn: () => acceptInvitation(invitation, keyName),
     async onSuccess({ key }) {
       await callerChanged();
       await navigate({ to: '/', replace: true });
+      keepAttempt(null);
       showSecret({
         title: 'Your API key',
         secret: key,
@@ -36,6 +49,7 @@ function AcceptForm({ invitation }: { invitation: string }) {
         label="Key name"
         hint="You get an API key that only you see."
         required
+        readOnly={!!openAttempt(invitation)}
         value={keyName}
         onChange={setKeyName}
       />
@@ -66,6 +80,14 @@ export function InvitationPage() {
     return (
       <Welcome title={`Join ${offer.tenant}`}>
         <Facts facts={{ 'Invited as': offer.member, Role: offer.role, 'Link ends': <Time at={offer.expires} /> }} />
+        <AcceptForm invitation={token} />
+      </Welcome>
+    );
+  }
+  if (error && openAttempt(token)) {
+    return (
+      <Welcome title="Invitation">
+        <p>You have accepted it, but your key has not arrived. Accept it again to get that key.</p>
         <AcceptForm invitation={token} />
       </Welcome>
     );

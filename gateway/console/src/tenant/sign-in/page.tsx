@@ -1,7 +1,7 @@
 import { useMutation } from '@tanstack/react-query';
 import { Link, useRouter, type RouterHistory } from '@tanstack/react-router';
 import { useEffect, useState } from 'react';
-import { api, data } from '../../api/client';
+import { api, data, idempotent } from '../../api/client';
 import { callerChanged } from '../../api/queries';
 import { SignInForm, Welcome } from '../../shell/sign-in';
 import { readSetting, writeSetting } from '../../storage';
@@ -39,7 +39,7 @@ export function SignInPage() {
       keyLabel="API key"
       hint="No key yet? Ask an owner of your team to invite you."
       reason={state?.reason}
-      signIn={(body) => api.POST('/api/v2/sign-in', { body })}
+      signIn={(body) => api.POST('/api/v2/sign-in', { body, headers: idempotent() })}
     >
       {state?.sso && <SsoForm defaultTenant={state.sso.tenant} />}
       {state?.caller && (

@@ -32,3 +32,11 @@ export const isLive = ({ revoked, expires }: Schema<'Key'>) =>
 
 /** Whether a key stands for an invitation. */
 export const isInvitation = ({ name, member }: Schema<'Key'>) => name === 'invitation' && member != null;
+
+/** Whether a key only notes, for some hours, that a sign-in link is spent. It has no text. */
+export const isSpentLink = ({ name, role, created, expires, lastUsed }: Schema<'Key'>) =>
+  name === 'used sign-in link' &&
+  role === 'reader' &&
+  !lastUsed &&
+  !!expires &&
+  Date.parse(expires) - Date.parse(created) < 86_400_000;

@@ -4,7 +4,7 @@ import { useSearchParams } from '../../shell/router';
 import { ActionDialog, Badge, Button, Empty, Loaded, Notice, Page, SelectField, Table, Tabs, Time } from '../../ui';
 import { scopeOf, useCaller } from '../caller';
 import { useKeys } from '../queries';
-import { isInvitation, isLive } from './access';
+import { isInvitation, isLive, isSpentLink } from './access';
 import { NewKeyButton, useShowKey } from './new-key';
 import { RevokeDialog } from './revoke';
 
@@ -96,7 +96,7 @@ export function KeysPage() {
             <Table
               label="API keys"
               rows={keys
-                .filter((key) => isLive(key) !== showsEnded)
+                .filter((key) => !isSpentLink(key) && isLive(key) !== showsEnded)
                 .sort((one, other) => other.created.localeCompare(one.created))}
               rowKey={({ id }) => id}
               empty={
