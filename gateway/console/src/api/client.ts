@@ -65,6 +65,8 @@ async function send(request: Request): Promise<Response> {
     const isSafe = !outcomeUnknown || request.headers.has('Idempotency-Key');
     const delay = Math.max(RETRY_DELAYS_MS[retries] ?? Infinity, result.retryAfterMs);
     if (!result.isTransient || !isSafe || Date.now() + delay > deadline) throw result;
+    // A region does not return within seconds, and the node has waited for it already.
+    if (result.regionsAway.length && !outcomeUnknown) throw result;
     if (outcomeUnknown) request.headers.set('Prefer', 'handling=strict');
     await sleep(delay);
   }

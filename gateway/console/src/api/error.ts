@@ -13,6 +13,9 @@ export class ApiError extends Error {
     readonly retryAfterMs = 0,
   ) {
     super(body.error ?? (status ? `The server answered with status ${status}.` : 'The server does not answer.'));
+    // The server's text for this case is meant for programs.
+    if (this.regionsAway.length)
+      this.message = 'This is unavailable until the region is back, or another one has taken over.';
   }
 
   /** Reads the error of a node, or of a proxy in front of it. */

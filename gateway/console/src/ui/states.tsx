@@ -1,4 +1,4 @@
-import type { ReactNode } from 'react';
+import { useState, type ReactNode } from 'react';
 import { ApiError } from '../api/error';
 import type { Tone } from './badge';
 import { Button } from './form';
@@ -69,7 +69,7 @@ function headline(error: ApiError): string | undefined {
 /** Says why something has failed. It shows nothing without an error. */
 export function ErrorNotice({ error, retry }: { error: unknown; retry?: () => unknown }) {
   if (!(error instanceof Error)) return null;
-  const action = retry && <Button onClick={() => void retry()}>Try again</Button>;
+  const action = retry && <RetryButton retry={retry} />;
   if (!(error instanceof ApiError))
     return (
       <Notice tone="bad" action={action}>
@@ -85,24 +85,43 @@ export function ErrorNotice({ error, retry }: { error: unknown; retry?: () => un
   );
 }
 
+/** A query's error. A query without data forgets it during each refetch, and this keeps it until the answer. */
+export function useLastError({ data, error, isFetched }: { data: unknown; error: Error | null; isFetched?: boolean }) {
+  const [last, setLast] = useState(error);
+  const shown = error ?? (data === undefined && isFetched ? last : null);
+  if (shown !== last) setLast(shown);
+  return shown;
+}
+
+function RetryButton({ retry }: { retry: () => unknown }) {
+  const [isBusy, setBusy] = useState(false);
+  function run() {
+    setBusy(true);
+    void Promise.resolve(retry()).finally(() => setBusy(false));
+  }
+  return (
+    <Button busy={isBusy} onClick={run}>
+      Try again
+    </Button>
+  );
+}
+
 interface LoadedProps<Data> {
-  query: { data: Data | undefined; error: Error | null; refetch: () => unknown };
+  query: { data: Data | undefined; error: Error | null; isFetched?: boolean; refetch: () => unknown };
   children: (data: Data) => ReactNode;
 }
 
 /** Shows a query's answer, or why there is none. During an outage, the last answer stays with a warning. */
-export function Loaded<Data>({ query: { data, error, refetch }, children }: LoadedProps<Data>) {
+export function Loaded<Data>({ query, children }: LoadedProps<Data>) {
+  const { data, refetch } = query;
+  const error = useLastError(query);
   const isTransient = error instanceof ApiError && error.isTransient;
   if (error && (data === undefined || !isTransient)) return <ErrorNotice error={error} retry={refetch} />;
   if (data === undefined) return <Loading />;
   return (
     <>
       {error && (
-        <Notice
-          tone="warn"
-          title="This may be out of date"
-          action={<Button onClick={() => void refetch()}>Try again</Button>}
-        >
+        <Notice tone="warn" title="This may be out of date" action={<RetryButton retry={refetch} />}>
           {error.message}
         </Notice>
       )}

@@ -4,11 +4,11 @@ import { useInvoice } from '../queries';
 
 /** This month's cost, with its forecast and the spending cap. */
 export function CostStat() {
-  const { data: invoice, error } = useInvoice(thisMonth());
+  const { data: invoice, isFetched } = useInvoice(thisMonth());
   if (!invoice)
     return (
       <Stat label="Cost this month" value="—">
-        <span aria-busy={!error}>{error ? 'Not available now' : 'Loading'}</span>
+        <span aria-busy={!isFetched}>{isFetched ? 'Not available now' : 'Loading'}</span>
       </Stat>
     );
   const { totalMicroDollars: total, spendingCapMicroDollars: cap } = invoice;

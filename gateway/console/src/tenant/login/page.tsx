@@ -1,7 +1,7 @@
 import { useState } from 'react';
 import { hasCode } from '../../api/error';
 import { usePathParam, useSearchParams } from '../../shell/router';
-import { Loaded, Page, Tabs, Time } from '../../ui';
+import { Loaded, Page, Tabs, Time, useLastError } from '../../ui';
 import { usePermissions } from '../caller';
 import { ImportButton } from '../logins/import';
 import { Live } from '../logins/live';
@@ -58,12 +58,9 @@ export function LoginPage() {
   const may = usePermissions();
   const reference = usePathParam('id');
   const query = useLogin(reference);
-  // A query without data forgets its error during each refetch, which would close the dialogs of a missing login.
-  const [settled, setSettled] = useState({ reference, error: query.error });
-  if (settled.reference !== reference || (!query.isPending && settled.error !== query.error))
-    setSettled({ reference, error: query.error });
-  const isMissing = hasCode(settled.error, 'session_not_found');
-  const isExpired = hasCode(settled.error, 'session_expired');
+  const error = useLastError(query);
+  const isMissing = hasCode(error, 'session_not_found');
+  const isExpired = hasCode(error, 'session_expired');
   const login = isMissing || isExpired ? undefined : query.data;
   const title = query.data?.name ?? (query.data?.label || rememberedName(reference) || reference.replace(/^@/, ''));
   return (

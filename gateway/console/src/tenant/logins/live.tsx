@@ -2,6 +2,7 @@ import type { Query } from '@tanstack/react-query';
 import { EventSourceParserStream } from 'eventsource-parser/stream';
 import { useEffect, useState } from 'react';
 import { api, data, sleep, type Schema } from '../../api/client';
+import { ApiError } from '../../api/error';
 import { queryClient, SIGN_IN } from '../../api/queries';
 import { nameOf, type Filter, type SearchPages, type Summary } from './search';
 
@@ -13,7 +14,11 @@ const MAX_STREAM_MS = 11 * 60_000;
 
 /** A running request may be older than the change. Cancelling it would starve a page whose logins change steadily. */
 async function refetch(query: Query) {
-  await query.promise?.catch(() => undefined);
+  if (query.state.fetchStatus === 'fetching') {
+    await query.promise?.catch(() => undefined);
+    // In an outage, requests without a pause would hold all of the browser's connections.
+    if (query.state.error instanceof ApiError && query.state.error.isTransient) return;
+  }
   await queryClient.invalidateQueries({ queryKey: query.queryKey, exact: true }, { cancelRefetch: false });
 }
 
@@ -30,8 +35,9 @@ function matches(login: Summary, { prefix = '', tag, site, health }: Filter): bo
 
 /** Changes rows in place, and asks again only if a row comes or goes. */
 function updateSearch(query: Query, { sessions, removed, resync }: Changes) {
+  if (query.state.error && !resync) return;
   const cached = query.state.data as SearchPages | undefined;
-  if (!cached || resync || query.state.fetchStatus !== 'idle' || query.state.error) return void refetch(query);
+  if (!cached || resync || query.state.fetchStatus !== 'idle') return void refetch(query);
   const filter = query.queryKey[1] as Filter;
   const shown = new Set(cached.pages.flatMap((page) => page.sessions.map(({ id }) => id)));
   const isComplete = !cached.pages.at(-1)?.nextCursor;

@@ -1,7 +1,7 @@
 import { Link } from '@tanstack/react-router';
 import { useSearchParams } from '../../shell/router';
 import { Button, count, Empty, Loaded, Page, plural, SelectField } from '../../ui';
-import { usePermissions } from '../caller';
+import { useCaller, usePermissions } from '../caller';
 import { FilterField } from '../filter-field';
 import { HEALTH, HEALTHS } from './health';
 import { ImportButton } from './import';
@@ -44,6 +44,7 @@ export function LoginsPage() {
     health: HEALTHS.find((health) => health === search.health),
   };
   const isFiltered = Object.values(filter).some(Boolean);
+  const { regionsAway } = useCaller();
   const found = useSearch(filter);
   const empty =
     isFiltered || found.hasNextPage ? (
@@ -80,6 +81,17 @@ export function LoginsPage() {
           options={[['', 'Any health'], ...HEALTHS.map((health) => [health, HEALTH[health].label] as const)]}
         />
       </div>
+      {regionsAway.length > 0 && (
+        <p className="muted">
+          A login in another region opens without a search:{' '}
+          {filter.prefix ? (
+            <Link to={loginPath(`@${filter.prefix}`)}>open {filter.prefix}</Link>
+          ) : (
+            'type its whole name'
+          )}
+          .
+        </p>
+      )}
       <Loaded query={found}>
         {({ logins, total }) => (
           <div className="stack" aria-busy={found.isPlaceholderData}>

@@ -33,6 +33,7 @@ function Attention({ broken, ending }: { broken: Search; ending: Search }) {
       <Loaded
         query={{
           data: logins,
+          isFetched: broken.isFetched,
           error: broken.error ?? ending.error,
           refetch: () => Promise.all([broken.refetch(), ending.refetch()]),
         }}
