@@ -114,8 +114,8 @@ try {
   const [small, large] = tables.map((table) => (name) => table[name]['most records']);
   assert.ok(small('all logins') > 0, 'psp_list_records_total counts');
   const slow = Object.keys(CASES).filter((name) => tables.some((table) => table[name]['median ms'] > LIMIT_MS));
-  // The margin is for shards that fill unevenly.
-  const growing = Object.keys(CASES).filter((name) => large(name) > 1.5 * small(name) + 50);
+  // The margin is for a small tenant whose shards have less than a page each, and for repeated requests.
+  const growing = Object.keys(CASES).filter((name) => large(name) > 2 * small(name) + 50);
   assert.deepEqual({ slow, growing }, { slow: [], growing: [] });
 } finally {
   await browser.close();

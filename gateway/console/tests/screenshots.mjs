@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { LOOKS, launch, openPage, setLook, signIn, visit } from './support/browser.mjs';
 import { startSite } from './support/cluster.mjs';
 import { eachPage } from './support/pages.mjs';
+import { listen } from './support/proxy.mjs';
 
 const [folder, pattern = ''] = process.argv.slice(2);
 assert.ok(folder, 'usage: screenshots.mjs FOLDER [PATTERN]');
@@ -20,9 +21,13 @@ async function shoot(page, name) {
 }
 
 const browser = await launch();
+const receiver = await listen((_, response) => response.end());
 let site;
 try {
-  site = await startSite(3, ['--demo']);
+  site = await startSite(3, ['--demo', '--set', 'webhooks.allow=["127.0.0.1"]']);
+  const owner = site.api(site.keys.payg);
+  const { id } = await owner('POST', '/webhooks', { url: `${receiver.url}/hooks`, events: ['login.needs_login'] });
+  await owner('POST', `/webhooks/${id}/test`);
   for (const [kind, url, key] of [
     ['tenant', site.url, site.keys.payg],
     ['operator', site.adminUrl, site.operatorKey],
@@ -41,10 +46,13 @@ try {
   });
   await visit(page, `/console/invitation#${invitation}`);
   await shoot(page, 'tenant-invitation');
+  await visit(page, '/console/sso?error=access_denied');
+  await shoot(page, 'tenant-sso');
   await signIn(page, site.keys.free);
   await visit(page, '/console');
   await shoot(page, 'tenant-new');
 } finally {
+  receiver.stop();
   await browser.close();
   await site?.stop();
 }

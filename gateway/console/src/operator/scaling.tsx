@@ -25,7 +25,7 @@ const share = (title: string, field: 'cpu' | 'memory' | 'disk') => ({
 function Decision({ scale }: { scale: Schema<'ScaleStatus'> }) {
   return (
     <>
-      <div className="stats">
+      <div className="columns">
         <Wish label="Nodes" verdict={scale.nodes} />
         <Wish label="Edges" verdict={scale.edges} />
       </div>

@@ -28,7 +28,11 @@ export function TenantKeys({ tenant }: { tenant: string }) {
   const [secret, setSecret] = useState<string>();
   const [revoking, setRevoking] = useState<Key>();
   return (
-    <Section title="API keys" actions={<Button onClick={() => setName('admin')}>New owner key</Button>}>
+    <Section
+      title="API keys"
+      description={tenant === 'default' && 'Besides the key of secrets.api_key.'}
+      actions={<Button onClick={() => setName('admin')}>New owner key</Button>}
+    >
       <Loaded query={query}>
         {({ keys }) => (
           <Table
