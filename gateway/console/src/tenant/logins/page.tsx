@@ -1,13 +1,13 @@
 import { Link } from '@tanstack/react-router';
 import { useSearchParams } from '../../shell/router';
 import { Button, count, Empty, Loaded, Page, plural, SelectField } from '../../ui';
-import { useCaller, usePermissions } from '../caller';
+import { usePermissions } from '../caller';
 import { FilterField } from '../filter-field';
 import { HEALTH, HEALTHS } from './health';
 import { ImportButton } from './import';
 import { Live } from './live';
 import { loginPath, useSearch, type Filter } from './search';
-import { LoginTable } from './table';
+import { IncompleteNotice, LoginTable } from './table';
 
 function NoMatch({ prefix, hasMore }: { prefix?: string; hasMore: boolean }) {
   const may = usePermissions();
@@ -44,7 +44,6 @@ export function LoginsPage() {
     health: HEALTHS.find((health) => health === search.health),
   };
   const isFiltered = Object.values(filter).some(Boolean);
-  const { regionsAway } = useCaller();
   const found = useSearch(filter);
   const empty =
     isFiltered || found.hasNextPage ? (
@@ -81,21 +80,15 @@ export function LoginsPage() {
           options={[['', 'Any health'], ...HEALTHS.map((health) => [health, HEALTH[health].label] as const)]}
         />
       </div>
-      {regionsAway.length > 0 && (
-        <p className="muted">
-          A login in another region opens without a search:{' '}
-          {filter.prefix ? (
-            <Link to={loginPath(`@${filter.prefix}`)}>open {filter.prefix}</Link>
-          ) : (
-            'type its whole name'
-          )}
-          .
-        </p>
-      )}
       <Loaded query={found}>
-        {({ logins, total }) => (
+        {({ logins, total, lacksRegions }) => (
           <div className="stack" aria-busy={found.isPlaceholderData}>
-            <LoginTable label="Logins" logins={logins} empty={empty} />
+            {lacksRegions && <IncompleteNotice />}
+            <LoginTable
+              label="Logins"
+              logins={logins}
+              empty={lacksRegions ? <Empty title="None found so far" /> : empty}
+            />
             <div className="row">
               {found.hasNextPage && (
                 <Button busy={found.isFetchingNextPage} onClick={() => void found.fetchNextPage()}>
@@ -106,7 +99,7 @@ export function LoginsPage() {
                 {logins.length > 0 && plural(logins.length, 'login')}
                 {logins.length > 0 &&
                   found.hasNextPage &&
-                  `${isFiltered || !may.seeTenant ? ' so far' : ` of ${count(total)}`}. Others may lie between these: search to find one.`}
+                  `${isFiltered || !may.seeTenant || total === undefined ? ' so far' : ` of ${count(total)}`}. Others may lie between these: search to find one.`}
               </small>
             </div>
           </div>

@@ -1,5 +1,5 @@
 import { keepPreviousData, useInfiniteQuery, type InfiniteData } from '@tanstack/react-query';
-import { api, data, type Schema } from '../../api/client';
+import { api, type Schema } from '../../api/client';
 import { queryClient } from '../../api/queries';
 import type { Health } from './health';
 
@@ -15,7 +15,7 @@ export interface Filter {
 }
 
 /** The cached answers of a search. */
-export type SearchPages = InfiniteData<Schema<'List'>>;
+export type SearchPages = InfiniteData<Schema<'List'> & { lacksRegions: boolean }>;
 
 /** The server bounds its work, so a page can be short. One step of a search follows at most so many cursors. */
 const MAX_REQUESTS = 4;
@@ -29,10 +29,15 @@ export const loginPath = (reference: string) => `/logins/${encodeURIComponent(re
 
 async function fetchPage(filter: Filter, limit: number, cursor: string | undefined, signal: AbortSignal) {
   const sessions: Summary[] = [];
+  let lacksRegions = false;
   for (let requests = 1; ; requests++) {
-    const page = await data(api.GET('/api/v2/search', { params: { query: { ...filter, limit, cursor } }, signal }));
+    const query = { ...filter, limit, cursor, partial: true };
+    const answer = await api.GET('/api/v2/search', { params: { query }, signal });
+    const page = answer.data!;
+    lacksRegions ||= !!answer.response.headers.get('PSP-Warning')?.includes('left out');
     sessions.push(...page.sessions);
-    if (!page.nextCursor || sessions.length >= limit || requests === MAX_REQUESTS) return { ...page, sessions };
+    if (!page.nextCursor || sessions.length >= limit || requests === MAX_REQUESTS)
+      return { ...page, sessions, lacksRegions };
     cursor = page.nextCursor;
   }
 }
@@ -42,10 +47,11 @@ function merge({ pages }: SearchPages) {
   const logins = [...byId.values()].sort(
     (one, other) => byName.compare(nameOf(one), nameOf(other)) || byName.compare(one.id, other.id),
   );
-  return { logins, total: pages[0]?.total ?? 0 };
+  const lacksRegions = pages.some((page) => page.lacksRegions);
+  return { logins, lacksRegions, total: lacksRegions ? undefined : pages[0]?.total };
 }
 
-/** The logins found so far, sorted by name. */
+/** The logins found so far, sorted by name. Without the regions that are away, there is no `total`. */
 export function useSearch(filter: Filter, limit = 100) {
   return useInfiniteQuery({
     queryKey: ['search', filter, limit],

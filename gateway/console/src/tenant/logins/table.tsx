@@ -1,6 +1,6 @@
 import { Link } from '@tanstack/react-router';
 import type { ReactNode } from 'react';
-import { Badge, firstFew, Table, Time } from '../../ui';
+import { Badge, firstFew, Notice, Table, Time } from '../../ui';
 import { HealthBadge, mostUrgent } from './health';
 import { loginPath, nameOf, type Summary } from './search';
 
@@ -26,6 +26,15 @@ function sitesOf({ health, domains }: Summary): string[] {
   if (!health) return domains;
   const urgent = mostUrgent(Object.values(health));
   return Object.keys(health).sort((one, other) => Number(health[other] === urgent) - Number(health[one] === urgent));
+}
+
+/** Says that a search has left out a region. */
+export function IncompleteNotice() {
+  return (
+    <Notice tone="warn" title="This list is incomplete">
+      It lacks the logins of a region that is away.
+    </Notice>
+  );
 }
 
 /** Logins with their health. */

@@ -6,7 +6,7 @@ import { usePermissions } from '../caller';
 import { ImportButton } from '../logins/import';
 import { Live } from '../logins/live';
 import { useSearch } from '../logins/search';
-import { LoginTable } from '../logins/table';
+import { IncompleteNotice, LoginTable } from '../logins/table';
 import { useUsage } from '../queries';
 import { FirstLogin } from './first-login';
 
@@ -14,20 +14,23 @@ type Search = ReturnType<typeof useSearch>;
 
 const MAX_ROWS = 8;
 
-/** A search stops after a page, so a larger number is a lower bound. */
-const found = ({ data, hasNextPage }: Search) => (data ? count(data.logins.length) + (hasNextPage ? '+' : '') : '—');
+/** A search that has more pages, or lacks a region, gives a lower bound. */
+const found = ({ data, hasNextPage }: Search) =>
+  data ? count(data.logins.length) + (hasNextPage || data.lacksRegions ? '+' : '') : '—';
 
 function Attention({ broken, ending }: { broken: Search; ending: Search }) {
   const both = broken.data && ending.data && [...broken.data.logins, ...ending.data.logins];
   const logins = both && [...new Map(both.map((login) => [login.id, login])).values()];
   const isPartial = broken.hasNextPage || ending.hasNextPage;
-  const empty = isPartial ? (
-    <Empty title="None found so far" />
-  ) : (
-    <Empty title="No login needs a person">
-      A login appears here when an agent finds it logged out, or a day before it ends.
-    </Empty>
-  );
+  const lacksRegions = broken.data?.lacksRegions || ending.data?.lacksRegions;
+  const empty =
+    isPartial || lacksRegions ? (
+      <Empty title="None found so far" />
+    ) : (
+      <Empty title="No login needs a person">
+        A login appears here when an agent finds it logged out, or a day before it ends.
+      </Empty>
+    );
   return (
     <Section title="Needs attention">
       <Loaded
@@ -40,6 +43,7 @@ function Attention({ broken, ending }: { broken: Search; ending: Search }) {
       >
         {(logins) => (
           <>
+            {lacksRegions && <IncompleteNotice />}
             <LoginTable label="Logins that need attention" logins={logins.slice(0, MAX_ROWS)} empty={empty} />
             {(isPartial || logins.length > MAX_ROWS) && (
               <small>
@@ -83,7 +87,7 @@ export function OverviewPage() {
   const all = useSearch({});
   const broken = useSearch({ health: 'needs_login' });
   const ending = useSearch({ health: 'ends_soon' });
-  const isNew = all.data?.logins.length === 0 && !all.hasNextPage;
+  const isNew = all.data?.logins.length === 0 && !all.hasNextPage && !all.data.lacksRegions;
   return (
     <Page
       title="Overview"
@@ -111,7 +115,7 @@ export function OverviewPage() {
           </Stat>
         </Link>
         <Link to="/logins">
-          <Stat label="Stored logins" value={may.seeTenant && all.data ? count(all.data.total) : found(all)}>
+          <Stat label="Stored logins" value={may.seeTenant && all.data?.total ? count(all.data.total) : found(all)}>
             {may.seeTenant ? 'In the whole tenant' : 'For your key'}
           </Stat>
         </Link>
