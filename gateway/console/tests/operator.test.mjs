@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { barriers } from './support/axe.mjs';
-import { button, follow, row, sees, statusFrom, submit, takeSecret } from './support/browser.mjs';
+import { button, follow, sees, statusFrom, submit, takeSecret } from './support/browser.mjs';
 import { RARE, until } from './support/cluster.mjs';
 import { setUp } from './support/fixture.mjs';
 

@@ -1,4 +1,4 @@
-// Every page, loaded by its address, with markup in every text that a user can set: it stays text, and axe-core has no
+// Every page, with markup in every text that a user can set: it stays text, and axe-core has no
 // serious finding. The fixture fails a test for a violation of the policy, and for a request to another host.
 
 import assert from 'node:assert/strict';

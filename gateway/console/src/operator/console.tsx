@@ -1,7 +1,7 @@
 import { useQuery } from '@tanstack/react-query';
 import { Outlet, RouterProvider, useLocation } from '@tanstack/react-router';
 import { useState } from 'react';
-import { api, data } from '../api/client';
+import { api, data, idempotent } from '../api/client';
 import { SIGN_IN } from '../api/queries';
 import { createConsoleRouter } from '../shell/router';
 import { Shell, type NavGroup } from '../shell/shell';
@@ -61,7 +61,7 @@ function Layout() {
         title="Sign in as the operator"
         keyLabel="Operator’s key"
         hint="The key of secrets.operator_key. Tenants sign in on the client listener."
-        signIn={(body) => api.POST('/admin/v1/sign-in', { body })}
+        signIn={(body) => api.POST('/admin/v1/sign-in', { body, headers: idempotent() })}
       />
     );
   }

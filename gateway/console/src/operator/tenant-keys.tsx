@@ -1,11 +1,10 @@
 import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import { api, data, type Schema } from '../api/client';
+import { isLive, isSpentLink } from '../tenant/team/access';
 import { ActionDialog, Button, Empty, Loaded, SecretDialog, Section, Table, TextField, Time } from '../ui';
 
 type Key = Schema<'Key'>;
-
-const isLive = (key: Key) => !key.revoked && !(key.expires && Date.parse(key.expires) <= Date.now());
 
 async function revoke(tenant: string, key: string) {
   const { committed } = await data(
@@ -37,7 +36,7 @@ export function TenantKeys({ tenant }: { tenant: string }) {
         {({ keys }) => (
           <Table
             label="API keys"
-            rows={keys.filter(isLive)}
+            rows={keys.filter((key) => isLive(key) && !isSpentLink(key))}
             rowKey={(key) => key.id}
             empty={
               <Empty title="No key yet">

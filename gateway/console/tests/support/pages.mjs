@@ -1,6 +1,6 @@
 // Finds the console's pages by following its links, so that no list can leave a new page out.
 
-import { visit } from './browser.mjs';
+import { navigate, visit } from './browser.mjs';
 
 /** A name for an address, the same for all logins, tenants, webhooks and months. */
 function pageName({ pathname, searchParams }) {
@@ -8,7 +8,7 @@ function pageName({ pathname, searchParams }) {
   return [...path.split('/').slice(2), searchParams.get('tab')].filter(Boolean).join('-') || 'first';
 }
 
-/** Loads each page that links lead to from `starts`, and yields its name while it is shown. */
+/** Opens each page that links lead to from `starts`, and yields its name while it is shown. */
 export async function* eachPage(page, starts = ['/console']) {
   const found = new Map();
   const add = (address) => {
@@ -17,7 +17,8 @@ export async function* eachPage(page, starts = ['/console']) {
   };
   starts.forEach(add);
   for (const [name, address] of found) {
-    await visit(page, address);
+    // Loading each address as a bookmark takes much longer.
+    await (process.env.RARE ? visit : navigate)(page, address);
     (await page.locator('a[href^="/console"]').evaluateAll((links) => links.map((link) => link.href))).forEach(add);
     yield name;
   }
