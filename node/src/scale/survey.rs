@@ -124,7 +124,11 @@ fn usage(load: &Load) -> Usage {
 }
 
 fn failure(status: &ClusterStatus, stores: &[NodeStatus]) -> Option<String> {
-    let mut regions = status.regions.iter();
+    // The loss of another region is no reason to wait: this one takes its load.
+    let mut regions = status
+        .regions
+        .iter()
+        .filter(|it| it.region == status.region);
     if let Some(it) = regions.find(|it| matches!(it.standing.as_str(), "lost" | "returning")) {
         return Some(format!("region {} is {}", it.name, it.standing));
     }

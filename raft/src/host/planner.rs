@@ -114,6 +114,11 @@ fn commands(
         let zone = (map.regions.len() > 1).then(|| region.get().to_string());
         let in_zone = |node: PlanNode| PlanNode {
             zone: zone.clone().unwrap_or(node.zone),
+            // The vote of a lost region moves at once. Otherwise one more silent voter would end the leases of all regions.
+            state: match node.state {
+                NodeState::Silent if map.is_lost(*region) => NodeState::Lost,
+                state => state,
+            },
             ..node
         };
         all_nodes.extend(nodes.into_iter().map(in_zone));

@@ -78,6 +78,16 @@ fn fault_after(change: impl FnOnce(&mut ClusterStatus)) -> String {
 }
 
 #[test]
+fn the_loss_of_another_region_is_no_fault() {
+    let lost = RegionStatus {
+        region: 2,
+        standing: "lost".to_owned(),
+        ..RegionStatus::default()
+    };
+    assert_eq!(fault_after(|status| status.regions.push(lost)), "");
+}
+
+#[test]
 fn each_fault_is_named() {
     assert_eq!(fault_after(|_| ()), "");
     assert_eq!(
