@@ -99,6 +99,9 @@ pub(super) enum NotReadyReason {
     /// The region that keeps the bindings of the tenant's names is lost.
     #[error("the region that knows the tenant's names is lost")]
     NamesLost,
+    /// The session's region is lost, and no other one takes the session over. Never sent to another node.
+    #[error("the session's region is lost, and no other one has taken the session over")]
+    HomeLost,
 }
 
 impl TryError {
@@ -114,8 +117,11 @@ impl TryError {
     /// [`LEASE_WAIT_TIMEOUT`]: after a longer time, the region does not get the lease back, because another one takes
     /// over.
     pub(super) fn is_worth_retrying(&self, begun: Instant) -> bool {
-        *self != Self::NotReady(NotReadyReason::NoRegionLease)
-            || begun.elapsed() < LEASE_WAIT_TIMEOUT
+        match self {
+            Self::NotReady(NotReadyReason::NoRegionLease) => begun.elapsed() < LEASE_WAIT_TIMEOUT,
+            Self::NotReady(NotReadyReason::HomeLost) => false,
+            _ => true,
+        }
     }
 
     /// The answer for the client. `uncertain`: an earlier try may have been applied.

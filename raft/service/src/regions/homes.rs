@@ -189,6 +189,19 @@ impl Homes {
         if home == self.node.region {
             return tried.await;
         }
+        if self.regions.is_stranded(key.tenant, home)? {
+            self.search(key, home, lookup).await;
+            // Another request may have learned the new home first.
+            let has_left = self
+                .home_cache
+                .of(key.session)
+                .is_some_and(|known| known != home);
+            return Err(TryError::NotReady(if has_left {
+                NotReadyReason::Unreachable
+            } else {
+                NotReadyReason::HomeLost
+            }));
+        }
         let mut tried = pin!(tried);
         let end = tokio::select! {
             biased;

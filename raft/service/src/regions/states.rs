@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use interface::{GatewayInfo, Refused, RegionOutages};
 use model::id::{GroupId, RegionId, SessionKey, TenantId};
-use model::meta::{MetaState, RegionState};
+use model::meta::{Loss, MetaState, RegionState};
 use model::placement;
 use model::shard::FeedPosition;
-use model::tenant::Residency;
+use model::tenant::{ReplicationKind, Residency};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
@@ -254,6 +254,21 @@ impl Regions {
         self.meta_state().is_lost(region)
     }
 
+    /// Whether a tenant's sessions in a region wait for its return: it is lost, no other region takes them over, and this
+    /// node reaches none of its nodes. A lost region that is only cut off from others still serves them.
+    pub(crate) fn is_stranded(&self, tenant: TenantId, region: RegionId) -> Result<bool, TryError> {
+        let Some(lost) = self.region_state(region).lost else {
+            return Ok(false);
+        };
+        let kind = self
+            .node
+            .tenant(tenant)?
+            .map(|tenant| tenant.replication.replication_kind());
+        let mut nodes = self.node.links()?.directory.gateways().into_iter();
+        Ok(kind.is_some_and(|kind| !is_taken_over_after(&lost, kind))
+            && !nodes.any(|node| node.region.0 == region && !node.is_edge && node.reachable))
+    }
+
     /// Whether a region is lost now, and another region takes over its session with this position in the feed. `None`:
     /// the session has no copies.
     pub(crate) fn is_taken_over_from(
@@ -263,6 +278,15 @@ impl Regions {
     ) -> bool {
         let lost = self.region_state(region).lost;
         lost.is_some_and(|lost| change.is_some_and(|it| it.leased || lost.by_operator))
+    }
+}
+
+/// Whether other regions take over sessions of this replication kind after this loss.
+pub(crate) const fn is_taken_over_after(lost: &Loss, backing: ReplicationKind) -> bool {
+    match backing {
+        ReplicationKind::None => false,
+        ReplicationKind::Copied => lost.by_operator,
+        ReplicationKind::Leased => true,
     }
 }
 

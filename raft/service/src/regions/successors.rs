@@ -7,7 +7,6 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use futures::future::try_join_all;
 use model::id::{GroupId, RegionId, TenantId};
-use model::meta::Loss;
 use model::placement;
 use model::shard::{ShardHead, TakeoverState};
 use model::tenant::ReplicationKind;
@@ -17,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::regions::replication::Replication;
-use crate::regions::states::Regions;
+use crate::regions::states::{Regions, is_taken_over_after};
 use crate::routing::deadline::time_left;
 use crate::routing::links::Links;
 use crate::routing::router::Router;
@@ -171,15 +170,6 @@ impl Successors {
             return Err(TryError::NotReady(NotReadyReason::Moving));
         }
         Ok(changes)
-    }
-}
-
-/// Whether other regions take over sessions of this replication kind after this loss.
-pub(crate) const fn is_taken_over_after(lost: &Loss, backing: ReplicationKind) -> bool {
-    match backing {
-        ReplicationKind::None => false,
-        ReplicationKind::Copied => lost.by_operator,
-        ReplicationKind::Leased => true,
     }
 }
 

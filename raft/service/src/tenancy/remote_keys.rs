@@ -43,18 +43,14 @@ impl Authenticator {
         if region == self.node.region || !is_there || is_over.unwrap_or(false) {
             return KeyLookup::Unknown;
         }
-        let begun = self.identities.generation();
         let access = match self.remote_key(region, *hash).await {
             Ok(Some(key)) if key.is_valid(self.node.clock.now()) => self.access_of(key),
             Ok(_) => return KeyLookup::Unknown,
             Err(error) => Err(error),
         };
         match access {
-            Ok(Some(access)) if !self.identities.is_denied(hash) => {
-                self.identities
-                    .remember(*hash, &access, Instant::now(), begun);
-                KeyLookup::Known(access)
-            }
+            // Not cached among the local keys: a stream that found it there would end with that entry.
+            Ok(Some(access)) if !self.identities.is_denied(hash) => KeyLookup::Known(access),
             Ok(_) => KeyLookup::Unknown,
             Err(_) => KeyLookup::Stale,
         }

@@ -24,7 +24,7 @@ use crate::node::background::Job;
 use crate::node::view::View;
 use crate::regions::backfill::read_page;
 use crate::regions::homes::LocationQuery;
-use crate::regions::successors::is_taken_over_after;
+use crate::regions::states::is_taken_over_after;
 use crate::routing::links::group_in_region;
 use raft_api::shard::ShardGroup;
 
