@@ -42,6 +42,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::app::App;
 use crate::auth::unauthorized;
+use crate::call::is_from_console;
 use crate::console::{self, Audience, PublicCall, cookie};
 use crate::error::{ApiError, Code};
 use crate::operator::{self, OperatorRequest};
@@ -220,7 +221,7 @@ impl Admin {
     fn authorize(&self, parts: &Parts, is_protected: bool) -> Result<(), ApiError> {
         let (path, headers, auth) = (parts.uri.path(), &parts.headers, &self.app.auth);
         let is_change = !is_read(&parts.method) && path.starts_with(PREFIX);
-        if cookie::is_from_console(headers) {
+        if is_from_console(headers) {
             let key = cookie::key(&self.app, Audience::Operator, headers)?;
             if !auth.is_operator_key(key.expose_secret().as_bytes()) {
                 return Err(unauthorized());

@@ -26,10 +26,9 @@ use crate::admit::rate_limit::RateLimiter;
 use crate::admit::spending_cap::SpendingCaps;
 use crate::auth::{Authenticator, Identity, explain_ended_key};
 use crate::config::{LimitsConfig, Secrets};
-use crate::console::PublicCall;
-use crate::console::sso::IdentityProvider;
 use crate::error::{ApiError, Code};
 use crate::export::Signer;
+use crate::identity_provider::IdentityProvider;
 use crate::limits::{Admission, ConnectionLimit};
 use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
@@ -38,6 +37,9 @@ use crate::streams::Streams;
 use crate::tenancy::{AuditedAdmin, Denials};
 use crate::token::Tokens;
 use crate::webhooks::AddressCheck;
+
+/// Most requests that sign in on the client listener at a time.
+const PUBLIC_PLACES: usize = 256;
 
 /// The state that all requests share.
 pub(crate) struct App {
@@ -121,7 +123,7 @@ impl App {
             alt_svc: OnceLock::new(),
             address_check: OnceLock::new(),
             identity_provider: OnceLock::new(),
-            public_places: Arc::new(Semaphore::new(PublicCall::PLACES)),
+            public_places: Arc::new(Semaphore::new(PUBLIC_PLACES)),
             sessions,
             clock,
             limits,

@@ -26,7 +26,6 @@ use crate::admit::fair_queue::TenantPermit;
 use crate::app::App;
 use crate::auth::Identity;
 use crate::body::{self, ReceivedBody};
-use crate::console::cookie::is_from_console;
 use crate::error::{ApiError, Code};
 use crate::etag::{self, Condition, Tag};
 use crate::media::{self, Accepts};
@@ -39,6 +38,8 @@ use crate::token::SeenVersions;
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// `PSP-Consistency`.
 pub(crate) const CONSISTENCY: HeaderName = HeaderName::from_static("psp-consistency");
+/// `PSP-Console`.
+pub(crate) static PAGE_SECRET: HeaderName = HeaderName::from_static("psp-console");
 /// `Prefer`.
 pub(crate) const PREFER: HeaderName = HeaderName::from_static("prefer");
 /// Longest `Idempotency-Key`, in bytes.
@@ -410,6 +411,11 @@ pub(crate) async fn wait_for_regions<T>(
         return wait.await;
     }
     release_after(sleep(LOCAL_WORK_TIME), permit, wait).await
+}
+
+/// Whether a request is to be authenticated by the console's cookie, and by nothing else.
+pub(crate) fn is_from_console(headers: &http::HeaderMap) -> bool {
+    headers.contains_key(&PAGE_SECRET)
 }
 
 /// A random id for a write. All retries within the cluster use the same one.

@@ -39,6 +39,7 @@ mod export_request;
 mod guard;
 mod head_timer;
 mod http3;
+mod identity_provider;
 mod key_text;
 pub mod limits;
 mod listener;
@@ -79,8 +80,8 @@ use tokio_util::task::TaskTracker;
 
 pub use crate::admin::{AdminHooks, AdminReply, AdminRequest, ByteStream};
 pub use crate::config::{GatewayConfig, LimitsConfig, Secrets, TlsConfig};
-pub use crate::console::sso::{IdentityProvider, SsoAttempt, SsoError};
 pub use crate::export::{InvalidWebhookSecret, WebhookSigner, event_of};
+pub use crate::identity_provider::{IdentityProvider, SsoAttempt, SsoError};
 pub use crate::tls::TlsError;
 
 use crate::admin::Admin;

@@ -30,7 +30,7 @@ use crate::admit::daily_limit::DailyCall;
 use crate::admit::{Admitted, RateLimitStatus};
 use crate::app::App;
 use crate::auth::Identity;
-use crate::call::{Call, wait_for_regions};
+use crate::call::{Call, is_from_console, wait_for_regions};
 use crate::config::LimitsConfig;
 use crate::console::{self, Audience, PublicCall, cookie};
 use crate::error::{ApiError, Code};
@@ -246,7 +246,7 @@ async fn admit(
     parts: &Parts,
     route: &Route,
 ) -> Result<(Identity, Admitted), ApiError> {
-    let is_console = cookie::is_from_console(&parts.headers);
+    let is_console = is_from_console(&parts.headers);
     let caller = if is_console {
         let key = cookie::key(app, Audience::Tenant, &parts.headers)?;
         route.operation.check_console()?;

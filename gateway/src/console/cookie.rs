@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use http::header::{self, AsHeaderName, HeaderMap, HeaderName};
+use http::header::{self, AsHeaderName, HeaderMap};
 use model::time::UnixMillis;
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
@@ -14,11 +14,11 @@ use serde::{Deserialize, Serialize};
 use super::Audience;
 use crate::app::App;
 use crate::auth::unauthorized_because;
+use crate::call::PAGE_SECRET;
 use crate::error::{ApiError, Code};
 
 /// How long a sign-in lasts at most.
 pub(super) const LIFETIME: Duration = Duration::from_hours(12);
-static PAGE_SECRET: HeaderName = HeaderName::from_static("psp-console");
 /// Over HTTPS, this prefix keeps other hosts from setting the cookie.
 const HOST_ONLY: &str = "__Host-";
 
@@ -40,11 +40,6 @@ impl SignIn {
             owns_key: false,
         }
     }
-}
-
-/// Whether a request is to be authenticated by the cookie, and by nothing else.
-pub(crate) fn is_from_console(headers: &HeaderMap) -> bool {
-    headers.contains_key(&PAGE_SECRET)
 }
 
 /// The key in a request's cookie. The caller checks that it is still valid.

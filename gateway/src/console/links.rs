@@ -18,8 +18,7 @@ use super::PublicCall;
 use super::public_call::json;
 use super::sign_in::check_key;
 use crate::auth::{Permission, unauthorized_because};
-use crate::error::ApiError;
-use crate::routes::{RequiredPermissions, Scope};
+use crate::error::{ApiError, Code};
 use crate::tenancy;
 
 const LIFETIME: Duration = Duration::from_hours(12);
@@ -39,7 +38,13 @@ fn context(call: &PublicCall) -> String {
 pub(crate) async fn make(call: PublicCall) -> Result<Response, ApiError> {
     let SignInLinkInput { key } = call.input()?;
     if let Some(caller) = check_key(&call, &key).await? {
-        RequiredPermissions::Key(Permission::Manage, Scope::Tenant).check(&caller)?;
+        caller.permits(Permission::Manage)?;
+        if caller.access.scope.is_some() {
+            return Err(ApiError::new(
+                Code::Forbidden,
+                "A link needs a key without `tag` and `prefix`",
+            ));
+        }
     }
     let ends = call.app.clock.now().plus(LIFETIME);
     let link = call.app.sealer.seal(

@@ -40,9 +40,6 @@ pub(crate) struct PublicCall {
 }
 
 impl PublicCall {
-    /// Most of these requests on the client listener at a time.
-    pub(crate) const PLACES: usize = 256;
-
     /// Reads the body and runs the handler, which ends its work even if the client disconnects.
     pub(crate) async fn answer(
         app: &Arc<App>,

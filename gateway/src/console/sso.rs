@@ -5,19 +5,17 @@
 use std::time::Duration;
 
 use api::sign_in::{SsoInput, SsoRedirect};
-use async_trait::async_trait;
-use aws_lc_rs::digest::{SHA256, digest};
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::StatusCode;
 use model::tenant::{Member, Tenant, is_name, title_of};
-use serde::{Deserialize, Serialize};
 
 use super::public_call::json;
 use super::{PublicCall, cookie};
 use crate::auth::unauthorized_because;
 use crate::error::{ApiError, Code};
+use crate::identity_provider::{IdentityProvider, SsoAttempt, SsoError};
 use crate::tenancy::{self, AuditedAdmin};
 
 /// How long a person may take at the provider.
@@ -27,71 +25,6 @@ const KEY_NAME: &str = "single sign-on";
 /// 1,000 keys, and must leave room for others.
 const MAX_MEMBER_KEYS: usize = 50;
 const MAX_TENANT_KEYS: usize = 800;
-
-/// The operator's provider of OpenID Connect.
-#[async_trait]
-pub trait IdentityProvider: Send + Sync + 'static {
-    /// The tenant that the console's form suggests.
-    fn default_tenant(&self) -> Option<String>;
-
-    /// The provider's page at which the person signs in.
-    ///
-    /// # Errors
-    /// See [`SsoError`].
-    async fn authorization_url(
-        &self,
-        attempt: &SsoAttempt,
-        state: &str,
-    ) -> Result<String, SsoError>;
-
-    /// Redeems a code, and returns the name that the person has as a member.
-    ///
-    /// # Errors
-    /// See [`SsoError`].
-    async fn member_name(&self, attempt: &SsoAttempt, code: &str) -> Result<String, SsoError>;
-}
-
-/// Why a single sign-on has failed. The text is shown to the person.
-#[derive(Debug, PartialEq, Eq)]
-pub enum SsoError {
-    /// The provider does not answer, or not as one of OpenID Connect.
-    Unavailable(String),
-    /// The provider does not vouch for the person.
-    Refused(String),
-}
-
-impl From<SsoError> for ApiError {
-    fn from(error: SsoError) -> Self {
-        match error {
-            SsoError::Unavailable(why) => {
-                Self::new(Code::Unavailable, why).retry_after(Duration::from_secs(1))
-            }
-            SsoError::Refused(why) => unauthorized_because(why),
-        }
-    }
-}
-
-/// One run of the code flow.
-#[derive(Serialize, Deserialize)]
-pub struct SsoAttempt {
-    /// Where the provider sends the browser back. The provider refuses an address that is not registered.
-    pub redirect_uri: String,
-    /// The ID token must have it.
-    pub nonce: String,
-    /// The secret of PKCE (RFC 7636).
-    pub verifier: String,
-    tenant: String,
-    /// In milliseconds since 1970.
-    ends: u64,
-}
-
-impl SsoAttempt {
-    /// The challenge of PKCE, by the method `S256`.
-    #[must_use]
-    pub fn challenge(&self) -> String {
-        URL_SAFE_NO_PAD.encode(digest(&SHA256, self.verifier.as_bytes()))
-    }
-}
 
 fn provider(call: &PublicCall) -> Result<&dyn IdentityProvider, ApiError> {
     let missing = || {

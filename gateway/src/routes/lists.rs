@@ -6,16 +6,19 @@ use document::site::site_of;
 use http::StatusCode;
 use interface::{ListReply, ListRequest, SearchRequest};
 use model::codec;
+use model::id::RegionId;
 use model::limits::MAX_LIST;
 use model::scope::KeyScope;
 use tokio::time::timeout_at;
 
 use super::reads::timeout_error;
+use super::sharing::input::flag;
 use crate::answers::{self, Page};
 use crate::call::Call;
 use crate::error::{ApiError, Code};
 use crate::query::Query;
 use crate::respond::{Answer, append_warning};
+use crate::tenancy::RegionNames;
 
 /// Most sessions in a page of a search. Each shard may read as many.
 const MAX_FOUND: usize = 200;
@@ -73,9 +76,11 @@ pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
         text(&query, "prefix"),
         text(&query, "cursor"),
     );
-    if prefix.is_none() && !filter.is_filtered() {
-        return page(&call, filter, cursor).await?.send(&call).await;
-    }
+    let away = if flag(&call, "partial")? {
+        regions_away(&call)
+    } else {
+        Vec::new()
+    };
     // Each filter has an order of its own, so a cursor is for one search.
     let context = api::to_text(&(
         "search",
@@ -89,9 +94,13 @@ pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
     let open = |cursor: &str| {
         codec::decode(&hex::decode(sealer.open::<String>(&context, cursor)?).ok()?).ok()
     };
-    let after = cursor
-        .map(|cursor| open(&cursor).ok_or(Code::InvalidCursor))
-        .transpose()?;
+    let after = cursor.as_deref().and_then(open);
+    if prefix.is_none() && !filter.is_filtered() && away.is_empty() && after.is_none() {
+        return page(&call, filter, cursor).await?.send(&call).await;
+    }
+    if cursor.is_some() && after.is_none() {
+        return Err(Code::InvalidCursor.into());
+    }
     let page = Page {
         limit: filter.limit,
         offset: 0,
@@ -99,6 +108,7 @@ pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
     let found = call.wait_for_regions(call.app.sessions.search(SearchRequest {
         filter,
         prefix,
+        without: away.clone(),
         after,
     }));
     let found = timeout_at(call.deadline(0).at, found)
@@ -112,12 +122,31 @@ pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
         sessions: found.sessions,
         next: None,
     };
-    Answer::json(
+    let mut answer = Answer::json(
         StatusCode::OK,
         vec![answers::list_reply(&reply, page, next)],
-    )
-    .send(&call)
-    .await
+    );
+    if !away.is_empty() {
+        let names = RegionNames::known(&*call.app.sessions)
+            .names_of(&away)
+            .join(", ");
+        let text = format!(
+            "sessions in regions that are away are left out: {}",
+            names.escape_default()
+        );
+        append_warning(&mut answer.headers, &text);
+    }
+    answer.send(&call).await
+}
+
+fn regions_away(call: &Call) -> Vec<RegionId> {
+    let (outages, mut regions) = (call.app.outages(&call.caller), call.app.sessions.regions());
+    let (away, names) = (
+        [outages.lost, outages.unreachable].concat(),
+        RegionNames::known(&*call.app.sessions),
+    );
+    regions.retain(|region| away.contains(&names.name_of(*region)));
+    regions
 }
 
 /// What lists and searches have in common.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
-use model::id::{GroupId, SessionId};
+use model::id::{GroupId, RegionId, SessionId};
 use model::shard::IndexToken;
 
 use crate::{ListRequest, ListedSession};
@@ -15,6 +15,8 @@ pub struct SearchRequest {
     pub filter: ListRequest,
     /// Finds only sessions whose name begins with this, in any letter case.
     pub prefix: Option<String>,
+    /// The regions that are not asked.
+    pub without: Vec<RegionId>,
     /// Where the page before has ended.
     pub after: Option<SearchCursor>,
 }

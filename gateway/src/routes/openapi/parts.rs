@@ -113,6 +113,8 @@ parameters! {
 
     /// Finds only sessions whose name, or else whose label, begins with this, in any letter case.
     PREFIX: query "prefix", TEXT;
+    /// Leaves out the regions that are away, and names them in `PSP-Warning`. Otherwise the search waits for them.
+    PARTIAL: query "partial", r#"{"type": "boolean", "default": false}"#;
     /// The most sessions in a page.
     SEARCH_LIMIT: query "limit", r#"{"type": "integer", "minimum": 1, "maximum": 200, "default": 200}"#;
     /// The page ends before the record with this number. By default, it ends with the newest one.

@@ -20,6 +20,7 @@ async fn search(
     let mut request = SearchRequest {
         filter: ListRequest { health, ..page(3) },
         prefix: prefix.map(str::to_owned),
+        without: Vec::new(),
         after: None,
     };
     let mut found = Vec::new();

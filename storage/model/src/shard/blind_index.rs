@@ -6,6 +6,8 @@
 //!
 //! Invariant: the index has exactly the tokens in the records of the sessions that live here, but [`SITES_INDEXED`].
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 
 use crate::id::{SessionId, SessionKey, TenantId};
@@ -54,27 +56,27 @@ pub fn sessions_with_token(
     from: SessionId,
     limit: usize,
 ) -> Result<Vec<SessionId>, StateError> {
-    let rows = index_rows(state, tenant, (token, from), token, limit)?;
+    let rows = index_rows(state, tenant, token..=token, from, limit)?;
     Ok(rows.into_iter().map(|(_, session)| session).collect())
 }
 
-/// The rows of a tenant's index in their order, from `from` on and up to the token `last`, at most `limit`.
+/// The rows of a tenant's index with these tokens, in order, at most `limit`. Those of the first token begin at `from`.
 ///
 /// # Errors
 /// When the state cannot be read.
 pub fn index_rows(
     state: &impl StateRead,
     tenant: TenantId,
-    from: (IndexToken, SessionId),
-    last: IndexToken,
+    tokens: RangeInclusive<IndexToken>,
+    from: SessionId,
     limit: usize,
 ) -> Result<Vec<(IndexToken, SessionId)>, StateError> {
-    let rows = state.scan(&Key::IndexToken(tenant, from.0, from.1), limit)?;
+    let rows = state.scan(&Key::IndexToken(tenant, *tokens.start(), from), limit)?;
     let own = rows.into_iter().map_while(|(key, _)| {
         let Key::IndexToken(owner, token, session) = key else {
             return None;
         };
-        (owner == tenant && token <= last).then_some((token, session))
+        (owner == tenant && tokens.contains(&token)).then_some((token, session))
     });
     Ok(own.collect())
 }

@@ -6,8 +6,10 @@ use futures::future::join_all;
 use gateway::routes::{ConsoleUse, ROUTES};
 use reqwest::Method;
 use serde_json::{Value, json};
+use service::testing::{AP, EU};
 
 use super::{Page, owner, text};
+use crate::histories::regions::{Regions, Request};
 use crate::histories::saves::{HOUR, login};
 
 #[tokio::test]
@@ -61,8 +63,13 @@ async fn the_cookie_gets_a_value_only_with_a_record_in_the_audit_log() {
 
 #[tokio::test]
 async fn looking_bills_no_session_and_uses_no_call_of_the_plan() {
-    let (tenant, _) = owner().await;
+    let (tenant, mut page) = owner().await;
+    let billed = async |page: &mut Page| {
+        let usage = page.ask("GET /usage", 200).await;
+        usage["months"].as_array().unwrap().last().unwrap()["activeSessions"].clone()
+    };
     tenant.ask("PUT /@shop", &login("a")).await;
+    assert_eq!(billed(&mut page).await, 1);
     tenant.served.pass(40 * 24 * HOUR);
     let limits = json!({"limits": {"callsPerDay": 2, "callsPerSecond": 100, "burst": 100}});
     tenant
@@ -79,11 +86,8 @@ async fn looking_bills_no_session_and_uses_no_call_of_the_plan() {
         "conflicts",
     ] {
         page.ask(&format!("GET /sessions/@shop/{route}"), 200).await;
+        assert_eq!(billed(&mut page).await, 0, "{route}");
     }
-    let billed = async |page: &mut Page| {
-        let usage = page.ask("GET /usage", 200).await;
-        usage["months"].as_array().unwrap().last().unwrap()["activeSessions"].clone()
-    };
     page.send(
         "POST /sessions/@shop/reveal",
         json!({"kind": "cookie", "location": "", "name": ""}),
@@ -190,4 +194,31 @@ async fn streams_are_limited_and_a_key_keeps_its_own_limit() {
     .await;
     let answers = join_all((0..20).map(|_| slow.open("GET /search", Value::Null))).await;
     assert!(answers.iter().any(|answer| answer.status() == 429));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_partial_search_leaves_out_a_region_that_is_away() {
+    let regions = Regions::start().await;
+    for region in [EU, AP] {
+        assert_eq!(
+            regions
+                .send(region, &Request::new("POST ").body(json!({"name": "shop"})))
+                .await
+                .status,
+            201
+        );
+    }
+    regions.cluster.kill(AP);
+    for filter in ["", "prefix=sh"] {
+        let search = async |partial: bool| {
+            regions
+                .send(
+                    EU,
+                    &Request::new(&format!("GET /../search?partial={partial}&{filter}")),
+                )
+                .await
+        };
+        assert_eq!(search(true).await.json()["count"], 1);
+        assert_eq!(search(false).await.status, 503);
+    }
 }

@@ -99,6 +99,11 @@ impl Lists {
             .await?;
         let mut groups = self.successors.serving_shards(&links, filter.tenant)?;
         groups.retain(|group| request.after.is_none_or(|after| after.group <= *group));
+        groups.retain(|group| {
+            !group
+                .region()
+                .is_some_and(|region| request.without.contains(&region))
+        });
         let ask = |group: GroupId| async move {
             let after = request
                 .after
@@ -157,8 +162,9 @@ impl<V: StateRead> Reader<'_, V> {
         for range in &ranges {
             loop {
                 let first = (*range.start(), SessionId::FIRST);
-                let from = after.map_or(first, |after| after.max(first));
-                let mut rows = shard::index_rows(self.view, tenant, from, *range.end(), PAGE_ROWS)?;
+                let (token, from) = after.map_or(first, |after| after.max(first));
+                let mut rows =
+                    shard::index_rows(self.view, tenant, token..=*range.end(), from, PAGE_ROWS)?;
                 rows.retain(|row| Some(*row) > after);
                 if rows.is_empty() {
                     break;

@@ -222,7 +222,7 @@ fn a_share_and_a_write_from_one_state_do_not_both_apply() {
 }
 
 #[test]
-fn a_share_makes_no_version_event_or_bill_and_keeps_the_last_tickets() {
+fn a_share_makes_no_version_or_bill_and_keeps_the_last_tickets() {
     let (mut shard, id) = locked();
     let before = shard.live(id);
     shard.now = START.plus(Duration::from_hours(40 * 24));
@@ -238,7 +238,11 @@ fn a_share_makes_no_version_event_or_bill_and_keeps_the_last_tickets() {
     assert_eq!(after.sharing().tickets.len(), MAX_TICKETS);
     assert_eq!(after.sharing().tickets.last(), Some(&Ticket([40; 16])));
     after.sharing.clone_from(&before.sharing);
-    assert_eq!((after, shard.events.len()), (before, 1));
+    let of_versions = shard
+        .events
+        .iter()
+        .filter(|event| event.kind != EventKind::Shared);
+    assert_eq!((after, of_versions.count()), (before, 1));
 }
 
 #[test]
