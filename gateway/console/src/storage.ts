@@ -4,9 +4,9 @@ const fallback = new Map<string, string>();
 /** Returns a setting, or null. */
 export function readSetting(name: string): string | null {
   try {
-    return localStorage.getItem(`psp-${name}`) ?? fallback.get(name) ?? null;
+    return fallback.get(name) ?? localStorage.getItem(`psp-${name}`);
   } catch {
-    return fallback.get(name) ?? null;
+    return null;
   }
 }
 
@@ -14,7 +14,13 @@ export function readSetting(name: string): string | null {
 export function writeSetting(name: string, value: string) {
   try {
     localStorage.setItem(`psp-${name}`, value);
+    fallback.delete(name);
   } catch {
     fallback.set(name, value);
   }
+}
+
+/** Calls `listener` whenever another tab changes a setting. */
+export function onSettingChange(name: string, listener: () => void) {
+  addEventListener('storage', ({ key }) => key === `psp-${name}` && listener());
 }

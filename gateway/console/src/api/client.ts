@@ -2,6 +2,7 @@ import createClient from 'openapi-fetch';
 import { readSetting, writeSetting } from '../storage';
 import { ApiError } from './error';
 import type { components, paths } from './schema';
+import { pinCaller } from './tabs';
 
 /** A type of the OpenAPI document, as in `Schema<'Invoice'>`. */
 export type Schema<Name extends keyof components['schemas']> = components['schemas'][Name];
@@ -13,6 +14,8 @@ const RETRY_WINDOW_MS = 20_000;
 const READ_TIMEOUT_MS = 15_000;
 /** A node takes a large body for two minutes, and tries to write it for one. */
 const WRITE_TIMEOUT_MS = 185_000;
+/** These writes do not act on the tenant that the tab shows. */
+const SIGN_IN_ROUTES = /\/v2\/(sign-in|invitations\/)/;
 
 /** Returns 32 random hex digits. Unlike `randomUUID`, it works over plain HTTP. */
 export function randomId(): string {
@@ -57,7 +60,11 @@ async function send(request: Request): Promise<Response> {
   request.headers.set('PSP-Console', consoleSecret());
   const deadline = Date.now() + RETRY_WINDOW_MS;
   let outcomeUnknown = false;
+  const isSameCaller = pinCaller();
   for (let retries = 0; ; retries++) {
+    if (request.method !== 'GET' && !SIGN_IN_ROUTES.test(request.url) && !isSameCaller()) {
+      throw Object.assign(new ApiError(401, { error: 'Another tab has changed the sign-in.' }), { outcomeUnknown });
+    }
     const result = await attempt(request);
     if (result instanceof Response) return result;
     outcomeUnknown ||= request.method !== 'GET' && !result.isRefusal;

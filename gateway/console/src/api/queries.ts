@@ -21,9 +21,14 @@ export const queryClient: QueryClient = new QueryClient({
   },
 });
 
+/** Empties the cache, except for the sign-in. */
+export function forgetAnswers() {
+  queryClient.removeQueries({ predicate: (query) => query.queryKey[0] !== SIGN_IN[0] });
+}
+
 /** Forgets what the former caller has seen, and asks who is signed in now. */
 export async function callerChanged() {
   await queryClient.cancelQueries();
-  queryClient.removeQueries({ predicate: (query) => query.queryKey[0] !== SIGN_IN[0] });
+  forgetAnswers();
   await queryClient.refetchQueries({ queryKey: SIGN_IN });
 }

@@ -28,7 +28,7 @@ function Findings({ cluster, isFresh }: { cluster: Cluster; isFresh: boolean }) 
   const found = findings(cluster, metrics.data);
   return (
     <div className="stack" aria-busy={metrics.isPending}>
-      {isFresh && !metrics.isPending && found.every(({ tone }) => tone === 'info') && (
+      {isFresh && metrics.isSuccess && found.every(({ tone }) => tone === 'info') && (
         <Notice tone="ok" title="No problem found">
           Every node answers, and every shard has a leader and all its replicas.
         </Notice>

@@ -4,6 +4,9 @@ import type { Schema } from '../api/client';
 /** The key with which the page is signed in. */
 export type Caller = Schema<'Caller'>;
 
+/** A text that differs between any two callers. */
+export const callerId = ({ tenant, key }: Caller) => `${tenant}/${key}`;
+
 /** Gives the caller to every page inside the shell. */
 export const CallerContext = createContext<Caller | null>(null);
 

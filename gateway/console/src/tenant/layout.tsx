@@ -1,9 +1,10 @@
 import { Outlet, useRouterState } from '@tanstack/react-router';
+import { useState } from 'react';
 import { api } from '../api/client';
 import { Shell, type NavGroup } from '../shell/shell';
 import { Welcome } from '../shell/sign-in';
 import { Empty, ErrorNotice, Loading, Notice, Page } from '../ui';
-import { CallerContext, scopeOf, useCaller, usePermissions } from './caller';
+import { CallerContext, callerId, scopeOf, useCaller, usePermissions } from './caller';
 import { useSignIn } from './queries';
 import { SecretHost } from './secret';
 import { SignInPage } from './sign-in/page';
@@ -43,6 +44,7 @@ const useRoutePath = (): string => useRouterState({ select: (state) => String(st
 
 function SignedIn() {
   const caller = useCaller();
+  const [firstTenant] = useState(caller.tenant);
   const may = usePermissions();
   const path = useRoutePath();
   const isAllowed = ({ needs }: NavLink) => !needs || may[needs];
@@ -60,8 +62,20 @@ function SignedIn() {
       </small>
     </div>
   );
+  // Another tab can sign in with another key. No open form must pass to that one.
   return (
-    <Shell scope={caller.tenant} nav={nav} account={account} signOut={() => api.DELETE('/api/v2/sign-in')}>
+    <Shell
+      key={callerId(caller)}
+      scope={caller.tenant}
+      nav={nav}
+      account={account}
+      signOut={() => api.DELETE('/api/v2/sign-in')}
+    >
+      {caller.tenant !== firstTenant && (
+        <Notice tone="warn" title={`Another tab has signed in to ${caller.tenant}`}>
+          This tab no longer shows {firstTenant}. A browser has one sign-in at a time.
+        </Notice>
+      )}
       {caller.regionsAway.length > 0 && (
         <Notice tone="warn" title={`A region is away: ${caller.regionsAway.join(', ')}`}>
           Its logins, lists, billing and new keys may be unavailable until it returns. This page keeps trying.
@@ -99,10 +113,9 @@ function Gate() {
       </main>
     );
   if (!data.caller) return <SignInPage />;
-  // Another tab can sign in with another key. No open form must pass to that one.
   return (
     <CallerContext value={data.caller}>
-      <SignedIn key={data.caller.key} />
+      <SignedIn />
     </CallerContext>
   );
 }

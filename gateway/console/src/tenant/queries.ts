@@ -1,12 +1,18 @@
 import { useQuery } from '@tanstack/react-query';
 import { api, data } from '../api/client';
 import { SIGN_IN } from '../api/queries';
+import { noteCaller } from '../api/tabs';
+import { callerId } from './caller';
 
 /** The caller, if the page is signed in, and the regions that are away. */
 export const useSignIn = () =>
   useQuery({
     queryKey: SIGN_IN,
-    queryFn: () => data(api.GET('/api/v2/sign-in')),
+    async queryFn({ signal }) {
+      const status = await data(api.GET('/api/v2/sign-in', { signal }));
+      noteCaller(status.caller ? callerId(status.caller) : '');
+      return status;
+    },
     refetchInterval: 15_000,
     retryOnMount: false,
   });

@@ -31,3 +31,14 @@ export const percentOfPpm = (ppm: number) => `${ppm / 10_000}%`;
 export function firstFew(names: string[], most = 2): string {
   return names.slice(0, most).join(', ') + (names.length > most ? ` and ${names.length - most} more` : '');
 }
+
+/** A span to the second, as in `1 h 30 min`. */
+export function exactDuration(ms: number): string {
+  const seconds = Math.ceil(ms / 1000);
+  const parts = { h: Math.floor(seconds / 3600), min: Math.floor(seconds / 60) % 60, s: seconds % 60 };
+  return (
+    Object.entries(parts)
+      .flatMap(([unit, value]) => (value ? `${value} ${unit}` : []))
+      .join(' ') || '0 s'
+  );
+}

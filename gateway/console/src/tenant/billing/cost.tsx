@@ -1,6 +1,7 @@
 import { Link } from '@tanstack/react-router';
 import { Meter, money, Notice, Stat, thisMonth } from '../../ui';
 import { useInvoice } from '../queries';
+import { isCapReached } from './cap';
 
 /** This month's cost, with its forecast and the spending cap. */
 export function CostStat() {
@@ -19,7 +20,7 @@ export function CostStat() {
       {cap != null && (
         <>
           {' '}
-          · cap {money(cap)}
+          · cap {money(cap, { exact: true })}
           <Meter label="Share of the spending cap" value={total} max={cap} />
         </>
       )}
@@ -33,12 +34,12 @@ export function CapNotice() {
   const cap = invoice?.spendingCapMicroDollars;
   // The cap never refuses a login that costs nothing.
   if (!invoice || cap == null || invoice.pricing.model === 'included') return null;
-  const isReached = invoice.totalMicroDollars >= cap;
+  const isReached = isCapReached(invoice);
   if (!isReached && (invoice.forecast?.totalMicroDollars ?? 0) <= cap) return null;
   return (
     <Notice
       tone={isReached ? 'bad' : 'warn'}
-      title={`The spending cap of ${money(cap)} ${isReached ? 'is reached' : 'is below the forecast'}`}
+      title={`The spending cap of ${money(cap, { exact: true })} ${isReached ? 'is reached' : 'is below the forecast'}`}
     >
       At the cap, new logins are refused until the month ends or an owner <Link to="/settings">raises it</Link>.
     </Notice>

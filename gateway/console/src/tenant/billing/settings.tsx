@@ -95,7 +95,7 @@ function Spending({ tenant }: { tenant: Tenant }) {
         <Facts
           facts={{
             'This month': invoice ? money(invoice.totalMicroDollars) : '—',
-            'Monthly cap': cap == null ? 'None' : money(cap),
+            'Monthly cap': cap == null ? 'None' : money(cap, { exact: true }),
             'Refused at the cap':
               cap != null &&
               (tenant.spendingCapRefusesUse

@@ -2,8 +2,8 @@ import { useQuery } from '@tanstack/react-query';
 import { api, data, type Schema } from '../../api/client';
 import {
   count,
-  duration,
   Empty,
+  exactDuration,
   Facts,
   Loaded,
   money,
@@ -14,26 +14,29 @@ import {
   Section,
   Stat,
   Table,
+  thisMonth,
   Time,
 } from '../../ui';
 import { MonthSelect, useMonth } from './month';
 
 function Report({ sla }: { sla: Schema<'Sla'> }) {
-  const { promisedPpm, errorBudget, credit, regions, outages = [] } = sla;
+  const { promisedPpm, errorBudget, credit, regions, outages = [], missedCalls = 0 } = sla;
   const { conflicts, degradedMinutes, sessionsMoved } = regions;
   return (
     <>
       {promisedPpm != null && sla.goodPpm < promisedPpm && (
         <Notice tone="warn" title="Availability is below the promise">
-          If the month closes like this, its invoice has the credit. You need not claim it.
+          {sla.month < thisMonth() ? 'The month’s' : 'If the month closes like this, its'} invoice has the credit. You
+          need not claim it.
         </Notice>
       )}
       <div className="stats">
         <Stat label="Availability" value={percentOfPpm(sla.goodPpm)}>
           {promisedPpm == null ? `The plan ${sla.plan} promises none` : `${percentOfPpm(promisedPpm)} promised`}
         </Stat>
-        <Stat label="Failed calls" value={count(sla.totalCalls - sla.goodCalls)}>
-          Of {plural(sla.totalCalls, 'call')}
+        <Stat label="Failed calls" value={count(sla.totalCalls - missedCalls - sla.goodCalls)}>
+          Of {plural(sla.totalCalls - missedCalls, 'call')}
+          {missedCalls > 0 && `. Outages prevented about ${count(missedCalls)} more`}
         </Stat>
         {promisedPpm != null && (
           <Stat label="Error budget used" value={count(errorBudget.used)}>
@@ -55,14 +58,18 @@ function Report({ sla }: { sla: Schema<'Sla'> }) {
             columns={[
               { title: 'Began', cell: ({ from }) => <Time at={from} exact /> },
               { title: 'Region', cell: ({ region }) => region },
-              { title: 'Lasted', kind: 'number', cell: ({ from, to }) => duration(Date.parse(to) - Date.parse(from)) },
+              {
+                title: 'Lasted',
+                kind: 'number',
+                cell: ({ from, to }) => exactDuration(Date.parse(to) - Date.parse(from)),
+              },
             ]}
           />
         </Section>
       )}
       <Section
         title="Minutes with failed calls"
-        description="Only the cluster's faults count. Single minutes are kept for 62 days."
+        description="Only the cluster's faults count. Single minutes are kept for 62 days, and the first 1,000 are listed."
       >
         <Table
           label="Minutes with failed calls"
@@ -71,8 +78,9 @@ function Report({ sla }: { sla: Schema<'Sla'> }) {
           empty={<Empty title="None on record" />}
           columns={[
             { title: 'Minute', cell: ({ minute }) => <Time at={minute} exact /> },
-            { title: 'Failed', kind: 'number', cell: ({ total, good }) => count(total - good) },
-            { title: 'Calls', kind: 'number', cell: ({ total }) => count(total) },
+            { title: 'Failed', kind: 'number', cell: ({ total, good, missed = 0 }) => count(total - missed - good) },
+            { title: 'Calls', kind: 'number', cell: ({ total, missed = 0 }) => count(total - missed) },
+            { title: 'Prevented, about', kind: 'number', cell: ({ missed = 0 }) => count(missed) },
           ]}
         />
       </Section>

@@ -4,8 +4,8 @@ import { ApiError } from '../../api/error';
 import { Button, Empty, ErrorNotice, Loaded, Notice, plural, Section } from '../../ui';
 import { usePermissions } from '../caller';
 import { Activity } from './activity';
-import { Warnings } from './outcome';
-import { about, changeOf, useActivity } from './queries';
+import { explainRace, Warnings } from './outcome';
+import { about, changeOf, useSites } from './queries';
 import { DeleteButton, EraseButton } from './remove';
 
 interface Props {
@@ -94,16 +94,16 @@ export function Missing({ reference, title }: Props) {
 /** Offers to renew an expired login. */
 export function Expired({ reference, title }: Props) {
   const may = usePermissions();
-  const id = useActivity(reference).data?.id;
+  const seen = useSites(reference).data;
   const renew = useMutation({
     // A merge patch removes a field with null, which the document's type does not have.
     mutationFn: () =>
       data(
         api.PATCH('/api/v2/sessions/{id}', {
-          ...changeOf({ id: id ?? reference }),
+          ...changeOf(seen!),
           body: { timestamps: { expires: null as never } },
         }),
-      ),
+      ).catch(explainRace),
   });
   return (
     <>
@@ -115,15 +115,15 @@ export function Expired({ reference, title }: Props) {
               your plan's retention has ended it. Then log in again under the same name.
             </p>
             <div className="row">
-              {may.write && (
+              {seen && may.write && (
                 <Button variant="primary" busy={renew.isPending} onClick={() => renew.mutate()}>
                   Remove the expiry
                 </Button>
               )}
-              {id && may.delete && (
+              {seen && may.delete && (
                 <>
-                  <DeleteButton id={id} title={title} />
-                  <EraseButton id={id} title={title} />
+                  <DeleteButton id={seen.id} title={title} version={seen.version} />
+                  <EraseButton id={seen.id} title={title} version={seen.version} />
                 </>
               )}
             </div>

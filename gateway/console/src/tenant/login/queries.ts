@@ -21,11 +21,14 @@ export type Login = Schema<'Entries'>;
 export const useLogin = (reference: string) =>
   useQuery({ queryKey: ['login', reference, 'entries'], queryFn: () => fetchLogin(reference) });
 
+/** Fetches a login's sites and version, also of an expired one. */
+export const fetchSites = (reference: string) => data(api.GET('/api/v2/sessions/{id}/sites', about(reference)));
+
 /** A login's lock, and the health of its sites. */
 export const useSites = (id: string) =>
   useQuery({
     queryKey: ['login', id, 'sites'],
-    queryFn: () => data(api.GET('/api/v2/sessions/{id}/sites', about(id))),
+    queryFn: () => fetchSites(id),
   });
 
 /** A login's versions, the current one first. */

@@ -1,15 +1,17 @@
 import { useNavigate } from '@tanstack/react-router';
 import { useState } from 'react';
 import { api } from '../../api/client';
+import { hasCode } from '../../api/error';
 import { ActionDialog, Button, Notice } from '../../ui';
 import { usePermissions } from '../caller';
 import { loginPath } from '../logins/search';
 import { explainRace } from './outcome';
-import { changeOf } from './queries';
+import { changeOf, fetchSites } from './queries';
 
 interface Target {
   id: string;
   title: string;
+  /** A deleted login has none. */
   version?: string;
 }
 
@@ -20,7 +22,7 @@ function useGoToId() {
 }
 
 /** Deletes the version that the page showed at the click, after a question. */
-export function DeleteButton(target: Target) {
+export function DeleteButton(target: Required<Target>) {
   const may = usePermissions();
   const [seen, setSeen] = useState<Target>();
   const goTo = useGoToId();
@@ -46,6 +48,16 @@ export function DeleteButton(target: Target) {
   );
 }
 
+async function erase(seen: Target) {
+  if (!seen.version) {
+    const present = await fetchSites(seen.id).catch((error: unknown) => {
+      if (!hasCode(error, 'session_not_found')) throw error;
+    });
+    if (present) throw new Error('This login was undeleted meanwhile, so nothing was done.');
+  }
+  await api.POST('/api/v2/sessions/{id}/erase', changeOf(seen)).catch(explainRace);
+}
+
 /** Erases a login after the user has typed its name. */
 export function EraseButton(target: Target) {
   const [seen, setSeen] = useState<Target>();
@@ -60,7 +72,7 @@ export function EraseButton(target: Target) {
           danger
           // A label can be long, or have characters that no keyboard has.
           confirmText={/^[\w.@+-]{1,128}$/.test(seen.title) && seen.title !== seen.id ? seen.title : 'erase'}
-          action={() => api.POST('/api/v2/sessions/{id}/erase', changeOf(seen)).catch(explainRace)}
+          action={() => erase(seen)}
           onDone={() => goTo(seen.id)}
           onClose={() => setSeen(undefined)}
         >

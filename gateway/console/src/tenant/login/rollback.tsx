@@ -96,7 +96,12 @@ export function RollbackDialog({
         <SelectField
           label="Sites"
           value={site}
-          onChange={setSite}
+          onChange={(site) => {
+            setSite(site);
+            // The consent was for the tokens that the refusal had named.
+            setSpent(false);
+            setForce(false);
+          }}
           options={[['', 'All sites'], ...present.map((name) => [name, `Only ${name}`] as const)]}
         />
       )}

@@ -3,9 +3,10 @@ import { useState } from 'react';
 import { ActionDialog, Button, bytes, Dialog, firstFew, Icon, Notice, TextField, Time } from '../../ui';
 import { useCaller } from '../caller';
 import { explainRace, Warnings } from '../login/outcome';
+import { checkFile } from './check-file';
 import { useFileDrop } from './drop';
 import { loginPath } from './search';
-import { checkFile, findOccupant, upload, type Occupant, type Upload } from './upload';
+import { findOccupant, upload, type Occupant, type Upload } from './upload';
 
 type Step =
   | { is: 'choose'; files: File[] }

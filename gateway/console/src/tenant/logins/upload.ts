@@ -1,10 +1,6 @@
 import { api, data, idempotent } from '../../api/client';
 import { hasCode } from '../../api/error';
-import { bytes } from '../../ui';
-import { fetchLogin } from '../login/queries';
-
-const MAX_FILE_BYTES = 50 * 1024 * 1024;
-const MAX_HOLLOW_BYTES = 4096;
+import { fetchLogin, fetchSites } from '../login/queries';
 
 /** A file and the name that its login is to have. A `Cookie` header also needs its `url`. */
 export interface Upload {
@@ -13,31 +9,11 @@ export interface Upload {
   url?: string;
 }
 
-/** The login that has a name. An expired one shows no details. */
+/** The login that has a name. An expired one has no `updated`. */
 export interface Occupant {
   etag: string;
   sites: string[];
   updated?: string;
-}
-
-/** Whether JSON has nothing but empty lists and objects. */
-const isHollow = (value: unknown): boolean => typeof value === 'object' && Object.values(value ?? {}).every(isHollow);
-
-/** Refuses a file that is too large, or plainly has no login: the export of a logged-out browser would wipe one. */
-export async function checkFile(file: File) {
-  if (file.size > MAX_FILE_BYTES) throw new Error(`${file.name} has ${bytes(file.size)}. A login has at most 50 MiB.`);
-  if (file.size > MAX_HOLLOW_BYTES) return;
-  // This drops what UTF-16 adds to ASCII, and the comments of a cookies.txt.
-  const text = (await file.text())
-    .replace(/[\0\ufffd]/g, '')
-    .replace(/^#[^\t\n]*$/gm, '')
-    .trim();
-  try {
-    if (text && !isHollow(JSON.parse(text))) return;
-  } catch {
-    return;
-  }
-  throw new Error(`The file ${file.name} has no cookies and no storage. Log in, and export it again.`);
 }
 
 /** Returns the login that has this name, if any. */
@@ -47,8 +23,9 @@ export async function findOccupant(name: string): Promise<Occupant | undefined> 
     return { etag: `"${version}@${id}"`, sites: [...new Set(entries.map(({ site }) => site))], updated };
   } catch (error) {
     if (hasCode(error, 'session_not_found')) return undefined;
-    if (hasCode(error, 'session_expired')) return { etag: '*', sites: [] };
-    throw error;
+    if (!hasCode(error, 'session_expired')) throw error;
+    const { id, version, sites } = await fetchSites(`@${name}`);
+    return { etag: `"${version}@${id}"`, sites: Object.keys(sites).filter((site) => sites[site]?.stored) };
   }
 }
 

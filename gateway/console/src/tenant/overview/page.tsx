@@ -18,8 +18,10 @@ const MAX_ROWS = 8;
 const found = ({ data, hasNextPage }: Search) =>
   data ? count(data.logins.length) + (hasNextPage || data.lacksRegions ? '+' : '') : '—';
 
-function Attention({ broken, ending }: { broken: Search; ending: Search }) {
-  const both = broken.data && ending.data && [...broken.data.logins, ...ending.data.logins];
+function Attention({ all, broken, ending }: { all: Search; broken: Search; ending: Search }) {
+  // An expired login keeps its health, and no search asks for it. Agents that load it by name fail all the same.
+  const expired = all.data?.logins.filter((login) => login.expired && login.pspName) ?? [];
+  const both = broken.data && ending.data && [...broken.data.logins, ...expired, ...ending.data.logins];
   const logins = both && [...new Map(both.map((login) => [login.id, login])).values()];
   const isPartial = broken.hasNextPage || ending.hasNextPage;
   const lacksRegions = broken.data?.lacksRegions || ending.data?.lacksRegions;
@@ -29,6 +31,7 @@ function Attention({ broken, ending }: { broken: Search; ending: Search }) {
     ) : (
       <Empty title="No login needs a person">
         A login appears here when an agent finds it logged out, or a day before it ends.
+        {all.hasNextPage && ' Not all logins were checked for an expiry that you or your plan have set.'}
       </Empty>
     );
   return (
@@ -125,7 +128,7 @@ export function OverviewPage() {
           </Link>
         )}
       </div>
-      {!all.isFetched ? <Loading /> : isNew ? <FirstLogin /> : <Attention broken={broken} ending={ending} />}
+      {!all.isFetched ? <Loading /> : isNew ? <FirstLogin /> : <Attention all={all} broken={broken} ending={ending} />}
       {may.seeTenant && !isNew && <RecentUse />}
     </Page>
   );

@@ -1,5 +1,5 @@
 import { useMutation } from '@tanstack/react-query';
-import { Link, useRouter, type RouterHistory } from '@tanstack/react-router';
+import { Link, useLocation, useRouter, type RouterHistory } from '@tanstack/react-router';
 import { useEffect, useState } from 'react';
 import { api, data, idempotent } from '../../api/client';
 import { callerChanged } from '../../api/queries';
@@ -32,14 +32,35 @@ function SsoForm({ defaultTenant }: { defaultTenant?: string | null }) {
 
 /** Signs in with a key, a link or the operator's identity provider. */
 export function SignInPage() {
-  const state = useSignIn().data;
+  const { data: state, error, refetch } = useSignIn();
+  const hasLink = new URLSearchParams(useLocation().hash).has('link');
+  const [mayReplace, setMayReplace] = useState(false);
+  if (hasLink && !state)
+    return <Welcome title="Sign in">{error ? <ErrorNotice error={error} retry={refetch} /> : <Loading />}</Welcome>;
+  // Any owner can send a link. Unasked, it would make this person import logins into that owner's tenant.
+  if (hasLink && state?.caller && !mayReplace) {
+    return (
+      <Welcome title="Replace your sign-in?">
+        <p>
+          You are signed in to {state.caller.tenant}. This link may be for another tenant, whose team can read what you
+          import. Use it only if you know where it comes from.
+        </p>
+        <Link className="button primary" to="/" replace>
+          Stay in {state.caller.tenant}
+        </Link>
+        <Button onClick={() => setMayReplace(true)}>Use the link</Button>
+      </Welcome>
+    );
+  }
   return (
     <SignInForm
       title="Sign in"
       keyLabel="API key"
       hint="No key yet? Ask an owner of your team to invite you."
       reason={state?.reason}
-      signIn={(body) => api.POST('/api/v2/sign-in', { body, headers: idempotent() })}
+      signIn={(body) =>
+        api.POST('/api/v2/sign-in', { body, headers: idempotent() }).finally(() => setMayReplace(false))
+      }
     >
       {state?.sso && <SsoForm defaultTenant={state.sso.tenant} />}
       {state?.caller && (

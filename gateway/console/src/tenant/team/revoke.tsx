@@ -9,7 +9,7 @@ import { isInvitation, isLive } from './access';
 export function RevokeDialog({ apiKey, onClose }: { apiKey: Schema<'Key'>; onClose: () => void }) {
   const caller = useCaller();
   const owners = useKeys().data?.filter(
-    (key) => key.role === 'owner' && isLive(key) && !scopeOf(key) && !isInvitation(key),
+    (key) => key.role === 'owner' && isLive(key) && !key.replacedBy && !scopeOf(key) && !isInvitation(key),
   );
   const isLastOwner = owners?.length === 1 && owners[0]?.id === apiKey.id && caller.key != null;
   const [partial, setPartial] = useState<Schema<'RevokedKey'>>();
@@ -61,8 +61,10 @@ export function RevokeDialog({ apiKey, onClose }: { apiKey: Schema<'Key'>; onClo
       {apiKey.id === caller.key && (
         <Notice tone="warn" title="You are signed in with this key">
           You will be signed out.
-          {isLastOwner && ' It is the last key of an owner, so you may need the operator to get in again.'}
         </Notice>
+      )}
+      {isLastOwner && (
+        <Notice tone="warn">It is the last key of an owner, so you may need the operator to get in again.</Notice>
       )}
     </ActionDialog>
   );

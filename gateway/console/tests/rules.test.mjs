@@ -1,0 +1,66 @@
+// The tenant's console as pure functions: files that it refuses, amounts, and words of shell commands.
+
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { runnerImport } from 'vite';
+
+const load = async (name) => (await runnerImport(join(import.meta.dirname, '../src', name))).module;
+const { checkFile } = await load('tenant/logins/check-file.ts');
+const { isCapReached } = await load('tenant/billing/cap.ts');
+const { shellWord } = await load('ui/copy.tsx');
+
+const origin = 'https://shop.example';
+const cookie = { name: 'sid', value: '1', domain: 'shop.example' };
+function* files(...contents) {
+  for (const content of contents) {
+    const text = typeof content === 'string' ? content : JSON.stringify(content);
+    yield new File([text], text);
+    yield new File([Buffer.from(`\ufeff${text}`, 'utf16le')], text);
+  }
+}
+
+test('a file without a login is refused', async () => {
+  for (const file of files(
+    '',
+    '# Netscape HTTP Cookie File\r\n',
+    [],
+    { cookies: [], origins: [] },
+    { cookies: [], origins: [{ origin, localStorage: [] }] },
+    { cookies: [], origins: [], browserContext: { locale: 'de' } },
+    { url: origin, cookies: [] },
+    { name: 'package', dependencies: { react: '19' } },
+  ))
+    await assert.rejects(checkFile(file), /has no cookies and no storage/, file.name);
+});
+
+test('a file with a login passes', async () => {
+  for (const file of files(
+    'sid=1',
+    '#HttpOnly_shop.example\tFALSE\t/\tTRUE\t0\tsid\t1',
+    cookie,
+    [cookie],
+    { cookies: [cookie] },
+    { cookies: [], origins: [{ origin, sessionStorage: [cookie] }] },
+    { name: 'sealed', cookies: [], encryption: { algorithm: 'AES-256-GCM' } },
+    { log: { entries: [{ request: { cookies: [cookie] } }] } },
+  ))
+    await checkFile(file);
+});
+
+test('the cap is reached when the next login does not fit below it', () => {
+  const tiers = [{ upTo: 2, microDollars: 0 }, { upTo: 4, microDollars: 10 }, { microDollars: 8 }];
+  const isReached = (model, activeSessions, totalMicroDollars, spendingCapMicroDollars) =>
+    isCapReached({ pricing: { model, tiers }, activeSessions, totalMicroDollars, spendingCapMicroDollars });
+  assert.equal(isReached('graduated', 1, 0, 0), false);
+  assert.equal(isReached('graduated', 3, 10, 19), true);
+  assert.equal(isReached('graduated', 4, 20, 28), false);
+  assert.equal(isReached('graduated', 4, 20, null), false);
+  assert.equal(isReached('volume', 2, 0, 29), true);
+});
+
+test('a shell reads a quoted word as it was', () => {
+  for (const word of ['', 'a b', "it's", '$HOME', '`echo a`', '~', '*', '[::1]', 'a\\', '#a'])
+    assert.equal(execFileSync('sh', ['-c', `printf '<%s>' ${shellWord(word)}`], { encoding: 'utf8' }), `<${word}>`);
+});
