@@ -11,19 +11,23 @@ const agent = site.api(site.keys.payg);
 const storedValue = async () => (await agent('GET', '/sessions/@shop?format=playwright')).cookies[0].value;
 const GOOD = 'the-good-token';
 
-async function importFile(page) {
-  await sees(page, 'No logins yet');
-  const dataTransfer = await page.evaluateHandle(
-    (text) => {
-      const transfer = new DataTransfer();
-      transfer.items.add(new File([text], 'shop.json'));
-      return transfer;
-    },
-    JSON.stringify({ ...login(GOOD), origins: [] }),
-  );
+async function drop(page, state) {
+  const dataTransfer = await page.evaluateHandle((state) => {
+    const transfer = new DataTransfer();
+    transfer.items.add(new File([JSON.stringify({ ...state, origins: [] })], 'shop.json'));
+    return transfer;
+  }, state);
   await page.dispatchEvent('main', 'drop', { dataTransfer });
   await submit(page, 'Import');
+}
+
+async function importFile(page) {
+  await sees(page, 'No logins yet');
+  await drop(page, login(GOOD));
   await submit(page, 'Close');
+  await drop(page, { cookies: [] });
+  await sees(page, 'has no cookies and no storage');
+  await submit(page, 'Cancel');
   assert.equal(await storedValue(), GOOD);
 }
 

@@ -28,9 +28,8 @@ test('both consoles name a region that is away, and go on without it', RARE, asy
   await page.goto(`/console/logins/${id}`);
   await sees(page, 'Logged in to shop.example');
   await follow(page, 'Logins');
-  await row(page, 'near')
-    .or(page.getByRole('alert').filter({ hasText: 'A region is away: ap' }))
-    .waitFor();
+  await row(page, 'near').waitFor();
+  await sees(page, 'This list is incomplete');
   assert.deepEqual(await barriers(page, 'logins'), []);
 
   await links('heal');
