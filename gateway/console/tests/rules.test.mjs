@@ -10,6 +10,9 @@ const load = async (name) => (await runnerImport(join(import.meta.dirname, '../s
 const { checkFile } = await load('tenant/logins/check-file.ts');
 const { isCapReached } = await load('tenant/billing/cap.ts');
 const { shellWord } = await load('ui/copy.tsx');
+const { parseMoney } = await load('ui/format.ts');
+const { pastedKey } = await load('ui/wording.ts');
+const { nameOfFile } = await load('tenant/logins/names.ts');
 
 const origin = 'https://shop.example';
 const cookie = { name: 'sid', value: '1', domain: 'shop.example' };
@@ -63,4 +66,20 @@ test('the cap is reached when the next login does not fit below it', () => {
 test('a shell reads a quoted word as it was', () => {
   for (const word of ['', 'a b', "it's", '$HOME', '`echo a`', '~', '*', '[::1]', 'a\\', '#a'])
     assert.equal(execFileSync('sh', ['-c', `printf '<%s>' ${shellWord(word)}`], { encoding: 'utf8' }), `<${word}>`);
+});
+
+test('an amount that may have a point for thousands is refused', () => {
+  assert.throws(() => parseMoney('1.000'), /Write 1000 for thousands/);
+  assert.deepEqual(['0.015', '1.0050', '$1,000.50'].map(parseMoney), [15_000, 1_005_000, 1_000_500_000]);
+});
+
+test('a key is taken out of a paste', () => {
+  const key = `psp_${'a'.repeat(40)}`;
+  for (const text of [`"payg": "${key}",`, `“${key}”`, `Bearer ${key}`, `PSP_API_KEY=${key}`])
+    assert.equal(pastedKey(text), key);
+  assert.equal(pastedKey(`${key}-own `), `${key}-own`);
+});
+
+test('a file proposes a readable name, or none', () => {
+  assert.deepEqual(['Müller Shop (1).json', '日本.json', 'a.eu.txt'].map(nameOfFile), ['Muller-Shop-1', '', 'a.eu']);
 });

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { button, follow, row, sees, settled, signIn, submit, takeSecret, visit } from './support/browser.mjs';
-import { login, RARE, until } from './support/cluster.mjs';
+import { button, follow, row, sees, signIn, submit, takeSecret, visit } from './support/browser.mjs';
+import { login, RARE, report, until } from './support/cluster.mjs';
 import { setUp } from './support/fixture.mjs';
 
 const { site, open } = RARE.skip ? {} : await setUp(1, ['--set', 'webhooks.allow=["127.0.0.1"]']);
@@ -118,6 +118,9 @@ scenario('the first page names a cap that refuses logins below it', async ({ pag
   assert.equal(await api.status('PUT', '/sessions/@more', login('1')), 402);
   await visit(page, '/console/');
   await sees(page, 'The spending cap of $0.015 is reached');
+  await chooseFile(page, login('1'));
+  await submit(page, 'Import', { Name: 'more' });
+  await sees(page, 'the cap under Plan and spending');
 });
 
 scenario('the consent to a spent token ends with the choice of sites', async ({ page, api }) => {
@@ -223,11 +226,69 @@ scenario('a key is copied outside a secure context', async ({ t, key }) => {
   assert.equal(await page.getByLabel('API key', { exact: true }).inputValue(), secret);
 });
 
+scenario('a login that a save has wiped needs attention', async ({ page, api }) => {
+  await report(api, 'shop', 'ok');
+  await api('PUT', '/sessions/@shop', { cookies: [], origins: [] });
+  await visit(page, '/console/');
+  await row(page, 'shop', 'Empty').waitFor();
+  await api('PUT', '/sessions/@shop', login('1', { domain: 'other.example', expires: -1 }));
+  await visit(page, '/console/logins/@shop');
+  await sees(page, 'a save has removed shop.example');
+});
+
+scenario('a login names the revoked key of its agent', async ({ page, api }) => {
+  const { id, key } = await api('POST', '/keys', { name: 'nightly', role: 'member' });
+  await site.api(key)('PUT', '/sessions/@shop', login('2'));
+  await api('DELETE', `/keys/${id}`);
+  await visit(page, '/console/logins/@shop?tab=activity');
+  await sees(page, 'has ended: nightly');
+  await row(page, 'nightly', 'Revoked').waitFor();
+  assert.equal(await row(page, 'Revoked').count(), 1);
+  await follow(page, 'Audit log');
+  await row(page, 'key.revoke', 'nightly').waitFor();
+});
+
+scenario('a deleted login keeps its heading', async ({ page }) => {
+  await visit(page, '/console/logins/@shop');
+  await button(page, 'Delete').click();
+  await submit(page, 'Delete login');
+  await page.waitForURL(/logins\/\w/);
+  await sees(page, 'This login was deleted');
+  await sees(page.locator('h1'), 'shop');
+});
+
+scenario('a new cap leaves the alerts of another owner', async ({ page, api }) => {
+  await visit(page, '/console/settings');
+  for (const [cap, micro] of [
+    ['0', 0],
+    ['0', 0],
+    ['', null],
+  ]) {
+    await button(page, 'Change cap and alerts').click();
+    await api('PATCH', '/tenant', { alertsMicroDollars: [5e6] });
+    await submit(page, 'Save', { 'Monthly cap in dollars': cap });
+    await page.getByRole('dialog').waitFor({ state: 'detached' });
+    const tenant = await api('GET', '/tenant');
+    assert.deepEqual([tenant.spendingCapMicroDollars ?? null, tenant.alertsMicroDollars], [micro, [5e6]]);
+    await page.reload();
+  }
+});
+
+test('the first page announces the first login, and a full plan', RARE, async (t) => {
+  const page = await open(t, { key: site.keys.free });
+  await sees(page, 'Save your first login');
+  for (let index = 0; index < 10; index++) await site.api(site.keys.free)('PUT', `/sessions/@n${index}`, login('1'));
+  await sees(page, 'Your first login has arrived');
+  await sees(page, 'The plan is full: 10 of 10');
+});
+
 test('the operator sees no green verdict while a check fails', RARE, async (t) => {
-  const page = await open(t, { url: site.adminUrl });
+  const page = await open(t, { url: site.adminUrl, key: site.operatorKey });
+  const json = await site.operator('GET', '/cluster');
+  json.regions[0].replicas = 1;
+  await page.route('**/admin/v1/cluster*', (route) => route.fulfill({ json }));
   await page.route('**/metrics', (route) => route.fulfill({ status: 404 }));
-  await signIn(page, site.operatorKey);
+  await visit(page, '/console/');
   await sees(page, 'Certificates and damage are not checked');
-  await settled(page);
   assert.equal(await page.getByText('No problem found').count(), 0);
 });

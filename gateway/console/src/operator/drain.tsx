@@ -1,10 +1,21 @@
 import { useState } from 'react';
 import { api } from '../api/client';
 import { ActionDialog, Button, Notice, plural } from '../ui';
-import { drainProgress, type Cluster, type Node } from './cluster';
+import { drainProgress, isStore, type Cluster, type Node } from './cluster';
 
 function Consequences({ cluster, node }: { cluster: Cluster; node: Node }) {
   const { leads, moving, staying, needed } = drainProgress(cluster, node);
+  const isAlone =
+    isStore(node) &&
+    !cluster.nodes.some(
+      (other) => other.id !== node.id && isStore(other) && other.region === node.region && other.phase === 'active',
+    );
+  if (isAlone)
+    return (
+      <Notice tone="warn">
+        No other node of its region could lead, so expect a refusal. First add or undrain one.
+      </Notice>
+    );
   return (
     <>
       <p>

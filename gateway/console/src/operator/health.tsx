@@ -74,6 +74,11 @@ function Regions({ cluster }: { cluster: Cluster }) {
     if (region.standing === 'lost') return <Badge tone="bad">lost</Badge>;
     if (!answering(region)) return <Badge tone="bad">no answer</Badge>;
     if (region.standing !== 'well') return <Badge tone="info">{region.standing}</Badge>;
+    if (
+      answering(region) === nodesOf(cluster, region).length &&
+      fewestReplicas(cluster, region) < (region.replicas ?? 0)
+    )
+      return <Badge tone="warn">well, but few replicas</Badge>;
     return answering(region) < nodesOf(cluster, region).length ? (
       <Badge tone="warn">degraded</Badge>
     ) : (

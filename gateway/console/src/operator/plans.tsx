@@ -34,17 +34,21 @@ export function limitFacts({
     unwrittenDays && `${plural(unwrittenDays, 'day')} after the last write`,
   ];
   return {
-    'Live sessions': limit(limits?.liveSessions),
+    'Stored logins': limit(limits?.liveSessions),
     Storage: limit(limits?.storedBytes, bytes),
     'Calls a day': limit(limits?.callsPerDay),
     'Calls on each node': limits && `${count(limits.callsPerSecond)} a second, ${count(limits.burst)} at once`,
     'Older versions': kept.filter(Boolean).join(', ') || 'None',
-    'Sessions expire': ends.filter(Boolean).join(', or ') || null,
+    'Logins expire': ends.filter(Boolean).join(', or ') || null,
   };
 }
 
-const feeText = ({ fee }: Schema<'Plan'>) =>
-  fee ? `${money(fee.microDollars, { exact: true })} a month for each ${fee.per}` : 'No fee';
+const feeText = ({ fee, sessions }: Schema<'Plan'>) =>
+  fee
+    ? `${money(fee.microDollars, { exact: true })} a month for each ${fee.per}`
+    : sessions.model === 'included'
+      ? 'Free'
+      : 'Billed by active login';
 
 function SessionPrice({ model, tiers = [] }: Schema<'SessionPrice'>) {
   if (model === 'included') return 'Included';
@@ -92,7 +96,7 @@ export function PlansPage() {
                 >
                   <Facts
                     facts={{
-                      'Active session': <SessionPrice {...plan.sessions} />,
+                      'Active login': <SessionPrice {...plan.sessions} />,
                       'Keys for each seat': plan.fee?.keysPerSeat,
                       Availability: plan.availabilityPpm ? percentOfPpm(plan.availabilityPpm) : 'No promise',
                       ...limitFacts(plan),

@@ -41,7 +41,7 @@ function Actions({ tenant: { name, suspended, plan: present } }: { tenant: Tenan
           confirmText={name}
           {...changing({ suspended: true })}
         >
-          <p>All its keys are refused, so its agents cannot load or save a login. Its sessions stay.</p>
+          <p>All its keys are refused, so its agents cannot load or save a login. Its logins stay.</p>
         </ActionDialog>
       )}
       {dialog === 'resume' && (
@@ -69,7 +69,7 @@ function ThisMonth({ tenant }: { tenant: string }) {
             value={forecast?.totalMicroDollars == null ? '—' : money(forecast.totalMicroDollars)}
           />
           <Stat label="Spending cap" value={cap == null ? 'None' : money(cap)} />
-          <Stat label="Active sessions" value={count(activeSessions)} />
+          <Stat label="Active logins" value={count(activeSessions)} />
         </div>
       )}
     </Loaded>

@@ -2,7 +2,8 @@ import { useMutation } from '@tanstack/react-query';
 import { useLocation, useNavigate } from '@tanstack/react-router';
 import { useEffect, useState, type ReactNode } from 'react';
 import { callerChanged } from '../api/queries';
-import { Button, ErrorNotice, Form, Notice, TextField, useTitle } from '../ui';
+import { Button, ErrorNotice, Form, Message, Notice, TextField, useTitle } from '../ui';
+import { pastedKey } from '../ui/wording';
 
 /** The frame of pages for a visitor who is not signed in. */
 export function Welcome({ title, children }: { title: string; children: ReactNode }) {
@@ -56,12 +57,12 @@ export function SignInForm({ title, keyLabel, hint, reason, signIn, children }: 
     <Welcome title={title}>
       {reason && !error && (
         <Notice tone="warn" title="You were signed out">
-          {reason}
+          <Message text={reason} />{' '}
         </Notice>
       )}
       {isSuccess && <Notice tone="warn">If this form stays, allow cookies for this address and sign in again.</Notice>}
       <ErrorNotice error={error} />
-      <Form onSubmit={() => mutate({ key: key.trim() })}>
+      <Form onSubmit={() => mutate({ key: pastedKey(key) })}>
         <TextField
           label={keyLabel}
           hint={hint}

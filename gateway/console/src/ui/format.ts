@@ -15,6 +15,9 @@ export function parseMoney(text: string): number {
   if (!/^\$?(\d{1,9}|[1-9]\d{0,2}(,\d{3}){1,2})(\.\d{1,6})?$/.test(text.trim())) {
     throw new Error(`“${text}” is not an amount. Write dollars as in 250 or 12.50.`);
   }
+  if (/^\$?[1-9]\d{0,2}\.\d{3}$/.test(text.trim())) {
+    throw new Error(`“${text}” is unclear. Write ${text.replace('.', '')} for thousands, or else ${text.trim()}0.`);
+  }
   return Math.round(Number(text.replace(/[$,]/g, '')) * 1e6);
 }
 

@@ -3,6 +3,7 @@ import { ApiError } from '../api/error';
 import type { Tone } from './badge';
 import { Button } from './form';
 import { Icon } from './icon';
+import { forPeople } from './wording';
 
 const ICONS = { ok: 'check', warn: 'alert', bad: 'alert', info: 'info', neutral: 'info' } as const;
 
@@ -54,7 +55,9 @@ export function Loading() {
 
 /** A text of the server as a sentence, with its `names` as code. */
 export function Message({ text }: { text: string }) {
-  const parts = text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).split(/`([^`]+)`/);
+  const parts = forPeople(text)
+    .replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase())
+    .split(/`([^`]+)`/);
   return parts.map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part));
 }
 

@@ -25,14 +25,26 @@ import { CapNotice } from './cost';
 type Tenant = Schema<'Tenant'>;
 
 const change = (body: Schema<'TenantInput'>) => api.PATCH('/api/v2/tenant', { body });
-const dollars = (microDollars?: number | null) => (microDollars == null ? '' : String(microDollars / 1e6));
+/** Three decimals get a fourth, or they could be thousands. */
+const dollars = (microDollars?: number | null) =>
+  microDollars == null ? '' : String(microDollars / 1e6).replace(/\.\d{3}$/, '$&0');
 
 function SpendingDialog({ tenant, spent, onClose }: { tenant: Tenant; spent?: number; onClose: () => void }) {
   const [cap, setCap] = useState(dollars(tenant.spendingCapMicroDollars));
   const [refusesUse, setRefusesUse] = useState(tenant.spendingCapRefusesUse ?? false);
   const [alerts, setAlerts] = useState(tenant.alertsMicroDollars.map(dollars).join(' '));
+  const [opened] = useState(tenant);
+  // A field that is not sent keeps what another owner has set meanwhile.
+  const changeEdited = (body: Schema<'TenantInput'>) =>
+    change(
+      Object.fromEntries(
+        Object.entries(body).filter(
+          ([field, value]) => JSON.stringify(value ?? false) !== JSON.stringify(opened[field as keyof Tenant] ?? false),
+        ),
+      ),
+    );
   const save = () =>
-    change({
+    changeEdited({
       spendingCapMicroDollars: cap.trim() ? parseMoney(cap) : null,
       spendingCapRefusesUse: refusesUse,
       alertsMicroDollars: alerts

@@ -5,9 +5,9 @@ import { Loaded, Page, Tabs, Time, useLastError } from '../../ui';
 import { usePermissions } from '../caller';
 import { ImportButton } from '../logins/import';
 import { Live } from '../logins/live';
-import { rememberedName } from '../logins/search';
+import { rememberedName } from '../logins/names';
 import { Tags } from '../logins/table';
-import { Activity } from './activity';
+import { Activity, RefusedKeyNotice } from './activity';
 import { Conflicts } from './conflicts';
 import { Details } from './details';
 import { Entries } from './entries';
@@ -38,6 +38,7 @@ function Present({ login }: { login: Login }) {
             </>
           )}
         </Loaded>
+        {may.manage && <RefusedKeyNotice id={login.id} />}
         {may.seeTenant && <Conflicts login={login} />}
       </div>
       <div className="stack">

@@ -2,6 +2,7 @@
 
 import { useQuery } from '@tanstack/react-query';
 import { api, data, idempotent, type Schema } from '../../api/client';
+import { rememberName } from '../logins/names';
 
 /** The parameters of a request about a login. */
 export const about = (id: string) => ({ params: { path: { id } } });
@@ -12,10 +13,17 @@ export const changeOf = ({ id, version }: { id: string; version?: string }) => (
 });
 
 /** Fetches a login's names and entries, without values. */
-export const fetchLogin = (reference: string) => data(api.GET('/api/v2/sessions/{id}/entries', about(reference)));
+export async function fetchLogin(reference: string) {
+  const login = await data(api.GET('/api/v2/sessions/{id}/entries', about(reference)));
+  rememberName(login.id, login.name);
+  return login;
+}
 
 /** A login without its values. */
 export type Login = Schema<'Entries'>;
+
+/** Whether a login has no cookies and no storage. */
+export const isEmpty = (login: Login) => !login.entries.length && !login.encrypted;
 
 /** A login by its id or `@NAME`. */
 export const useLogin = (reference: string) =>

@@ -77,13 +77,22 @@ export function SiteTable({ sites }: { sites: Schema<'Sites'>['sites'] }) {
           title: 'Health',
           cell: (site) => (
             <div className="row">
-              {isAbsent(site) ? <Badge>Not stored</Badge> : <HealthBadge healths={[site.health]} />}
+              {isAbsent(site) ? (
+                <Badge>Not stored</Badge>
+              ) : site.health === 'ok' && site.reason === 'reported' ? (
+                <Badge tone="ok">Logged in</Badge>
+              ) : (
+                <HealthBadge healths={[site.health]} />
+              )}
               {site.refreshState === 'refreshing' && <Badge tone="info">Refreshing</Badge>}
             </div>
           ),
         },
         { title: 'Why', cell: (site) => <Reason site={site} /> },
-        { title: 'Ends', cell: ({ ends }) => <Time at={ends} /> },
+        {
+          title: 'Ends',
+          cell: ({ ends, health, reason }) => <Time at={health === 'needs_login' && reason !== 'end' ? null : ends} />,
+        },
       ]}
     />
   );

@@ -4,7 +4,7 @@ import { Button, CopyBlock, firstFew, Notice, shellWord, Time, useNow } from '..
 import { usePermissions } from '../caller';
 import { HEALTH, mostUrgent } from '../logins/health';
 import { keyLabel } from './activity';
-import { useVersions, type Login } from './queries';
+import { isEmpty, useVersions, type Login } from './queries';
 import type { Rollback } from './rollback';
 import { isAbsent, Reason } from './sites';
 
@@ -43,7 +43,7 @@ function WayBack({ login, sites, onRollback }: VerdictProps) {
         <strong>An earlier version worked for {firstFew(savedOver)}.</strong>{' '}
         {save && (
           <>
-            {keyLabel(save.by)} last changed it <Time at={save.changed ?? save.written} />.{' '}
+            {keyLabel(save.by)} made the latest change <Time at={save.changed ?? save.written} />.{' '}
             <Link to="." search={{ tab: 'history', version: save.version }}>
               See what changed
             </Link>
@@ -95,16 +95,24 @@ export function Verdict({ login, sites, onRollback }: VerdictProps) {
     MAX_SITES,
   );
   const confirmed = deciding.filter(([, site]) => site.reason === 'reported').map(([name]) => name);
-  const isEmpty = !login.entries.length && !login.encrypted;
+  const lost =
+    useVersions(login.id)
+      .data?.flatMap(({ goodFor = [] }) => goodFor)
+      .filter((name) => !login.encrypted && (!sites[name] || isAbsent(sites[name]))) ?? [];
+  const isWiped = health === 'unknown' && (isEmpty(login) || lost.length > 0);
   const title = {
     needs_login: `Not logged in to ${names}`,
     ends_soon: `The login to ${names} ends soon`,
     ok: confirmed.length ? `Logged in to ${firstFew(confirmed, MAX_SITES)}` : `Probably logged in to ${names}`,
-    unknown: isEmpty ? 'Not logged in: nothing is stored' : 'Stored, but not checked yet',
+    unknown: isEmpty(login)
+      ? 'Not logged in: nothing is stored'
+      : isWiped
+        ? `Not logged in: a save has removed ${firstFew(lost)}`
+        : 'Stored, but not checked yet',
   }[health];
   return (
     <div className="stack verdict">
-      <Notice tone={HEALTH[health].tone} title={title}>
+      <Notice tone={isWiped ? 'bad' : HEALTH[health].tone} title={title}>
         <div className="stack">
           {health !== 'unknown' && (
             <div>
@@ -117,14 +125,14 @@ export function Verdict({ login, sites, onRollback }: VerdictProps) {
             </div>
           )}
           {health === 'unknown' &&
-            (isEmpty ? (
+            (isEmpty(login) ? (
               <p>This login has no cookies and no storage. Import a file, or save it from an agent.</p>
             ) : (
               <p>
                 No agent has reported on this version. The next <code>psp.use</code> with a <code>check</code> will.
               </p>
             ))}
-          {health === 'unknown' && !isEmpty && login.name && (
+          {health === 'unknown' && !isWiped && login.name && (
             <div className="field">
               <strong>See for yourself in a browser</strong>
               <CopyBlock

@@ -4,7 +4,8 @@ import { Badge } from '../../ui';
 export const HEALTH = {
   needs_login: { label: 'Needs login', tone: 'bad' },
   ends_soon: { label: 'Ends soon', tone: 'warn' },
-  ok: { label: 'Logged in', tone: 'ok' },
+  // A cookie that has not ended is enough for `ok`, and a list does not say whether an agent has confirmed it.
+  ok: { label: 'Seems logged in', tone: 'ok' },
   unknown: { label: 'Not checked', tone: 'neutral' },
 } as const;
 

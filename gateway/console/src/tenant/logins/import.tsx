@@ -5,6 +5,7 @@ import { useCaller } from '../caller';
 import { explainRace, Warnings } from '../login/outcome';
 import { checkFile } from './check-file';
 import { useFileDrop } from './drop';
+import { nameOfFile } from './names';
 import { loginPath } from './search';
 import { findOccupant, upload, type Occupant, type Upload } from './upload';
 
@@ -29,7 +30,7 @@ function ChooseDialog({
 }) {
   const [file] = files;
   const prefix = useCaller().prefix?.replace(/\*$/, '') ?? '';
-  const stem = file?.name.replace(/\.\w+$/, '').replace(/[^\w.-]+/g, '-') ?? '';
+  const stem = nameOfFile(file?.name ?? '');
   const [typedName, setName] = useState(givenName);
   const [url, setUrl] = useState('');
   const name = typedName ?? (stem.startsWith(prefix) ? stem : prefix + stem);

@@ -20,6 +20,11 @@ function NoMatch({ prefix, hasMore }: { prefix?: string; hasMore: boolean }) {
           <Link className="button" to="/logins" activeOptions={{ exact: true }}>
             Clear filters
           </Link>
+          {prefix?.includes('.') && (
+            <Link className="button" to="/logins" search={{ site: prefix.replace(/^[^/]*@/, '') }}>
+              Search by site
+            </Link>
+          )}
           {prefix && may.undelete && (
             <Link className="button" to={loginPath(`@${prefix}`)}>
               Look for a deleted login

@@ -1,7 +1,7 @@
 import { keepPreviousData, useInfiniteQuery, type InfiniteData } from '@tanstack/react-query';
 import { api, type Schema } from '../../api/client';
-import { queryClient } from '../../api/queries';
 import type { Health } from './health';
+import { rememberName } from './names';
 
 /** A login in a list. */
 export type Summary = Schema<'Summary'>;
@@ -35,6 +35,7 @@ async function fetchPage(filter: Filter, limit: number, cursor: string | undefin
     const answer = await api.GET('/api/v2/search', { params: { query }, signal });
     const page = answer.data!;
     lacksRegions ||= !!answer.response.headers.get('PSP-Warning')?.includes('left out');
+    for (const { id, pspName } of page.sessions) rememberName(id, pspName);
     sessions.push(...page.sessions);
     if (!page.nextCursor || sessions.length >= limit || requests === MAX_REQUESTS)
       return { ...page, sessions, lacksRegions };
@@ -61,12 +62,4 @@ export function useSearch(filter: Filter, limit = 100) {
     placeholderData: keepPreviousData,
     select: merge,
   });
-}
-
-/** The name that a recent search had for an id. The routes of an expired or deleted login do not tell it. */
-export function rememberedName(id: string): string | undefined {
-  const pages = queryClient
-    .getQueriesData<SearchPages>({ queryKey: ['search'] })
-    .flatMap(([, found]) => found?.pages ?? []);
-  return pages.flatMap((page) => page.sessions).find((login) => login.id === id)?.pspName;
 }

@@ -1,6 +1,7 @@
 import { Link } from '@tanstack/react-router';
 import type { ReactNode } from 'react';
 import { Badge, firstFew, Notice, Table, Time } from '../../ui';
+import { useEmptyLogins } from './empty';
 import { HealthBadge, mostUrgent } from './health';
 import { loginPath, nameOf, type Summary } from './search';
 
@@ -39,6 +40,7 @@ export function IncompleteNotice() {
 
 /** Logins with their health. */
 export function LoginTable({ label, logins, empty }: { label: string; logins: Summary[]; empty: ReactNode }) {
+  const emptyIds = useEmptyLogins(logins).map(({ id }) => id);
   return (
     <Table
       label={label}
@@ -61,8 +63,14 @@ export function LoginTable({ label, logins, empty }: { label: string; logins: Su
         },
         {
           title: 'Health',
-          cell: ({ expired, health = {} }) =>
-            expired ? <Badge tone="bad">Expired</Badge> : <HealthBadge healths={Object.values(health)} />,
+          cell: ({ id, expired, health = {} }) =>
+            expired ? (
+              <Badge tone="bad">Expired</Badge>
+            ) : emptyIds.includes(id) ? (
+              <Badge tone="bad">Empty</Badge>
+            ) : (
+              <HealthBadge healths={Object.values(health)} />
+            ),
         },
         { title: 'Sites', wideOnly: true, cell: (login) => firstFew(sitesOf(login)) },
         { title: 'Tags', wideOnly: true, cell: ({ tags }) => <Tags tags={tags} most={3} /> },

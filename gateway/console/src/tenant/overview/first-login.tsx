@@ -75,6 +75,7 @@ export function FirstLogin() {
         <li className="stack">
           <h3>2. Set two variables</h3>
           <CopyBlock text={`export PSP_ENDPOINT=${shellWord(location.origin)}\nexport PSP_API_KEY=YOUR_KEY`} />
+          <small>Replace YOUR_KEY by the key of step 1. This page does not keep it.</small>
         </li>
         <li className="stack">
           <h3>3. Save a login</h3>

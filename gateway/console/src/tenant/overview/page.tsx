@@ -1,13 +1,15 @@
 import { Link } from '@tanstack/react-router';
-import { count, Empty, Loaded, Loading, Page, Section, Stat } from '../../ui';
+import { useState } from 'react';
+import { count, Empty, Loaded, Loading, Notice, Page, Section, Stat } from '../../ui';
 import { dayOf, DAY_MS, UsageChart } from '../billing/chart';
 import { CapNotice, CostStat } from '../billing/cost';
 import { usePermissions } from '../caller';
+import { useEmptyLogins } from '../logins/empty';
 import { ImportButton } from '../logins/import';
 import { Live } from '../logins/live';
-import { useSearch } from '../logins/search';
+import { loginPath, nameOf, useSearch, type Summary } from '../logins/search';
 import { IncompleteNotice, LoginTable } from '../logins/table';
-import { useUsage } from '../queries';
+import { useTenant, useUsage } from '../queries';
 import { FirstLogin } from './first-login';
 
 type Search = ReturnType<typeof useSearch>;
@@ -18,10 +20,18 @@ const MAX_ROWS = 8;
 const found = ({ data, hasNextPage }: Search) =>
   data ? count(data.logins.length) + (hasNextPage || data.lacksRegions ? '+' : '') : '—';
 
-function Attention({ all, broken, ending }: { all: Search; broken: Search; ending: Search }) {
-  // An expired login keeps its health, and no search asks for it. Agents that load it by name fail all the same.
-  const expired = all.data?.logins.filter((login) => login.expired && login.pspName) ?? [];
-  const both = broken.data && ending.data && [...broken.data.logins, ...expired, ...ending.data.logins];
+function Attention({
+  all,
+  unusable,
+  broken,
+  ending,
+}: {
+  all: Search;
+  unusable: Summary[];
+  broken: Search;
+  ending: Search;
+}) {
+  const both = broken.data && ending.data && [...broken.data.logins, ...unusable, ...ending.data.logins];
   const logins = both && [...new Map(both.map((login) => [login.id, login])).values()];
   const isPartial = broken.hasNextPage || ending.hasNextPage;
   const lacksRegions = broken.data?.lacksRegions || ending.data?.lacksRegions;
@@ -31,7 +41,7 @@ function Attention({ all, broken, ending }: { all: Search; broken: Search; endin
     ) : (
       <Empty title="No login needs a person">
         A login appears here when an agent finds it logged out, or a day before it ends.
-        {all.hasNextPage && ' Not all logins were checked for an expiry that you or your plan have set.'}
+        {all.hasNextPage && ' Only some logins were checked for being empty or expired.'}
       </Empty>
     );
   return (
@@ -68,6 +78,16 @@ function Attention({ all, broken, ending }: { all: Search; broken: Search; endin
   );
 }
 
+function LimitNotice({ stored }: { stored?: number }) {
+  const limit = useTenant().data?.limits.liveSessions;
+  if (limit == null || stored === undefined || stored < limit) return null;
+  return (
+    <Notice tone="bad" title={`The plan is full: ${count(stored)} of ${count(limit)} logins`}>
+      New logins are refused. Delete one, or ask the operator for higher <Link to="/settings">limits</Link>.
+    </Notice>
+  );
+}
+
 function RecentUse() {
   const usage = useUsage({ from: dayOf(Date.now() - 29 * DAY_MS), to: dayOf(Date.now()) });
   return (
@@ -90,7 +110,14 @@ export function OverviewPage() {
   const all = useSearch({});
   const broken = useSearch({ health: 'needs_login' });
   const ending = useSearch({ health: 'ends_soon' });
+  const some = all.data?.logins ?? [];
+  // No search finds an empty or an expired login. Agents that load it by name fail all the same.
+  const unusable = [...useEmptyLogins(some), ...some.filter((login) => login.expired && login.pspName)].filter(
+    ({ id }) => !broken.data?.logins.some((login) => login.id === id),
+  );
   const isNew = all.data?.logins.length === 0 && !all.hasNextPage && !all.data.lacksRegions;
+  const [wasNew, setWasNew] = useState(false);
+  if (isNew && !wasNew) setWasNew(true);
   return (
     <Page
       title="Overview"
@@ -102,14 +129,20 @@ export function OverviewPage() {
       }
     >
       {may.seeTenant && <CapNotice />}
+      {may.seeTenant && <LimitNotice stored={all.data?.total} />}
+      {wasNew && some[0] && (
+        <Notice tone="ok" title="Your first login has arrived">
+          <Link to={loginPath(some[0].id)}>Open {nameOf(some[0])}</Link>
+        </Notice>
+      )}
       <div className="stats">
         <Link
           to="/logins"
           search={{ health: 'needs_login' }}
-          className={broken.data?.logins.length ? 'bad' : undefined}
+          className={broken.data?.logins.length || unusable.length ? 'bad' : undefined}
         >
           <Stat label="Need a person" value={found(broken)}>
-            To log in again
+            To log in again{unusable.length > 0 && `; and ${count(unusable.length)} empty or expired`}
           </Stat>
         </Link>
         <Link to="/logins" search={{ health: 'ends_soon' }} className={ending.data?.logins.length ? 'warn' : undefined}>
@@ -128,7 +161,12 @@ export function OverviewPage() {
           </Link>
         )}
       </div>
-      {!all.isFetched ? <Loading /> : isNew ? <FirstLogin /> : <Attention all={all} broken={broken} ending={ending} />}
+      {!all.isFetched ? (
+        <Loading />
+      ) : (
+        !isNew && <Attention all={all} unusable={unusable} broken={broken} ending={ending} />
+      )}
+      {(isNew || (wasNew && may.write)) && <FirstLogin />}
       {may.seeTenant && !isNew && <RecentUse />}
     </Page>
   );

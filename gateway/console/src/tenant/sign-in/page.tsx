@@ -56,7 +56,7 @@ export function SignInPage() {
     <SignInForm
       title="Sign in"
       keyLabel="API key"
-      hint="No key yet? Ask an owner of your team to invite you."
+      hint="No key yet? Ask an owner of your team to invite you. The operator’s key works only at the admin listener’s address."
       reason={state?.reason}
       signIn={(body) =>
         api.POST('/api/v2/sign-in', { body, headers: idempotent() }).finally(() => setMayReplace(false))

@@ -4,6 +4,7 @@ import { api, data, type Schema } from '../../api/client';
 import { useSearchParams } from '../../shell/router';
 import { count, Empty, Loaded, Page, Table, Time } from '../../ui';
 import { DownloadButton } from '../download';
+import { rememberedName } from '../logins/names';
 import { loginPath } from '../logins/search';
 import { useKeys } from '../queries';
 
@@ -12,10 +13,18 @@ const exportLog = () => data(api.GET('/api/v2/audit', { parseAs: 'blob' }));
 
 function Target({ record: { what, on } }: { record: Schema<'AuditRecord'> }) {
   const id = /^(session|lock)\./.test(what) && SESSION_ID.exec(on)?.[0];
+  const key = useKeys().data?.find((key) => key.id === on);
+  if (key)
+    return (
+      <>
+        {key.name}
+        <small>{on}</small>
+      </>
+    );
   if (!id) return on;
   return (
     <>
-      <Link to={loginPath(id)}>{id}</Link>
+      <Link to={loginPath(id)}>{id}</Link> {rememberedName(id)}
       <small>
         {on.slice(id.length)}
         {what === 'session.delete' && ' Open it to undelete.'}
@@ -62,7 +71,17 @@ export function AuditPage() {
                 rowKey={({ number }) => number}
                 empty={<Empty title="No records" />}
                 columns={[
-                  { title: 'Action', cell: ({ what }) => <strong>{what}</strong> },
+                  {
+                    title: 'Action',
+                    cell: ({ what, on }) => (
+                      <>
+                        <strong>{what}</strong>
+                        {what === 'key.make' && on.includes('used sign-in link') && (
+                          <small>Using a sign-in link leaves a key of this name.</small>
+                        )}
+                      </>
+                    ),
+                  },
                   { title: 'Object', cell: (record) => <Target record={record} /> },
                   { title: 'By', cell: actor },
                   {

@@ -1,8 +1,8 @@
 import { useState } from 'react';
 import { api, data, type Schema } from '../../api/client';
-import { ActionDialog, CheckField, firstFew, Notice, TextField, Time } from '../../ui';
+import { ActionDialog, CheckField, firstFew, money, Notice, TextField, thisMonth, Time } from '../../ui';
 import { useCaller } from '../caller';
-import { useSignIn, useTenant } from '../queries';
+import { useInvoice, useSignIn, useTenant } from '../queries';
 import { useShowSecret } from '../secret';
 import { RoleField, type Role } from './access';
 
@@ -19,6 +19,8 @@ export function InviteDialog({ member, onClose }: Partial<Props> & Pick<Props, '
   const [role, setRole] = useState<Role>('member');
   const [usesSso, setUsesSso] = useState(false);
   const existing = useTenant().data?.members.find((other) => other.name.toLowerCase() === name.trim().toLowerCase());
+  const invoice = useInvoice(thisMonth()).data;
+  const seat = invoice?.lines.find(({ per, plan }) => per === 'developer' && plan === invoice.plan)?.unitMicroDollars;
   const needsLink = !usesSso || !!existing;
   async function invite() {
     const body = { name: name.trim(), role: existing?.role ?? role };
@@ -65,7 +67,9 @@ export function InviteDialog({ member, onClose }: Partial<Props> & Pick<Props, '
           onChange={setUsesSso}
         />
       )}
-      {!existing && role !== 'reader' && <small>If your plan has a fee per developer, this adds a seat.</small>}
+      {!existing && role !== 'reader' && !!seat && (
+        <small>Each member who may write is a seat, at {money(seat)} a month.</small>
+      )}
     </ActionDialog>
   );
 }

@@ -1,0 +1,16 @@
+// Between the words of the API and those of a person.
+
+const PHRASES: [RegExp, string][] = [
+  [/`spendingCapMicroDollars` with PATCH \/api\/v2\/tenant/, 'the cap under Plan and spending'],
+  [/with POST \/api\/v2\/keys/, 'under API keys'],
+  [/Wait for Retry-After/, 'Wait a moment'],
+  [/; send a session as/, '; choose a login as'],
+  [/\b(the) body\b/gi, '$1 file'],
+];
+
+/** A text of the server, with pages in place of routes. A request's body is, for a person, an imported file. */
+export const forPeople = (text: string) => PHRASES.reduce((text, [phrase, words]) => text.replace(phrase, words), text);
+
+/** The key in a paste, without quotes, `Bearer` or a variable's name. A configured key can be any text, and stays. */
+export const pastedKey = (text: string) =>
+  /(?:^|[\s"'`“„‘=])(psp_[0-9a-f]{40})[\s"'`”“’,;]*$/.exec(text)?.[1] ?? text.trim();
