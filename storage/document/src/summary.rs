@@ -225,14 +225,11 @@ pub fn fold_case(text: &str) -> String {
 }
 
 impl Summary {
-    /// The name by which a search finds the session: its unique name, else its label. Empty if it was given neither.
+    /// Whether a search for this text finds the session: its unique name begins with it, or it is the whole label.
     #[must_use]
-    pub fn given_name(&self) -> &str {
-        match &self.unique_name {
-            Some(name) => name.as_str(),
-            None if self.name == DEFAULT_NAME => "",
-            None => &self.name,
-        }
+    pub fn is_found_by(&self, text: &str) -> bool {
+        let begins = |name: &SessionName| fold_case(name.as_str()).starts_with(&fold_case(text));
+        self.name == text || self.unique_name.as_ref().is_some_and(begins)
     }
 
     /// Whether the session exists for an API key with this scope.

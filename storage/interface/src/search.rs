@@ -13,7 +13,7 @@ use crate::{ListRequest, ListedSession};
 pub struct SearchRequest {
     /// The tenant, the filters and the size of the page. Its `after` and `offset` are not used.
     pub filter: ListRequest,
-    /// Finds only sessions whose name begins with this, in any letter case.
+    /// Finds only sessions whose name begins with this, in any letter case, or whose whole label it is.
     pub prefix: Option<String>,
     /// The regions that are not asked.
     pub without: Vec<RegionId>,

@@ -4194,7 +4194,9 @@ export interface operations {
     signInOperator: {
         parameters: {
             query?: never;
-            header?: never;
+            header?: {
+                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
+            };
             path?: never;
             cookie?: never;
         };
@@ -5801,6 +5803,7 @@ export interface operations {
                 tag?: string;
                 site?: string;
                 health?: "ok" | "ends_soon" | "needs_login" | "unknown";
+                partial?: boolean;
                 limit?: number;
                 cursor?: string;
             };
@@ -5812,6 +5815,7 @@ export interface operations {
         responses: {
             200: {
                 headers: {
+                    "PSP-Warning": components["headers"]["Warning"];
                     [name: string]: unknown;
                 };
                 content: {
@@ -7485,7 +7489,9 @@ export interface operations {
     signIn: {
         parameters: {
             query?: never;
-            header?: never;
+            header?: {
+                "Idempotency-Key"?: components["parameters"]["IdempotencyKey"];
+            };
             path?: never;
             cookie?: never;
         };

@@ -111,7 +111,7 @@ parameters! {
     /// A repetition with this key is not carried out twice. A request for a lock keeps its place, or gets its lock again.
     TICKET: header "Idempotency-Key" as Ticket, r#"{"type": "string", "minLength": 1, "maxLength": 255}"#;
 
-    /// Finds only sessions whose name, or else whose label, begins with this, in any letter case.
+    /// Finds only sessions whose name begins with this, in any letter case, or whose whole label it is.
     PREFIX: query "prefix", TEXT;
     /// Leaves out the regions that are away, and names them in `PSP-Warning`. Otherwise the search waits for them.
     PARTIAL: query "partial", r#"{"type": "boolean", "default": false}"#;

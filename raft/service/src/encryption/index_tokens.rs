@@ -117,17 +117,15 @@ impl IndexTokenizer {
         token
     }
 
-    /// A keyed permutation of bytes, another one after each text: a byte's rank among 256 hashes (Black and Rogaway's prefix
-    /// cipher). With a plain hash, a rare beginning could share its range with a frequent one.
+    /// A keyed permutation of bytes, another one after each text: a Feistel network whose eight round functions are tables
+    /// from the hash. With a plain hash, a rare beginning could share its range with a frequent one.
     fn permute(&self, before: &[u8], byte: u8) -> u8 {
-        let hashes = self.token::<1024>(NAME_BYTE, before);
-        let hashes = hashes.as_chunks::<4>().0;
-        let own = (u32::from_le_bytes(hashes[usize::from(byte)]), byte);
-        let all = hashes
-            .iter()
-            .map(|hash| u32::from_le_bytes(*hash))
-            .zip(0..=u8::MAX);
-        all.map(|other| u8::from(other < own)).sum()
+        let (mut left, mut right) = (byte >> 4, byte & 15);
+        for table in self.token::<64>(NAME_BYTE, before).as_chunks::<8>().0 {
+            let entry = table[usize::from(right / 2)] >> (right % 2 * 4);
+            (left, right) = (right, left ^ (entry & 15));
+        }
+        (left << 4) | right
     }
 
     /// The range in which each name with this beginning has a token. The text is as [`fold_case`] writes it.
@@ -175,7 +173,10 @@ impl IndexTokenizer {
         let mut index_tokens: Vec<IndexToken> = tags.chain([self.of_name(&summary.name)]).collect();
         if let Some(table) = table {
             index_tokens.push(SITES_INDEXED);
-            index_tokens.extend(self.of_chunks(summary.given_name()));
+            // Not the label: any write may change it.
+            if let Some(name) = &summary.unique_name {
+                index_tokens.extend(self.of_chunks(name.as_str()));
+            }
             index_tokens.extend(table.ends().map(of_end));
             index_tokens.extend(table.is_partial().then_some(MORE_SITES));
             index_tokens.extend(table.sites().map(|site| self.of_site(site)));

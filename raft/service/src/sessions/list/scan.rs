@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use document::fold_case;
 use document::sharing::Health;
 use model::codec;
 use model::id::{SessionId, SessionKey, TenantId};
@@ -294,7 +293,7 @@ impl<V: StateRead> Reader<'_, V> {
                 .as_ref()
                 .is_none_or(|name| summary.name == *name);
         let lacks_prefix = matches!(self.among, Selection::Search(Search { prefix: Some(prefix), .. })
-            if !fold_case(summary.given_name()).starts_with(prefix));
+            if !summary.is_found_by(prefix));
         if !matches || lacks_prefix {
             return Ok(0);
         }

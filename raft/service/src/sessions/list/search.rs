@@ -36,7 +36,6 @@ const PAGE_ROWS: usize = 64;
 /// What a search adds to the filters of a list.
 #[derive(Clone, Encode, Decode)]
 pub(super) struct Search {
-    /// As [`fold_case`] writes it.
     pub(super) prefix: Option<String>,
     after: Option<IndexPosition>,
 }
@@ -114,7 +113,7 @@ impl Lists {
                 scan: MAX_RECORDS.min(self.node.config.max_list_records),
                 ..part_of(filter, after.map(|after| after.session), filter.timeout)
             };
-            let prefix = request.prefix.as_deref().map(fold_case);
+            let prefix = request.prefix.clone();
             let query = SearchQuery(part, Search { prefix, after });
             (
                 group,
@@ -207,7 +206,12 @@ impl<V: StateRead> Reader<'_, V> {
         let Some(tokenizer) = tokenizer.filter(|_| has_index) else {
             return Ok(None);
         };
-        let by_name = |prefix: &str| vec![tokenizer.of_prefix(prefix)];
+        let by_name = |prefix: &str| {
+            let label = tokenizer.of_name(prefix);
+            let mut ranges = vec![tokenizer.of_prefix(&fold_case(prefix)), label..=label];
+            ranges.sort_unstable_by_key(|range| *range.start());
+            ranges
+        };
         let ends = request
             .sites
             .health
@@ -219,7 +223,7 @@ impl<V: StateRead> Reader<'_, V> {
             ]
         });
         let of_scope = request.scope.as_ref().and_then(KeyScope::prefix);
-        let by_scope = || of_scope.map(|prefix| by_name(&fold_case(prefix.as_str())));
+        let by_scope = || of_scope.map(|prefix| by_name(prefix.as_str()));
         Ok(search
             .prefix
             .as_deref()
