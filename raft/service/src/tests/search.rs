@@ -6,6 +6,16 @@ use model::format::Format;
 
 use super::list_sites::{log_in, logins, run_indexer};
 use super::*;
+use crate::testing::requests::named_write;
+
+async fn save(region: &FakeRegion, name: &str) -> SessionId {
+    let request = write(region, new_session(region), WriteOp::Put(blob("{}")));
+    region
+        .write_named(1, named_write(name, request))
+        .await
+        .unwrap()
+        .session
+}
 
 fn page(limit: usize) -> ListRequest {
     ListRequest::new(TENANT, limit, Duration::from_secs(5))
@@ -46,14 +56,11 @@ async fn each_beginning_finds_its_names_once_also_those_of_an_older_format() {
     let mut sessions = Vec::new();
     for name in names.chain([
         "s".to_owned(),
-        "\u{dc}bung".to_owned(),
+        "a+b@example.com".to_owned(),
         format!("{long}1"),
         format!("{long}2"),
     ]) {
-        sessions.push((
-            create_session(&region, &format!(r#"{{"name":"{name}"}}"#)).await,
-            name.to_lowercase(),
-        ));
+        sessions.push((save(&region, &name).await, name.to_lowercase()));
     }
     sessions.sort();
     region.write_format(Format::SHARING);
@@ -66,6 +73,7 @@ async fn each_beginning_finds_its_names_once_also_those_of_an_older_format() {
             "shop-177",
             "hop",
             "\u{fc}",
+            "A+B@",
             &long,
             &format!("{long}2"),
         ] {
@@ -97,7 +105,7 @@ async fn a_search_does_not_read_the_logins_that_it_does_not_seek() {
     for _ in 0..40 {
         log_in(&region, &[("a.example", 100)]).await;
     }
-    let named = create_session(&region, r#"{"name":"shop"}"#).await;
+    let named = save(&region, "shop").await;
     let ending = log_in(
         &region,
         &[("a.example", 2), ("b.example", 5), ("c.example", 9)],

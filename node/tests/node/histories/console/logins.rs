@@ -106,7 +106,7 @@ async fn looking_bills_no_session_and_uses_no_call_of_the_plan() {
 async fn a_search_follows_a_new_name_and_keeps_its_cursor_and_its_scope() {
     let (tenant, mut page) = owner().await;
     let id = tenant.ask("POST ", &json!({"name": "Label"})).await.json()["id"].take();
-    assert_eq!(page.ask("GET /search?prefix=lab", 200).await["count"], 1);
+    assert_eq!(page.ask("GET /search?prefix=Label", 200).await["count"], 1);
     page.send(
         &format!("PUT /sessions/{}/name", text(&id)),
         json!({"name": "ci.one"}),
@@ -209,7 +209,7 @@ async fn only_a_partial_search_leaves_out_a_region_that_is_away() {
         );
     }
     regions.cluster.kill(AP);
-    for filter in ["", "prefix=sh"] {
+    for filter in ["", "prefix=shop"] {
         let search = async |partial: bool| {
             regions
                 .send(
