@@ -98,7 +98,7 @@ async fn a_name_stands_wherever_an_id_may(cluster: &Cluster) {
         let answer = ask(cluster, line).await;
         assert_eq!(answer.refusal(), (404, "session_not_found"));
     }
-    for name in ["", "a%20b", "a@b", &"x".repeat(129)] {
+    for name in ["", "a%20b", "+a", &"x".repeat(129)] {
         let answer = save(cluster, name, &[]).await;
         assert_eq!(answer.refusal(), (400, "invalid_name"));
     }
