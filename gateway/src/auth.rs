@@ -4,7 +4,7 @@
 //!
 //! - Keys are looked up by their hashes. Those in the configuration are compared in constant time.
 //! - Keys are held in secret types. No log, metric or error text contains one.
-//! - A request is authenticated before its body is read.
+//! - A request is authenticated before its body is read, unless the body has the credential (`console/public_call.rs`).
 //! - A 401 says why a key has ended only to a caller that presented the key's full text.
 //!
 //! A key that this node does not have is looked up in the region that its text names. If a request has several
