@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, readdirSync } from 'node:fs';
 import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { dirname, join, relative } from 'node:path';
+import { basename, dirname, join, relative } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { PSP, SessionNotFoundError } from '../js/dist/index.js';
 import { startCluster } from './support/cluster.mjs';
@@ -16,6 +16,8 @@ import { runSnippet, snippetsOf } from './support/snippets.mjs';
 
 const ROOT = join(CLIENTS, '../..');
 const TOOLS = ['playwright', 'playwright-core', 'puppeteer-core', 'selenium-webdriver', '@browserbasehq/stagehand'];
+/** The project that has the tools. `.ci/clients newest` names another one. */
+const TOOLS_FOLDER = process.env.TOOLS_FOLDER ?? join(CLIENTS, 'tests');
 const pages = readdirSync(join(ROOT, 'docs/tools')).map((name) => join(ROOT, 'docs/tools', name));
 let cluster, site, cwd;
 
@@ -30,7 +32,7 @@ before(async () => {
   for (const tool of [...TOOLS, ...Object.keys(dependencies)]) {
     const link = join(cwd, 'node_modules', tool);
     await mkdir(dirname(link), { recursive: true });
-    await symlink(join(CLIENTS, tool in dependencies ? 'js' : 'tests', 'node_modules', tool), link);
+    await symlink(join(tool in dependencies ? join(CLIENTS, 'js') : TOOLS_FOLDER, 'node_modules', tool), link);
   }
   // The site's cookies as a cookie extension exports them.
   const common = { domain: '127.0.0.1', hostOnly: true, path: '/', secure: false, storeId: '0' };
@@ -58,7 +60,8 @@ for (const page of pages) {
   describe(relative(ROOT, page), () => {
     for (const [index, snippet] of snippetsOf(page).entries()) {
       test(`the ${snippet.language} in line ${snippet.line} ${snippet.shows}`, async () => {
-        const { env } = cluster;
+        // A page's tool may have a Python environment of its own.
+        const env = { ...cluster.env, PATH: `${join(TOOLS_FOLDER, basename(page, '.md'), 'bin')}:${process.env.PATH}` };
         // A block must not pass on what an earlier page or save has left.
         if (index === 0 || snippet.shows === 'saves') {
           await new PSP({ endpoint: env.PSP_ENDPOINT, apiKey: env.PSP_API_KEY }).delete('shop').catch((error) => {
