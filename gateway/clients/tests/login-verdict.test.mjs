@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { judge } from '../js/dist/cli/login-verdict.js';
+import { doubtOf, stillWorking } from '../js/dist/cli/login-verdict.js';
 import { Sites } from '../js/dist/sharing/api.js';
 
 const SITE = 'shop.example';
@@ -12,22 +12,23 @@ const [FIRST, AGAIN] = [cookie('visitor', '1'), cookie('visitor', '2')];
 const [OLD, NEW] = ['old', 'new'].map((value) => cookie('u', value, { httpOnly: true }));
 const ELSEWHERE = { ...NEW, domain: 'ads.example' };
 
-for (const [title, cookies, { stored = [], health = 'unknown', isRunning, ...seen }, expected] of [
+for (const [title, cookies, { isConfirmed, ...seen }, expected] of [
   ['a reload', [AGAIN], {}, /no new credential/],
   ["a visitor's session that rotates", [NEW], { first: stateOf([OLD]) }, /no new credential/],
   ["another site's change", [FIRST, ELSEWHERE], { gotSecret: true }, /nothing has changed/],
-  ['a wrong password', [AGAIN], { gotSecret: true, stored: [FIRST, OLD] }, /lacks the credentials/],
-  ['a logged-out running browser', [AGAIN], { isRunning: true, stored: [OLD] }, /lacks the credentials/],
-  ['a password', [NEW], { gotSecret: true, stored: [OLD] }, /^secret$/],
-  ['a first login without a password', [NEW], {}, /^credentials$/],
-  ['no password, over a login', [NEW], { stored: [OLD] }, /may still work/],
-  ['no password, over a lost login', [NEW], { stored: [OLD], health: 'needs_login' }, /^credentials$/],
-  ['the selector', [AGAIN], { isShown: true, stored: [OLD] }, /^selector$/],
+  ['a password', [AGAIN], { gotSecret: true }, /^$/],
+  ['a passkey', [NEW], {}, /^$/],
+  ['the selector', [AGAIN], { isConfirmed: true }, /^$/],
 ]) {
-  test(`the verdict on ${title}`, () => {
-    const found = { state: stateOf(cookies), window: isRunning ? undefined : { first: stateOf([FIRST]), ...seen } };
-    const sites = new Sites({ sites: { [SITE]: { health } } });
-    const { sign, doubt } = judge(found, [SITE], { state: stateOf(stored), sites });
-    assert.match(doubt ?? sign, expected);
+  test(`the doubt about ${title}`, () => {
+    const found = { state: stateOf(cookies), isConfirmed, window: { first: stateOf([FIRST]), ...seen } };
+    assert.match(doubtOf(found, [SITE]) ?? '', expected);
   });
 }
+
+test('only a lost, expired or empty site gives way to a guess', () => {
+  const kept = (cookies, health) =>
+    stillWorking([SITE], { state: stateOf(cookies), sites: new Sites({ sites: { [SITE]: { health } } }) });
+  for (const health of ['ok', 'ends_soon', 'unknown']) assert.deepEqual(kept([FIRST], health), [SITE]);
+  assert.deepEqual([kept([OLD], 'needs_login'), kept([{ ...OLD, expires: 1 }]), kept([ELSEWHERE])], [[], [], []]);
+});

@@ -195,10 +195,12 @@ test('a person logs in in the window', async (t) => {
   assert.equal(windows(), 1);
   await psp.save('window', [{ ...stateWith('anonymous', 'shop.localhost').cookies[0], name: 'refresh' }]);
   assert.equal(await wait('window'), 'waiting');
+  assert.match((await call('request_login', request)).next, /call report_lost_login now/);
+  await call('report_lost_login', { name: 'window', site: person.url });
   await person.givesCode();
   await person.sees('/done');
   await person.closesWindow();
-  assert.deepEqual([await wait('window', 45), await wait('window')], ['logged_in', 'logged_in']);
+  assert.deepEqual([await wait('window', 45), await wait('window')], ['renewed', 'renewed']);
   const secrets = (await psp.load('window')).cookies.filter(({ httpOnly }) => httpOnly).map(({ value }) => value);
   assert.ok(secrets.length > 0 && !secrets.includes('anonymous'));
   for (const secret of [...secrets, 'in-the-tab', 'sesame']) assert.ok(!heard.join('').includes(secret));

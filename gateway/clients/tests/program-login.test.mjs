@@ -1,6 +1,7 @@
 // `psp-edge login` and `open`, with a person at a real window. install.test.mjs runs `login` for six agents.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { cp, mkdtemp, readFile, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -49,6 +50,22 @@ async function begin(t, words = [], settings = {}) {
   return { name, person, login, isUnchanged };
 }
 
+const reportLost = (name) => psp.report(name, { site: 'shop.localhost', status: 'needs_login' });
+const marksOf = async (name) =>
+  [(await psp.status(name)).sites['shop.localhost'].health, (await psp.history(name))[0].goodFor];
+
+async function logIn(person) {
+  await person.givesPassword();
+  await person.givesCode();
+  await person.sees('/done');
+}
+
+/** Runs the command that an error names. */
+function saveRescued(t, output) {
+  const [, words, file] = /psp-edge (login .*) "(.*)"/.exec(output) ?? assert.fail(output);
+  return start(t, [...words.split(' '), file]).ends(0);
+}
+
 test('addresses and sites are read as people type them', () => {
   assert.equal(parseUrl('shop.example/in?to=http://x'), 'https://shop.example/in?to=http://x');
   assert.equal(parseUrl('localhost:3000'), 'http://localhost:3000/');
@@ -85,18 +102,94 @@ test('at a terminal, the person chooses the sites, and ends an interrupted refre
   const health = async () => (await psp.status(name)).sites['shop.localhost'].health;
   await assert.rejects(psp.refresh(name, () => assert.fail('cut off'), { site: 'shop.localhost' }), /cut off/);
   assert.equal(await health(), 'needs_login');
-  await person.givesPassword();
-  await person.givesCode();
-  await person.sees('/done');
+  await logIn(person);
   await person.visits(`${person.at('mail')}/note?private`);
   login.child.stdin.write('\n');
   await login.says(/1 {2}shop.*2 {2}id.*3 {2}mail.*\[shop\.localhost\]/s);
   login.child.stdin.write('9\n');
   await login.says(/"9" is not in the list/);
   login.child.stdin.write('1, id.localhost\n');
-  await login.ends(0);
+  await login.ends(0, /unconfirmed/);
   assert.deepEqual(await sitesOf(name), ['id', 'other', 'shop']);
-  assert.deepEqual([await health(), (await psp.history(name))[0].goodFor], ['ok', ['shop.localhost']]);
+  assert.deepEqual(await marksOf(name), ['unknown', []]);
+});
+
+test('a guess replaces no login that may work, except by the named command', RARE, async (t) => {
+  const { name, person, login, isUnchanged } = await begin(t);
+  await psp.report(name, { site: 'shop.localhost', status: 'ok' });
+  await person.givesPassword('wrong');
+  await person.sees('/denied');
+  await person.closesWindow();
+  const output = await login.ends(1, /Nothing was saved.*may still work.*--until/);
+  assert.ok(await isUnchanged());
+  await saveRescued(t, output);
+  assert.deepEqual([await isUnchanged(), await marksOf(name)], [false, ['unknown', []]]);
+});
+
+test('a guess at a terminal needs a yes', RARE, async (t) => {
+  const { person, login, isUnchanged } = await begin(t, ['--sites', 'shop.localhost'], { terminal: true });
+  await person.givesPassword('wrong');
+  await person.sees('/denied');
+  await person.closesWindow();
+  await login.says(/may still work.*yes or no/s);
+  login.child.stdin.write('\n');
+  await login.says(/yes or no.*yes or no/s);
+  login.child.stdin.write('no\n');
+  await login.ends(130);
+  assert.ok(await isUnchanged());
+});
+
+test('a guess replaces no login that was saved while it waited for the lock', RARE, async (t) => {
+  const { name, person, login } = await begin(t);
+  await reportLost(name);
+  await psp.lock(name, async () => {
+    await logIn(person);
+    await person.closesWindow();
+    await login.says(/Not saved yet/);
+    await psp.save(name, [{ ...cookie('shop'), name: 'refresh', value: 'meanwhile' }]);
+  });
+  await login.ends(1, /may still work.*--from-file/s);
+  assert.match(JSON.stringify(await psp.load(name)), /meanwhile/);
+});
+
+for (const when of ['waits', 'reads']) {
+  test(`a login outlives a browser that is killed while the program ${when}`, RARE, async (t) => {
+    const { name, person, login } = await begin(t, when === 'reads' ? ['--until', 'text=Welcome'] : []);
+    const indexedDB = [{ name: 'unread', version: 1, stores: [] }];
+    await psp.save(name, { cookies: [], origins: [{ origin: person.url, localStorage: [], indexedDB }] });
+    const pid = Number.parseInt(execFileSync('pgrep', ['-P', String(login.child.pid)]));
+    const kill = () => process.kill(-pid, 'SIGKILL');
+    if (when === 'reads') login.child.stderr.on('data', (chunk) => chunk.includes('Reading the login') && kill());
+    await person.givesPassword();
+    await person.givesCode();
+    if (when === 'waits') {
+      await person.sees('/done');
+      await person.visits(`${person.url}/note?wanted`);
+      await person.visits(`${person.url}/watched`, '/read');
+      kill();
+    }
+    await saveRescued(t, await login.ends(1, /browser has ended/));
+    const state = await psp.load(name);
+    for (const part of [/"refresh"/, /in-the-tab/, /unread/]) assert.match(JSON.stringify(state), part);
+    if (when === 'waits') assert.deepEqual(state.origins[0].localStorage, [{ name: 'note', value: 'wanted' }]);
+  });
+}
+
+test('a login outlives a person who closes every window in which it is read', RARE, async (t) => {
+  const settings = { terminal: true, env: { CHROMIUM_EXTRA: '--remote-debugging-port=0' } };
+  const { name, person, login } = await begin(t, ['--until', 'text=Welcome'], settings);
+  await reportLost(name);
+  const [port] = (await readFile(join(login.folder, login.profiles()[0], 'DevToolsActivePort'), 'utf8')).split('\n');
+  const session = await (await chromium.connectOverCDP(`http://127.0.0.1:${port}`)).newBrowserCDPSession();
+  await session.send('Target.setDiscoverTargets', { discover: true, filter: [{ type: 'page' }] });
+  session.on('Target.targetCreated', (it) => session.send('Target.closeTarget', it.targetInfo).catch(() => undefined));
+  await person.givesPassword();
+  await person.givesCode();
+  await login.says(/could not be read.*Save which/s);
+  login.child.stdin.write('1\n');
+  await login.ends(0, /unconfirmed/);
+  assert.match(JSON.stringify(await psp.load(name)), /"refresh".*in-the-tab/);
+  assert.deepEqual(await marksOf(name), ['unknown', []]);
 });
 
 test('a person who gives up leaves the stored login as it was', RARE, async (t) => {
@@ -126,27 +219,23 @@ test('a wrong selector or site loses no login', RARE, async (t) => {
   for (const terminal of [true, false]) {
     const words = ['--until', 'Welcome', '--sites', 'shop.localhost,shpo.localhost'];
     const { name, person, login } = await begin(t, words, { terminal });
-    await person.givesPassword();
-    await person.givesCode();
-    await person.sees('/done');
+    await logIn(person);
     await person.closesWindow();
     if (terminal) {
       await login.says(/nothing of shpo\.localhost.*text=Welcome.*Save which/s);
       login.child.stdin.write('1\n');
+      await login.says(/yes or no/);
+      login.child.stdin.write('yes\n');
       await login.ends(0);
-    } else {
-      const [, again, file] = /psp-edge (login .*) "(.*)"/.exec(await login.ends(1));
-      await start(t, [...again.split(' '), file]).ends(0);
-    }
+    } else await saveRescued(t, await login.ends(1));
     assert.match(JSON.stringify(await psp.load(name)), /in-the-tab/);
   }
 });
 
 test('the warnings name no unchosen site', RARE, async (t) => {
-  const { person, login } = await begin(t);
-  await person.givesPassword();
-  await person.givesCode();
-  await person.sees('/done');
+  const { name, person, login } = await begin(t);
+  await reportLost(name);
+  await logIn(person);
   for (const host of ['www.shop', 'myshop']) await person.visits(`${person.at(host)}/large/${host}`);
   await person.closesWindow();
   assert.doesNotMatch(await login.ends(0, /warning: .*www\.shop.* too large/), /warning: .*myshop/);
@@ -154,9 +243,8 @@ test('the warnings name no unchosen site', RARE, async (t) => {
 
 test('a person who quits the browser keeps the login', RARE, async (t) => {
   const { name, person, login } = await begin(t);
-  await person.givesPassword();
-  await person.givesCode();
-  await person.sees('/done');
+  await reportLost(name);
+  await logIn(person);
   let isReading = false;
   login.child.stderr.on('data', (chunk) => (isReading ||= chunk.includes('Reading the login')));
   await until('the browser has quit', () => isReading || person.quitsBrowser().then(() => false));
@@ -187,7 +275,7 @@ test('a login waits for a lock and a cluster that restarts, and ends needs_login
   });
   await login.ends(0);
   assert.deepEqual(await sitesOf(name), ['id', 'other', 'shop']);
-  assert.notEqual((await psp.status(name)).sites['shop.localhost'].health, 'needs_login');
+  assert.deepEqual(await marksOf(name), ['ok', ['shop.localhost']]);
 });
 
 test('a login that the cluster refuses is kept in a file, and saved from there', RARE, async (t) => {
@@ -232,6 +320,13 @@ test('--from-cdp takes only the named sites, and leaves the browser as it is', R
     assert.deepEqual(await sitesOf('copied'), ['shop']);
     assert.deepEqual((await psp.load('copied')).origins[0].localStorage, [{ name: 'note', value: 'wanted' }]);
     assert.deepEqual(context.pages().map((it) => it.url()), ['about:blank', `${bank.url}/`]);
+    await page.goto(`${at('shop')}/note?again`);
+    words.push('--sites', 'shop.localhost');
+    await start(t, words).ends(1, /may still work.*--until/);
+    await (await context.newPage()).setContent('Welcome');
+    await start(t, [...words, '--until', 'text=Welcome']).ends(1, /no tab of shop\.localhost shows/);
+    await page.setContent('Welcome');
+    await start(t, [...words, '--until', 'text=Welcome']).ends(0);
   } finally {
     await context.close();
   }

@@ -31,7 +31,7 @@ export interface Reading {
 const isOurs = ({ name }: { name: string }) => name.startsWith(MARK);
 
 /** The web pages of the tabs, and their frames of the same domain. Advertisements would only cost time. */
-function framesOf(context: BrowserContext): Frame[] {
+export function framesOf(context: BrowserContext): Frame[] {
   const tailOf = (url: string) => hostOf(url).split('.').slice(-2).join('.');
   return context.pages().flatMap((page) =>
     page.frames().filter((frame) => originOf(frame.url()).length > 0 && tailOf(frame.url()) === tailOf(page.url())));

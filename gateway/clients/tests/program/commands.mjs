@@ -34,6 +34,7 @@ export function start(t, words, { env, cwd, program = PROGRAM, terminal = false 
   });
   return {
     child,
+    folder: TMPDIR,
     profiles: () => readdirSync(TMPDIR).filter((name) => name.includes('profile')),
     async says(pattern) {
       await until(`it says ${pattern}`, () => isOver || pattern.test(output));

@@ -24,6 +24,13 @@ onclick = async () => {
   if (link) location = link;
 };</script>`;
 
+/** Moves to /read at the second reading of its localStorage: by then, the first has arrived. */
+const WATCHED = `<script>let reads = 0;
+Storage.prototype.getItem = function (name) {
+  if (name === 'note' && ++reads > 1) history.replaceState(null, '', '/read');
+  return this[name] ?? null;
+};</script>`;
+
 /**
  * Starts `shop`, a rotating site, and its pages for signing in at `url`. The password is asked for at id.localhost.
  * /note?TEXT sets a cookie and localStorage at any host, and /large/ more sessionStorage than can be saved.
@@ -43,6 +50,9 @@ export async function startPerson(t, display) {
     } else if (path === '/') {
       response.writeHead(302, { Location: `${at('id')}/password`, 'Set-Cookie': 'guest=1' }).end();
     } else if (path === '/note') show(`<script>localStorage.note = '${query}'</script>`, [`note=${query}`]);
+    else if (path === '/watched') show(WATCHED);
+    else if (query === 'password=wrong') response.writeHead(302, { Location: `${at('shop')}/denied` }).end();
+    else if (path === '/denied') show('Wrong password', ['refresh=anonymous; HttpOnly']);
     else if (path.startsWith('/large/')) show('<script>sessionStorage.a = "x".repeat(2e6)</script>', ['large=1']);
     else if (query === 'password=sesame') {
       show(`<form action=${at('shop')}/done><input name=code autocomplete=one-time-code></form>`, ['sso=1; HttpOnly']);
@@ -74,14 +84,14 @@ export async function startPerson(t, display) {
     at,
     url: at('shop'),
     sees,
-    givesPassword: () => fills('/password', 'sesame'),
+    givesPassword: (password = 'sesame') => fills('/password', password),
     givesCode: () => fills('/code', code),
     closesWindow: () => act('key', 'ctrl+shift+w'),
     // The menu gives no sign when it is open.
     quitsBrowser: () => act('key', 'alt+f', 'sleep', '1', 'key', 'x'),
-    visits(url) {
+    visits(url, path = new URL(url).pathname) {
       link = url;
-      return sees(new URL(url).pathname);
+      return sees(path);
     },
   };
 }

@@ -49,7 +49,7 @@ export async function askForSites(
   say(`The browser has:\n${listed.map((site, index) => `  ${index + 1}  ${describe(found, site)}`).join('\n')}`);
   const absent = suggested.filter((site) => !present.includes(site));
   if (absent.length > 0) say(`It has nothing of ${absent.join(', ')}.`);
-  if (found.doubt) say(`You seem not to be logged in: ${found.doubt}.`);
+  if (found.doubt) say(`The login is in doubt: ${found.doubt}.`);
   const preset = found.doubt || offered.length === 0 ? [] : suggested;
   const question = `Save which sites? Type numbers or names, or none${preset.length ? ` [${preset.join()}]` : ''}: `;
   for (;;) {
@@ -61,6 +61,16 @@ export async function askForSites(
     const problem = unknown >= 0 ? `"${words[unknown]}" is not in the list.` : groupProblem(sites, stored);
     if (problem) say(problem);
     else if (sites.length > 0) return [...new Set(sites)];
+  }
+}
+
+/** Asks whether a guess may replace stored logins. Either answer gives up a login, so Enter alone is none. */
+export async function askToReplace(sites: string[], signal?: AbortSignal): Promise<void> {
+  say(`The stored login of ${sites.join(', ')} may still work. This program cannot tell whether the new one does.`);
+  for (;;) {
+    const answer = await ask('Were you logged in, and do you want to replace it? Type yes or no: ', signal);
+    if (answer === undefined || /^no?$/i.test(answer)) throw cancelled();
+    if (/^y(es)?$/i.test(answer)) return;
   }
 }
 

@@ -12,6 +12,7 @@ import { ignore } from '../sharing/playwright/routes.js';
 import { REASONS } from '../sharing/reasons.js';
 import type { StorageState } from '../types.js';
 import { exitCodeOf } from './exit-codes.js';
+import { stillWorking } from './login-verdict.js';
 import { cancelled } from './signals.js';
 
 /** Longer than the longest lock of a dead holder. */
@@ -24,16 +25,29 @@ const LOCK_WAIT_SECONDS = { first: 1, later: 300 };
 export interface Pending {
   state: StorageState;
   save: SiteSave;
+  /** The sites whose stored login may be replaced even if it works. */
+  replaces: string[];
   signal?: AbortSignal;
   tell: (text: string) => void;
 }
 
-async function write(api: SessionApi, token: string, { state, save, signal }: Pending): Promise<string> {
+/** The error for a login that only the person can judge. */
+export function inDoubt(doubt: string): PSPError {
+  const advice = 'Name a sign of the login, as in --until "text=Sign out", or run `login` in a terminal.';
+  return new PSPError(`Nothing was saved: ${doubt}. ${advice}`, { code: 'login_unfinished' });
+}
+
+async function write(api: SessionApi, token: string, { state, save, replaces, signal }: Pending): Promise<string> {
   const stored = await api.load();
+  // This runs under the lock, because its last holder may have logged in.
+  const working = stillWorking(save.sites, stored).filter((site) => !replaces.includes(site)).join(', ');
+  if (working) throw inDoubt(`the stored login of ${working} may still work, and the new one is unconfirmed`);
+  // The earlier login's `ok` must not pass to this one. Only a new window ends `needs_login` with the same credentials.
+  const isNewLogin = save.isNewLogin || save.sites.every((site) => stored.sites.status(site).health !== 'needs_login');
   const hasOthers = stored.sites.names.some((site) => stored.sites.status(site).stored && !save.sites.includes(site));
   const sent = hasOthers ? besideOthers(state, stored.state) : { state, warnings: [] };
   if (signal?.aborted) throw cancelled();
-  const { version, kept } = await api.save(token, sent.state, save);
+  const { version, kept } = await api.save(token, sent.state, { ...save, isNewLogin });
   if (kept.length > 0) {
     throw new PSPError(`At ${kept.join(', ')}, ${REASONS.loginSpent}. Log in again.`, { code: 'spent_token' });
   }
@@ -47,7 +61,8 @@ function mayPass(error: unknown): boolean {
 }
 
 /** Writes the login to a file that only this user can read, and adds to the error how to save it from there. */
-export async function rescue(name: string, { state, save }: Pending, error: Error, when: string): Promise<void> {
+export async function rescue(name: string, { state, save }: Pending, error: Error): Promise<void> {
+  const when = hasCode(error, 'login_unfinished') ? 'If you did log in' : 'When the cause is mended';
   const file = join(await mkdtemp(join(tmpdir(), 'psp-edge-unsaved-')), 'login.json');
   await writeFile(file, JSON.stringify(state), { mode: 0o600 });
   const refresh = save.refresh ? ` --refresh "${save.refresh}"` : '';
@@ -69,7 +84,7 @@ export async function savePatiently(psp: PSP, api: SessionApi, pending: Pending,
       if (version !== undefined) return version;
       if (pending.signal?.aborted || hasCode(error, 'spent_token')) throw error;
       if (!mayPass(error) || performance.now() > end) {
-        if (rescues) await rescue(api.name, pending, error as Error, 'When the cause is mended').catch(ignore);
+        if (rescues) await rescue(api.name, pending, error as Error).catch(ignore);
         throw error;
       }
       const holder = /held by ".*"/.exec(String(error))?.[0] ?? 'held by another agent';

@@ -13,6 +13,7 @@ import { redacted } from '../sharing/reasons.js';
 import { withPage } from '../tabs.js';
 import type { StorageState } from '../types.js';
 import { lastTabClosed, startPrivate } from './chromium.js';
+import { LastKnown } from './login-last-known.js';
 import { cancelled, unlessCancelled } from './signals.js';
 import { siteAt } from './sites.js';
 import { ask } from './terminal.js';
@@ -44,14 +45,14 @@ if (self === top) {
 export interface Found extends Reading {
   /** The sites with Device Bound Session Credentials. */
   bound: string[];
-  /** Why the person seems not to have logged in. */
+  /** Whether a page has shown `until`, and the whole login was read. */
+  isConfirmed?: boolean;
+  /** Why this may not be a whole login. */
   doubt?: string;
   /** What a new window has seen. */
   window?: Secrets & {
     /** The state before the person began. */
     first?: StorageState;
-    /** Whether a page has shown `until`. */
-    isShown: boolean;
   };
 }
 
@@ -65,6 +66,8 @@ interface Secrets {
 /** The settings of `fromWindow`. */
 export interface WindowOptions {
   launch: LaunchOptions;
+  /** Stands in for storage that cannot be read. */
+  stored: () => Promise<{ state: StorageState }>;
   until?: string;
   isInteractive: boolean;
   signal?: AbortSignal;
@@ -83,17 +86,13 @@ function boundSites(context: BrowserContext): Promise<string[]> {
     return bounded(reported, LOOK_TIMEOUT_MS);
   });
   // The person may close this tab.
-  return read().catch(read).catch(() => []);
+  return bounded(read().catch(read), STEP_TIMEOUT_MS).catch(() => []);
 }
 
-async function shows(context: BrowserContext, selector: string): Promise<boolean> {
-  const counts = context.pages().flatMap((page) => page.frames()).map((frame) =>
+async function shows(pages: Page[], selector: string): Promise<boolean> {
+  const counts = pages.flatMap((page) => page.frames()).map((frame) =>
     bounded(frame.locator(selector).filter({ visible: true }).count(), LOOK_TIMEOUT_MS).catch(() => 0));
   return (await Promise.all(counts)).some((count) => count > 0);
-}
-
-function notLoggedIn(fact: string): PSPError {
-  return new PSPError(`${fact}, so nothing was saved. Log in again.`, { code: 'login_unfinished' });
 }
 
 async function watchSecretFields(context: BrowserContext): Promise<() => Secrets> {
@@ -127,9 +126,11 @@ async function awaitPerson(context: BrowserContext, closed: Promise<void>, optio
   }
   try {
     for (const end = performance.now() + LOGIN_TIMEOUT_MS; ; await sleep(POLL_MS)) {
-      if (until !== undefined && (await shows(context, until))) return true;
+      if (until !== undefined && (await shows(context.pages(), until))) return true;
       if (done.signal.aborted) return false;
-      if (performance.now() > end) throw notLoggedIn('The login was not done within an hour');
+      if (performance.now() < end) continue;
+      const message = 'The login was not done within an hour, so nothing was saved. Log in again.';
+      throw new PSPError(message, { code: 'login_unfinished' });
     }
   } finally {
     done.abort();
@@ -140,7 +141,7 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
   const { until } = options;
   await mirror(context, { everywhere: true });
   const secrets = await watchSecretFields(context);
-  const [traffic, page] = [new Traffic(context), await context.newPage()];
+  const [traffic, known, page] = [new Traffic(context), new LastKnown(context), await context.newPage()];
   const closed = lastTabClosed(context);
   await page.locator(options.until ?? 'html').count().catch(() => {
     throw invalid(`The selector "${options.until}" is invalid: use CSS, or a text as in "text=Sign out".`);
@@ -156,16 +157,24 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
   await page.waitForLoadState('load', { timeout: LOOK_TIMEOUT_MS }).catch(ignore);
   const first = until === undefined ? await readStorage({ context }, [], LOOK_TIMEOUT_MS).catch(ignore) : undefined;
   const isShown = await awaitPerson(context, closed, options);
-  if (!context.browser()?.isConnected()) throw notLoggedIn('The browser has ended before the login was read');
+  await known.look();
   options.tell('Reading the login. If a window appears, leave it open.');
   await traffic.rest(QUIET_MS);
-  const window = { ...secrets(), first: first?.state, isShown };
+  await known.look();
+  const window = { ...secrets(), first: first?.state };
   // A page that goes on running could spend the token that is saved.
   context.on('dialog', (dialog) => void dialog.accept().catch(ignore));
   await Promise.all(context.pages().map(unload));
-  const reading = await readStorage({ context }, [], STEP_TIMEOUT_MS);
+  const reading = await readStorage({ context }, [], STEP_TIMEOUT_MS).catch(ignore);
+  const bound = await boundSites(context);
+  if (!reading) {
+    const cause = context.browser()?.isConnected() ? 'the storage could not be read' : 'the browser has ended early';
+    const doubt = `${cause}, so the login may lack its last changes and its IndexedDB`;
+    const state = known.over((await options.stored()).state);
+    return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt };
+  }
   const doubt = until && !isShown ? `the window was closed before it showed ${described(until)}` : undefined;
-  return { ...reading, state: { ...reading.state, browserContext }, bound: await boundSites(context), doubt, window };
+  return { ...reading, state: { ...reading.state, browserContext }, bound, doubt, window, isConfirmed: isShown };
 }
 
 /** Opens a window, waits for the person, and ends the browser. */
@@ -180,11 +189,16 @@ export async function fromWindow(url: string, options: WindowOptions): Promise<F
 }
 
 /** Reads a running browser, and leaves it as it is. `origins` are read also if no tab has shown them. */
-export function fromRunning(address: string, origins: string[]): Promise<Found> {
+export function fromRunning(address: string, origins: string[], until?: string): Promise<Found> {
   const host = /^\d+$/.test(address) ? `127.0.0.1:${address}` : address;
   return withTarget(host.includes('://') ? host : `http://${host}`, STEP_TIMEOUT_MS, async (target) => {
+    const sites = [...new Set(origins.map(siteAt))];
+    const tabs = target.context.pages().filter((page) => sites.includes(siteAt(page.url())));
+    const isConfirmed = until !== undefined && (await shows(tabs, until));
+    const doubt = until && !isConfirmed ? `no tab of ${sites.join(', ')} shows ${described(until)}` : undefined;
     const browserContext = await readIdentity(target.context, STEP_TIMEOUT_MS);
     const reading = await readStorage(target, origins, STEP_TIMEOUT_MS);
-    return { ...reading, state: { ...reading.state, browserContext }, bound: await boundSites(target.context) };
+    const bound = await boundSites(target.context);
+    return { ...reading, state: { ...reading.state, browserContext }, bound, doubt, isConfirmed };
   });
 }

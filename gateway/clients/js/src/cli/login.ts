@@ -10,9 +10,9 @@ import { ignore } from '../sharing/playwright/routes.js';
 import { hasRefreshToken } from '../sharing/tokens.js';
 import type { StorageState } from '../types.js';
 import { launchOptions } from './chromium.js';
-import { askForSites, groupProblem, notPortable, only, savable } from './login-choice.js';
-import { rescue, savePatiently } from './login-save.js';
-import { judge } from './login-verdict.js';
+import { askForSites, askToReplace, groupProblem, notPortable, only, savable } from './login-choice.js';
+import { inDoubt, rescue, savePatiently } from './login-save.js';
+import { doubtOf, stillWorking } from './login-verdict.js';
 import { type Found, fromRunning, fromWindow } from './login-window.js';
 import { writableSession } from './session.js';
 import { aborted, interruption, unlessCancelled } from './signals.js';
@@ -23,7 +23,7 @@ import { connect, hasTerminal, say } from './terminal.js';
 export interface LoginOptions {
   /** The sites to save. Default: that of the URL, with the others of its stored group. */
   sites?: string[];
-  /** A selector that shows that the person is logged in. Without it, the person closes the window. */
+  /** A selector that shows that the person is logged in. Without it, the login is a guess. */
   until?: string;
   /** A glob for the URL of the refresh request. It is stored with the sites. */
   refresh?: string;
@@ -48,8 +48,6 @@ export interface LoggedIn {
   /** The chosen sites that were not: they are empty, or bound to the device. */
   unsaved: string[];
   version: string;
-  /** Whether `until`, an entered password or code, or the person's answer speaks for the login. */
-  isConfirmed: boolean;
   warnings: string[];
 }
 
@@ -62,11 +60,12 @@ async function fromFile(path: string): Promise<Found> {
 }
 
 /** A running browser does not list its origins. So these are read: the given, the stored and the usual ones. */
-async function copyRunning(address: string, given: string[], stored: StorageState): Promise<Found> {
+async function copyRunning(address: string, given: string[], stored: StorageState, until?: string): Promise<Found> {
   const sites = given.map(siteAt);
   const usual = sites.filter((site) => /\.[a-z]+$/.test(site)).map((site) => `https://www.${site}`);
   const known = only(stored, sites).origins.map(({ origin }) => origin);
-  const found = await fromRunning(address, [...given, ...usual, ...known].map((it) => new URL(parseUrl(it)).origin));
+  const origins = [...given, ...usual, ...known].map((it) => new URL(parseUrl(it)).origin);
+  const found = await fromRunning(address, origins, until);
   // Stored sessionStorage alone would pass for a login of this browser.
   return { ...found, ...keepingUnseen(found, only(stored, sitesOf(found.state))) };
 }
@@ -90,7 +89,8 @@ export async function logInByHand(
   options: LoginOptions = {},
 ): Promise<LoggedIn> {
   const { until, refresh, signal, isInteractive = false, tell = say } = options;
-  const opensWindow = options.fromCdp === undefined && options.fromFile === undefined;
+  const isFile = options.fromFile !== undefined;
+  const opensWindow = options.fromCdp === undefined && !isFile;
   if (url === undefined && (opensWindow || !options.sites)) {
     throw invalid(opensWindow ? 'Give a name and a URL, as in `login shop shop.example`.' : 'Give --sites, or a URL.');
   }
@@ -106,30 +106,22 @@ export async function logInByHand(
   const problem = groupProblem(chosen, stored.sites);
   if (problem) throw invalid(problem);
 
+  // Another login may be saved while the window is open.
+  const latest = () => unlessCancelled(api.load().catch(() => stored), signal);
   let found: Found;
   if (options.fromFile !== undefined) found = await fromFile(options.fromFile);
   else if (options.fromCdp !== undefined) {
     const given = [start, ...(options.sites ?? [])].filter(Boolean);
-    found = await unlessCancelled(copyRunning(options.fromCdp, given, stored.state), signal);
-  } else found = await fromWindow(start, { launch, until, isInteractive, signal, tell });
+    found = await unlessCancelled(copyRunning(options.fromCdp, given, stored.state, until), signal);
+  } else found = await fromWindow(start, { launch, stored: latest, until, isInteractive, signal, tell });
 
   const present = sitesOf(found.state);
-  // Another login may have been saved while the window was open.
-  const latest = found.window?.isShown === false ? await unlessCancelled(api.load().catch(ignore), signal) : undefined;
-  // With a file, the person confirms a state that was in doubt.
-  const { sign, doubt } = options.fromFile === undefined ? judge(found, chosen, latest ?? stored) : {};
-  const isStrong = !doubt && (sign === 'selector' || sign === 'secret');
-  const isSettled = (named || until !== undefined) && isStrong && chosen.some((site) => present.includes(site));
-  const asks = opensWindow && isInteractive && !isSettled && present.length > 0;
+  const doubt = doubtOf(found, chosen);
+  const hasChosen = chosen.some((site) => present.includes(site));
+  const isSettled = (named || found.isConfirmed) && !doubt && hasChosen;
+  const asks = isInteractive && (opensWindow || doubt) && !isSettled && present.length > 0;
   if (asks) chosen = await askForSites({ ...found, doubt }, { suggested: chosen, stored: stored.sites, signal });
-  else if (doubt) {
-    const advice = opensWindow ? 'Log in before you close the window. In a terminal, `login` asks.' : 'Log in there.';
-    const error = new PSPError(`Nothing was saved: ${doubt}. ${advice}`, { code: 'login_unfinished' });
-    if (!sign && opensWindow) throw error;
-    const save = { sites: savable(found, chosen, stored.sites), refresh };
-    await rescue(name, { state: only(found.state, save.sites), save, tell }, error, 'If you did log in').catch(ignore);
-    throw error;
-  }
+  else if (doubt && !hasChosen) throw inDoubt(doubt);
   const others = present.filter((site) => !chosen.includes(site));
   if (opensWindow && others.length > 0) tell(`Left out: ${others.join(', ')}. If the login needs one, use --sites.`);
 
@@ -137,21 +129,30 @@ export async function logInByHand(
   const state = only(found.state, sites);
   // A running browser may have the very token that an interrupted refresh has spent.
   const save = { sites, refresh, isNewLogin: opensWindow };
+  // The command with the file is the person's answer to a refusal.
+  const pending = { state, save, signal, tell, replaces: found.isConfirmed || isFile ? sites : [] };
+  if (doubt && !asks) {
+    const error = inDoubt(doubt);
+    await rescue(name, pending, error).catch(ignore);
+    throw error;
+  }
+  if (isInteractive && pending.replaces.length === 0) {
+    pending.replaces = stillWorking(sites, await latest());
+    if (pending.replaces.length > 0) await askToReplace(pending.replaces, signal);
+  }
   const version = await Promise.race([
-    savePatiently(psp, api, { state, save, signal, tell }, opensWindow),
+    savePatiently(psp, api, pending, !isFile),
     aborted(signal).then(() => {
       throw new PSPError('Cancelled before the cluster confirmed the save.', { code: 'cancelled' });
     }),
   ]);
   // A guess must not take the mark from an earlier version: a rollback to `last-good` undoes a wrong guess.
-  const isGood = (site: string) => sign === 'selector' || asks || !(latest ?? stored).sites.status(site).stored;
-  const home = opensWindow && isStrong ? sites.find((site) => site === siteAt(start)) : undefined;
-  if (home !== undefined && isGood(home)) {
+  const home = start ? siteAt(start) : (chosen[0] ?? '');
+  if (!found.isConfirmed) warnings.push('The login is unconfirmed, so try it. Only --until confirms a login.');
+  else if (sites.includes(home)) {
     await psp.report(name, { site: home, status: 'ok', version })
       .catch(({ message }: Error) => warnings.push(`The version was not marked as good. ${message}`));
   }
-  const isConfirmed = isStrong || asks;
-  if (opensWindow && !isConfirmed) warnings.push('The login is unconfirmed: no password or code was entered. Try it.');
   const unsaved = chosen.filter((site) => !sites.includes(site));
   warnings.push(...warningsOf(found, chosen, unsaved));
   if (hasRefreshToken(state) && options.fromCdp !== undefined) {
@@ -160,7 +161,7 @@ export async function logInByHand(
   if (hasRefreshToken(state) && !refresh && sites.every((site) => stored.sites.status(site).refresh.length === 0)) {
     warnings.push('The login has a refresh token. If that works only once, give agents its request as `refresh`.');
   }
-  return { sites, unsaved, version, isConfirmed, warnings };
+  return { sites, unsaved, version, warnings };
 }
 
 /** Runs the command. */

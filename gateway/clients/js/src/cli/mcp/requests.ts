@@ -32,7 +32,7 @@ interface LoginRequest {
 }
 
 interface Progress {
-  status: 'waiting' | 'logged_in' | 'renewed' | 'failed';
+  status: 'waiting' | 'renewed' | 'failed';
   next: string;
   [fact: string]: unknown;
 }
@@ -41,10 +41,12 @@ function failed(reason: string): Progress {
   return { status: 'failed', reason, next: 'Tell the person. Call request_login if they want to try again.' };
 }
 
-function unfinished({ site, command, error }: LoginRequest): Progress {
+function unfinished({ site, command, error, before }: LoginRequest): Progress {
   if (!error) {
     const next = `Tell the person to log in to ${site} in the new window, and then to close it. Call wait_for_login.`;
-    return { status: 'waiting', next };
+    const mayWork = before.status(site).stored && !before.anyInGroup(site, ({ health }) => health === 'needs_login');
+    const first = 'The window replaces only a lost login: if the site has logged you out, call report_lost_login now. ';
+    return { status: 'waiting', next: mayWork ? first + next : next };
   }
   if (!hasCode(error, ...NO_WINDOW)) return { ...failed(error.message), command };
   const next = 'Ask the person to run `command` on a computer with a screen, in the folder where psp-edge is ' +
@@ -123,7 +125,6 @@ export class LoginRequests {
       !now.anyInGroup(site, ({ health }) => health === 'needs_login');
     if (saved?.unsaved.includes(site)) return failed(`${site} was not saved. ${saved.warnings.join(' ')}`);
     if (saved && !isUsable) return failed(`The person's login was saved, but ${site} needs a login again.`);
-    if (saved?.isConfirmed) return { status: 'logged_in', ...saved, next: 'Reload the site, and go on.' };
     if (saved) return { status: 'renewed', ...saved, next: 'Reload the site, and check that you are logged in.' };
     if (!isUsable || !(await this.#isRenewed(request, now))) return unfinished(request);
     const next = `Another program has saved new credentials for ${site}. Reload it, and check that you are logged in.`;

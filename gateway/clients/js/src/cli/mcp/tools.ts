@@ -103,7 +103,7 @@ export function registerTools(server: McpServer, psp: () => PSP, requests: Login
   }, handler((request) => requests.open(request)));
 
   server.registerTool('wait_for_login', {
-    description: 'Waits for the person after request_login. The status is logged_in, renewed (not confirmed), ' +
+    description: 'Waits for the person after request_login. The status is renewed (check it at the site), ' +
       'failed or waiting. While it is waiting, call again: a person needs minutes.',
     inputSchema: z.strictObject({ name, seconds: z.int().min(0).max(MAX_WAIT_SECONDS).default(25) }),
     annotations: READS,
