@@ -291,7 +291,7 @@ test('the errors after a deletion name the way back', async () => {
   await assert.rejects(psp.undelete(id), new RegExp(`takes a name.*pspd session undelete ${id}`));
 });
 
-test("a misspelt name gets similar ones, and a visitor's cookie a warning each time", async () => {
+test("a misspelt name is an error with similar ones, and a visitor's cookie gets a warning", async () => {
   const [{ name, use }, warnings] = [await loggedIn(), []];
   const by = client((warning) => warnings.push(warning));
   await psp.delete(name);
@@ -299,9 +299,11 @@ test("a misspelt name gets similar ones, and a visitor's cookie a warning each t
   const similar = new RegExp(`Similar names: ${name}s`);
   await assert.rejects(use(assert.fail, { check: scripted }), similar);
   const cookies = [{ name: 'visitor', value: randomUUID(), domain: SITE, path: '/', expires: -1 }];
-  for (const expected of [similar, /may begin logged out/]) {
-    await use((page) => (page.state = { cookies, origins: [] }), { by });
-    assert.match(warnings.splice(0).join(), expected);
-  }
+  await assert.rejects(use(() => undefined), { name: 'NotLoggedInError', message: /`create`.*Similar names/ });
+  await assert.rejects(use(assert.fail, { create: true, check: scripted }), { code: 'invalid_argument' });
+  await use((page) => (page.state = { cookies, origins: [] }), { by, create: true });
+  assert.deepEqual(warnings, []);
+  await use(() => undefined, { by });
+  assert.match(warnings.join(), /may begin logged out/);
   await assert.rejects(psp.use(name, { launch() {} }, assert.fail), /chromium\.launch/);
 });

@@ -321,15 +321,14 @@ test('a login that fails saves nothing, and callbacks may open their own pages',
   expect({ logins: 1 });
 });
 
-test('work without options may log in itself, also to two sites at once', RARE, async (t) => {
-  const { site, name, use } = await setUp(t, 'cookies');
+test('work with `create` may log in itself, also to two sites at once', RARE, async (t) => {
+  const { site, use } = await setUp(t, 'cookies');
   const { site: other } = await setUp(t, 'localStorage', 'localhost');
-  await Promise.all([site, other].map(({ url, options }) => psp.use(name, browser, async (context) => {
+  await Promise.all([site, other].map(({ url, options }) => use({ create: true }, async (context) => {
     const page = await context.newPage();
     await page.goto(url);
     await options.login(page);
   })));
-  assert.match(warnings.join(), /begins logged out/);
   await use({}, (context) => Promise.all([open(context, site), open(context, other)]));
 });
 

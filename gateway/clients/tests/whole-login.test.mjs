@@ -166,7 +166,7 @@ test("an agent that waits for a person takes that person's user agent", RARE, as
 test('work that logs in itself saves sessionStorage and identity', RARE, async (t) => {
   const { site, name, client, use } = await setUp(t, 'session');
   await client().delete(name);
-  await use(async (context) => (await logIn(context, site)).close(), { check: undefined, context: ADA });
+  await use(async (context) => (await logIn(context, site)).close(), { check: undefined, create: true, context: ADA });
   assert.deepEqual(await use(async (context) => (await open(context, site)).evaluate(IDENTITY)), ADA);
 });
 

@@ -940,14 +940,20 @@ async def test_refresh_in_exclusive_work_is_refused_if_a_passed_redirect_has_los
 
 
 @awaited
-async def test_a_misspelt_name_gets_similar_ones_and_a_visitors_cookie_a_warning(login: Login) -> None:
+async def test_a_misspelt_name_is_an_error_and_a_visitors_cookie_a_warning(login: Login) -> None:
     await login.psp.delete(login.name)
     await login.psp.save(f"{login.name}s", storage(refresh=FIRST))
     similar = f"Similar names: {login.name}s"
     with pytest.raises(NotLoggedInError, match=similar):
         await login.refresh(check=scripted)
     cookies = [{"name": "visitor", "value": FIRST, "domain": SITE, "path": "/", "expires": -1}]
-    for expected in (similar, "may begin logged out"):
-        with pytest.warns(PSPWarning, match=expected):
-            async with login.use() as page:
-                page.state = {"cookies": cookies, "origins": []}
+    with pytest.raises(NotLoggedInError, match=f"`create`.*{similar}"):
+        async with login.use():
+            pass
+    with pytest.raises(PSPError, match="`create` is for"):
+        await login.refresh(create=True, check=scripted)
+    async with login.use(create=True) as page:
+        page.state = {"cookies": cookies, "origins": []}
+    with pytest.warns(PSPWarning, match="may begin logged out"):
+        async with login.use():
+            pass

@@ -2,7 +2,6 @@
 
 import { NotLoggedInError, PSPError, invalid } from '../errors.js';
 import { identityOf } from '../identity.js';
-import { similarNames } from '../similar.js';
 import type { StorageState } from '../types.js';
 import type { Snapshot } from './api.js';
 import type { Capture, Generations, HeldRequest, Interceptor, UnsharedRequest } from './driver.js';
@@ -209,11 +208,8 @@ export class Agent implements Interceptor {
     const snapshot = await this.#logins.load();
     this.#requireGuards();
     const reason = this.#logins.problemOf(snapshot);
-    if (reason === REASONS.missing && settings.mayStartEmpty) {
-      const similar = snapshot.sites.body.id ? '' : await similarNames(api.connection.transport, api.name);
-      api.warn(`No login is stored, so the work begins logged out.${similar} ${ADVICE.verify}`);
-    } else if (reason !== undefined) return { snapshot, reason };
-    else if (settings.mayStartEmpty && seemsLoggedOut(snapshot.state)) {
+    if (reason !== undefined && !(reason === REASONS.missing && settings.mayStartEmpty)) return { snapshot, reason };
+    if (reason === undefined && settings.isUnverified && seemsLoggedOut(snapshot.state)) {
       api.warn(`No stored cookie looks like a credential, so the work may begin logged out. ${ADVICE.verify}`);
     }
     api.id = snapshot.sites.body.id;

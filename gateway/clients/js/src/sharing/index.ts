@@ -62,7 +62,8 @@ export class Sharing {
       host: url && hostOf(url),
       hasCheck: Boolean(check),
       hasLogin: Boolean(login),
-      mayStartEmpty: !check && !login && waitForLogin === 0 && !(browser instanceof Lent),
+      mayStartEmpty: options.create ?? false,
+      isUnverified: !check && !login && waitForLogin === 0 && !(browser instanceof Lent),
       isExclusive: exclusive,
       waitForLogin,
     };

@@ -23,6 +23,8 @@ export interface Settings {
   hasLogin: boolean;
   /** Whether the work may begin without a login, to log in itself. */
   mayStartEmpty: boolean;
+  /** Whether no option and no fixture looks after the login. */
+  isUnverified: boolean;
   isExclusive: boolean;
   waitForLogin: number;
 }
@@ -175,7 +177,8 @@ export class Logins {
       if (id !== failed.sites.body.id || version !== failed.version || (wasDown && !isDown())) return;
     }
     const similar = failed.sites.body.id ? '' : await similarNames(api.connection.transport, api.name);
-    throw notLoggedIn(api.name, site, reason, ADVICE.wait + similar);
+    const create = reason === REASONS.missing && this.#parts.settings.isUnverified ? ` ${ADVICE.create}` : '';
+    throw notLoggedIn(api.name, site, reason, ADVICE.wait + create + similar);
   }
 
   /** The sites that a login replaces. One that it has not touched may have a login of its own. */

@@ -8,7 +8,7 @@ import type { UseOptions } from './types.js';
 const DAY_SECONDS = 86_400;
 const USE_OPTIONS = {
   sites: 'object', group: 'object', refresh: 'string', check: 'function', login: 'function', url: 'string',
-  exclusive: 'boolean', waitForLogin: 'number', context: 'object', lock: 'object',
+  create: 'boolean', exclusive: 'boolean', waitForLogin: 'number', context: 'object', lock: 'object',
 };
 
 export function checkSeconds(name: string, value: number, least = 0, most = DAY_SECONDS): void {
@@ -45,6 +45,9 @@ export function checkOptions(options: unknown, types: Record<string, string>): v
 export function checkUseOptions(options: UseOptions<never>): void {
   checkOptions(options, USE_OPTIONS);
   checkSeconds('waitForLogin', options.waitForLogin ?? 0);
+  if (options.create && (options.check || options.login || options.waitForLogin)) {
+    throw invalid('`create` is for work that logs in itself: omit it, or `check`, `login` and `waitForLogin`.');
+  }
   if (options.refresh !== undefined && !(/^(\*\*|http)/.test(options.refresh) && compile(options.refresh))) {
     throw invalid(`\`refresh\` is "${options.refresh}": use a glob for the whole URL, such as **/api/refresh.`);
   }

@@ -24,6 +24,7 @@ export const REASONS = {
 export const ADVICE = {
   logIn: 'Pass `login` for this site, or log in and save the session again.',
   wait: 'Pass `login` for this site, or log in and save the session again. `waitForLogin` waits for that.',
+  create: 'If the work logs in itself, pass `create`.',
   verify: 'Pass `login` or `check` to prevent that.',
   takeTurns: 'To be safe, use `exclusive` in every agent.',
   keepAll: 'To keep the changes of all agents, use `exclusive` in each.',

@@ -32,6 +32,8 @@ export interface UseOptions<Page = unknown, ContextOptions = object> {
   check?: (page: Page) => boolean | Promise<boolean>;
   /** Logs in, in a clean context. One agent runs it, and the others wait. */
   login?: (page: Page) => unknown;
+  /** For work that logs in itself: without a stored login, it begins logged out. Default: that is an error. */
+  create?: boolean;
   /** The page that `check` and `login` get. Default: the front page of the login's site. */
   url?: string;
   /** Holds the lock for the whole work, for sites that rotate a cookie on any page. */

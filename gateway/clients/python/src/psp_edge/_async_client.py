@@ -161,6 +161,7 @@ class AsyncPSP(AsyncCatalogClient):
         check: Callable[[Any], bool | Awaitable[bool]] | None = None,
         login: Callable[[Any], object] | None = None,
         url: str | None = None,
+        create: bool = False,
         exclusive: bool = False,
         wait_for_login: float = 0,
         context: Mapping[str, Any] | None = None,
@@ -179,6 +180,7 @@ class AsyncPSP(AsyncCatalogClient):
             check: Whether a page is logged in. It runs before the block, and before a changed state is saved.
             login: Logs in, with a page of a clean context. One agent runs it, and the others wait.
             url: The page that `check` and `login` get. Default: the front page of the login's site.
+            create: For a block that logs in itself: without a stored login, it begins logged out.
             exclusive: Holds the lock for the whole block, for sites that rotate a cookie on any page.
             wait_for_login: Without `login`: the seconds to wait for a person or another agent to log in.
             context: Options for `browser.new_context`, except `storage_state` and `service_workers`.
@@ -191,6 +193,7 @@ class AsyncPSP(AsyncCatalogClient):
             check=check,
             login=login,
             url=url,
+            create=create,
             exclusive=exclusive,
             wait_for_login=wait_for_login,
             context=context or {},

@@ -19,7 +19,6 @@ from .queue import Queue
 from .reasons import Advice, Reason, not_logged_in
 from .rotations import Rotations
 from .saves import changed_sites, save_changes
-from .similar import similar_names
 from .states import is_same, unique
 from .tokens import keeps_login, may_lose_login, seems_logged_out
 from .unshared import contain_unshared
@@ -178,12 +177,9 @@ class Agent:
         snapshot = await self._logins.load()
         self._require_guards()
         reason = self._logins.problem_of(snapshot)
-        if reason == Reason.MISSING and self._settings.may_start_empty:
-            similar = "" if snapshot.sites.id else await similar_names(api)
-            api.warn(f"No login is stored, so the work begins logged out.{similar} {Advice.VERIFY}")
-        elif reason:
+        if reason and not (reason == Reason.MISSING and self._settings.may_start_empty):
             return _Failed(snapshot, reason)
-        elif self._settings.may_start_empty and seems_logged_out(snapshot.state):
+        if not reason and self._settings.is_unverified and seems_logged_out(snapshot.state):
             api.warn(f"No stored cookie looks like a credential, so the work may begin logged out. {Advice.VERIFY}")
         api.id = snapshot.sites.id
         for host in self._settings.sites if snapshot.sites.id else []:

@@ -66,7 +66,8 @@ class Sharing:
             host=options.url and host_of(options.url),
             has_check=options.check is not None,
             has_login=login is not None,
-            may_start_empty=not (options.check or login or options.wait_for_login or is_lent),
+            may_start_empty=options.create,
+            is_unverified=not (options.check or login or options.wait_for_login or is_lent),
             is_exclusive=options.exclusive,
             wait_for_login=options.wait_for_login,
         )

@@ -32,6 +32,8 @@ class Settings:
     """The host of `url`."""
     has_check: bool
     has_login: bool
+    is_unverified: bool
+    """Whether no option and no fixture looks after the login."""
     may_start_empty: bool
     """Whether the work may begin without a login, to log in itself."""
     is_exclusive: bool
@@ -193,7 +195,8 @@ class Logins:
             if sites.id != failed.sites.id or sites.version != failed.version or (was_down and not is_down()):
                 return
         similar = "" if failed.sites.id else await similar_names(self._api)
-        raise not_logged_in(self._api.name, site, reason, Advice.WAIT + similar)
+        create = f" {Advice.CREATE}" if reason == Reason.MISSING and self._settings.is_unverified else ""
+        raise not_logged_in(self._api.name, site, reason, Advice.WAIT + create + similar)
 
     def _sites_of(self, login: NewLogin, failed: Snapshot, site: str | None) -> list[str]:
         """The sites that a login replaces. One that it has not touched may have a login of its own."""

@@ -42,6 +42,7 @@ class UseOptions:
     check: Callable[[Any], object] | None
     login: Callable[[Any], object] | None
     url: str | None
+    create: bool
     exclusive: bool
     wait_for_login: float
     context: Mapping[str, Any]
@@ -49,6 +50,10 @@ class UseOptions:
     def __post_init__(self) -> None:
         check_callbacks(check=self.check, login=self.login)
         check_seconds("wait_for_login", self.wait_for_login)
+        if self.create and (self.check or self.login or self.wait_for_login):
+            raise PSPError(
+                "`create` is for work that logs in itself: omit it, or `check`, `login` and `wait_for_login`."
+            )
         glob, url = self.refresh, self.url
         if glob is not None and not (isinstance(glob, str) and glob.startswith(("**", "http")) and compile_glob(glob)):
             raise PSPError(f"`refresh` is {glob!r}: use a glob for the whole URL, such as **/api/refresh.")

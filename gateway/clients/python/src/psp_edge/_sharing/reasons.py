@@ -29,6 +29,7 @@ class Reason:
 class Advice:
     LOG_IN = "Pass `login` for this site, or log in and save the session again."
     WAIT = f"{LOG_IN} `wait_for_login` waits for that."
+    CREATE = "If the work logs in itself, pass `create`."
     VERIFY = "Pass `login` or `check` to prevent that."
     TAKE_TURNS = "To be safe, use `exclusive` in every agent."
     KEEP_ALL = "To keep the changes of all agents, use `exclusive` in each."
