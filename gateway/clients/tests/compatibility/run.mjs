@@ -31,7 +31,8 @@ async function install({ npm, pip }, cwd) {
     await run(['uv', 'pip', 'install', '--quiet', '--python', '.venv', 'httpx==0.28.1', ...pip], { cwd });
     return [join(cwd, '.venv/bin/python'), join(CLIENTS, 'tests/compatibility/drive.py')];
   }
-  await writeFile(join(cwd, 'package.json'), '{}');
+  const { dependencies } = JSON.parse(await readFile(join(CLIENTS, 'js/package.json'), 'utf8'));
+  await writeFile(join(cwd, 'package.json'), JSON.stringify({ dependencies }));
   await run(['npm', 'install', '--ignore-scripts', ...npm], { cwd });
   for (const name of ['package.json', 'dist']) {
     await cp(join(CLIENTS, 'js', name), join(cwd, 'node_modules/psp-edge', name), { recursive: true });
