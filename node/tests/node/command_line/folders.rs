@@ -56,6 +56,12 @@ async fn a_folder_is_imported_and_exported_without_replacing_what_others_have_wr
     user.prints("session load shop", "newer");
     user.prints("session load Shop", "Shop.json");
 
+    user.complains("session export shop", 2, "export ./shop");
+    user.complains("session load shop in/package.json", 2, "--replace");
+    user.complains("session save shop in/package.json", 0, "no login was saved");
+    user.text("session load shop in/package.json --replace");
+    user.text("session load shop in/package.json");
+
     user.prints("session export out --tag ci --dry-run", "3 logins");
     user.complains("session export out --tag typo", 6, "no login");
     assert!(!user.path("out").exists());

@@ -192,6 +192,9 @@ pub(crate) enum SessionCommand {
         name: String,
         /// File to write, with mode 0600. Default: standard output.
         file: Option<PathBuf>,
+        /// Also replace a JSON file that is not a login.
+        #[arg(long, requires = "file")]
+        replace: bool,
         /// The form to write.
         #[arg(long, value_enum, ignore_case = true, default_value_t = FormatOut::Playwright)]
         format: FormatOut,

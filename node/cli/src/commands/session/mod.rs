@@ -89,9 +89,11 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
         SessionCommand::Load {
             name,
             file,
+            replace,
             format,
             read,
         } => {
+            read::refuse_foreign_file(file.as_deref().filter(|_| !replace))?;
             let document =
                 read::fetch(cluster, &Address::name(&name)?, format, read, output).await?;
             read::warn_of_json_as_text(&document, file.as_deref());

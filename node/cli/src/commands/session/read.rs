@@ -9,11 +9,15 @@ use api::document::StorageState;
 use http::Method;
 use model::date::format_date;
 use model::time::UnixMillis;
+use serde_json::Value;
 
 use super::address::Address;
+use super::folders::lacks_login;
 use super::word_of;
+use super::write::read_now;
 use crate::commands::Table;
 use crate::commands::args::session::{FormatOut, ReadOptions};
+use crate::commands::file::read_json;
 use crate::commands::output::{Output, cells};
 use client::{Call, Http, json_of, percent_encode, typed};
 use environment::exit::{Exit, OrProblem as _, Problem};
@@ -112,6 +116,22 @@ pub(super) fn warn_of_json_as_text(document: &[u8], file: Option<&Path>) {
     if extension.eq_ignore_ascii_case("txt") && matches!(document, [b'{' | b'[', ..]) {
         console::note("warning: the file gets JSON; curl, wget and yt-dlp need --format netscape");
     }
+}
+
+/// Refuses to overwrite JSON of another kind, such as a `package.json`. An empty or logged-out state is no loss.
+pub(super) fn refuse_foreign_file(file: Option<&Path>) -> Result<(), Problem> {
+    if let Some(file) = file.filter(|file| file.is_file())
+        && let Ok(body) = read_now(file)
+        && lacks_login(&body)
+        && let Ok(Value::Object(members)) = read_json(file)
+        && !(members.is_empty()
+            || members.contains_key("cookies")
+            || members.contains_key("origins"))
+    {
+        let text = format!("{} is not a login, and would be lost", file.display());
+        return Err(Problem::new(Exit::Usage, text).hint("name another file, or add --replace"));
+    }
+    Ok(())
 }
 
 /// Writes a document to a file, or to standard output. A regular file is replaced in one step, with mode 0600.

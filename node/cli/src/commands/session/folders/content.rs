@@ -16,7 +16,7 @@ const STORES: [&str; 6] = [
 ];
 
 /// Whether a file has no cookies and no storage, and is no exported document. In case of doubt, the server decides.
-pub(super) fn lacks_login(body: &[u8]) -> bool {
+pub(in crate::commands::session) fn lacks_login(body: &[u8]) -> bool {
     let Ok(text) = decoded(body.to_vec()) else {
         return false;
     };

@@ -27,6 +27,8 @@ use environment::clock::SystemClock;
 use environment::exit::{Exit, OrProblem as _, Problem};
 use environment::{console, secrets};
 
+const JOURNAL: &str = ".psp-export.jsonl";
+
 /// A line of the journal. It is written before its file.
 #[derive(Serialize, Deserialize)]
 struct Line {
@@ -56,7 +58,7 @@ pub(in crate::commands::session) async fn export(
         return Err(Problem::new(Exit::Usage, text));
     }
     let (nodes, folder) = (Nodes::new(cluster), &options.folder);
-    let path = folder.join(".psp-export.jsonl");
+    let path = folder.join(JOURNAL);
     let steps = plan(list(&nodes, options).await?, &path, options);
     if !announce(cluster, &steps, options, output).await? {
         return Ok(());
@@ -93,6 +95,14 @@ async fn list(
         return Err(
             Problem::new(Exit::NotFound, text).hint("`pspd session ls` shows tags and sites")
         );
+    }
+    let folder = options.folder.to_string_lossy();
+    let is_login =
+        |session: &Summary| session.psp_name.as_deref() == Some(folder.trim_start_matches('@'));
+    if listed.len() > 1 && listed.iter().any(is_login) && !options.folder.join(JOURNAL).exists() {
+        let text = format!("`{folder}` is a login, but `export` writes all logins to a folder");
+        let hint = format!("for this one, run `load {folder} FILE`; for all, `export ./{folder}`");
+        return Err(Problem::new(Exit::Usage, text).hint(hint));
     }
     let extension = if options.format == FormatOut::Netscape {
         "txt"

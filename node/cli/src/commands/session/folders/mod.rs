@@ -10,5 +10,6 @@ mod import;
 mod journal;
 mod transfers;
 
+pub(super) use content::lacks_login;
 pub(super) use export::export;
 pub(super) use import::import;
