@@ -4,12 +4,18 @@
 use std::path::Path;
 
 use environment::dev_file::DevFile;
+use secrecy::ExposeSecret as _;
 
 use super::welcome::ConsoleLinks;
 
 /// Creates the message.
 pub(super) fn ready_message(record: &DevFile, links: &ConsoleLinks, folder: &Path) -> String {
-    let (key, ConsoleLinks { tenant, operator }) = (&record.api_key, links);
+    let (
+        key,
+        ConsoleLinks {
+            tenant, operator, ..
+        },
+    ) = (links.api_key.expose_secret(), links);
     let endpoint = |at: usize| {
         let at = at.min(record.nodes.len().saturating_sub(1));
         format!(
@@ -73,14 +79,17 @@ mod tests {
             admin: format!("http://127.0.0.1:{}", 7400 + id),
         };
         let record = DevFile {
-            api_key: "psp_k".into(),
+            api_key: "psp_default".into(),
             keys: std::collections::BTreeMap::new(),
             operator_key: "psp_o".into(),
             nodes: (0..3).map(node).collect(),
         };
         let text = ready_message(
             &record,
-            &ConsoleLinks::default(),
+            &ConsoleLinks {
+                api_key: "psp_k".into(),
+                ..ConsoleLinks::default()
+            },
             Path::new("/a folder/it's"),
         );
         let lines: Vec<&str> = text

@@ -21,6 +21,8 @@ pub(super) enum Welcome {
 pub(super) struct ConsoleLinks {
     pub(super) tenant: String,
     pub(super) operator: String,
+    /// The key of the tenant whose console the link opens.
+    pub(super) api_key: SecretString,
 }
 
 /// Reads the keys from the folder, and returns the work.
@@ -50,6 +52,7 @@ pub(super) fn prepare(
         Ok(ConsoleLinks {
             tenant: link(&owner, "/api/v2/sign-in/links", &owner_key).await,
             operator: link(&operator, "/admin/v1/sign-in/links", &operator_key).await,
+            api_key: owner_key,
         })
     })
 }
