@@ -124,6 +124,7 @@ const fn line(listed: &ListedSession) -> ListEntry<'_> {
         expires: listed.expires,
         last_used: listed.last_used,
         expired: listed.expired,
+        unusable: listed.unusable,
         size: listed.bytes,
         summary: &listed.summary,
         health: listed.health.as_slice(),

@@ -174,6 +174,11 @@ pub struct Summary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     pub last_used: Option<String>,
+    /// Why a session with a name logs no agent in, whatever its sites' health: `expired`, `empty`, or `site_removed` for a
+    /// week after a save has removed a site that had worked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub unusable: Option<String>,
     /// Its counts and sizes.
     #[serde(flatten)]
     pub facts: Facts,

@@ -76,6 +76,7 @@ pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
         text(&query, "prefix"),
         text(&query, "cursor"),
     );
+    let unusable = flag(&call, "unusable")?;
     let away = if flag(&call, "partial")? {
         regions_away(&call)
     } else {
@@ -86,6 +87,7 @@ pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
         "search",
         filter.tenant.0,
         &prefix,
+        unusable,
         &filter.tag,
         &filter.site,
         filter.health.map(Health::as_str),
@@ -95,7 +97,8 @@ pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
         codec::decode(&hex::decode(sealer.open::<String>(&context, cursor)?).ok()?).ok()
     };
     let after = cursor.as_deref().and_then(open);
-    if prefix.is_none() && !filter.is_filtered() && away.is_empty() && after.is_none() {
+    if prefix.is_none() && !unusable && !filter.is_filtered() && away.is_empty() && after.is_none()
+    {
         return page(&call, filter, cursor).await?.send(&call).await;
     }
     if cursor.is_some() && after.is_none() {
@@ -108,6 +111,7 @@ pub(super) async fn search(call: Call) -> Result<Response, ApiError> {
     let found = call.wait_for_regions(call.app.sessions.search(SearchRequest {
         filter,
         prefix,
+        unusable,
         without: away.clone(),
         after,
     }));

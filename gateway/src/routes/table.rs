@@ -36,7 +36,7 @@ use super::openapi::parts::{
     IF_MATCH, IF_NONE_MATCH, INPUT_FORMAT, INPUT_URL, KEPT, LABEL, LAST_DAY, LAST_EVENT_ID, LEADER,
     LIMIT, LOCATION, LOCK, MEMBER, NAME, OF_MONTH, OF_SITE, OFFSET, ONLY_CREATE, OUTPUT_FORMAT,
     PARTIAL, PLAYWRIGHT, PREFER, PREFIX, REFRESH, REPLACE, SEARCH_LIMIT, SEEN, SHARING, SINCE,
-    SITE_FILTER, SITE_GROUP, SITES, STALENESS, TAG, TICKET, TOKEN, URL, WARNING, WHOLE,
+    SITE_FILTER, SITE_GROUP, SITES, STALENESS, TAG, TICKET, TOKEN, UNUSABLE, URL, WARNING, WHOLE,
     WITH_HEALTH,
 };
 use super::openapi::schemas::{
@@ -265,7 +265,7 @@ pub const ROUTES: &[Route] = rows! {
         closeBrowser "Answers 404: this server has no browser pool.".ok(outcome!(Outcome, Closed));
     GET "/api/v2/search" READ_SESSIONS Direct plain!(lists::search),
         searchSessions "Finds sessions quickly, also by the beginning of the name. One that changes meanwhile may be missed or repeated."
-        .console(Free).parameters(&[PREFIX, TAG, SITE_FILTER, HEALTH_FILTER, PARTIAL, SEARCH_LIMIT, CURSOR])
+        .console(Free).parameters(&[PREFIX, TAG, SITE_FILTER, HEALTH_FILTER, UNUSABLE, PARTIAL, SEARCH_LIMIT, CURSOR])
         .answer(200, json::<List>, &[WARNING]);
     GET "/api/v2/events" READ_SESSIONS Direct Handler::Plain(|call| Box::pin(std::future::ready(watch::tenant_events(&call)))),
         tenantEvents "Streams the summaries of changed sessions for ten minutes, as server-sent events. They are not billed."

@@ -387,6 +387,7 @@ impl Sessions for MemoryStore {
         let more = after.count() > page.len();
         let sessions = page.iter().map(|stored| ListedSession {
             last_used: None,
+            unusable: None,
             session: stored.session,
             version: stored.version,
             created: stored.created,

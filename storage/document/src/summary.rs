@@ -7,7 +7,7 @@ use primitives::name::SessionName;
 use primitives::time::UnixMillis;
 
 use super::serve::DEFAULT_SOURCE;
-use super::sharing::Health;
+use super::sharing::{Health, Unusable};
 use super::text::push_json;
 use primitives::date::format_date;
 use primitives::scope::KeyScope;
@@ -105,6 +105,8 @@ pub struct ListEntry<'a> {
     pub last_used: Option<UnixMillis>,
     /// Whether it has expired.
     pub expired: bool,
+    /// What is wrong with it as a whole, if it has a name.
+    pub unusable: Option<Unusable>,
     /// Bytes of the document's sections.
     pub size: u64,
     /// The document's summary.
@@ -168,6 +170,10 @@ pub fn write_list_entry(out: &mut Vec<u8>, line: &ListEntry<'_>) {
     }
     out.extend_from_slice(b"},\"created\":");
     push_json(out, &created);
+    if let Some(unusable) = line.unusable {
+        out.extend_from_slice(b",\"unusable\":");
+        push_json(out, &unusable.as_str());
+    }
     if let Some(last_used) = line.last_used {
         out.extend_from_slice(b",\"lastUsed\":");
         push_json(out, &format_date(last_used));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use document::Summary;
-use document::sharing::Health;
+use document::sharing::{Health, Unusable};
 use model::id::{RegionId, SessionId, TenantId, Version};
 use model::scope::KeyScope;
 use model::time::UnixMillis;
@@ -91,6 +91,8 @@ pub struct ListedSession {
     pub last_used: Option<UnixMillis>,
     /// Whether it has expired.
     pub expired: bool,
+    /// What is wrong with it as a whole, if it has a name.
+    pub unusable: Option<Unusable>,
     /// Length of the document's sections in bytes.
     pub bytes: u64,
     /// What a list shows of the document. It has no cookie's value.

@@ -15,6 +15,8 @@ pub struct SearchRequest {
     pub filter: ListRequest,
     /// Finds only sessions whose name begins with this, in any letter case, or whose whole label it is.
     pub prefix: Option<String>,
+    /// Finds only sessions that are [`document::sharing::Unusable`].
+    pub unusable: bool,
     /// The regions that are not asked.
     pub without: Vec<RegionId>,
     /// Where the page before has ended.

@@ -113,6 +113,8 @@ parameters! {
 
     /// Finds only sessions whose name begins with this, in any letter case, or whose whole label it is.
     PREFIX: query "prefix", TEXT;
+    /// Finds only sessions that have the field `unusable`.
+    UNUSABLE: query "unusable", r#"{"type": "boolean", "default": false}"#;
     /// Leaves out the regions that are away, and names them in `PSP-Warning`. Otherwise the search waits for them.
     PARTIAL: query "partial", r#"{"type": "boolean", "default": false}"#;
     /// The most sessions in a page.

@@ -13,7 +13,7 @@ use document::sharing::{Health, SiteTable};
 use document::{Summary, fold_case};
 use model::id::{SessionKey, TenantId};
 use model::name::SessionName;
-use model::shard::{INDEX_KEY_ID, IndexToken, NameToken, SITES_INDEXED, TenantKeys};
+use model::shard::{EXPIRED, INDEX_KEY_ID, IndexToken, NameToken, SITES_INDEXED, TenantKeys};
 use model::state::{Key, StateRead};
 use model::time::UnixMillis;
 
@@ -49,6 +49,9 @@ pub(crate) fn of_end(end: UnixMillis) -> IndexToken {
 /// The token of the sessions with more sites than their table has. Each filter by site or health opens their documents.
 pub(crate) const MORE_SITES: IndexToken = *b"\xffmore\xff\xff\xff";
 
+/// The token of the named sessions that are empty or have lost a site. It sorts before [`EXPIRED`].
+pub(crate) const EMPTIED: IndexToken = *b"\xffemptied";
+
 /// Most tokens that a session keeps for sites and healths that it no longer has.
 const MAX_OUTDATED_TOKENS: usize = 4;
 
@@ -56,7 +59,9 @@ const MAX_OUTDATED_TOKENS: usize = 4;
 /// saves, and each change would write a row on every replica. Lists check each session that a token finds.
 pub(crate) fn keep_outdated(tokens: &mut Vec<IndexToken>, mut former: Vec<IndexToken>) {
     former.retain(|token| {
-        *token != MORE_SITES && !token.starts_with(&END) && tokens.binary_search(token).is_err()
+        ![MORE_SITES, EMPTIED, EXPIRED].contains(token)
+            && !token.starts_with(&END)
+            && tokens.binary_search(token).is_err()
     });
     if former.len() <= MAX_OUTDATED_TOKENS {
         tokens.append(&mut former);
@@ -176,6 +181,7 @@ impl IndexTokenizer {
             // Not the label: any write may change it.
             if let Some(name) = &summary.unique_name {
                 index_tokens.extend(self.of_chunks(name.as_str()));
+                index_tokens.extend(table.may_be_unusable().then_some(EMPTIED));
             }
             index_tokens.extend(table.ends().map(of_end));
             index_tokens.extend(table.is_partial().then_some(MORE_SITES));

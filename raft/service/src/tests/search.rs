@@ -30,6 +30,7 @@ async fn search(
     let mut request = SearchRequest {
         filter: ListRequest { health, ..page(3) },
         prefix: prefix.map(str::to_owned),
+        unusable: false,
         without: Vec::new(),
         after: None,
     };
@@ -164,4 +165,31 @@ async fn the_journal_has_each_changed_session_once_or_says_that_it_has_a_gap() {
             .unwrap();
     }
     assert_eq!(changed().await, (vec![], true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_login_is_found_as_unusable() {
+    let region = region(2, 1);
+    let body = blob(
+        r#"{"cookies": [{"name": "sid", "value": "1", "domain": "shop.test"}], "timestamps": {"expires": "2020-01-01T00:00:00Z"}}"#,
+    );
+    let request = write(&region, new_session(&region), WriteOp::Put(body));
+    let session = region
+        .write_named(1, named_write("shop", request))
+        .await
+        .unwrap()
+        .session;
+    region.group(session).commit(model::shard::Command::Sweep);
+    let request = SearchRequest {
+        filter: page(3),
+        prefix: None,
+        unusable: true,
+        without: Vec::new(),
+        after: None,
+    };
+    let found = region.service(2).search(request).await.unwrap().sessions;
+    assert_eq!(
+        found[0].unusable,
+        Some(document::sharing::Unusable::Expired)
+    );
 }

@@ -85,12 +85,20 @@ pub(super) struct Details {
     pub(super) left_in: Option<Version>,
     /// Whether a save has removed the credentials of a login that worked, and none has brought new ones.
     pub(super) is_logged_out: bool,
+    /// When a save has removed the whole site, after it had worked.
+    pub(super) removed: Option<UnixMillis>,
 }
 
 tagged_fields!(Details {} optional {
     1: patterns, 2: group, 3: report, 4: note, 5: answered, 6: spent, 7: renews, 8: answer_sizes, 9: good,
-    10: spent_until, 11: alert, 12: good_failed, 13: left_in, 14: is_logged_out
+    10: spent_until, 11: alert, 12: good_failed, 13: left_in, 14: is_logged_out, 15: removed
 });
+
+impl Details {
+    pub(super) fn has_worked(&self) -> bool {
+        self.good.is_some() || self.report.is_some_and(|report| report.is_ok)
+    }
+}
 
 static NO_DETAILS: Details = Details {
     patterns: Vec::new(),
@@ -107,6 +115,7 @@ static NO_DETAILS: Details = Details {
     good_failed: None,
     left_in: None,
     is_logged_out: false,
+    removed: None,
 };
 
 #[derive(Clone, PartialEq, Eq)]
@@ -157,6 +166,7 @@ impl Entry {
                     spent_until: details.spent_until,
                     good_failed: details.good_failed,
                     left_in: details.left_in,
+                    removed: details.removed,
                     ..Details::default()
                 }
         })

@@ -326,6 +326,13 @@ impl Merge<'_> {
     fn take(&mut self, member: &mut Member<'_>, difference: &Difference, verdict: Verdict) {
         let (entry, mut login) = (&mut *member.entry, member.offered);
         let before = entry.state();
+        if let Some(details) = &mut entry.details
+            && before.content.is_some() != login.content.is_some()
+        {
+            let is_lost =
+                login.content.is_none() && details.has_worked() && self.restoration.is_none();
+            details.removed = is_lost.then_some(self.at.now);
+        }
         // The removal of expired credentials must not end the alarm, and neither must a later save of other sites.
         let is_unchanged = verdict == Verdict::Continue && !difference.changes_content;
         if (self.is_clean || is_unchanged) && login.content.is_some() && login.credentials.is_none()
@@ -378,11 +385,10 @@ impl Merge<'_> {
         } = difference;
         let lacks_credentials = offered.credentials.is_none() && offered.content.is_some();
         let logs_out = stored.credentials.is_some() && lacks_credentials;
-        let has_worked =
-            details.good.is_some() || details.report.is_some_and(|report| report.is_ok);
         let is_logged_out = lacks_credentials
             && !self.is_new_login()
-            && (details.is_logged_out || (logs_out && has_worked && self.restoration.is_none()));
+            && (details.is_logged_out
+                || (logs_out && details.has_worked() && self.restoration.is_none()));
         let replaces = verdict == Verdict::Replace;
         details.report.take_if(|report| {
             if report.is_ok {

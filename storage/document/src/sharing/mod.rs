@@ -32,6 +32,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod types;
+mod unusable;
 mod varint;
 
 pub use alerts::{CheckedAlerts, FiredAlert};
@@ -43,3 +44,4 @@ pub use types::{
     Answer, Circumstances, Health, HealthReason, InvalidHealth, RefreshState, SaveBySite,
     SaveError, SiteChange, SiteSave, SiteStatus, StoredAnswer,
 };
+pub use unusable::Unusable;

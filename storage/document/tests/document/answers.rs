@@ -32,6 +32,7 @@ fn a_list_entry_has_the_fields_of_both_reference_servers_and_no_value() {
     let mut out = Vec::new();
     let line = ListEntry {
         last_used: None,
+        unusable: None,
         id: id(),
         version: Version {
             epoch: 1,

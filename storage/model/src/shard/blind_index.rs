@@ -18,6 +18,9 @@ use crate::state::{Key, StateError, StateRead, StateWrite};
 /// texts of what it finds.
 pub type IndexToken = [u8; 8];
 
+/// The token that a sweep adds to a session that has expired. It may outlast a renewal. Since format 15.
+pub const EXPIRED: IndexToken = *b"\xffexpired";
+
 /// The id under which the key of a tenant's index is stored, among the keys of its sessions. No session has this id.
 pub const INDEX_KEY_ID: SessionId = SessionId::from_bytes([0; 16]);
 

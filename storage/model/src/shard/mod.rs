@@ -104,7 +104,7 @@ pub use audit::{
     AuditEvent, AuditRecord, MAX_AUDIT_RECORDS, audit_head, audit_records, removed_audit_records,
 };
 pub use billing::BillingStep;
-pub use blind_index::{INDEX_KEY_ID, IndexToken, index_rows, sessions_with_token};
+pub use blind_index::{EXPIRED, INDEX_KEY_ID, IndexToken, index_rows, sessions_with_token};
 pub use call_grants::{CallRequest, GrantedCalls};
 pub use call_reports::{
     CallCounts, CallsByRegion, KeyCalls, OTHER_KEYS, Report, calls_by_region, daily_calls, day_of,

@@ -18,8 +18,8 @@ use crate::shard::record::{Live, Record};
 use crate::shard::session_events::audit_quota;
 use crate::shard::sharing::placeholder;
 use crate::shard::{
-    Event, EventKind, Outcome, api_keys, chunk, former_sessions, idempotency, moves, replication,
-    revision, versions, write,
+    EXPIRED, Event, EventKind, Outcome, api_keys, blind_index, chunk, former_sessions, idempotency,
+    moves, replication, revision, versions, write,
 };
 use crate::state::{Due, Key, StateError, StateWrite};
 use crate::time::UnixMillis;
@@ -117,11 +117,17 @@ fn expire(
     now: UnixMillis,
     events: &mut Vec<Event>,
 ) -> Result<(), StateError> {
-    if let Some(Record::Live(live)) = Record::load(state, tenant, session)?
+    if let Some(Record::Live(mut live)) = Record::load(state, tenant, session)?
         && live.expires.is_some_and(|expires| expires <= now)
     {
         let version = live.version;
         events.push(Event::new(tenant, session, version, EventKind::Expired));
+        if live.has_indexed_sites() && !live.index_tokens.contains(&EXPIRED) {
+            let key = SessionKey { tenant, session };
+            blind_index::update_tokens(state, key, &[], &[EXPIRED])?;
+            live.index_tokens.push(EXPIRED);
+            Record::Live(live).put(state, key);
+        }
     }
     Ok(())
 }

@@ -103,6 +103,49 @@ async fn looking_bills_no_session_and_uses_no_call_of_the_plan() {
 }
 
 #[tokio::test]
+async fn a_search_finds_the_logins_that_are_empty_or_have_lost_a_site() {
+    let (tenant, _) = owner().await;
+    let mut both = login("a");
+    both["origins"] =
+        json!([{"origin": "https://mail.test", "localStorage": [{"name": "token", "value": "b"}]}]);
+    for name in ["wiped", "halved", "tidied", "good"] {
+        tenant.ask(&format!("PUT /@{name}"), &both).await;
+    }
+    let report = tenant
+        .ask(
+            "POST /@halved/health",
+            &json!({"site": "mail.test", "status": "ok"}),
+        )
+        .await;
+    assert_eq!(report.status, 200, "{report:?}");
+    for (line, body) in [
+        ("POST ", json!({})),
+        ("PUT /@new", json!({})),
+        (
+            "PUT /@wiped?replace=login",
+            json!({"cookies": [], "origins": []}),
+        ),
+        ("PUT /@halved?replace=login", login("a")),
+        ("PUT /@tidied?replace=login", login("a")),
+    ] {
+        tenant.ask(line, &body).await;
+    }
+    let found = async || -> Value {
+        let page = tenant.get("/../search?unusable=true").await.json();
+        let rows = page["sessions"].as_array().unwrap().iter();
+        rows.map(|row| (text(&row["pspName"]), row["unusable"].clone()))
+            .collect()
+    };
+    assert_eq!(
+        found().await,
+        json!({"new": "empty", "wiped": "empty", "halved": "site_removed"})
+    );
+    tenant.ask("PUT /@new", &both).await;
+    tenant.served.pass(8 * 24 * HOUR);
+    assert_eq!(found().await, json!({"wiped": "empty"}));
+}
+
+#[tokio::test]
 async fn a_search_follows_a_new_name_and_keeps_its_cursor_and_its_scope() {
     let (tenant, mut page) = owner().await;
     let id = tenant.ask("POST ", &json!({"name": "Label"})).await.json()["id"].take();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use document::Summary;
-use document::sharing::Health;
+use document::sharing::{Health, Unusable};
 use interface::WriteOp;
 use model::id::{RegionId, SessionId, TenantId, Version};
 use model::name::SessionName;
@@ -68,6 +68,8 @@ pub(crate) struct Row {
     /// Never set before format 15.
     pub(crate) last_used: Added<Option<UnixMillis>>,
     pub(crate) expired: bool,
+    /// Never set before format 15.
+    pub(crate) unusable: Added<Option<Unusable>>,
     /// Length of the document before compression.
     pub(crate) bytes: u64,
     pub(crate) summary: Summary,

@@ -180,6 +180,7 @@ fn sites_and_health_have_bytes_only_where_they_are_used() {
         health: Added::default(),
         expires: None,
         last_used: Added(None),
+        unusable: Added(None),
         expired: true,
         bytes: 9,
         summary: document::Summary::default(),

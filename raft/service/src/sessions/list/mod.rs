@@ -377,6 +377,7 @@ fn listed(row: Row) -> ListedSession {
         expires: row.expires,
         last_used: row.last_used.0,
         expired: row.expired,
+        unusable: row.unusable.0,
         bytes: row.bytes,
         summary: row.summary,
         health: row.health.0,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use document::sharing::Health;
+use document::sharing::{Health, SiteTable};
 use model::codec;
 use model::id::{SessionId, SessionKey, TenantId};
 use model::limits::MAX_LIST;
@@ -12,7 +12,7 @@ use model::tagged::Added;
 use model::time::UnixMillis;
 
 use super::search::Search;
-use super::sites::{lacks_table, needs_document, table_of_document};
+use super::sites::{lacks_table, needs_document, table_of_document, unusable};
 use crate::encryption::content::{self, ContentError};
 use crate::encryption::index_tokens::{IndexTokenizer, MORE_SITES};
 use crate::encryption::keys::{KeyRing, SealingKey};
@@ -297,7 +297,19 @@ impl<V: StateRead> Reader<'_, V> {
         if !matches || lacks_prefix {
             return Ok(0);
         }
-        let sites = self.health(&key, session_key, live, part)?;
+        let table = if self.opens_documents && lacks_table(live) {
+            part.scanned += job_size(live.plain_bytes) / DOCUMENT_BYTES_PER_RECORD;
+            Some(table_of_document(self.view, &key, session_key, live)?)
+        } else {
+            open_sites(&key, session_key, live.sharing())?
+        };
+        let unusable =
+            unusable(live, table.as_ref(), self.now).filter(|_| summary.unique_name.is_some());
+        if unusable.is_none() && matches!(self.among, Selection::Search(search) if search.unusable)
+        {
+            return Ok(0);
+        }
+        let sites = self.health(&key, session_key, live, table, part)?;
         let Some(health) = request.sites.select(sites) else {
             return Ok(0);
         };
@@ -315,26 +327,22 @@ impl<V: StateRead> Reader<'_, V> {
             expires: live.expires,
             last_used: Added(last_used(self.view, &key, session_key, live)?),
             expired: live.expires.is_some_and(|at| at <= self.now),
+            unusable: Added(unusable),
             bytes: live.plain_bytes,
             summary,
         });
         Ok(bytes)
     }
 
-    /// The health of all sites of a session. Only a filter opens the document if the table is missing or partial.
+    /// The health of all sites of a session. Only a filter opens the document if the table is partial.
     fn health(
         &self,
         key: &SealingKey,
         session_key: SessionKey,
         live: &Live,
+        table: Option<SiteTable>,
         part: &mut Part,
     ) -> Result<Vec<(String, Health)>, ContentError> {
-        let table = if self.opens_documents && lacks_table(live) {
-            part.scanned += job_size(live.plain_bytes) / DOCUMENT_BYTES_PER_RECORD;
-            Some(table_of_document(self.view, key, session_key, live)?)
-        } else {
-            open_sites(key, session_key, live.sharing())?
-        };
         let Some(table) = table else {
             return Ok(Vec::new());
         };

@@ -13,14 +13,14 @@ use interface::{IndexPosition, SearchCursor, SearchReply, SearchRequest};
 use model::format::Format;
 use model::id::{GroupId, SessionId};
 use model::scope::KeyScope;
-use model::shard::{self, IndexToken, Record};
+use model::shard::{self, EXPIRED, IndexToken, Record};
 use model::state::StateRead;
 
 use super::moved::part_of;
 use super::scan::{Reader, Scanned, Selection};
 use super::{Lists, listed};
 use crate::encryption::content::ContentError;
-use crate::encryption::index_tokens::{IndexTokenizer, MORE_SITES, of_end};
+use crate::encryption::index_tokens::{EMPTIED, IndexTokenizer, MORE_SITES, of_end};
 use crate::error::TryError;
 use crate::routing::deadline::deadline_in;
 use crate::routing::router::query::{GroupQuery, Queried};
@@ -37,6 +37,7 @@ const PAGE_ROWS: usize = 64;
 #[derive(Clone, Encode, Decode)]
 pub(super) struct Search {
     pub(super) prefix: Option<String>,
+    pub(super) unusable: bool,
     after: Option<IndexPosition>,
 }
 
@@ -114,7 +115,14 @@ impl Lists {
                 ..part_of(filter, after.map(|after| after.session), filter.timeout)
             };
             let prefix = request.prefix.clone();
-            let query = SearchQuery(part, Search { prefix, after });
+            let query = SearchQuery(
+                part,
+                Search {
+                    prefix,
+                    unusable: request.unusable,
+                    after,
+                },
+            );
             (
                 group,
                 after,
@@ -228,6 +236,11 @@ impl<V: StateRead> Reader<'_, V> {
             .prefix
             .as_deref()
             .map(by_name)
+            .or_else(|| {
+                search
+                    .unusable
+                    .then(|| vec![EMPTIED..=EMPTIED, EXPIRED..=EXPIRED])
+            })
             .or(by_end)
             .or_else(by_scope))
     }

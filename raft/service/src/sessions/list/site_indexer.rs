@@ -218,7 +218,17 @@ fn index_command(
         held: None,
         lock: LockUpdate::Keep,
         update,
-        index_tokens: Some(tokenizer.of(&summary, Some(&table))),
+        index_tokens: Some(
+            tokenizer
+                .of(&summary, Some(&table))
+                .into_iter()
+                .chain(
+                    live.expires
+                        .filter(|at| *at <= not_after)
+                        .map(|_| model::shard::EXPIRED),
+                )
+                .collect(),
+        ),
         broken_by: None,
         alerts: None,
     })))

@@ -1,9 +1,10 @@
 //! The sites of a session in a list: which sessions a filter selects, and which sites a row shows.
 
-use document::sharing::{Health, SiteTable};
+use document::sharing::{Health, SiteTable, Unusable};
 use model::id::SessionKey;
 use model::shard::{IndexToken, Live};
 use model::state::StateRead;
+use model::time::UnixMillis;
 
 use crate::encryption::content::{self, ContentError};
 use crate::encryption::index_tokens::{IndexTokenizer, MORE_SITES};
@@ -58,6 +59,21 @@ const fn rank(health: Health) -> u8 {
 /// Whether only the session's document can tell its sites. An indexed session without a table has no sites.
 pub(super) fn lacks_table(live: &Live) -> bool {
     live.sharing().sites.is_none() && !live.has_indexed_sites()
+}
+
+/// `None` also for a session whose sites are not indexed yet, as before format 15.
+pub(super) fn unusable(
+    live: &Live,
+    table: Option<&SiteTable>,
+    now: UnixMillis,
+) -> Option<Unusable> {
+    if lacks_table(live) {
+        None
+    } else if live.expires.is_some_and(|at| at <= now) {
+        Some(Unusable::Expired)
+    } else {
+        table.map_or(Some(Unusable::Empty), |table| table.unusable(now))
+    }
 }
 
 /// Whether a filter may have to open the session's document.

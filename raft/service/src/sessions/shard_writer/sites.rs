@@ -87,7 +87,7 @@ fn indexed(table: &SiteTable) -> Vec<u8> {
     }
     text.extend(table.possible_health().map(|health| health as u8));
     text.extend(table.ends().flat_map(of_end));
-    text.push(u8::from(table.is_partial()));
+    text.extend([table.is_partial(), table.may_be_unusable()].map(u8::from));
     text
 }
 
