@@ -1,7 +1,7 @@
 import type { Schema } from '../api/client';
+import { limitFacts } from '../tenant/billing/limits';
 import {
   Badge,
-  bytes,
   CopyBlock,
   count,
   ErrorNotice,
@@ -11,37 +11,10 @@ import {
   monthName,
   Page,
   percentOfPpm,
-  plural,
   Section,
   SelectField,
 } from '../ui';
 import { usePlans } from './queries';
-
-const limit = (value: number | null | undefined, format = count) => (value == null ? 'No limit' : format(value));
-
-/** The limits and the retention of a plan or a tenant, for `Facts`. */
-export function limitFacts({
-  limits,
-  retention,
-}: {
-  limits?: Schema<'Limits'> | null;
-  retention?: Schema<'Retention'> | null;
-}) {
-  const { days, unwrittenDays, revisions, revisionDays } = retention ?? {};
-  const kept = [revisions, revisionDays && `for ${plural(revisionDays, 'day')}`];
-  const ends = [
-    days && `${plural(days, 'day')} after creation`,
-    unwrittenDays && `${plural(unwrittenDays, 'day')} after the last write`,
-  ];
-  return {
-    'Stored logins': limit(limits?.liveSessions),
-    Storage: limit(limits?.storedBytes, bytes),
-    'Calls a day': limit(limits?.callsPerDay),
-    'Calls on each node': limits && `${count(limits.callsPerSecond)} a second, ${count(limits.burst)} at once`,
-    'Older versions': kept.filter(Boolean).join(', ') || 'None',
-    'Logins expire': ends.filter(Boolean).join(', or ') || null,
-  };
-}
 
 const feeText = ({ fee, sessions }: Schema<'Plan'>) =>
   fee

@@ -3,7 +3,8 @@ import { useState } from 'react';
 import { api, data, type Schema } from '../api/client';
 import { usePathParam } from '../shell/router';
 import { ActionDialog, Button, count, Facts, Loaded, money, Page, Stat, thisMonth, Time } from '../ui';
-import { limitFacts, PlanField } from './plans';
+import { limitFacts } from '../tenant/billing/limits';
+import { PlanField } from './plans';
 import { TenantKeys } from './tenant-keys';
 import { TenantState } from './tenants';
 

@@ -4,16 +4,13 @@ import {
   ActionDialog,
   Badge,
   Button,
-  bytes,
   CheckField,
-  count,
   Facts,
   Loaded,
   money,
   Notice,
   Page,
   parseMoney,
-  plural,
   Section,
   TextField,
   thisMonth,
@@ -21,6 +18,7 @@ import {
 import { usePermissions } from '../caller';
 import { useInvoice, useTenant } from '../queries';
 import { CapNotice } from './cost';
+import { limitFacts } from './limits';
 
 type Tenant = Schema<'Tenant'>;
 
@@ -125,26 +123,13 @@ function Spending({ tenant }: { tenant: Tenant }) {
 }
 
 function Plan({ tenant: { plan, limits, retention, regions } }: { tenant: Tenant }) {
-  const limit = (value?: number | null, format = count) => (value == null ? 'No limit' : format(value));
-  const versions = retention.revisions ?? (retention.revisionDays ? 100 : 0);
-  const ends = [
-    retention.days && `${plural(retention.days, 'day')} after creation`,
-    retention.unwrittenDays && `${plural(retention.unwrittenDays, 'day')} after the last save`,
-  ];
   return (
     <Section title="Plan and limits" description="The cluster's operator changes these.">
       <div className="card">
         <Facts
           facts={{
             Plan: plan,
-            'Stored logins': limit(limits.liveSessions),
-            Storage: limit(limits.storedBytes, bytes),
-            'Calls a day': limit(limits.callsPerDay),
-            'Calls a second': `${count(limits.callsPerSecond)} on each node, ${count(limits.burst)} at once`,
-            'Older versions': versions
-              ? `${versions}${retention.revisionDays ? `, for ${plural(retention.revisionDays, 'day')}` : ''}`
-              : 'None are kept',
-            'Logins expire': ends.filter(Boolean).join(', or ') || 'Only if you set an expiry',
+            ...limitFacts({ limits, retention }),
             Regions: regions?.join(', ') || 'All',
           }}
         />
