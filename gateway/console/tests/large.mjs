@@ -27,6 +27,7 @@ const CASES = {
   'common site': ['logins?site=shop.example', 50],
   'needs login': ['logins?health=needs_login', FEW],
   'ends soon': ['logins?health=ends_soon', 0],
+  unusable: ['logins?health=unusable', 0],
 };
 
 async function store(site, from, to) {

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { LOOKS, launch, openPage, setLook, signIn, visit } from './support/browser.mjs';
-import { startSite } from './support/cluster.mjs';
+import { login, report, startSite } from './support/cluster.mjs';
 import { eachPage } from './support/pages.mjs';
 import { listen } from './support/proxy.mjs';
 
@@ -51,6 +51,13 @@ try {
   await signIn(page, site.keys.free);
   await visit(page, '/console');
   await shoot(page, 'tenant-new');
+  const free = site.api(site.keys.free);
+  const bank = login('1', { domain: 'bank.example' });
+  await free('PUT', '/sessions/@shop', [...login('1').cookies, ...bank.cookies]);
+  await report(free, 'shop', 'ok');
+  await free('PUT', '/sessions/@shop?replace=login', bank);
+  await visit(page, '/console/logins/@shop');
+  await shoot(page, 'tenant-site-removed');
 } finally {
   receiver.stop();
   await browser.close();

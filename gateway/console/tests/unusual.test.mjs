@@ -97,6 +97,7 @@ scenario('Erase spares a deleted login that has returned meanwhile', async ({ pa
 
 scenario('the first page has an expired login, which can be renewed', async ({ page, api }) => {
   await api('PATCH', '/sessions/@shop', EXPIRED);
+  await until('the expiry is indexed', async () => (await api('GET', '/search?unusable=true')).count);
   await visit(page, '/console/');
   await follow(page, 'shop');
   await button(page, 'Remove the expiry').click();
@@ -226,14 +227,49 @@ scenario('a key is copied outside a secure context', async ({ t, key }) => {
   assert.equal(await page.getByLabel('API key', { exact: true }).inputValue(), secret);
 });
 
-scenario('a login that a save has wiped needs attention', async ({ page, api }) => {
-  await report(api, 'shop', 'ok');
-  await api('PUT', '/sessions/@shop', { cookies: [], origins: [] });
+scenario('unusable logins need a person, also beyond the first 100', async ({ page, api }) => {
+  const names = Array.from({ length: 110 }, (_, index) => `agent-${index}-x`);
+  for (const name of names) await api('PUT', `/sessions/@${name}`, login('1'));
+  const first = (await api('GET', '/search?limit=100')).sessions.map(({ pspName }) => pspName);
+  const [wiped, expired, replaced, both] = names.filter((name) => !first.includes(name));
+  await api('PATCH', `/sessions/@${expired}`, EXPIRED);
+  await report(api, replaced, 'ok');
+  await api('PUT', `/sessions/@${replaced}`, login('1', { domain: 'other.example', expires: -1 }));
+  for (const name of [wiped, both]) await api('PUT', `/sessions/@${name}`, { cookies: [], origins: [] });
+  await until('the expiry is indexed', async () => (await api('GET', '/search?unusable=true')).count >= 4);
   await visit(page, '/console/');
-  await row(page, 'shop', 'Empty').waitFor();
-  await api('PUT', '/sessions/@shop', login('1', { domain: 'other.example', expires: -1 }));
-  await visit(page, '/console/logins/@shop');
+  assert.equal(await page.getByText('No login needs a person').count(), 0);
+  await row(page, wiped, 'Empty').waitFor();
+  await row(page, expired, 'Expired').waitFor();
+  await row(page, replaced, 'Site removed').waitFor();
+  for (const name of ['shop', both]) await report(api, name, 'needs_login');
+  await page.reload();
+  await page.getByRole('link', { name: /^Need a person 5 / }).click();
+  await sees(page, /^5 logins$/);
+  await page.getByLabel('Health').selectOption('unusable');
+  await sees(page, /^4 logins$/);
+  await follow(page, replaced);
   await sees(page, 'a save has removed shop.example');
+});
+
+scenario('the pages follow an unusable login whose other site still works', async ({ t, api, key }) => {
+  const bank = login('1', { domain: 'bank.example' });
+  await api('PUT', '/sessions/@shop', { cookies: [...login('1').cookies, ...bank.cookies] });
+  await report(api, 'shop', 'ok');
+  const [overview, page] = [await open(t, { key }), await open(t, { key })];
+  await visit(page, '/console/logins/@shop');
+  for (const each of [overview, page]) {
+    await sees(each, /^Live$/);
+    // Shorter than the interval at which a page asks by itself.
+    each.setDefaultTimeout(15_000);
+  }
+  await api('PUT', '/sessions/@shop?replace=login', bank);
+  await sees(page, 'Not logged in: a save has removed shop.example');
+  await row(overview, 'shop', 'Site removed').waitFor();
+  await button(page, 'Restore last good version').click();
+  await page.getByRole('dialog').locator('[type=submit]').click();
+  await sees(page, /logged in to .*shop.example/i);
+  await sees(overview, 'No login needs a person');
 });
 
 scenario('a login names the revoked key of its agent', async ({ page, api }) => {

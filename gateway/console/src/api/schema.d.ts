@@ -2941,6 +2941,7 @@ export interface components {
             source: components["schemas"]["Source"];
             tags: string[];
             timestamps: components["schemas"]["Timestamps"];
+            unusable?: string;
             updated: string;
             version: string;
         };
@@ -5803,6 +5804,7 @@ export interface operations {
                 tag?: string;
                 site?: string;
                 health?: "ok" | "ends_soon" | "needs_login" | "unknown";
+                unusable?: boolean;
                 partial?: boolean;
                 limit?: number;
                 cursor?: string;

@@ -22,9 +22,6 @@ export async function fetchLogin(reference: string) {
 /** A login without its values. */
 export type Login = Schema<'Entries'>;
 
-/** Whether a login has no cookies and no storage. */
-export const isEmpty = (login: Login) => !login.entries.length && !login.encrypted;
-
 /** A login by its id or `@NAME`. */
 export const useLogin = (reference: string) =>
   useQuery({ queryKey: ['login', reference, 'entries'], queryFn: () => fetchLogin(reference) });

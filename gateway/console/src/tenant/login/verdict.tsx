@@ -1,10 +1,11 @@
 import { Link } from '@tanstack/react-router';
 import type { Schema } from '../../api/client';
-import { Button, CopyBlock, firstFew, Notice, shellWord, Time, useNow } from '../../ui';
+import { Button, CopyBlock, firstFew, Loading, Notice, shellWord, Time, useNow } from '../../ui';
 import { usePermissions } from '../caller';
 import { HEALTH, mostUrgent } from '../logins/health';
+import { useSearch } from '../logins/search';
 import { keyLabel } from './activity';
-import { isEmpty, useVersions, type Login } from './queries';
+import { useVersions, type Login } from './queries';
 import type { Rollback } from './rollback';
 import { isAbsent, Reason } from './sites';
 
@@ -84,6 +85,23 @@ function Remedy({ name, sites }: { name?: string | null; sites: string[] }) {
   );
 }
 
+/** The sites that had worked and are gone, as far as the history has them, and whether lists show the loss. */
+function useLoss(login: Login, sites: VerdictProps['sites']) {
+  const lost = (useVersions(login.id).data ?? [])
+    .flatMap(({ goodFor = [] }) => goodFor)
+    .filter((name) => !login.encrypted && (!sites[name] || isAbsent(sites[name])));
+  const enabled = !!login.name && !login.encrypted && Object.values(sites).some(({ stored }) => !stored);
+  const search = useSearch({ prefix: login.name ?? undefined, health: 'unusable' }, { enabled });
+  const row = search.data?.logins.find(({ id }) => id === login.id);
+  // If the search has no final answer, the history decides.
+  const isOpen = !search.data || search.hasNextPage;
+  return {
+    lost,
+    isListed: enabled && (row ? row.unusable === 'site_removed' : isOpen && lost.length > 0),
+    isLoading: search.isLoading && !search.isFetched,
+  };
+}
+
 /** Says whether agents are logged in, why not, and what to do. */
 export function Verdict({ login, sites, onRollback }: VerdictProps) {
   const now = useNow();
@@ -95,43 +113,40 @@ export function Verdict({ login, sites, onRollback }: VerdictProps) {
     MAX_SITES,
   );
   const confirmed = deciding.filter(([, site]) => site.reason === 'reported').map(([name]) => name);
-  const lost =
-    useVersions(login.id)
-      .data?.flatMap(({ goodFor = [] }) => goodFor)
-      .filter((name) => !login.encrypted && (!sites[name] || isAbsent(sites[name]))) ?? [];
-  const isWiped = health === 'unknown' && (isEmpty(login) || lost.length > 0);
+  const { lost, isListed, isLoading } = useLoss(login, sites);
+  if (isLoading) return <Loading />;
+  const isEmpty = !login.encrypted && !login.entries.length && !Object.values(sites).some(({ stored }) => stored);
+  const isWiped = isEmpty || isListed || (!login.name && health === 'unknown' && lost.length > 0);
+  const loss = isEmpty ? 'nothing is stored' : `a save has removed ${lost.length ? firstFew(lost) : 'a site'}`;
+  const failing = health === 'needs_login' || health === 'ends_soon' ? shown.map(([name]) => name) : [];
+  const toLogIn = [...(isWiped ? lost : []), ...failing].slice(0, MAX_SITES);
   const title = {
     needs_login: `Not logged in to ${names}`,
     ends_soon: `The login to ${names} ends soon`,
     ok: confirmed.length ? `Logged in to ${firstFew(confirmed, MAX_SITES)}` : `Probably logged in to ${names}`,
-    unknown: isEmpty(login)
-      ? 'Not logged in: nothing is stored'
-      : isWiped
-        ? `Not logged in: a save has removed ${firstFew(lost)}`
-        : 'Stored, but not checked yet',
+    unknown: 'Stored, but not checked yet',
   }[health];
   return (
     <div className="stack verdict">
-      <Notice tone={isWiped ? 'bad' : HEALTH[health].tone} title={title}>
+      <Notice tone={isWiped ? 'bad' : HEALTH[health].tone} title={isWiped ? `Not logged in: ${loss}` : title}>
         <div className="stack">
           {health !== 'unknown' && (
             <div>
               {shown.map(([name, site]) => (
                 <p key={name}>
-                  {shown.length > 1 && `${name}: `}
+                  {(shown.length > 1 || isWiped) && `${name}: `}
                   <Reason site={site} />
                 </p>
               ))}
             </div>
           )}
-          {health === 'unknown' &&
-            (isEmpty(login) ? (
-              <p>This login has no cookies and no storage. Import a file, or save it from an agent.</p>
-            ) : (
-              <p>
-                No agent has reported on this version. The next <code>psp.use</code> with a <code>check</code> will.
-              </p>
-            ))}
+          {isEmpty && <p>This login has no cookies and no storage. Import a file, or save it from an agent.</p>}
+          {isListed && <p>If the removal was intended, ignore it: its warning ends after a week.</p>}
+          {health === 'unknown' && !isWiped && (
+            <p>
+              No agent has reported on this version. The next <code>psp.use</code> with a <code>check</code> will.
+            </p>
+          )}
           {health === 'unknown' && !isWiped && login.name && (
             <div className="field">
               <strong>See for yourself in a browser</strong>
@@ -140,9 +155,7 @@ export function Verdict({ login, sites, onRollback }: VerdictProps) {
               />
             </div>
           )}
-          {(health === 'needs_login' || health === 'ends_soon') && (
-            <Remedy name={login.name} sites={shown.map(([name]) => name)} />
-          )}
+          {toLogIn.length > 0 && <Remedy name={login.name} sites={toLogIn} />}
           <WayBack login={login} sites={sites} onRollback={onRollback} />
         </div>
       </Notice>

@@ -15,6 +15,13 @@ export type Health = keyof typeof HEALTH;
 /** The names of the healths, the most urgent first. */
 export const HEALTHS = Object.keys(HEALTH) as Health[];
 
+/** The choices of the filter by health. `needs_person` is `needs_login` or `unusable`. */
+export const HEALTH_FILTERS = [
+  ['needs_person', 'Needs a person'],
+  ['unusable', 'Empty, expired, site removed'],
+  ...HEALTHS.map((health) => [health, HEALTH[health].label] as const),
+] as const;
+
 /** The health of a login: the most urgent one of its sites. */
 export const mostUrgent = (healths: string[]): Health =>
   HEALTHS.find((health) => healths.includes(health)) ?? 'unknown';

@@ -4,7 +4,7 @@ import { useEffect, useState } from 'react';
 import { api, data, sleep, type Schema } from '../../api/client';
 import { ApiError } from '../../api/error';
 import { queryClient, SIGN_IN } from '../../api/queries';
-import { nameOf, type Filter, type SearchPages, type Summary } from './search';
+import { nameOf, queriesOf, type Filter, type SearchPages, type Summary } from './search';
 
 type Changes = Schema<'TenantChanges'>;
 
@@ -23,13 +23,16 @@ async function refetch(query: Query) {
 }
 
 /** Guesses the server's answer, to decide whether asking again is worthwhile. */
-function matches(login: Summary, { prefix = '', tag, site, health }: Filter): boolean {
+function matches(login: Summary, filter: Filter): boolean {
+  const { prefix = '', tag, site } = filter;
   const states = Object.entries(login.health ?? {}).filter(([name]) => !site || site.toLowerCase().includes(name));
   return (
     nameOf(login).toLowerCase().startsWith(prefix.toLowerCase()) &&
     (!tag || login.tags.includes(tag)) &&
     (!site || states.length > 0) &&
-    (!health || states.some(([, state]) => state === health))
+    queriesOf(filter).some(({ health, unusable }) =>
+      unusable ? login.unusable : !health || states.some(([, state]) => state === health),
+    )
   );
 }
 
@@ -40,7 +43,7 @@ function updateSearch(query: Query, { sessions, removed, resync }: Changes) {
   if (!cached || resync || query.state.fetchStatus !== 'idle') return void refetch(query);
   const filter = query.queryKey[1] as Filter;
   const shown = new Set(cached.pages.flatMap((page) => page.sessions.map(({ id }) => id)));
-  const isComplete = !cached.pages.at(-1)?.nextCursor;
+  const isComplete = !cached.pages.at(-1)?.next.length;
   const comesOrGoes = (login: Summary) =>
     shown.has(login.id) ? !matches(login, filter) : isComplete && matches(login, filter);
   if (removed.some((id) => shown.has(id)) || sessions.some(comesOrGoes)) return void refetch(query);

@@ -3,7 +3,7 @@ import { useSearchParams } from '../../shell/router';
 import { Button, count, Empty, Loaded, Page, plural, SelectField } from '../../ui';
 import { usePermissions } from '../caller';
 import { FilterField } from '../filter-field';
-import { HEALTH, HEALTHS } from './health';
+import { HEALTH_FILTERS } from './health';
 import { ImportButton } from './import';
 import { Live } from './live';
 import { loginPath, useSearch, type Filter } from './search';
@@ -46,7 +46,7 @@ export function LoginsPage() {
     prefix: search.name?.trim().replace(/^@/, '') || undefined,
     tag: search.tag || undefined,
     site: search.site?.trim() || undefined,
-    health: HEALTHS.find((health) => health === search.health),
+    health: HEALTH_FILTERS.find(([health]) => health === search.health)?.[0],
   };
   const isFiltered = Object.values(filter).some(Boolean);
   const found = useSearch(filter);
@@ -82,7 +82,7 @@ export function LoginsPage() {
           label="Health"
           value={filter.health ?? ''}
           onChange={(health) => setSearch({ health })}
-          options={[['', 'Any health'], ...HEALTHS.map((health) => [health, HEALTH[health].label] as const)]}
+          options={[['', 'Any health'], ...HEALTH_FILTERS]}
         />
       </div>
       <Loaded query={found}>

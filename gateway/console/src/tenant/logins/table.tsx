@@ -1,9 +1,10 @@
 import { Link } from '@tanstack/react-router';
 import type { ReactNode } from 'react';
 import { Badge, firstFew, Notice, Table, Time } from '../../ui';
-import { useEmptyLogins } from './empty';
 import { HealthBadge, mostUrgent } from './health';
 import { loginPath, nameOf, type Summary } from './search';
+
+const UNUSABLE: Record<string, string> = { expired: 'Expired', empty: 'Empty', site_removed: 'Site removed' };
 
 /** Tags that lead to their logins. */
 export function Tags({ tags, most = tags.length }: { tags: string[]; most?: number }) {
@@ -40,7 +41,6 @@ export function IncompleteNotice() {
 
 /** Logins with their health. */
 export function LoginTable({ label, logins, empty }: { label: string; logins: Summary[]; empty: ReactNode }) {
-  const emptyIds = useEmptyLogins(logins).map(({ id }) => id);
   return (
     <Table
       label={label}
@@ -63,11 +63,10 @@ export function LoginTable({ label, logins, empty }: { label: string; logins: Su
         },
         {
           title: 'Health',
-          cell: ({ id, expired, health = {} }) =>
-            expired ? (
-              <Badge tone="bad">Expired</Badge>
-            ) : emptyIds.includes(id) ? (
-              <Badge tone="bad">Empty</Badge>
+          // A login without a name has only `expired`.
+          cell: ({ expired, unusable = expired ? 'expired' : undefined, health = {} }) =>
+            unusable ? (
+              <Badge tone="bad">{UNUSABLE[unusable] ?? 'Unusable'}</Badge>
             ) : (
               <HealthBadge healths={Object.values(health)} />
             ),

@@ -4,10 +4,9 @@ import { count, Empty, Loaded, Loading, Notice, Page, Section, Stat } from '../.
 import { dayOf, DAY_MS, UsageChart } from '../billing/chart';
 import { CapNotice, CostStat } from '../billing/cost';
 import { usePermissions } from '../caller';
-import { useEmptyLogins } from '../logins/empty';
 import { ImportButton } from '../logins/import';
 import { Live } from '../logins/live';
-import { loginPath, nameOf, useSearch, type Summary } from '../logins/search';
+import { loginPath, nameOf, useSearch } from '../logins/search';
 import { IncompleteNotice, LoginTable } from '../logins/table';
 import { useTenant, useUsage } from '../queries';
 import { FirstLogin } from './first-login';
@@ -20,18 +19,8 @@ const MAX_ROWS = 8;
 const found = ({ data, hasNextPage }: Search) =>
   data ? count(data.logins.length) + (hasNextPage || data.lacksRegions ? '+' : '') : '—';
 
-function Attention({
-  all,
-  unusable,
-  broken,
-  ending,
-}: {
-  all: Search;
-  unusable: Summary[];
-  broken: Search;
-  ending: Search;
-}) {
-  const both = broken.data && ending.data && [...broken.data.logins, ...unusable, ...ending.data.logins];
+function Attention({ broken, ending }: { broken: Search; ending: Search }) {
+  const both = broken.data && ending.data && [...broken.data.logins, ...ending.data.logins];
   const logins = both && [...new Map(both.map((login) => [login.id, login])).values()];
   const isPartial = broken.hasNextPage || ending.hasNextPage;
   const lacksRegions = broken.data?.lacksRegions || ending.data?.lacksRegions;
@@ -40,8 +29,7 @@ function Attention({
       <Empty title="None found so far" />
     ) : (
       <Empty title="No login needs a person">
-        A login appears here when an agent finds it logged out, or a day before it ends.
-        {all.hasNextPage && ' Only some logins were checked for being empty or expired.'}
+        A login appears here when it is logged out, empty or expired, has lost a site, or ends within a day.
       </Empty>
     );
   return (
@@ -61,7 +49,7 @@ function Attention({
             {(isPartial || logins.length > MAX_ROWS) && (
               <small>
                 See{' '}
-                <Link to="/logins" search={{ health: 'needs_login' }}>
+                <Link to="/logins" search={{ health: 'needs_person' }}>
                   all that need a person
                 </Link>
                 , or{' '}
@@ -108,13 +96,9 @@ function RecentUse() {
 export function OverviewPage() {
   const may = usePermissions();
   const all = useSearch({});
-  const broken = useSearch({ health: 'needs_login' });
+  const broken = useSearch({ health: 'needs_person' });
   const ending = useSearch({ health: 'ends_soon' });
-  const some = all.data?.logins ?? [];
-  // No search finds an empty or an expired login. Agents that load it by name fail all the same.
-  const unusable = [...useEmptyLogins(some), ...some.filter((login) => login.expired && login.pspName)].filter(
-    ({ id }) => !broken.data?.logins.some((login) => login.id === id),
-  );
+  const first = all.data?.logins[0];
   const isNew = all.data?.logins.length === 0 && !all.hasNextPage && !all.data.lacksRegions;
   const [wasNew, setWasNew] = useState(false);
   if (isNew && !wasNew) setWasNew(true);
@@ -130,19 +114,19 @@ export function OverviewPage() {
     >
       {may.seeTenant && <CapNotice />}
       {may.seeTenant && <LimitNotice stored={all.data?.total} />}
-      {wasNew && some[0] && (
+      {wasNew && first && (
         <Notice tone="ok" title="Your first login has arrived">
-          <Link to={loginPath(some[0].id)}>Open {nameOf(some[0])}</Link>
+          <Link to={loginPath(first.id)}>Open {nameOf(first)}</Link>
         </Notice>
       )}
       <div className="stats">
         <Link
           to="/logins"
-          search={{ health: 'needs_login' }}
-          className={broken.data?.logins.length || unusable.length ? 'bad' : undefined}
+          search={{ health: 'needs_person' }}
+          className={broken.data?.logins.length ? 'bad' : undefined}
         >
           <Stat label="Need a person" value={found(broken)}>
-            To log in again{unusable.length > 0 && `; and ${count(unusable.length)} empty or expired`}
+            To log in or restore
           </Stat>
         </Link>
         <Link to="/logins" search={{ health: 'ends_soon' }} className={ending.data?.logins.length ? 'warn' : undefined}>
@@ -161,11 +145,7 @@ export function OverviewPage() {
           </Link>
         )}
       </div>
-      {!all.isFetched ? (
-        <Loading />
-      ) : (
-        !isNew && <Attention all={all} unusable={unusable} broken={broken} ending={ending} />
-      )}
+      {!all.isFetched ? <Loading /> : !isNew && <Attention broken={broken} ending={ending} />}
       {(isNew || (wasNew && may.write)) && <FirstLogin />}
       {may.seeTenant && !isNew && <RecentUse />}
     </Page>
