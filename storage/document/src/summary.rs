@@ -172,7 +172,7 @@ pub fn write_list_entry(out: &mut Vec<u8>, line: &ListEntry<'_>) {
     push_json(out, &created);
     if let Some(unusable) = line.unusable {
         out.extend_from_slice(b",\"unusable\":");
-        push_json(out, &unusable.as_str());
+        push_json(out, unusable.as_str());
     }
     if let Some(last_used) = line.last_used {
         out.extend_from_slice(b",\"lastUsed\":");
