@@ -225,7 +225,7 @@ fn index_command(
                 .chain(
                     live.expires
                         .filter(|at| *at <= not_after)
-                        .map(|_| model::shard::EXPIRED),
+                        .map(|_| shard::EXPIRED),
                 )
                 .collect(),
         ),

@@ -104,6 +104,12 @@ impl Names {
                     continue;
                 }
                 Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
+                Err(Failure::Refused(Refused::NotFound))
+                    if self.homes.is_home_gone(key.session)
+                        && Box::pin(self.homes.locate(key)).await == Ok(None) =>
+                {
+                    NameState::Missing
+                }
                 mut end => {
                     // A placeholder has no version, and does not have the name yet.
                     if let Ok(reply) = &mut end
