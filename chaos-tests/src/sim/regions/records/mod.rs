@@ -82,6 +82,7 @@ fn ready_endpoints(lab: &Lab) -> Vec<(NodeId, Endpoint)> {
     let mut endpoints = lab.all_endpoints();
     endpoints.retain(|(_, Endpoint { service, host, .. })| {
         service.unready().is_none()
+            && host.fatal().borrow().is_none()
             && service.tenancy().copy_age().is_some()
             && !(host.is_being_created() || host.is_catching_up() || host.is_isolated())
     });

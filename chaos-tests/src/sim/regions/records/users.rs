@@ -1,7 +1,7 @@
 //! Users who work with tenants' own records, through a ready node of their region if there is one.
 //!
-//! New names come all the time, so nodes often meet one that is not in their cache. A request whose node dies has not
-//! failed: a client would repeat it elsewhere.
+//! New names come all the time, so nodes often meet one that is not in their cache. A request whose node is killed has
+//! not failed: a client would repeat it elsewhere. One whose node is removed has, because that node was still ready.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,15 +87,14 @@ impl User {
         }
     }
 
-    /// Loads and saves each name once more, so that the bill of the last month is known exactly.
+    /// Loads and saves its share of the names, so that the bill of the last month is known exactly.
     pub(super) async fn use_all_names(mut self) {
         for account in &Arc::clone(&self.run).accounts {
             let names: Vec<u64> = account.book.lock().names.keys().copied().collect();
-            for name in names {
+            let (own, regions) = (self.region.get().into(), self.run.lab.plan.regions.len());
+            for name in names.into_iter().skip(own).step_by(regions) {
                 self.send(account, Request::Load(name)).await;
-                if self.region == RegionId::FIRST {
-                    self.send(account, Request::Save(name)).await;
-                }
+                self.send(account, Request::Save(name)).await;
             }
         }
     }
@@ -117,11 +116,11 @@ impl User {
             .choose(&mut self.dice)
             .or_else(|| all.choose(&mut self.dice));
         let end = match chosen {
-            Some((_, at)) => {
-                at.dead
-                    .run_until_cancelled(Box::pin(self.ask(account, at, request)))
-                    .await
-            }
+            Some((node, at)) => tokio::select! {
+                biased;
+                () = at.dead.cancelled() => at.host.map().borrow().removed.contains(node).then_some(Err(Failure::Unknown)),
+                end = Box::pin(self.ask(account, at, request)) => Some(end),
+            },
             None => Some(Err(unavailable("no node is ready"))),
         };
         let is_at_cap = account.cap.is_some()
