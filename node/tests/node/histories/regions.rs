@@ -120,7 +120,7 @@ impl Regions {
         kit::until("the records have moved", async || {
             let shown = self.gateways[&EU].operate(Method::GET, "tenants/acme", &Value::Null);
             let said = shown.await["regionLoss"].to_string();
-            said.contains("new names").then_some(())
+            said.contains("new API keys").then_some(())
         })
         .await;
     }

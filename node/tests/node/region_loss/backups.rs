@@ -6,7 +6,8 @@ use super::fleet::{Fleet, until_done};
 use super::load::this_month;
 use crate::support::dev;
 
-const NAMES: usize = 6;
+/// So many that each region has some of their sessions.
+const NAMES: usize = 30;
 
 /// Makes a tenant with a member, names and a correction. Returns its owner's key.
 async fn fill(fleet: &Fleet, tenant: &str, options: &str) -> String {
@@ -124,14 +125,7 @@ async fn a_recovery_keeps_the_record_group_of_a_cluster_that_has_shrunk_to_one_r
     fleet.add_region("us", &[3]).await;
     fleet.client.withdraw(&[3]);
     // The command is refused while records move.
-    until_done("the removal begins", async || {
-        let done = fleet.cluster.pspd(&fleet.line("region remove us --yes"));
-        done.status
-            .success()
-            .then_some(())
-            .ok_or_else(|| format!("{done:?}"))
-    })
-    .await;
+    fleet.until_run("region remove us --yes").await;
     fleet.until_standing("us", None).await;
     assert_eq!(records(&fleet, &key).await, before);
     assert_eq!(fleet.voters("records-0").len(), 3);
@@ -147,4 +141,27 @@ async fn a_recovery_keeps_the_record_group_of_a_cluster_that_has_shrunk_to_one_r
     assert_eq!(records(&fleet, &key).await, before);
     assert_eq!(fleet.voters("records-0"), [0]);
     goes_on(&fleet, &key).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "minutes on real processes: make chaos"]
+async fn a_restore_brings_back_a_region_that_was_given_up_but_no_tenant_that_was_erased() {
+    let cluster = dev().with_nodes(1).with_argument("--regions=eu,us,ap");
+    let mut fleet = Fleet::of(cluster.with_setting("cluster.shards=2").start().await);
+    let erased = fill(&fleet, "bank", "--regions eu").await;
+    let kept = fill(&fleet, "shop", "").await;
+    let before = records(&fleet, &kept).await;
+    let to = fleet.cluster.folder().join("backups").display().to_string();
+    fleet.run(&format!("backup create --to {to}"));
+
+    fleet.kill(&[0]);
+    fleet.until_run("region failover eu").await;
+    fleet.run("tenant erase bank --yes");
+    fleet.run("region remove eu --force --yes");
+    fleet.until_standing("eu", None).await;
+    let restored = fleet.json(&format!("backup restore --from {to}"));
+    assert_ne!(restored["restored"], 0, "{restored}");
+    assert_eq!(records(&fleet, &kept).await, before);
+    let refused = fleet.client.call("GET sessions/@login-0").key(&erased);
+    assert_eq!(refused.until_answered(1).await.status, 401);
 }

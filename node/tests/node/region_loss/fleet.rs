@@ -71,6 +71,18 @@ impl Fleet {
         self.cluster.run(&self.line(command))
     }
 
+    /// Repeats a command until it succeeds.
+    pub(super) async fn until_run(&self, command: &str) {
+        until_done(command, async || {
+            let done = self.cluster.pspd(&self.line(command));
+            done.status
+                .success()
+                .then_some(())
+                .ok_or_else(|| format!("{done:?}"))
+        })
+        .await;
+    }
+
     pub(super) fn json(&self, command: &str) -> Value {
         self.cluster.json(&self.line(&format!("{command} -o json")))
     }
@@ -184,7 +196,7 @@ impl Fleet {
                 async || {
                     let said =
                         self.json(&format!("tenant show {tenant}"))["regionLoss"].to_string();
-                    (said.contains("effect") && !said.contains("new names"))
+                    (said.contains("effect") && !said.contains("new API keys"))
                         .then_some(())
                         .ok_or(said)
                 },

@@ -134,7 +134,7 @@ impl Names {
         client
             .call("GET sessions/@own-0")
             .key(key)
-            .ok((near + 3) % GATEWAYS)
+            .until_answered((near + 3) % GATEWAYS)
             .await;
         client.call(&format!("DELETE keys/{id}")).ok(near).await;
         client

@@ -54,6 +54,9 @@ async fn each_region_of_a_tenant_has_a_sentence_about_its_loss() {
     cluster.run("tenant make bank --plan payg --regions us");
     is_told("bank", &[("us", "Nothing works until the region is back.")]).await;
     cluster.run("tenant set bank --regions us,ap");
-    let records = waits(", new names, new API keys, invoices, the audit log");
+    let records = waits(", names, new API keys, invoices, the audit log");
     is_told("bank", &[("us", &records), ("ap", &plain)]).await;
+    cluster.run("tenant set bank --copies geo-sync");
+    let stops = "No session can be used until the region is back: these copies and this failover need a third region.";
+    is_told("bank", &[("us", stops), ("ap", stops)]).await;
 }

@@ -62,7 +62,7 @@ async fn an_upgraded_cluster_gives_up_its_first_region_and_founds_it_anew() {
     fleet.until_records_span().await;
     until_done("the records of all tenants have moved", async || {
         let said = client.call("GET /admin/v1/tenants").ok(8).await.to_string();
-        (!said.contains("new names")).then_some(()).ok_or(said)
+        (!said.contains("new API keys")).then_some(()).ok_or(said)
     })
     .await;
     load.start_locks();
