@@ -335,7 +335,13 @@ impl Homes {
         };
         let reaches = |region| residency.as_ref().is_none_or(|it| it.may_have_data(region));
         let others = links.directory.regions().into_iter();
-        let others = others.filter(|(region, _)| *region != silent && reaches(*region));
+        let others = others.filter(|(region, _)| {
+            *region != silent
+                && reaches(*region)
+                && !self
+                    .regions
+                    .is_away(model::placement::directory_group(*region))
+        });
         let asked = others.map(|(region, _)| {
             let group = group_in_region(&links, session, region);
             async move {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
+use interface::NamedSessions as _;
 use model::calendar::Month;
 use model::id::GroupId;
 use model::meta::records::RecordMove;
@@ -12,6 +13,7 @@ use model::tenant::service::{KeyLookup, NewKey};
 use model::tenant::{KeyHash, KeyId, Role};
 
 use super::*;
+use crate::testing::requests::named_write;
 
 impl Clients {
     pub(super) async fn add_key(&self, from: RegionId, number: u8) {
@@ -289,4 +291,26 @@ async fn a_name_whose_first_save_is_lost_with_its_region_is_one_session() {
         })
         .await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_that_was_claimed_in_a_region_that_the_tenant_has_left_can_be_saved() {
+    let (users, _) = Clients::new(NO_COPIES, &[]).await;
+    let refused = users.request(
+        users.id(AP, None).await,
+        WriteOp::Put(Blob("not JSON".into())),
+    );
+    assert!(
+        users
+            .regions
+            .service(AP)
+            .write_named(named_write("shop", refused), &NoPermit)
+            .await
+            .is_err()
+    );
+    users.set(TenantChange::Regions(vec![EU])).await;
+    assert_eq!(
+        users.save(EU, "shop").await.unwrap().session.birth_region(),
+        EU
+    );
 }
