@@ -102,7 +102,7 @@ async fn list(app: &App, asked: &OperatorRequest<'_>) -> Reply {
     let plans = app.tenancy.plans()?;
     let tenants = app.tenancy.tenants(after, MAX_TENANTS).await?;
     let names = RegionNames::known(&*app.sessions);
-    let shown = |tenant| tenancy::shown(tenant, &plans, &names, &*app.sessions);
+    let shown = |tenant| tenancy::shown(tenant, &plans, &names);
     let tenants = tenants.iter().map(shown).collect();
     reply(200, &Tenants { tenants })
 }
@@ -127,10 +127,7 @@ async fn make(app: &App, body: &Bytes) -> Reply {
         .make_tenant(request.name, title, request.plan, regions);
     let made = admin.grant(TenantId::OPERATOR, "tenant.make", &on, made);
     let made = made.await?;
-    reply(
-        201,
-        &tenancy::shown(&made, &app.tenancy.plans()?, &names, &*app.sessions),
-    )
+    reply(201, &tenancy::shown(&made, &app.tenancy.plans()?, &names))
 }
 
 /// The records of an audit log after a number.
@@ -151,7 +148,7 @@ async fn of_tenant(app: &App, asked: &OperatorRequest<'_>, tenant: Tenant, rest:
     let names = RegionNames::known(&*app.sessions);
     let shown = |tenant: &Tenant| -> Reply {
         let plans = app.tenancy.plans()?;
-        reply(200, &tenancy::shown(tenant, &plans, &names, &*app.sessions))
+        reply(200, &tenancy::shown(tenant, &plans, &names))
     };
     match (asked.method, rest) {
         (&Method::GET, []) => shown(&tenant),

@@ -18,7 +18,6 @@ mod audited_admin;
 mod changes;
 mod invoices;
 mod keys;
-mod region_loss;
 mod regional_calls;
 mod regions;
 mod reports;
@@ -72,12 +71,7 @@ pub(crate) fn receipt(sessions: &dyn Sessions, receipt: &Receipt) -> TenantRecei
 }
 
 /// A tenant as the API shows it.
-pub(crate) fn shown(
-    tenant: &Tenant,
-    plans: &Plans,
-    names: &RegionNames,
-    sessions: &dyn Sessions,
-) -> tenants::Tenant {
+pub(crate) fn shown(tenant: &Tenant, plans: &Plans, names: &RegionNames) -> tenants::Tenant {
     let residency = &tenant.residency;
     let member = |member: &Member| tenants::Member {
         name: member.name.clone(),
@@ -106,7 +100,6 @@ pub(crate) fn shown(
             .then(|| names.names_of(&residency.allowed)),
         ledger_region: names.name_of(residency.ledger_region),
         copies: tenant.replication.into(),
-        region_loss: region_loss::region_losses(tenant, plans, sessions, names),
         version: tenant.version,
     }
 }

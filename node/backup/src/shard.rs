@@ -185,7 +185,6 @@ impl<'a> ShardReader<'a> {
                 | Frame::ApiKey(..)
                 | Frame::NameKey(..)
                 | Frame::RestoreWebhooks(..)
-                | Frame::RemovedRegion(_)
                 | Frame::ChunkHash(..)
                 | Frame::Ledger(..)
                 | Frame::TenantBeforeLedger(..)

@@ -34,7 +34,6 @@ mod names;
 mod neighbors;
 mod notice;
 mod recovery;
-mod region_loss;
 mod regions;
 mod removal;
 mod residency;

@@ -180,14 +180,7 @@ fn survey(
     if !meta.is_bootstrapped() {
         return Err(RecoveryError::NoData);
     }
-    // A region that waits for its first nodes has no groups.
-    if meta
-        .replicas
-        .keys()
-        .filter(|group| group.is_directory())
-        .count()
-        > 1
-    {
+    if meta.regions.len() > 1 {
         return Err(RecoveryError::ManyRegions(meta.regions.len()));
     }
     match meta.nodes.get(&me) {

@@ -109,8 +109,6 @@ impl Format {
     pub const VERSION_LISTS: Self = Self(15);
     /// The first format with [`SessionEvent`](crate::shard::SessionEvent)s and alerts.
     pub const SESSION_EVENTS: Self = Self(15);
-    /// The first format in which a tenant's own records are in a group that spans its regions.
-    pub const RECORD_GROUPS: Self = Self(15);
 
     /// The draft of this format that this program writes; `None` if the format is released.
     #[must_use]

@@ -438,6 +438,6 @@ impl User {
 }
 
 /// A document that adds this mark to the session.
-pub(super) fn body(mark: u64) -> Blob {
+fn body(mark: u64) -> Blob {
     Blob(format!(r#"{{"name":"shared","{FIELD}":{{"{mark}":1}}}}"#).into())
 }

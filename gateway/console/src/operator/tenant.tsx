@@ -84,7 +84,7 @@ function Details({ tenant }: { tenant: Tenant }) {
         facts={{
           State: <TenantState tenant={tenant} />,
           Plan: tenant.plan,
-          Regions: tenant.regions?.join(', ') ?? 'All',
+          Regions: `${tenant.regions?.join(', ') ?? 'All'}; ledger in ${tenant.ledgerRegion}`,
           Members: count(tenant.members.length),
           Created: <Time at={tenant.created} exact />,
         }}

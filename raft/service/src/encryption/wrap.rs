@@ -74,7 +74,7 @@ impl KeyRing {
         Ok((key, form))
     }
 
-    pub(super) fn wrap_session(
+    fn wrap_session(
         &self,
         keys: &TenantKeys,
         SessionKey { tenant, session }: SessionKey,

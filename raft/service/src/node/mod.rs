@@ -8,7 +8,6 @@
 //! | `worker_threads.rs` | threads for large work |
 
 pub(crate) mod background;
-pub(crate) mod custody;
 pub(crate) mod local_node;
 pub(crate) mod permits;
 pub(crate) mod view;

@@ -170,9 +170,7 @@ impl SessionSizes {
 
     fn size_here(&self, request: &WriteRequest) -> Result<Option<u64>, TryError> {
         let links = self.node.links()?;
-        let Ok(group) = self.homes.group_of(&links, request.session) else {
-            return Ok(None);
-        };
+        let group = self.homes.group_of(&links, request.session)?;
         let Some(local) = links.directory.local_replica(group) else {
             return Ok(None);
         };
@@ -207,10 +205,7 @@ impl SessionSizes {
             return Ok(bytes);
         }
         let (links, session) = (self.node.links()?, request.session);
-        let group = self
-            .homes
-            .find_group(&links, SessionKey::new(request.tenant, session))
-            .await?;
+        let group = self.homes.group_of(&links, session)?;
         let part = PartRequest {
             tenant: request.tenant,
             after: session.previous(),

@@ -14,6 +14,7 @@ use model::format::Format;
 use model::id::{GroupId, TenantId};
 use model::meta::TenantCommand;
 use model::meta::subscriptions::Subscription;
+use model::placement;
 use model::shard::webhooks::{
     self, DeliveryReport, EndpointId, Target, TenantWebhooks, WebhookBackup, WebhookStep,
 };
@@ -68,7 +69,9 @@ impl Endpoints {
 
     fn directory(&self, tenant: TenantId) -> Result<GroupId, TryError> {
         self.node.needs_format(Format::WEBHOOKS)?;
-        self.regions.keys_group(tenant)
+        self.regions
+            .ledger_region_of(tenant)
+            .map(placement::directory_group)
     }
 
     fn read(&self, tenant: TenantId) -> BoxFuture<'_, Result<TenantWebhooks, TryError>> {
@@ -238,10 +241,6 @@ impl GroupQuery for EndpointsQuery {
     type Answer = TenantWebhooks;
     type Part = LocalNode;
 
-    fn records_of(&self) -> Option<TenantId> {
-        Some(self.0)
-    }
-
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(TenantWebhooks::load(&at.view, self.0)?)
     }
@@ -255,10 +254,6 @@ impl GroupQuery for DeliveriesQuery {
     const NUMBER: u8 = 51;
     type Answer = Vec<DeliveryReport>;
     type Part = LocalNode;
-
-    fn records_of(&self) -> Option<TenantId> {
-        Some(self.0)
-    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(webhooks::deliveries(&at.view, self.0, self.1)?)

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::records::{MoveAction, RecordStep};
 use super::{CallRequest, Command, RelayStep, Report};
 use crate::id::TenantId;
 
@@ -21,11 +20,6 @@ impl Command {
             | Self::Relay(tenant, RelayStep::Receive(..))
             | Self::GrantCalls(CallRequest { tenant, .. })
             | Self::ReportCalls(Report { tenant, .. }) => tenants.extend([tenant]),
-            Self::Records(step) => {
-                if let RecordStep::Move(tenant, _, MoveAction::Open(_)) = **step {
-                    tenants.insert(tenant);
-                }
-            }
             _ => {}
         }
     }

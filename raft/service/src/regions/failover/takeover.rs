@@ -104,7 +104,7 @@ impl Failover {
                             region: *region,
                             standing,
                             lost,
-                            regions: map.successor_regions(),
+                            regions: map.regions.keys().copied().collect(),
                         };
                         self.take_over_from(&lost_region).await
                     }

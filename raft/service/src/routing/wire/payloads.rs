@@ -92,7 +92,7 @@ pub(crate) struct BindingRequest {
 }
 
 /// What the ledger region has of a name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NameRecord {
     pub(crate) binding: Option<NameBinding>,
     /// Empty before format 15.

@@ -225,7 +225,7 @@ fn index_command(
                 .chain(
                     live.expires
                         .filter(|at| *at <= not_after)
-                        .map(|_| shard::EXPIRED),
+                        .map(|_| model::shard::EXPIRED),
                 )
                 .collect(),
         ),

@@ -152,8 +152,7 @@ impl Reads {
         let asked = request;
         let group = self
             .homes
-            .find_group(&links, SessionKey::new(request.tenant, request.session))
-            .await?;
+            .group_for(&links, SessionKey::new(request.tenant, request.session))?;
         let mut request = request.clone();
         if let Some(local) = links.directory.local_replica(group) {
             // The replica here gets half of the time, and leaves the other half for the leader.

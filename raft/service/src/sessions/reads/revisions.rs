@@ -46,10 +46,7 @@ impl Reads {
         timeout: Duration,
     ) -> Result<Vec<(Version, Revision)>, Failure> {
         let query = async {
-            let group = self
-                .homes
-                .find_group(&self.node.links()?, SessionKey { tenant, session })
-                .await?;
+            let group = self.homes.group_of(&self.node.links()?, session)?;
             let query = RevisionsQuery(SessionKey { tenant, session });
             self.router
                 .query_with(&*self.replication, group, query, deadline_in(timeout))

@@ -42,9 +42,7 @@ mod outages;
 mod permits;
 mod quorum;
 mod reads;
-mod records;
 mod refusals;
-mod removal;
 mod session_limits;
 mod sharing_copies;
 mod sink;
@@ -361,14 +359,7 @@ impl Clients {
     async fn act(&self, through: RegionId, region: &str, act: RegionAction) -> Result<(), Failure> {
         let region = region.to_owned();
         let service = self.regions.service(through);
-        service
-            .change_region(RegionRequest {
-                region,
-                act,
-                shards: None,
-                nodes: None,
-            })
-            .await
+        service.change_region(RegionRequest { region, act }).await
     }
 
     /// The number of sessions that live in a region, by their birth region.
