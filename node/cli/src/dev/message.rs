@@ -10,12 +10,12 @@ use super::welcome::ConsoleLinks;
 
 /// Creates the message.
 pub(super) fn ready_message(record: &DevFile, links: &ConsoleLinks, folder: &Path) -> String {
-    let (
-        key,
-        ConsoleLinks {
-            tenant, operator, ..
-        },
-    ) = (links.api_key.expose_secret(), links);
+    let ConsoleLinks {
+        tenant,
+        operator,
+        api_key,
+    } = links;
+    let key = api_key.expose_secret();
     let endpoint = |at: usize| {
         let at = at.min(record.nodes.len().saturating_sub(1));
         format!(

@@ -195,6 +195,33 @@ async fn a_save_replaces_the_login_if_the_file_has_one() {
 }
 
 #[tokio::test]
+async fn a_logged_out_file_replaces_a_login_only_if_asked_to() {
+    let cluster = start().await;
+    let user = User::of(&cluster);
+    user.write(
+        "login",
+        r#"[{"name": "sid", "value": "works", "domain": "shop.test"}]"#,
+    );
+    user.text("session save shop login");
+    user.write("title", r#"{"name": "Nobody"}"#);
+    user.text("session save empty title");
+    for logged_out in [
+        &user.text("session get @empty"),
+        "[]",
+        "# Netscape HTTP Cookie File\r\n",
+        r#"{"cookies": [], "localStorage": {"https://shop.test": {}}}"#,
+        "\u{feff}{\"cookies\": [], \"origins\": []}",
+    ] {
+        user.write("out", logged_out);
+        user.complains("session save shop out", 7, "--replace");
+        user.prints("session load shop", "works");
+    }
+    user.text("session save empty out");
+    user.text("session save shop out --replace");
+    assert_eq!(user.json("session load shop")["cookies"], json!([]));
+}
+
+#[tokio::test]
 async fn a_list_has_the_newest_session_first_and_shows_names() {
     let cluster = start().await;
     let user = User::of(&cluster);

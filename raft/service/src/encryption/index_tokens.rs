@@ -5,7 +5,7 @@
 //! and wrapped like the keys of sessions.
 //!
 //! Searches need ranges of tokens. So the disk also shows how long a beginning two names have in common, about how long
-//! a name is, and the hours in which logins end.
+//! a name is, which logins are empty, and the hours in which logins end.
 
 use std::ops::RangeInclusive;
 
@@ -49,7 +49,8 @@ pub(crate) fn of_end(end: UnixMillis) -> IndexToken {
 /// The token of the sessions with more sites than their table has. Each filter by site or health opens their documents.
 pub(crate) const MORE_SITES: IndexToken = *b"\xffmore\xff\xff\xff";
 
-/// The token of the named sessions that are empty or have lost a site. It sorts before [`EXPIRED`].
+/// The token of the named sessions that are empty or have lost a site. It sorts before [`EXPIRED`], because a search
+/// reads the two in that order.
 pub(crate) const EMPTIED: IndexToken = *b"\xffemptied";
 
 /// Most tokens that a session keeps for sites and healths that it no longer has.

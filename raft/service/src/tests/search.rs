@@ -1,6 +1,6 @@
 //! Searches, and the journal of changed sessions. Node 2 has no replica.
 
-use document::sharing::Health;
+use document::sharing::{Health, Unusable};
 use interface::{JournalPositions, ListRequest, SearchRequest};
 use model::format::Format;
 
@@ -180,6 +180,30 @@ async fn an_expired_login_is_found_as_unusable() {
         .unwrap()
         .session;
     region.group(session).commit(model::shard::Command::Sweep);
+    assert_eq!(
+        unusable(&region).await,
+        [(session, Some(Unusable::Expired))]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_login_of_an_older_format_is_found_before_and_after_it_is_indexed() {
+    let region = region(2, 1);
+    region.write_format(Format::SESSION_NAMES);
+    let empty = save(&region, "empty").await;
+    let body = blob(&logins(&region, &[("a.example", 100)]));
+    let request = write(&region, new_session(&region), WriteOp::Put(body));
+    region
+        .write_named(1, named_write("shop", request))
+        .await
+        .unwrap();
+    region.write_format(Format::SHARING);
+    assert_eq!(unusable(&region).await, [(empty, Some(Unusable::Empty))]);
+    run_indexer(&region).await;
+    assert_eq!(unusable(&region).await, [(empty, Some(Unusable::Empty))]);
+}
+
+async fn unusable(region: &FakeRegion) -> Vec<(SessionId, Option<Unusable>)> {
     let request = SearchRequest {
         filter: page(3),
         prefix: None,
@@ -188,8 +212,5 @@ async fn an_expired_login_is_found_as_unusable() {
         after: None,
     };
     let found = region.service(2).search(request).await.unwrap().sessions;
-    assert_eq!(
-        found[0].unusable,
-        Some(document::sharing::Unusable::Expired)
-    );
+    found.iter().map(|it| (it.session, it.unusable)).collect()
 }

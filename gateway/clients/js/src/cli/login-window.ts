@@ -169,7 +169,7 @@ async function observe(context: BrowserContext, url: string, options: WindowOpti
   const bound = await boundSites(context);
   if (!reading) {
     const cause = context.browser()?.isConnected() ? 'the storage could not be read' : 'the browser has ended early';
-    const doubt = `${cause}, so the login may lack its last changes and its IndexedDB`;
+    const doubt = `${cause}, so the login may lack its last changes and its IndexedDB, or be bound to this device`;
     const state = known.over((await options.stored()).state);
     return { state: { ...state, browserContext }, seen: [], warnings: [], bound, doubt };
   }

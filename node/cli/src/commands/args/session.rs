@@ -183,6 +183,9 @@ pub(crate) enum SessionCommand {
         /// Only create: fail if a session has this name.
         #[arg(long, conflicts_with = "if_match")]
         if_absent: bool,
+        /// Also replace a login with a file that has no cookies and no storage.
+        #[arg(long, conflicts_with = "if_absent")]
+        replace: bool,
         #[command(flatten)]
         write: WriteOptions,
     },

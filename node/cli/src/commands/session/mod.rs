@@ -29,7 +29,7 @@ use address::{Address, SESSIONS};
 use client::{Call, Http, json_of, percent_encode, send, typed};
 use environment::exit::{Exit, Problem};
 use environment::{console, progress};
-use write::Destination;
+use write::{Destination, Mode};
 
 /// How often to check whether an erasure is complete.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -62,14 +62,15 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
             name,
             file,
             if_absent,
+            replace,
             write,
         } => {
-            let to = Destination {
-                session: Some(Address::name(&name)?),
-                is_save: true,
-                if_absent,
-                idempotency_key: None,
+            let mode = match (if_absent, replace) {
+                (true, _) => Mode::IfAbsent,
+                (false, true) => Mode::Replace,
+                (false, false) => Mode::Save,
             };
+            let to = Destination::named(&name, mode)?;
             write::store(cluster, &file, to, write, output).await
         }
         SessionCommand::Put {
@@ -80,8 +81,7 @@ async fn dispatch(context: &Context, command: SessionCommand) -> Result<(), Prob
         } => {
             let to = Destination {
                 session: id.as_deref().map(Address::parse).transpose()?,
-                is_save: false,
-                if_absent: false,
+                mode: Mode::Put,
                 idempotency_key,
             };
             write::store(cluster, &file, to, write, output).await

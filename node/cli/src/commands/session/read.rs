@@ -9,15 +9,13 @@ use api::document::StorageState;
 use http::Method;
 use model::date::format_date;
 use model::time::UnixMillis;
-use serde_json::Value;
 
 use super::address::Address;
-use super::folders::lacks_login;
+use super::folders::is_other_json;
 use super::word_of;
 use super::write::read_now;
 use crate::commands::Table;
 use crate::commands::args::session::{FormatOut, ReadOptions};
-use crate::commands::file::read_json;
 use crate::commands::output::{Output, cells};
 use client::{Call, Http, json_of, percent_encode, typed};
 use environment::exit::{Exit, OrProblem as _, Problem};
@@ -121,12 +119,7 @@ pub(super) fn warn_of_json_as_text(document: &[u8], file: Option<&Path>) {
 /// Refuses to overwrite JSON of another kind, such as a `package.json`. An empty or logged-out state is no loss.
 pub(super) fn refuse_foreign_file(file: Option<&Path>) -> Result<(), Problem> {
     if let Some(file) = file.filter(|file| file.is_file())
-        && let Ok(body) = read_now(file)
-        && lacks_login(&body)
-        && let Ok(Value::Object(members)) = read_json(file)
-        && !(members.is_empty()
-            || members.contains_key("cookies")
-            || members.contains_key("origins"))
+        && read_now(file).is_ok_and(|body| is_other_json(&body))
     {
         let text = format!("{} is not a login, and would be lost", file.display());
         return Err(Problem::new(Exit::Usage, text).hint("name another file, or add --replace"));

@@ -17,6 +17,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::address::{Address, SESSIONS};
+use super::folders::is_logged_out;
 use super::{if_at, word_of};
 use crate::commands::args::session::WriteOptions;
 use crate::commands::output::{self, Output};
@@ -35,11 +36,32 @@ const MAX_LABEL_ATTEMPTS: usize = 32;
 pub(super) struct Destination {
     /// `None` for a new session without a name.
     pub(super) session: Option<Address>,
-    /// Whether the command is `save`, which replaces the whole login if the file has one.
-    pub(super) is_save: bool,
-    /// Whether the name must be free.
-    pub(super) if_absent: bool,
+    pub(super) mode: Mode,
     pub(super) idempotency_key: Option<String>,
+}
+
+/// What a write does to an existing session.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// `put` merges a document.
+    Put,
+    /// `save` replaces the whole login, unless the file is logged out.
+    Save,
+    /// `save --replace` also takes a logged-out file.
+    Replace,
+    /// `save --if-absent` fails.
+    IfAbsent,
+}
+
+impl Destination {
+    /// The session with this name.
+    pub(super) fn named(name: &str, mode: Mode) -> Result<Self, Problem> {
+        Ok(Self {
+            session: Some(Address::name(name)?),
+            mode,
+            idempotency_key: None,
+        })
+    }
 }
 
 /// Stores a file, applies `--name` and `--tag`, and prints the session's id.
@@ -51,7 +73,10 @@ pub(super) async fn store(
     output: Option<Output>,
 ) -> Result<(), Problem> {
     let mut body = read(file.to_owned()).await?;
-    if to.session.is_some() {
+    if let Some(session) = &to.session {
+        if to.mode == Mode::Save && is_logged_out(&body) {
+            refuse_if_logged_in(cluster, session).await?;
+        }
         replace_own_labels(&mut body, &options);
     }
     progress::say(&format!("storing {} bytes", body.len()));
@@ -81,6 +106,25 @@ pub(super) async fn store(
         Some(_) => output::compact(&result, output),
         None => output::print(id),
     }
+}
+
+/// Fails if the session has cookies or storage. That costs one read.
+async fn refuse_if_logged_in(cluster: &Http, session: &Address) -> Result<(), Problem> {
+    let stored = match cluster
+        .exchange(&Call::new(Method::GET, &session.path()))
+        .await
+    {
+        Err(problem) if problem.exit() == Exit::NotFound => return Ok(()),
+        stored => stored?,
+    };
+    if is_logged_out(&stored.body) {
+        return Ok(());
+    }
+    let text = format!(
+        "the file has no cookies and no storage, and would remove the login of {}",
+        session.bare()
+    );
+    Err(Problem::new(Exit::Refused, text).hint("if you mean that, add --replace"))
 }
 
 /// Puts `--name` and `--tag` into a document that has these fields. Otherwise each save would remove them from the
@@ -167,7 +211,8 @@ async fn send(
     };
     let format = options.format.as_ref();
     let format = format.map(|format| format!("format={}", word_of(format)));
-    let replace = to.is_save.then(|| "replace=login".to_owned());
+    let is_save = to.mode != Mode::Put;
+    let replace = is_save.then(|| "replace=login".to_owned());
     let url = options.url.as_deref();
     let url = url.map(|url| format!("url={}", percent_encode(url)));
     let query: Vec<String> = [format, replace, url].into_iter().flatten().collect();
@@ -179,9 +224,9 @@ async fn send(
         ..Call::new(method, &path)
     };
     let mut call = if_at(call, options.if_match.as_deref());
-    if to.if_absent {
+    if to.mode == Mode::IfAbsent {
         call = call.header("if-none-match", "*");
-    } else if to.is_save && options.if_match.is_none() {
+    } else if is_save && options.if_match.is_none() {
         call = call.header("prefer", "skip-unchanged");
     }
     if let Some(key) = to.idempotency_key.as_deref() {

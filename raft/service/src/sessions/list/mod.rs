@@ -330,12 +330,11 @@ impl Lists {
         let now = group.log_time().max(ShardHead::load(&view)?.log_time);
         let live = shard::live_sessions(&view, request.tenant)?;
         let records = usize::try_from(live).unwrap_or(usize::MAX);
-        let opens_documents =
-            request.sites.is_set() && shard::has_unindexed_sites(&view, request.tenant)?;
+        let filters_sites = among.filters_sites(&request);
+        let opens_documents = filters_sites && shard::has_unindexed_sites(&view, request.tenant)?;
         let keys = Arc::clone(&self.node.keys);
         let (tenant, deadline) = (request.tenant, deadline_in(request.timeout));
         let notes = self.replication.last_acknowledged(group, tenant)?;
-        let filters_sites = request.sites.is_set();
         let job = move || {
             let reader = scan::Reader {
                 view: &view,

@@ -41,6 +41,17 @@ pub(super) enum Selection {
     Changed(BTreeSet<SessionId>),
 }
 
+impl Selection {
+    const fn seeks_unusable(&self) -> bool {
+        matches!(self, Self::Search(Search { unusable: true, .. }))
+    }
+
+    /// Whether a session's sites decide if it is selected.
+    pub(super) fn filters_sites(&self, request: &PartRequest) -> bool {
+        request.sites.is_set() || self.seeks_unusable()
+    }
+}
+
 /// A part, and what must hold before it is shown.
 #[derive(Default)]
 pub(super) struct Scanned {
@@ -141,7 +152,7 @@ pub(super) struct Reader<'a, V> {
     pub(super) now: UnixMillis,
     /// The versions to show of sessions whose newest versions may not be acknowledged yet.
     pub(super) notes: &'a HashMap<SessionId, AcknowledgedVersion>,
-    /// Whether the request filters by site or health, and the index lacks the sites of some sessions.
+    /// Whether the request filters by sites, and the index lacks those of some sessions.
     pub(super) opens_documents: bool,
     pub(super) among: &'a Selection,
 }
@@ -256,7 +267,8 @@ impl<V: StateRead> Reader<'_, V> {
         let note = note.filter(|note| note.is_same_history(&record));
         // The stored document is not that of the noted version. So the filter waits for the newest version instead.
         let note = note.filter(|note| {
-            !(self.request.sites.is_set() && note.live.as_deref().is_some_and(needs_document))
+            !(self.among.filters_sites(self.request)
+                && note.live.as_deref().is_some_and(needs_document))
         });
         if note.is_some() {
             scanned.shown_acknowledged.extend(record.feed_position());
@@ -305,8 +317,7 @@ impl<V: StateRead> Reader<'_, V> {
         };
         let unusable =
             unusable(live, table.as_ref(), self.now).filter(|_| summary.unique_name.is_some());
-        if unusable.is_none() && matches!(self.among, Selection::Search(search) if search.unusable)
-        {
+        if unusable.is_none() && self.among.seeks_unusable() {
             return Ok(0);
         }
         let sites = self.health(&key, session_key, live, table, part)?;

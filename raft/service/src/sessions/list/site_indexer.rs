@@ -209,6 +209,11 @@ fn index_command(
     let summary = content::open_summary(&key, session_key, &live.summary)?;
     let tokenizer = IndexTokenizer::load(view, keys, session_key.tenant)?;
     let tokenizer = tokenizer.ok_or(ContentError::Missing("the key of a tenant's index"))?;
+    let mut index_tokens = tokenizer.of(&summary, Some(&table));
+    // The sweep adds this token at the expiry, which may have passed before the session is indexed.
+    if live.expires.is_some_and(|at| at <= not_after) {
+        index_tokens.push(shard::EXPIRED);
+    }
     Ok(Command::Share(Box::new(Share {
         key: session_key,
         not_after,
@@ -218,17 +223,7 @@ fn index_command(
         held: None,
         lock: LockUpdate::Keep,
         update,
-        index_tokens: Some(
-            tokenizer
-                .of(&summary, Some(&table))
-                .into_iter()
-                .chain(
-                    live.expires
-                        .filter(|at| *at <= not_after)
-                        .map(|_| model::shard::EXPIRED),
-                )
-                .collect(),
-        ),
+        index_tokens: Some(index_tokens),
         broken_by: None,
         alerts: None,
     })))

@@ -61,13 +61,13 @@ pub(super) fn lacks_table(live: &Live) -> bool {
     live.sharing().sites.is_none() && !live.has_indexed_sites()
 }
 
-/// `None` also for a session whose sites are not indexed yet, as before format 15.
+/// Why a session cannot log an agent in. `None` if nothing is wrong, or if its sites are not known.
 pub(super) fn unusable(
     live: &Live,
     table: Option<&SiteTable>,
     now: UnixMillis,
 ) -> Option<Unusable> {
-    if lacks_table(live) {
+    if table.is_none() && lacks_table(live) {
         None
     } else if live.expires.is_some_and(|at| at <= now) {
         Some(Unusable::Expired)

@@ -1,7 +1,7 @@
 //! Tells whether a file can hold a login. The server takes any JSON object as a document, so a stray `package.json`
 //! would become a session, and a logged-out state would replace a login.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::commands::file::decoded;
 
@@ -33,6 +33,34 @@ pub(in crate::commands::session) fn lacks_login(body: &[u8]) -> bool {
     }
 }
 
+/// Whether a file lists cookies or storage and has none, so that saving it would remove a login.
+pub(in crate::commands::session) fn is_logged_out(body: &[u8]) -> bool {
+    match json_object(body) {
+        Some(members) => lists_stores(&members) && !has_entry(&Value::Object(members)),
+        None => lacks_login(body),
+    }
+}
+
+/// Whether a file is JSON of another kind, such as a `package.json`.
+pub(in crate::commands::session) fn is_other_json(body: &[u8]) -> bool {
+    json_object(body).is_some_and(|members| !members.is_empty() && !lists_stores(&members))
+        && lacks_login(body)
+}
+
+fn json_object(body: &[u8]) -> Option<Map<String, Value>> {
+    serde_json::from_str(&decoded(body.to_vec()).ok()?).ok()
+}
+
+fn lists_stores(members: &Map<String, Value>) -> bool {
+    members
+        .keys()
+        .any(|name| is_store(name) || name.eq_ignore_ascii_case("origins"))
+}
+
+fn is_store(name: &str) -> bool {
+    STORES.contains(&name.to_ascii_lowercase().replace('_', "").as_str())
+}
+
 fn children(json: &Value) -> impl Iterator<Item = &Value> {
     let members = json
         .as_object()
@@ -54,10 +82,7 @@ fn has_entry(json: &Value) -> bool {
     let has_passkey = has("cookies") && json["credentials"].get(0).is_some();
     // Steel lists the sites of a logged-out browser, each with empty storage.
     let is_entry = |entry: &Value| entry.is_string() || children(entry).next().is_some();
-    let has_store = members().any(|(name, store)| {
-        STORES.contains(&name.to_ascii_lowercase().replace('_', "").as_str())
-            && children(store).any(is_entry)
-    });
+    let has_store = members().any(|(name, store)| is_store(name) && children(store).any(is_entry));
     is_cookie || has_passkey || has_store || children(json).any(has_entry)
 }
 

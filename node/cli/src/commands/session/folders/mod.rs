@@ -10,6 +10,6 @@ mod import;
 mod journal;
 mod transfers;
 
-pub(super) use content::lacks_login;
+pub(super) use content::{is_logged_out, is_other_json};
 pub(super) use export::export;
 pub(super) use import::import;
