@@ -121,10 +121,10 @@ async fn refuse_if_logged_in(cluster: &Http, session: &Address) -> Result<(), Pr
         return Ok(());
     }
     let text = format!(
-        "the file has no cookies and no storage, and would remove the login of {}",
+        "the file has no cookies and no storage, but {} has a login: nothing was saved",
         session.bare()
     );
-    Err(Problem::new(Exit::Refused, text).hint("if you mean that, add --replace"))
+    Err(Problem::new(Exit::Refused, text).hint("to save the file anyway, add --replace"))
 }
 
 /// Puts `--name` and `--tag` into a document that has these fields. Otherwise each save would remove them from the
