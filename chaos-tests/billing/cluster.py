@@ -8,6 +8,7 @@ import subprocess
 import time
 import uuid
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
@@ -33,7 +34,7 @@ class Cluster:
     def __init__(self, program: Path, folder: Path, *options: str) -> None:
         self.program, self.folder, self.options = program, folder, options
         self.data = folder / "data"
-        self.offset = self.repeated = 0
+        self.offset = self.repeated = self.kills = 0
         self.dev: Json = {}
 
     def now(self) -> int:
@@ -63,6 +64,12 @@ class Cluster:
         """Runs a command of pspd, which must succeed."""
         environment = {"PSP_DATA": str(self.data)}
         subprocess.run([self.program, *arguments], env=environment, check=True, stdout=subprocess.DEVNULL)
+
+    def nodes(self, verb: str, numbers: list[int]) -> None:
+        """Kills or starts nodes, all at once."""
+        with ThreadPoolExecutor(3) as pool:
+            list(pool.map(lambda number: self.command("dev", "node", verb, str(number)), numbers))
+        self.kills += len(numbers) if verb == "kill" else 0
 
     def send(self, method: str, path: str, key: str, body: object = None, once: bool = False) -> tuple[int, str]:
         """The status and text from a random node. With `once`, the request is not repeated after an unknown outcome."""

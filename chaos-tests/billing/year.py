@@ -9,6 +9,7 @@ from pathlib import Path
 
 from cluster import REGIONS, Cluster, Json, wait_for
 from exports import export, exported_history, unexplained_keys
+from lost_region import lose_first_region
 from rules import DAY, HOUR, NEVER, Prices, after, differences, month_of, start_of
 from sink import Sink
 from tenant import Tenant
@@ -37,6 +38,7 @@ class Year:
         self.exports: dict[str, dict[str, list[Json]]] = {}
         self.maybe_late: set[tuple[str, str]] = set()
         self.figures: Counter[str] = Counter()
+        self.faults: list[str] = []
 
     def alive(self) -> list[Tenant]:
         """The tenants that are not erased."""
@@ -68,12 +70,6 @@ class Year:
                 tenant.change_plan(tenant.random.choice(list(PLANS)))
                 time.sleep(0.5)
 
-    def nodes(self, verb: str, numbers: list[int]) -> None:
-        """Kills or starts nodes, all at once."""
-        with ThreadPoolExecutor(3) as pool:
-            list(pool.map(lambda number: self.cluster.command("dev", "node", verb, str(number)), numbers))
-        self.figures["kills"] += len(numbers) if verb == "kill" else 0
-
     def found(self) -> None:
         """Makes plans and tenants just before a month's end, and loses a region long enough for an outage.
 
@@ -86,9 +82,9 @@ class Year:
             tenant.use(30)
         time.sleep(6)  # Gateways report their calls every five seconds.
         wait_for("the minute after these calls", lambda: self.cluster.now() > START - 54_000)
-        self.nodes("kill", [6, 7, 8])
+        self.cluster.nodes("kill", [6, 7, 8])
         time.sleep(15)
-        self.nodes("start", [6, 7, 8])
+        self.cluster.nodes("start", [6, 7, 8])
         for tenant, calls in zip(self.tenants, [10, 10, 50, 300, 10], strict=True):
             for _ in range(calls):
                 tenant.call("GET", "sessions?limit=1")
@@ -103,9 +99,9 @@ class Year:
         with ThreadPoolExecutor(8) as pool:
             list(pool.map(self.play, self.alive()))
             uses = pool.map(lambda tenant: tenant.use(40), self.alive())
-            self.nodes("kill", lost)
+            self.cluster.nodes("kill", lost)
             time.sleep(len(lost))
-            self.nodes("start", lost)
+            self.cluster.nodes("start", lost)
             list(uses)
 
     def settle(self, tenant: Tenant) -> bool:
@@ -158,10 +154,20 @@ class Year:
                 if self.figures["visits"] == 5:
                     at = start_of(after(month_of(self.cluster.now()))) + 2 * DAY + HOUR
                     self.strand(self.tenants[0])
+            if self.figures["visits"] == 1:
+                self.end_month_without_first_region()
+                at = self.next_time()
+
+    def end_month_without_first_region(self) -> None:
+        """Adds tenants that work through this loss. They take part in the rest of the year."""
+        turn = start_of(after(month_of(self.cluster.now())))
+        tenants, served, self.faults = lose_first_region(self.cluster, turn, self.seed)
+        self.tenants += tenants
+        self.figures.update({f"underCap{month}": count for month, count in served.items()})
 
     def strand(self, tenant: Tenant) -> None:
-        """Creates sessions while the region of their ledger is lost."""
-        self.nodes("kill", [0, 1, 2])
+        """Creates sessions while the first region is lost, which may have their ledger."""
+        self.cluster.nodes("kill", [0, 1, 2])
         time.sleep(5)
         for _ in range(5):
             tenant.create(once=True)
@@ -202,4 +208,4 @@ def year(program: Path, folder: Path, seed: int) -> tuple[Json, list[str]]:
     with cluster.running(END):
         wait_for("the months to close", lambda: all(map(play.collect, play.tenants)))
         found = [difference for tenant in play.tenants for difference in play.check(tenant, sink)]
-    return {**play.figures, "repeated": cluster.repeated}, found + sink.faults
+    return {**play.figures, "kills": cluster.kills, "repeated": cluster.repeated}, play.faults + found + sink.faults

@@ -162,9 +162,13 @@ impl App {
         let tenancy = &*self.tenancy;
         let caller = match self.auth.authenticate(tenancy, key, headers) {
             Err(error) if error.code() == Code::Unauthorized => {
-                let remote = self.auth.authenticate_remote(tenancy, key, headers);
+                let remote = self.auth.authenticate_remote(tenancy, key, headers, None);
                 let explain = |error| explain_ended_key(tenancy, key, headers, error);
                 remote.await.map_err(explain)?
+            }
+            Err(error) if error.code() == Code::AuthStale => {
+                let own = Some(self.sessions.own_region());
+                Box::pin(self.auth.authenticate_remote(tenancy, key, headers, own)).await?
             }
             known => known?,
         };

@@ -271,6 +271,7 @@ impl Authenticator {
     }
 
     /// Authenticates a request whose key this region does not have. The key's text names a region that does.
+    /// `own` is this region, if its keys are out of date: the store then asks the others for any key.
     ///
     /// # Errors
     /// As [`Self::authenticate`].
@@ -279,12 +280,13 @@ impl Authenticator {
         tenancy: &dyn Tenancy,
         path_key: Option<&SecretString>,
         headers: &HeaderMap,
+        own: Option<RegionId>,
     ) -> Result<Identity, ApiError> {
         let mut named = None;
         first_accepted(path_key, headers, &mut |key| {
             named = named
                 .take()
-                .or_else(|| Some((region_of(key)?, Zeroizing::new(key.to_vec()))));
+                .or_else(|| Some((region_of(key).or(own)?, Zeroizing::new(key.to_vec()))));
             None::<()>
         });
         let (region, key) = named.ok_or_else(unauthorized)?;

@@ -102,7 +102,7 @@ async fn list(app: &App, asked: &OperatorRequest<'_>) -> Reply {
     let plans = app.tenancy.plans()?;
     let tenants = app.tenancy.tenants(after, MAX_TENANTS).await?;
     let names = RegionNames::known(&*app.sessions);
-    let shown = |tenant| tenancy::shown(tenant, &plans, &names);
+    let shown = |tenant| tenancy::shown(tenant, &plans, &names, &*app.sessions);
     let tenants = tenants.iter().map(shown).collect();
     reply(200, &Tenants { tenants })
 }
@@ -127,7 +127,10 @@ async fn make(app: &App, body: &Bytes) -> Reply {
         .make_tenant(request.name, title, request.plan, regions);
     let made = admin.grant(TenantId::OPERATOR, "tenant.make", &on, made);
     let made = made.await?;
-    reply(201, &tenancy::shown(&made, &app.tenancy.plans()?, &names))
+    reply(
+        201,
+        &tenancy::shown(&made, &app.tenancy.plans()?, &names, &*app.sessions),
+    )
 }
 
 /// The records of an audit log after a number.
@@ -148,7 +151,7 @@ async fn of_tenant(app: &App, asked: &OperatorRequest<'_>, tenant: Tenant, rest:
     let names = RegionNames::known(&*app.sessions);
     let shown = |tenant: &Tenant| -> Reply {
         let plans = app.tenancy.plans()?;
-        reply(200, &tenancy::shown(tenant, &plans, &names))
+        reply(200, &tenancy::shown(tenant, &plans, &names, &*app.sessions))
     };
     match (asked.method, rest) {
         (&Method::GET, []) => shown(&tenant),

@@ -133,6 +133,7 @@ impl AdminApi for HostAdmin {
             // The cluster is being created, or this node has not learned of it yet.
             reasons.push("starting".to_owned());
         }
+        reasons.extend(self.service.unready().map(str::to_owned));
         if self.host.is_catching_up() {
             reasons.push("catching-up".to_owned());
         }
@@ -206,6 +207,7 @@ impl AdminApi for HostAdmin {
         let shards = map.regions.iter();
         let shards = shards.flat_map(|(region, it)| placement::shard_groups(*region, it.shards));
         let found = shards
+            .chain(map.records.regions.keys().copied())
             .chain([GroupId::Meta])
             .find(|it| it.to_string() == group);
         let found =

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use model::id::{GroupId, NodeId};
 use model::meta::{MetaCommand, MetaOutcome, MetaState};
+use model::shard::records::{MoveAction, RecordStep};
 use model::shard::{
     BillingStep, Command, KeyCommand, MoveStep, NameStep, Outcome, ReplicationStep, ShardHead,
     next_due,
@@ -114,11 +115,21 @@ impl ShardGroup for ShardReplica {
             Command::Move(_, _, step) => !matches!(step, MoveStep::Stage(_)),
             Command::Replicate(step) => !matches!(step, ReplicationStep::ApplyBatch(_)),
             Command::Name(_, step) => !matches!(step, NameStep::Swap { new: Some(_), .. }),
+            Command::Records(step) => match &**step {
+                RecordStep::ApiKey(change) => matches!(
+                    change,
+                    KeyCommand::Revoke { .. } | KeyCommand::RemoveAll { .. }
+                ),
+                RecordStep::Move(.., MoveAction::Import(..)) | RecordStep::AddKey(..) => false,
+                _ => true,
+            },
             Command::Billing(step) => !matches!(step, BillingStep::RestoreLedger(..)),
             Command::ApiKey(change) => {
                 matches!(
                     change,
-                    KeyCommand::Revoke { .. } | KeyCommand::RemoveAll { .. }
+                    KeyCommand::Revoke { .. }
+                        | KeyCommand::Follow { .. }
+                        | KeyCommand::RemoveAll { .. }
                 )
             }
             Command::Delete { .. }

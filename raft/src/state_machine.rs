@@ -238,7 +238,7 @@ impl StateMachine {
         };
         let view = SharedView(tablet.view());
         let log_time = match self.parts.group {
-            GroupId::Shard(..) => ShardHead::load(&view)?.log_time,
+            GroupId::Shard(..) | GroupId::Records(_) => ShardHead::load(&view)?.log_time,
             GroupId::Meta => {
                 let state = MetaState::load(&view)?;
                 let log_time = state.log_time;

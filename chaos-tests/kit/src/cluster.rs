@@ -85,6 +85,12 @@ impl Cluster {
         self
     }
 
+    /// Sets the program of later commands, as in an upgrade. A running `pspd dev` keeps its own.
+    pub fn with_program(mut self, program: impl Into<PathBuf>) -> Self {
+        self.program = program.into();
+        self
+    }
+
     /// Adds an argument of `pspd dev`.
     pub fn with_argument(mut self, argument: &str) -> Self {
         self.args.push(argument.to_owned());
@@ -205,6 +211,8 @@ impl Cluster {
         command.args(line.split_whitespace()).stdin(Stdio::null());
         command.envs(self.variables.iter().cloned());
         command.env("PSP_DATA", &self.folder);
+        // A node would take this variable of the tests for a setting.
+        command.env_remove("PSPD_BEFORE");
         command
     }
 

@@ -182,6 +182,8 @@ const REGIONS: &[Fault] = &[
 ];
 #[rustfmt::skip]
 const LOCKS: &[Fault] = &[LoseRegion, CutOffRegion, CutRegions, CutRegionsOneWay, BackUp, Kill, KillLeader, PowerCut];
+#[rustfmt::skip]
+const RECORDS: &[Fault] = &[LoseRegion, CutOffRegion, CutRegions, CutRegionsOneWay, RotateMasterKey, PurgeLogs, Kill, Kill, PowerCut];
 
 /// The faults of a style. A fault that is listed several times is drawn more often.
 const fn faults_of(style: Style) -> &'static [Fault] {
@@ -199,6 +201,9 @@ const fn faults_of(style: Style) -> &'static [Fault] {
         Style::Moves => MOVES,
         Style::Regions => REGIONS,
         Style::Locks => LOCKS,
+        Style::Records => RECORDS,
+        Style::Outages => &[],
+        Style::Growth => &[Kill, PowerCut, CutPair, PurgeLogs],
     }
 }
 
@@ -220,7 +225,7 @@ const MIN_SEEDS_OF_REGIONS: u64 = 8;
 pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) -> BTreeSet<String> {
     let enough = match style {
         None => MIN_SEEDS,
-        Some(Style::Regions | Style::Locks) => MIN_SEEDS_OF_REGIONS,
+        Some(Style::Regions | Style::Locks | Style::Records) => MIN_SEEDS_OF_REGIONS,
         Some(_) => MIN_SEEDS_OF_A_STYLE,
     };
     if seeds < enough {
@@ -233,6 +238,8 @@ pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) ->
         Some(Style::Regions) => &regions::REQUIRED_EVENTS,
         Some(Style::Locks) => &regions::locks::REQUIRED_EVENTS,
         Some(Style::Moves) => &moves::REQUIRED_EVENTS,
+        Some(Style::Records) => &regions::records::REQUIRED_EVENTS,
+        Some(Style::Outages | Style::Growth) => &[],
         _ => &[DECAY],
     };
     names
@@ -250,7 +257,7 @@ impl World {
         let faults = faults_of(self.lab.plan.style);
         let fault = *faults
             .choose(&mut self.dice)
-            .expect("no list of faults is empty");
+            .expect("a style without faults schedules none");
         let injected = match fault {
             Kill | KillLeader | PowerCut | PowerCutAll | Stop | LoneLeader => {
                 self.death(fault).await
@@ -431,7 +438,8 @@ impl World {
             let millis = self.dice.random_range(800..=2500);
             self.schedule(millis, Action::Heal(ways));
         }
-        let groups: Vec<_> = (0..self.lab.plan.shards).map(shard).collect();
+        let mut groups: Vec<_> = (0..self.lab.plan.shards).map(shard).collect();
+        groups.extend(self.voters().into_keys().filter(|group| group.is_records()));
         let delay = if cut { 500 } else { 0 };
         for machine in self
             .machines

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use model::id::{GroupId, NodeId, RegionId, SessionId, ShardId};
 use model::time::UnixMillis;
 use parking_lot::Mutex;
+use raft::host::Host;
 use raft::log_time::ClusterClock;
 use raft::transport::ca::{Authority, ClusterName, Identity, Validity};
 use raft::transport::testing::Net;
@@ -71,6 +72,7 @@ impl Credentials {
 #[derive(Clone)]
 pub(super) struct Endpoint {
     pub(super) service: Arc<Service>,
+    pub(super) host: Arc<Host>,
     /// The cluster's time, as this node knows it.
     pub(super) clock: Arc<ClusterClock>,
     /// Canceled when the node dies. Requests to it then have no answer.
@@ -109,7 +111,7 @@ impl Lab {
         }));
         net.set_links(plan.link.clone());
         if !plan.regions.is_empty() {
-            let nodes = || (1..=plan.nodes).map(NodeId);
+            let nodes = || (1..=plan.regions.iter().sum()).map(NodeId);
             for (from, to) in nodes().flat_map(|from| nodes().map(move |to| (from, to))) {
                 net.set_link(from, to, plan.link_between(from, to));
             }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::calendar::{Day, Month};
-use model::id::{GroupId, RequestId, SessionId};
+use model::id::{GroupId, RequestId, SessionId, TenantId};
 use model::shard::{Charge, LedgerHead, LedgerRecord};
 use model::tenant::invoice::{KeysByPlan, MonthUsage, Terms};
 use model::tenant::service::Tenancy as _;
@@ -33,7 +33,7 @@ use super::record::{End, Request};
 use crate::invariants::Violation;
 
 /// How far the time of a group may be from the true one while most clocks are right.
-const CLOCK_TOLERANCE: Duration = Duration::from_millis(1000);
+pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_millis(1000);
 /// Number of records in one request. It is low, so that a ledger has several pages.
 const PAGE_RECORDS: usize = 7;
 /// Upper bound of tries to read the ledger. No fault is present any more.
@@ -45,7 +45,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const REPORT_TIME: Duration = Duration::from_secs(2);
 
 /// Sessions, each with a month for which it is billed.
-type Billed = BTreeSet<(Month, SessionId)>;
+pub(super) type Billed = BTreeSet<(Month, SessionId)>;
 
 /// What the events of the groups say about months.
 #[derive(Debug, Default)]
@@ -79,7 +79,7 @@ struct Bounds {
 }
 
 /// The months that overlap with a span of time.
-fn months(from: UnixMillis, to: UnixMillis) -> impl Iterator<Item = Month> {
+pub(super) fn months(from: UnixMillis, to: UnixMillis) -> impl Iterator<Item = Month> {
     let last = Month::of(to);
     std::iter::successors(Some(Month::of(from)), |month| Some(month.next()))
         .take_while(move |month| *month <= last)
@@ -120,11 +120,12 @@ fn violation(text: String) -> Violation {
 /// The records of the ledger that follow number `after`, up to a full page, and its head.
 async fn records(
     service: &Arc<Service>,
+    tenant: TenantId,
     after: u64,
 ) -> Result<(Vec<LedgerRecord>, LedgerHead), Violation> {
     let mut last = String::new();
     for _ in 0..MAX_TRIES {
-        match service.tenancy().records(TENANT, after, PAGE_RECORDS).await {
+        match service.tenancy().records(tenant, after, PAGE_RECORDS).await {
             Ok(page) => return Ok(page),
             Err(failure) => last = failure.to_string(),
         }
@@ -135,11 +136,14 @@ async fn records(
 }
 
 /// Reads the whole ledger, page by page.
-async fn read_ledger(service: &Arc<Service>) -> Result<Vec<LedgerRecord>, Violation> {
+pub(super) async fn read_ledger(
+    service: &Arc<Service>,
+    tenant: TenantId,
+) -> Result<Vec<LedgerRecord>, Violation> {
     let mut all: Vec<LedgerRecord> = Vec::new();
     loop {
         let after = all.last().map_or(0, |record| record.number);
-        let (page, head) = records(service, after).await?;
+        let (page, head) = records(service, tenant, after).await?;
         all.extend(page);
         let number = all.last().map_or(0, |record| record.number);
         let hash = all.last().map_or([0; 32], |record| record.hash);
@@ -155,7 +159,7 @@ async fn read_ledger(service: &Arc<Service>) -> Result<Vec<LedgerRecord>, Violat
 }
 
 /// The billed sessions with their months. Checks the numbers and hashes of the records.
-fn billed_sessions(ledger: &[LedgerRecord]) -> Result<Billed, Violation> {
+pub(super) fn billed_sessions(ledger: &[LedgerRecord]) -> Result<Billed, Violation> {
     let (mut billed, mut hash) = (Billed::new(), [0; 32]);
     for (record, number) in ledger.iter().zip(1..) {
         if record.number != number || record.hash != record.hash_after(&hash) {
@@ -243,8 +247,8 @@ pub(super) async fn check(lab: &Arc<Lab>) -> Result<(), Violation> {
     let Some(endpoint) = endpoint else {
         return Err(violation("no node can be reached".to_owned()));
     };
-    let ledger = read_ledger(&endpoint.service).await?;
-    if read_ledger(&endpoint.service).await? != ledger {
+    let ledger = read_ledger(&endpoint.service, TENANT).await?;
+    if read_ledger(&endpoint.service, TENANT).await? != ledger {
         return Err(violation("two reads of the ledger differ".to_owned()));
     }
     let billed = billed_sessions(&ledger)?;

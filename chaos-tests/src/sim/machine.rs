@@ -265,6 +265,7 @@ impl Machine {
         });
         let endpoint = Endpoint {
             service: Arc::clone(&service),
+            host: Arc::clone(&host),
             clock: time,
             dead: dead.clone(),
         };
@@ -418,6 +419,7 @@ fn config(lab: &Lab, node: NodeId, port: u16, first: &[(NodeId, NodeAddress)]) -
     let own = other_regions
         .extract_if(.., |it| it.region == region)
         .next();
+    other_regions.retain(|_| is_first);
     let seed = own.filter(|_| is_first).map(|own| own.nodes);
     let mut config = HostConfig {
         folder: PathBuf::new(),

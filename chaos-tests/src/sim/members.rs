@@ -80,7 +80,7 @@ pub(super) struct Members {
     /// Nodes that have joined the running cluster.
     joined: BTreeSet<NodeId>,
     /// Nodes that an operator asked to remove.
-    removals: BTreeSet<NodeId>,
+    pub(super) removals: BTreeSet<NodeId>,
     /// Admitted nodes whose machines are lost.
     never_started: BTreeSet<NodeId>,
     /// Copies of machines, by their names in the network.

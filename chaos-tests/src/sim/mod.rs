@@ -18,7 +18,7 @@
 //! | `clients.rs`, `record.rs`, `oracle.rs` | the clients, their operations, and the rules for these |
 //! | `ledger.rs` | compares the bill with the operations |
 //! | `observe.rs` | collects what the invariants check |
-//! | `regions` | runs with three regions |
+//! | `regions` | runs with several regions |
 //! | `panics.rs` | makes every panic a failure of the run |
 //!
 //! Not simulated are:
@@ -155,6 +155,9 @@ fn panic_violation(text: String) -> Violation {
 async fn play(lab: &Arc<Lab>) -> Result<(), Violation> {
     let mut world = World::new(lab);
     begin(lab, &mut world).await?;
+    if lab.plan.style.uses_records() {
+        return Box::pin(regions::records::play(lab, &mut world)).await;
+    }
     if !lab.plan.regions.is_empty() {
         return regions::play(lab, &mut world).await;
     }

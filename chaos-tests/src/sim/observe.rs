@@ -67,8 +67,8 @@ impl Observer {
                 let life = Life::of(&replica, machine.node, machine.incarnation);
                 let changed = self.read(life, &replica)?;
                 // Hashing damaged state would find the damage, which the node must do itself.
-                let readable = !machine.state.is_damaged(replica.group.to_raw());
-                let state = self.state(life, &replica, states && readable)?;
+                let readable = states && !machine.state.is_damaged(replica.group.to_raw());
+                let state = self.state(life, &replica, readable)?;
                 for (node, index) in &replica.acknowledged {
                     let known = self.acknowledged.entry((replica.group, *node)).or_default();
                     *known = (*known).max(*index);

@@ -47,11 +47,17 @@ pub enum Style {
     Regions,
     /// Agents lock sessions and names in three regions, across moves, takeovers, deletions and a restore.
     Locks,
+    /// Names, API keys, audit logs and bills in three regions that are cut off and lost, while a tenant is pinned anew.
+    Records,
+    /// Each of three regions is killed in turn, and a node of another one restarts. After 15 s, no request may fail.
+    Outages,
+    /// One region grows to four, the first is removed, and a lost one is given up.
+    Growth,
 }
 
 impl Style {
     /// All styles.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 16] = [
         Self::Mixed,
         Self::Crashes,
         Self::Links,
@@ -65,12 +71,20 @@ impl Style {
         Self::Moves,
         Self::Regions,
         Self::Locks,
+        Self::Records,
+        Self::Outages,
+        Self::Growth,
     ];
     /// Number of styles, from the first one on, in which a node is replaced only if its disk is lost.
     const OF_A_FIXED_CLUSTER: usize = 7;
     /// Percentage of seeds that have one of the other styles. At 0, these styles run only on request
     /// ([`Plan::of_style`]).
     const CHANGING: u32 = 0;
+
+    /// Whether its users work with tenants' own records (`regions/records`).
+    pub(super) const fn uses_records(self) -> bool {
+        matches!(self, Self::Records | Self::Outages | Self::Growth)
+    }
 
     /// The styles that seeds have without a request.
     pub(super) fn drawn() -> Vec<Self> {
@@ -90,11 +104,11 @@ pub struct Plan {
     pub seed: u64,
     /// The kinds of faults that are frequent.
     pub style: Style,
-    /// Number of nodes in the cluster.
+    /// Number of nodes at the start.
     pub nodes: u64,
     /// Number of shards in each region.
     pub shards: u16,
-    /// Number of nodes in each region. Empty if there is only one region.
+    /// Number of nodes in each region, also in those that are added later. Empty if there is only one region.
     pub regions: Vec<u64>,
     /// Length of the phase with faults.
     pub faults: Duration,

@@ -117,6 +117,21 @@ fn runs_with_locks_hold() {
     style_holds(Style::Locks, "locks", LOCK_SEEDS);
 }
 
+#[test]
+fn runs_with_records_hold_with_more_seeds() {
+    style_holds(Style::Records, "records", 1..=8);
+}
+
+#[test]
+fn runs_that_lose_each_region_hold_with_more_seeds() {
+    style_holds(Style::Outages, "outages", 1..=2);
+}
+
+#[test]
+fn runs_in_which_regions_come_and_go_hold_with_more_seeds() {
+    style_holds(Style::Growth, "growth", 1..=6);
+}
+
 /// Runs seeds of one style, which must pass and together have all its faults. `name` is the style's name in `simulate`.
 fn style_holds(style: Style, name: &str, seeds: RangeInclusive<u64>) {
     let credentials = Credentials::make();

@@ -50,8 +50,11 @@ pub struct Tenant {
     /// The only regions that store its sessions and keys. Null means all regions.
     #[schema(required)]
     pub regions: Option<Vec<String>>,
-    /// The region that stores its ledger.
+    /// The region that has its sessions if their number is limited, and its ledger if it is pinned to one or two regions.
     pub ledger_region: String,
+    /// What the loss of each of its regions would mean for it.
+    #[serde(default)]
+    pub region_loss: Vec<RegionLoss>,
     /// Whether other regions have copies of its sessions.
     #[schema(value_type = ReplicationSettings)]
     pub copies: Open<ReplicationSettings>,
@@ -238,4 +241,13 @@ pub struct SealingKeyStatus {
 fn an_empty_retention_may_be_a_list_as_php_writes_it() {
     let retention: Retention = serde_json::from_str("[]").unwrap();
     assert_eq!(retention, Retention::default());
+}
+
+/// What the loss of one region would mean for a tenant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RegionLoss {
+    /// The region's name.
+    pub region: String,
+    /// A sentence for people.
+    pub effect: String,
 }

@@ -195,7 +195,7 @@ pub const ADMIN_ROUTES: &[AdminRoute] = rows! {
     GET "/admin/v1/scale" Node showScale "Returns the autoscaler's decision for this region.".ok(json::<ScaleStatus>);
     GET "/admin/v1/regions" Node showRegions "Reports on the regions. It reads the record of every session."
         .ok(json::<RegionsReport>);
-    POST "/admin/v1/regions" Node changeRegion "Fails a region over, evacuates it, or brings it back."
+    POST "/admin/v1/regions" Node changeRegion "Adds a region, fails it over, evacuates it, brings it back, or removes it."
         .body(json::<RegionRequest>).ok(json::<RegionsReport>);
     POST "/admin/v1/regions/replicas" Node setReplicas "Sets the number of replicas of a region's shards."
         .body(json::<ReplicasInput>).ok(json::<ReplicasChanged>);

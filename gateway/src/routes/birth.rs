@@ -22,7 +22,7 @@ pub(super) fn new_session_id(call: &Call, idempotency: Option<IdempotencyTag>) -
         // The idempotency key decides, so that a retry through any gateway finds the first attempt. If that region is
         // lost, its successor takes its place.
         (None, Some(tag)) => {
-            let mut regions = sessions.regions();
+            let mut regions = sessions.settled_regions();
             regions.retain(|region| allows(*region));
             let region = region_for_idempotency_key(&tag.key, &regions);
             let region = region.and_then(|region| sessions.successor(region, call.caller.tenant));

@@ -46,7 +46,12 @@ fn days(call: &Call) -> Result<(Day, Day), ApiError> {
 
 async fn tenant_response(call: &Call, tenant: &Tenant) -> Result<Response, ApiError> {
     let plans = call.app.tenancy.plans()?;
-    let body = tenancy::shown(tenant, &plans, &RegionNames::known(&*call.app.sessions));
+    let body = tenancy::shown(
+        tenant,
+        &plans,
+        &RegionNames::known(&*call.app.sessions),
+        &*call.app.sessions,
+    );
     send_json(call, StatusCode::OK, &body).await
 }
 

@@ -18,6 +18,7 @@ mod audited_admin;
 mod changes;
 mod invoices;
 mod keys;
+mod region_loss;
 mod regional_calls;
 mod regions;
 mod reports;
@@ -71,7 +72,12 @@ pub(crate) fn receipt(sessions: &dyn Sessions, receipt: &Receipt) -> TenantRecei
 }
 
 /// A tenant as the API shows it.
-pub(crate) fn shown(tenant: &Tenant, plans: &Plans, names: &RegionNames) -> tenants::Tenant {
+pub(crate) fn shown(
+    tenant: &Tenant,
+    plans: &Plans,
+    names: &RegionNames,
+    sessions: &dyn Sessions,
+) -> tenants::Tenant {
     let residency = &tenant.residency;
     let member = |member: &Member| tenants::Member {
         name: member.name.clone(),
@@ -100,6 +106,7 @@ pub(crate) fn shown(tenant: &Tenant, plans: &Plans, names: &RegionNames) -> tena
             .then(|| names.names_of(&residency.allowed)),
         ledger_region: names.name_of(residency.ledger_region),
         copies: tenant.replication.into(),
+        region_loss: region_loss::region_losses(tenant, plans, sessions, names),
         version: tenant.version,
     }
 }

@@ -68,7 +68,11 @@ pub(crate) async fn read_tenants(source: &SourceCluster<'_>) -> Result<ClusterTe
         }
     }
     // Each region has the API keys of the tenants that may use it.
-    let regions = cluster.regions.iter().map(|region| region.region);
+    let regions = cluster
+        .regions
+        .iter()
+        .filter(|region| region.standing != "founding")
+        .map(|region| region.region);
     for region in regions.filter(|region| *region != cluster.region) {
         let found = meta_of_region(source, region).await.ok();
         if found.is_none() {

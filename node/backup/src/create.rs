@@ -1,6 +1,7 @@
 //! Creates a backup. Each shard is read from one of its replicas, and only what was written since the last backup is
 //! stored again.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -84,9 +85,11 @@ pub async fn create(
     let mut erased_keys = keys::purge(place, &erased).await?;
     // Ledgers are read after the shards, so that they have all use of the sessions in the backup.
     let format = set::format_for(Format(source.cluster.format));
-    if format >= FORMAT_WITH_LEDGERS {
-        ledgers::back_up(&source, place, &name, base.as_ref(), &mut groups).await?;
-    }
+    let records = if format >= FORMAT_WITH_LEDGERS {
+        ledgers::back_up(&source, place, &name, base.as_ref(), &mut groups).await?
+    } else {
+        BTreeMap::new()
+    };
     // Tenants are read after the shards, so that every session's tenant is in the backup.
     let (found, name_keys) = update_name_keys(&source, place, Some(name.clone())).await?;
     erased_keys += name_keys;
@@ -100,6 +103,7 @@ pub async fn create(
         cluster: source.cluster.cluster.clone(),
         proof: None,
         groups,
+        records,
         missing,
         draft: Draft::of(source.cluster.format),
     };
@@ -154,6 +158,12 @@ async fn without_lost_packs(
     let mut lost = place.find_lost("data", of_sessions).await?;
     let of_ledgers = last.ledgers().flat_map(|ledgers| &ledgers.packs);
     lost.extend(place.find_lost("ledgers", of_ledgers).await?);
+    last.records.retain(|_, ledgers| {
+        ledgers
+            .packs
+            .iter()
+            .all(|pack| !lost.contains_key(&pack.name))
+    });
     last.groups.retain(|group| {
         let of_ledgers = group.ledgers.iter().flat_map(|ledgers| &ledgers.packs);
         let mut packs = group.packs.iter().chain(of_ledgers);

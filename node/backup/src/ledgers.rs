@@ -11,11 +11,13 @@ use model::shard::{LedgerHead, LedgerPart, LedgerSummary};
 use model::status::GroupStatus;
 use model::tenant::Tenant;
 
+use super::cluster_tenants::read_tenants;
 use super::findings::Findings;
 use super::send::{BATCH, send, send_one};
 use super::set::{BackupSet, Group, Ledgers};
 use super::source::{SourceCluster, with_retries};
 use super::store::{BackupStore, Object};
+use super::tenants::Tenants;
 use client::{Call, Http};
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem, chain};
@@ -63,31 +65,72 @@ async fn summaries_of(place: &BackupStore, ledgers: &Ledgers) -> Result<Summarie
 pub(crate) async fn summaries(place: &BackupStore, set: &BackupSet) -> Result<Summaries, Problem> {
     let mut all = Summaries::new();
     for ledgers in set.ledgers() {
+        // A ledger that moved during the backup may be in two groups. The later one has more of it.
         all.extend(summaries_of(place, ledgers).await?);
     }
     Ok(all)
 }
 
-/// Stores the ledgers of all shards, and adds them to their `groups`. `base` is the last backup.
+/// Stores the ledgers of all shards, and adds them to their `groups`. Returns those of the record groups.
+/// `base` is the last backup.
 pub(crate) async fn back_up(
     source: &SourceCluster<'_>,
     place: &BackupStore,
     set: &str,
     base: Option<&BackupSet>,
     groups: &mut [Group],
-) -> Result<(), Problem> {
-    for (shard, group) in source.shards().zip(groups) {
+) -> Result<BTreeMap<String, Ledgers>, Problem> {
+    let tenants = read_tenants(source).await?;
+    for (shard, group) in source.shards().zip(&mut *groups) {
         let mut before = base.iter().flat_map(|base| &base.groups);
         let before = before.find(|before| before.group == group.group);
-        let mut before = before.and_then(|before| before.ledgers.as_ref());
-        if let Some(ledgers) = before
-            && !place.salvage(&ledgers.summaries).await?.1.is_intact()
-        {
-            before = None;
-        }
+        let before = before.and_then(|before| before.ledgers.as_ref());
         group.ledgers = Some(back_up_shard(source, shard, place, set, before).await?);
     }
-    Ok(())
+    let mut records = BTreeMap::new();
+    for group in source.record_groups() {
+        let before = base.and_then(|base| base.records.get(&group.group));
+        records.insert(
+            group.group.clone(),
+            back_up_shard(source, group, place, set, before).await?,
+        );
+    }
+    if source.has_moves() && source.missing().is_none() {
+        check_complete(
+            place,
+            Tenants::read(tenants.frames.into())?,
+            groups
+                .iter()
+                .filter_map(|group| group.ledgers.as_ref())
+                .chain(records.values())
+                .collect(),
+        )
+        .await?;
+    }
+    Ok(records)
+}
+
+/// Fails if a ledger has moved to a group that was read before, or that is newer than the backup.
+async fn check_complete(
+    place: &BackupStore,
+    tenants: Tenants,
+    stored: Vec<&Ledgers>,
+) -> Result<(), Problem> {
+    let mut found = BTreeSet::new();
+    for ledgers in stored {
+        found.extend(summaries_of(place, ledgers).await?.into_keys());
+    }
+    tenants
+        .all
+        .values()
+        .find(|tenant| !found.contains(&tenant.id))
+        .map_or(Ok(()), |tenant| {
+            Err(Problem::new(
+                Exit::Unavailable,
+                format!("the ledger of {} has moved during the backup", tenant.name),
+            )
+            .hint("try again"))
+        })
 }
 
 async fn back_up_shard(
@@ -95,8 +138,13 @@ async fn back_up_shard(
     shard: &GroupStatus,
     place: &BackupStore,
     set: &str,
-    base: Option<&Ledgers>,
+    mut base: Option<&Ledgers>,
 ) -> Result<Ledgers, Problem> {
+    if let Some(ledgers) = base
+        && !place.salvage(&ledgers.summaries).await?.1.is_intact()
+    {
+        base = None;
+    }
     match with_retries(|| read(source, shard, place, set, base)).await {
         Err(problem) if problem.exit() == Exit::Refused && base.is_some() => {
             console::note(&format!(
@@ -180,6 +228,10 @@ pub(crate) async fn verify(place: &BackupStore, ledgers: &Ledgers) -> Result<(),
             };
             let head = heads.entry(tenant).or_default();
             for record in records {
+                // A ledger that has left its group and come back is stored again from its beginning.
+                if record.number <= head.records {
+                    continue;
+                }
                 *head = LedgerHead {
                     records: head.records + 1,
                     hash: record.hash_after(&head.hash),
@@ -248,4 +300,25 @@ pub(crate) async fn restore(
         left_out.push(name.clone());
     }
     Ok(left_out)
+}
+
+/// Takes the ledgers of which an object is damaged out of a table of contents.
+pub(crate) async fn drop_damaged(
+    place: &BackupStore,
+    set: &mut BackupSet,
+    findings: &mut Findings,
+) -> Result<(), Problem> {
+    for (group, ledgers) in std::mem::take(&mut set.records) {
+        if are_intact(place, &ledgers, findings).await? {
+            set.records.insert(group, ledgers);
+        }
+    }
+    for group in &mut set.groups {
+        if let Some(ledgers) = &group.ledgers
+            && !are_intact(place, ledgers, findings).await?
+        {
+            group.ledgers = None;
+        }
+    }
+    Ok(())
 }

@@ -182,7 +182,7 @@ pub async fn restore(
     check_proof(servers, place, set).await?;
     let source = SourceCluster::open(servers).await?;
     let (kept, there) = tenants_of(place, set, &source).await?;
-    send_one(servers, &Frame::Plans(kept.plans.clone())).await?;
+    kept.restore_cluster(servers).await?;
     // True for a new cluster, or one that was restored from this backup: it has no other tenants.
     let fits = there.is_subset_of(&kept);
     let is_new = fits && is_first_restore(&source, place, set).await?;
@@ -259,13 +259,7 @@ async fn without_damaged_ledgers(
     findings: &mut Findings,
 ) -> Result<BackupSet, Problem> {
     let mut set = set.clone();
-    for group in &mut set.groups {
-        if let Some(ledgers) = &group.ledgers
-            && !ledgers::are_intact(place, ledgers, findings).await?
-        {
-            group.ledgers = None;
-        }
-    }
+    ledgers::drop_damaged(place, &mut set, findings).await?;
     Ok(set)
 }
 

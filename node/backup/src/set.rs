@@ -1,6 +1,7 @@
 //! The table of contents of a backup.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 use api::admin::Proof;
 use model::format::Format;
@@ -45,6 +46,9 @@ pub struct BackupSet {
     pub proof: Option<Proof>,
     /// The shards.
     pub groups: Vec<Group>,
+    /// The ledgers of the record groups, by their names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub records: BTreeMap<String, Ledgers>,
     /// The number of sessions that it lacks, because they were moving whenever they were looked for.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing: u64,
@@ -156,11 +160,12 @@ impl BackupSet {
         counts.fold(0, u64::saturating_add)
     }
 
-    /// The ledgers of all shards.
+    /// The ledgers of all groups.
     pub(crate) fn ledgers(&self) -> impl Iterator<Item = &Ledgers> {
         self.groups
             .iter()
             .filter_map(|group| group.ledgers.as_ref())
+            .chain(self.records.values())
     }
 
     /// The hash of the table of contents without the proof.

@@ -185,6 +185,7 @@ impl<'a> ShardReader<'a> {
                 | Frame::ApiKey(..)
                 | Frame::NameKey(..)
                 | Frame::RestoreWebhooks(..)
+                | Frame::RemovedRegion(_)
                 | Frame::ChunkHash(..)
                 | Frame::Ledger(..)
                 | Frame::TenantBeforeLedger(..)

@@ -40,12 +40,34 @@ impl<'a> SourceCluster<'a> {
         self.cluster.groups.iter().filter(|group| group.is_shard())
     }
 
+    /// The record groups. In a partial backup, only those of which a voter answers.
+    pub(crate) fn record_groups(&self) -> impl Iterator<Item = &GroupStatus> {
+        let is_whole = self.missing().is_none();
+        self.cluster.groups.iter().filter(move |group| {
+            group.group.starts_with("records-")
+                && self
+                    .cluster
+                    .placement
+                    .iter()
+                    .any(|placed| placed.group == group.group)
+                && (is_whole
+                    || group.replicas.iter().any(|replica| {
+                        replica.role == "voter"
+                            && self
+                                .cluster
+                                .nodes
+                                .iter()
+                                .any(|node| node.id == replica.node && node.reachable)
+                    }))
+        })
+    }
+
     /// Names the regions with shards that do not answer, if there are any.
     pub(crate) fn missing(&self) -> Option<String> {
         let is_missing = |region: &&RegionStatus| {
             let start = format!("r{}-", region.region);
             let known = self.shards().filter(|it| it.group.starts_with(&start));
-            known.count() < usize::from(region.shards)
+            region.standing != "founding" && known.count() < usize::from(region.shards)
         };
         let missing = self.cluster.regions.iter().filter(is_missing);
         let missing: Vec<&str> = missing.map(|region| region.name.as_str()).collect();

@@ -16,6 +16,8 @@ use model::tenant::{Plans, Tenant, is_sealed};
 #[derive(Default)]
 pub(crate) struct Tenants {
     pub(crate) plans: Plans,
+    /// The frames of the regions that were removed.
+    pub(crate) removed_regions: Vec<Frame>,
     /// The tenants, by their number.
     pub(crate) all: BTreeMap<TenantId, Tenant>,
     /// The frames of the API keys, each with its tenant.
@@ -23,12 +25,25 @@ pub(crate) struct Tenants {
 }
 
 impl Tenants {
+    /// Restores what all tenants share: the numbers of removed regions, and the plans.
+    pub(crate) async fn restore_cluster(&self, servers: &client::Http) -> Result<(), Problem> {
+        for frame in self
+            .removed_regions
+            .iter()
+            .chain([&Frame::Plans(self.plans.clone())])
+        {
+            super::send::send_one(servers, frame).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) fn read(mut bytes: Bytes) -> Result<Self, Problem> {
         let mut read = Self::default();
         let damaged = || "the list of tenants is damaged".to_owned();
         while let Some(frame) = Frame::read(&mut bytes).or_problem(Exit::Failed, damaged)? {
             match frame {
                 Frame::Plans(plans) => read.plans = plans,
+                Frame::RemovedRegion(_) => read.removed_regions.push(frame),
                 Frame::Tenant(tenant) => drop(read.all.insert(tenant.id, *tenant)),
                 Frame::ApiKey(_, ref key) => read.keys.push((key.tenant, frame)),
                 _ => {}

@@ -185,6 +185,11 @@ pub async fn verify(
         },
     };
     opener.authenticate(set).await?;
+    for ledgers in set.ledgers() {
+        if ledgers::are_intact(place, ledgers, &mut opener.verified.findings).await? {
+            ledgers::verify(place, ledgers).await?;
+        }
+    }
     for group in &set.groups {
         environment::progress::say(&format!("verifying {}", group.group));
         let findings = &mut opener.verified.findings;
@@ -193,11 +198,6 @@ pub async fn verify(
         if condition.is_intact() && ContentHash::of(&list).text() != group.content {
             let what = format!("{}: its content is not what was backed up", group.group);
             return Err(Problem::new(Exit::Failed, what));
-        }
-        if let Some(ledgers) = &group.ledgers
-            && ledgers::are_intact(place, ledgers, findings).await?
-        {
-            ledgers::verify(place, ledgers).await?;
         }
         let mut reader = PackReader::open(place, set, group, list, findings).await?;
         while let Some(batch) = reader.next_batch(&mut opener.verified.findings).await? {

@@ -173,7 +173,10 @@ pub fn run(run_node: fn(NodeCommand) -> Result<(), Problem>) -> Result<(), Probl
             given.run(args.target, args.command, commands::session)
         }
         Command::Cluster(args) => given.run(args.target, args.command, commands::cluster),
-        Command::Region(args) => given.run(args.target, args.command, commands::region),
+        Command::Region(args) => {
+            args.command.confirm()?;
+            given.run(args.target, args.command, commands::region)
+        }
         Command::Node(args) => given.run(args.target, args.command, commands::node),
         Command::Tenant(args) => {
             args.command.confirm()?;

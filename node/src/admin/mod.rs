@@ -173,7 +173,7 @@ impl Hooks {
             }
             ("regions", &Method::POST, _) => {
                 let request: RegionRequest = serde_json::from_slice(&request.body).map_err(|_json| {
-                    AdminError::Refused("the body must be {\"region\": NAME, \"act\": ACT}; acts are failover, evacuate, return and serve".into())
+                    AdminError::Refused("the body must be {\"region\": NAME, \"act\": ACT}; acts are failover, evacuate, return, serve, add, remove and give-up".into())
                 })?;
                 store.change_region(request).await?;
                 json_reply(200, &store.region_status().await?)

@@ -41,7 +41,9 @@ pub(super) struct Retiring {
 impl Survey {
     pub(super) fn new(status: &ClusterStatus, loads: &BTreeMap<u64, Load>) -> Self {
         let prefix = format!("r{}-", status.region);
-        let is_own = |it: &&GroupPlacement| it.group == "meta" || it.group.starts_with(&prefix);
+        let is_own = |it: &&GroupPlacement| {
+            it.group == "meta" || it.group.starts_with("records-") || it.group.starts_with(&prefix)
+        };
         let groups: Vec<_> = status.placement.iter().filter(is_own).collect();
         let held_by = |node: &NodeStatus| {
             let holds = |it: &&&GroupPlacement| {

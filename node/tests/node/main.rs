@@ -34,6 +34,7 @@ mod names;
 mod neighbors;
 mod notice;
 mod recovery;
+mod region_loss;
 mod regions;
 mod removal;
 mod residency;

@@ -83,7 +83,7 @@ async fn add_member(clients: &Clients, owner: &str) {
     }
 }
 
-/// In the tenant's own region, its names are in its audit log, which is in a shard. No other state may have them.
+/// In the tenant's own region, its names are in its audit log, which is in its record group. No other state may have them.
 fn names_are_in_the_audit_log_only(at_home: &[String]) {
     let names = || at_home.iter().filter(|it| it.starts_with("a name"));
     assert!(names().any(|it| it.contains("the state")), "{at_home:?}");
@@ -217,8 +217,11 @@ async fn a_region_that_was_cut_off_learns_of_a_revoked_key_when_it_is_back() {
         cluster.run(&format!("dev link cut {between}"));
     }
     let path = format!("keys/{}", made["id"].as_str().expect("an id"));
-    let said = ok(clients.delete(EU, &owner, &path).await);
-    assert_eq!(said["committed"], false);
+    // Two regions are a majority of the record group, but may have to elect a leader first.
+    let said = until("the revocation is stored", async || {
+        Some(ok(clients.delete(EU, &owner, &path).await)).filter(|said| said["committed"] == true)
+    })
+    .await;
     assert_eq!(said["missing"].as_array().map(Vec::len), Some(1), "{said}");
     for node in [EU, AP] {
         let status = status_at(&clients, node, &leaked).await;

@@ -177,6 +177,11 @@ pub trait Topology: Send + Sync + 'static {
         self.regions().len() > 1
     }
 
+    /// The record groups of which this node's region has replicas.
+    fn record_groups(&self) -> Vec<GroupId> {
+        Vec::new()
+    }
+
     /// The gateways of all active nodes, in all regions.
     fn gateways(&self) -> Vec<model::service::GatewayInfo> {
         Vec::new()

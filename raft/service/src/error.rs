@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use interface::{Failure, Refused};
-use model::id::{NodeId, RegionId};
+use model::id::{GroupId, NodeId, RegionId};
 use model::sharing::SharingRefusal;
 use model::state::StateError;
 use tokio::time::Instant;
@@ -52,6 +52,9 @@ pub(super) enum TryError {
     /// The data of this replica is damaged. Nothing was changed.
     #[error("stored data is damaged")]
     Damaged,
+    /// The tenant's own records are in this group now. Nothing was changed. Since format 15.
+    #[error("the tenant's records have just moved")]
+    RecordsMoved(GroupId),
 }
 
 /// Why a node is not ready. The set is fixed, so that no secret can be in it.
@@ -102,14 +105,30 @@ pub(super) enum NotReadyReason {
     /// The session's region is lost, and no other one takes the session over. Never sent to another node.
     #[error("the session's region is lost, and no other one has taken the session over")]
     HomeLost,
+    /// The tenant's own records have not all arrived in their new group. Since format 15.
+    #[error("the tenant's records are moving")]
+    RecordsMoving,
 }
 
 impl TryError {
+    /// The error of a group that does not serve a tenant's own records. `to` has them, if that is known.
+    pub(crate) fn records_moved(to: Option<GroupId>) -> Self {
+        to.map_or(
+            Self::NotReady(NotReadyReason::RecordsMoving),
+            Self::RecordsMoved,
+        )
+    }
+
     /// Whether another try under the same request id may succeed.
     pub(super) const fn may_retry(&self) -> bool {
         match self {
             Self::NotLeader(_) | Self::Moved(..) | Self::NotReady(_) | Self::Unknown => true,
-            Self::Refused(_) | Self::Late | Self::Busy | Self::DiskFull | Self::Damaged => false,
+            Self::Refused(_)
+            | Self::Late
+            | Self::Busy
+            | Self::DiskFull
+            | Self::Damaged
+            | Self::RecordsMoved(_) => false,
         }
     }
 
@@ -137,12 +156,15 @@ impl TryError {
             Self::NotReady(NotReadyReason::Upgrading) => Failure::Upgrading,
             Self::DiskFull => Failure::DiskFull,
             Self::Damaged => Failure::Damaged,
-            Self::Late | Self::NotLeader(_) | Self::Moved(..) | Self::NotReady(_) | Self::Busy => {
-                Failure::Unavailable {
-                    reason: self.to_string(),
-                    retry_after: RETRY_AFTER,
-                }
-            }
+            Self::Late
+            | Self::NotLeader(_)
+            | Self::Moved(..)
+            | Self::RecordsMoved(_)
+            | Self::NotReady(_)
+            | Self::Busy => Failure::Unavailable {
+                reason: self.to_string(),
+                retry_after: RETRY_AFTER,
+            },
         }
     }
 }

@@ -120,6 +120,10 @@ impl Service {
                 self.parts.notices.find_marks(),
                 self.parts.heartbeats.write_heartbeats(),
                 self.parts.api_keys.deliver_denials(),
+                Box::pin(self.parts.phases.complete_phases()),
+                Box::pin(self.parts.names.check_returned_names()),
+                Box::pin(self.parts.api_keys.follow_keys()),
+                Box::pin(self.parts.record_moves.move_records()),
                 self.parts.moves.finish_moves(),
                 self.parts.moves.follow_users(),
                 self.parts.residency.enforce_residency(),
@@ -198,6 +202,24 @@ impl Service {
             let changed = self.parts.failover.handle_region_request(&request).await;
             changed.map_err(|error| error.into_failure(false))
         })
+    }
+
+    /// Why clients should use a node of another region, if they should.
+    #[must_use]
+    pub fn unready(&self) -> Option<&'static str> {
+        let core = &self.parts.core;
+        let map = core.regions.meta_state();
+        if map.is_founding(core.node.region) {
+            return Some("founding");
+        }
+        if map.phase(core.node.region) == Some(model::meta::RegionPhase::Leaving) {
+            return Some("leaving");
+        }
+        // Of two regions, the one without a lease may be the only one that still serves other tenants.
+        (map.successor_regions().len() > 2
+            && !core.node.is_edge()
+            && !core.leases.holds_lease_if_needed())
+        .then_some("lease")
     }
 
     /// Stores the uses that this node has counted, for at most this time. All other nodes store theirs, too, because the

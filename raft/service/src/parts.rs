@@ -18,6 +18,7 @@ use crate::regions::failover::Failover;
 use crate::regions::failover::conflicts::Conflicts;
 use crate::regions::feed::Feed;
 use crate::regions::moves::Moves;
+use crate::regions::phases::Phases;
 use crate::regions::residency::ResidencyEnforcer;
 use crate::sessions::activity::Activity;
 use crate::sessions::admission::Admission;
@@ -33,6 +34,7 @@ use crate::tenancy::changes::Tenants;
 use crate::tenancy::identify::Authenticator;
 use crate::tenancy::keys::ApiKeys;
 use crate::tenancy::names::SealedNames;
+use crate::tenancy::record_moves::RecordMoves;
 use crate::tenancy::usage::Usage;
 use crate::webhooks::endpoints::Endpoints;
 use crate::webhooks::queue::WebhookQueue;
@@ -47,6 +49,8 @@ pub(crate) struct Parts {
     pub(crate) activity: Activity,
     pub(crate) site_indexer: SiteIndexer,
     pub(crate) alerter: Alerter,
+    pub(crate) phases: Phases,
+    pub(crate) record_moves: RecordMoves,
     pub(crate) event_relay: EventRelay,
     pub(crate) watches: Arc<Watches>,
     pub(crate) names: Arc<Names>,
@@ -111,6 +115,8 @@ impl Parts {
             activity: Activity::new(&core, &sealed_names),
             site_indexer: SiteIndexer::new(&core),
             alerter: Alerter::new(&core),
+            phases: Phases::new(&core),
+            record_moves: RecordMoves::new(&core),
             event_relay: EventRelay::new(&core, &sealed_names),
             sink,
             core,

@@ -34,7 +34,9 @@ const GRACE: Duration = Duration::from_secs(5);
 /// Whether the cluster exists, with all regions of its first configuration.
 pub(super) fn is_created(inner: &Inner) -> bool {
     let map = inner.map();
-    let is_there = |first: &FirstNodes| map.regions.contains_key(&first.region);
+    let is_there = |first: &FirstNodes| {
+        map.regions.contains_key(&first.region) || map.phase(first.region).is_some()
+    };
     map.is_bootstrapped() && inner.other_regions.iter().all(is_there)
 }
 
@@ -42,6 +44,7 @@ pub(super) fn is_created(inner: &Inner) -> bool {
 fn first_voters(inner: &Inner, group: GroupId) -> Vec<NodeId> {
     match group {
         GroupId::Meta => founding::meta_voters(inner),
+        GroupId::Records(_) => Vec::new(),
         GroupId::Shard(..) => inner.seed.iter().map(|(node, _)| *node).collect(),
     }
 }
@@ -204,6 +207,26 @@ async fn name_cluster(inner: &Arc<Inner>) {
                 tracing::debug!(%error, "the cluster is not created yet");
                 return;
             }
+        }
+    }
+}
+
+/// Initializes a group that was made after the cluster, if this node is one of its first voters. All of them may: they write
+/// the same first entry. A replica that returns to its node has a vote, and is left alone.
+pub(super) async fn initialize_later_group(inner: &Inner, group: GroupId) {
+    let map = inner.map();
+    if let Some(founders) = map.records.founders.get(&group)
+        && founders.contains(&inner.me)
+        && let Some(opened) = inner.open_replica(group)
+        && groups::is_unused(&opened.replica.parts.log)
+        && inner
+            .clocks
+            .trusted_median(&probe::all_nodes(inner))
+            .is_some()
+    {
+        let members: BTreeMap<u64, ()> = founders.iter().map(|node| (node.0, ())).collect();
+        if let Err(error) = opened.replica.parts.raft.initialize(members).await {
+            tracing::debug!(%group, %error, "another node has initialized the group");
         }
     }
 }

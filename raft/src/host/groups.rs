@@ -72,14 +72,15 @@ pub(super) fn is_unused(log: &GroupLog) -> bool {
 /// Whether this node may create a replica of this group for a leader that adds it now: the node stays in the cluster,
 /// and has no such replica.
 pub(crate) fn may_create(inner: &Inner, group: GroupId) -> bool {
-    let GroupId::Shard(region, shard) = group else {
-        return false;
-    };
     let map = inner.map();
-    let known = map
-        .regions
-        .get(&region)
-        .is_some_and(|record| shard.0 < record.shards || shard == ShardId::DIRECTORY);
+    let known = match group {
+        GroupId::Meta => false,
+        GroupId::Records(_) => !inner.is_edge(inner.me),
+        GroupId::Shard(region, shard) => map
+            .regions
+            .get(&region)
+            .is_some_and(|record| shard.0 < record.shards || shard == ShardId::DIRECTORY),
+    };
     let active = map
         .nodes
         .get(&inner.me)
@@ -87,7 +88,7 @@ pub(crate) fn may_create(inner: &Inner, group: GroupId) -> bool {
     let log = inner.log.lock();
     known
         && active
-        && region == inner.region
+        && map.regions_of(group).contains(&inner.region)
         && log
             .as_ref()
             .is_some_and(|log| is_unused(&log.group(group.to_raw())))
@@ -248,7 +249,7 @@ pub(super) async fn start_from_store(
         .await
         .map_err(|error| failed(error.to_string()))?;
     let pace = match group {
-        GroupId::Meta => inner.tuning.meta_timers,
+        GroupId::Meta | GroupId::Records(_) => inner.tuning.meta_timers,
         GroupId::Shard(..) => inner.tuning.shard_timers,
     };
     let gate = VoteGate::at_start(!is_unused(&log), pace.lease());
@@ -321,7 +322,7 @@ fn start(inner: &Arc<Inner>, replica: Arc<Replica>) {
             let replica = Arc::clone(&replica);
             OpenReplicaKind::Meta(Arc::new(MetaReplica { replica, proposer }))
         }
-        GroupId::Shard(..) => {
+        GroupId::Shard(..) | GroupId::Records(_) => {
             let proposer = Proposer::new();
             let runner = proposer.clone();
             inner
@@ -366,13 +367,14 @@ fn start(inner: &Arc<Inner>, replica: Arc<Replica>) {
 /// Whether the cluster map has a replica of the group on this node. Every node has the meta group and its region's
 /// directory, and a group that is not on record yet is on all first nodes.
 pub(super) fn is_listed(inner: &Inner, group: GroupId) -> bool {
-    let is_shard = matches!(group, GroupId::Shard(_, shard) if shard != ShardId::DIRECTORY);
     let map = inner.map.borrow();
-    !is_shard
+    group == GroupId::Meta
+        || group.is_directory()
+        || (group.is_records() && map.keeps_records(group, inner.me))
         || map
             .replicas
             .get(&group)
-            .is_none_or(|nodes| nodes.contains(&inner.me))
+            .map_or_else(|| !map.is_dropped(group), |nodes| nodes.contains(&inner.me))
 }
 
 /// Takes replicas into service, or out of it, as the cluster map says.

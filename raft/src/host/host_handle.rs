@@ -68,7 +68,11 @@ impl Topology for WeakHost {
 
     fn regions(&self) -> Vec<(RegionId, u16)> {
         let map = self.host.upgrade().map(|host| host.map());
-        let regions = map.iter().flat_map(|map| &map.regions);
+        let regions = map.iter().flat_map(|map| {
+            map.regions
+                .iter()
+                .filter(|(region, _)| !map.is_founding(**region))
+        });
         let known: Vec<_> = regions.map(|(region, it)| (*region, it.shards)).collect();
         match known.is_empty() {
             true => vec![self.region()],
@@ -78,7 +82,13 @@ impl Topology for WeakHost {
 
     fn has_other_regions(&self) -> bool {
         let host = self.host.upgrade();
-        host.is_some_and(|host| host.map().regions.len() > 1)
+        host.is_some_and(|host| host.map().spans_regions())
+    }
+
+    fn record_groups(&self) -> Vec<GroupId> {
+        self.host
+            .upgrade()
+            .map_or_else(Vec::new, |host| host.map().record_groups_in(self.region))
     }
 
     fn gateways(&self) -> Vec<GatewayInfo> {

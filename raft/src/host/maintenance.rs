@@ -209,6 +209,7 @@ pub(crate) async fn follow_map(inner: Arc<Inner>) {
                 let reason = error.to_string();
                 inner.fail(Fatal::Group { group, reason });
             }
+            super::bootstrap::initialize_later_group(&inner, group).await;
         }
         tokio::select! {
             biased;

@@ -79,7 +79,9 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
         | MetaCommand::Undrain { .. }
         | MetaCommand::AddSharedToken { .. }
         | MetaCommand::SetRegionReplicas { .. }
-        | MetaCommand::Region(_) => false,
+        | MetaCommand::Region(_)
+        | MetaCommand::Records(_)
+        | MetaCommand::Phase(_) => false,
     }
 }
 

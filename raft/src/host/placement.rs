@@ -127,7 +127,14 @@ fn step(map: &MetaState, view: &GroupView, target: Option<&GroupTarget>) -> Opti
     let enough = staying >= replicas_of(view.voters.len());
     let may_vote = |node: &NodeId| match target {
         Some(target) => target.voters.contains(node),
-        None => !enough && !is_edge(map, *node),
+        None => {
+            !enough
+                && !is_edge(map, *node)
+                && map
+                    .nodes
+                    .get(node)
+                    .is_some_and(|record| map.voting_regions(group).contains(&record.region))
+        }
     };
     // `model::rebalance` does not see these learners, so it neither drops them as surplus nor makes them voters.
     let only_learns = |node: &NodeId| learns(node) && !may_vote(node);
@@ -157,6 +164,7 @@ fn always_has(map: &MetaState, group: GroupId, node: NodeId) -> bool {
             record.is_some_and(|record| record.region == region)
         }
         GroupId::Shard(..) => false,
+        GroupId::Records(_) => map.keeps_records(group, node),
     }
 }
 
@@ -262,7 +270,7 @@ async fn carry_out(inner: &Arc<Inner>, replica: &Replica, step: PlacementStep, h
             }
             let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
             // In these cases, a node that is no longer a voter stays a learner until `step` drops it.
-            let changed = raft.change_membership(voters, has_target || group == GroupId::Meta);
+            let changed = raft.change_membership(voters, has_target || group.region().is_none());
             timeout(CHANGE_TIMEOUT, changed).await.map(refusal)
         }
         PlacementStep::DropLearner { node, .. } => {

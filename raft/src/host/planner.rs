@@ -1,6 +1,6 @@
 //! Runs the planner (`model::rebalance::plan`) on the meta group's leader, and stores the targets that it changes.
 //!
-//! It plans the shards of each region together, and each directory and the meta group by itself. Of the nodes that are
+//! It plans the shards of each region together, and each other group by itself. Of the nodes that are
 //! lost (`silence.rs`), one in each region is replaced at a time. It also removes edges that have been silent for too
 //! long, if that is configured.
 
@@ -91,13 +91,18 @@ fn commands(
     };
     let mut targets = Vec::new();
     let mut all_nodes = Vec::new();
+    let voting = map.voting_regions(GroupId::Meta);
     // With several regions, each further voter of the meta group would be far away.
     let mut meta_replicas = REPLICAS;
-    for (region, record) in &map.regions {
+    for (region, record) in map
+        .regions
+        .iter()
+        .filter(|(region, _)| !map.is_founding(**region))
+    {
         let Some(replicas) = inner.region_replicas(*region).map(usize::from) else {
             return Vec::new();
         };
-        if map.regions.len() == 1 {
+        if voting.len() == 1 && voting.contains(region) {
             meta_replicas = replicas;
         }
         let of_region = map.nodes.iter().filter(|(_, it)| it.region == *region);
@@ -111,11 +116,12 @@ fn commands(
             Balance::Counts,
         ));
         // The meta group must survive the loss of a region, so with several regions each is one zone for it.
-        let zone = (map.regions.len() > 1).then(|| region.get().to_string());
+        let zone = (voting.len() > 1).then(|| region.get().to_string());
         let in_zone = |node: PlanNode| PlanNode {
             zone: zone.clone().unwrap_or(node.zone),
             // The vote of a lost region moves at once. Otherwise one more silent voter would end the leases of all regions.
             state: match node.state {
+                _ if !voting.contains(region) => NodeState::Leaving,
                 NodeState::Silent if map.is_lost(*region) => NodeState::Lost,
                 state => state,
             },
@@ -128,12 +134,17 @@ fn commands(
         replicas: meta.replica.voters(),
         ..group(GroupId::Meta)
     };
+    let meta_nodes = meta_nodes(&map, &meta_group.replicas, &all_nodes);
     targets.extend(plan(
-        &all_nodes,
+        &meta_nodes,
         &[meta_group],
         meta_replicas,
         Balance::Counts,
     ));
+    for id in map.records.regions.keys().copied() {
+        let (nodes, replicas) = record_nodes(inner, &map, id, &all_nodes);
+        targets.extend(plan(&nodes, &[group(id)], replicas, Balance::Counts));
+    }
     let limit = inner.tuning.remove_edges_after;
     let edges = limit
         .into_iter()
@@ -143,6 +154,63 @@ fn commands(
     set.into_iter()
         .chain(edges.map(|node| MetaCommand::Leave { node }))
         .collect()
+}
+
+/// The nodes as the planner sees them for the meta group. Of two regions, the first one has the majority, as it has in the
+/// record group. Otherwise the cluster would need both.
+fn meta_nodes(map: &MetaState, voters: &[NodeId], all: &[PlanNode]) -> Vec<PlanNode> {
+    let mut nodes = all.to_vec();
+    if let [first, second] = map.voting_regions(GroupId::Meta)[..] {
+        let is_open_in = |node: &PlanNode, region| {
+            node.state == NodeState::Open
+                && map
+                    .nodes
+                    .get(&node.id)
+                    .is_some_and(|record| record.region == region)
+        };
+        if all.iter().filter(|node| is_open_in(node, first)).count() > 1 {
+            let mut others: Vec<_> = nodes
+                .iter_mut()
+                .filter(|node| is_open_in(node, second))
+                .collect();
+            others.sort_by_key(|node| !voters.contains(&node.id));
+            for node in others.into_iter().skip(1) {
+                node.state = NodeState::Draining;
+            }
+        }
+    }
+    nodes
+}
+
+/// The nodes as the planner sees them for a record group, and the group's number of voters. A vote goes only to a node
+/// that has a replica anyway.
+fn record_nodes(
+    inner: &Inner,
+    map: &MetaState,
+    group: GroupId,
+    all: &[PlanNode],
+) -> (Vec<PlanNode>, usize) {
+    let regions = map.voting_regions(group);
+    let only = regions.first().filter(|_| regions.len() == 1);
+    let mut nodes = all.to_vec();
+    for node in &mut nodes {
+        let Some(record) = map.nodes.get(&node.id) else {
+            continue;
+        };
+        if only.is_some() {
+            node.zone.clone_from(&record.address.zone);
+        }
+        if !regions.contains(&record.region) {
+            node.state = NodeState::Leaving;
+        } else if node.state == NodeState::Open && !map.keeps_records(group, node.id) {
+            node.state = NodeState::Full;
+        }
+    }
+    (
+        nodes,
+        only.and_then(|region| inner.region_replicas(*region))
+            .map_or(REPLICAS, usize::from),
+    )
 }
 
 /// What the planner may do with each node that stores sessions.

@@ -180,7 +180,14 @@ fn survey(
     if !meta.is_bootstrapped() {
         return Err(RecoveryError::NoData);
     }
-    if meta.regions.len() > 1 {
+    // A region that waits for its first nodes has no groups.
+    if meta
+        .replicas
+        .keys()
+        .filter(|group| group.is_directory())
+        .count()
+        > 1
+    {
         return Err(RecoveryError::ManyRegions(meta.regions.len()));
     }
     match meta.nodes.get(&me) {

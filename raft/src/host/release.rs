@@ -31,9 +31,15 @@ pub(super) struct Release {
     pub(super) index: u64,
 }
 
-/// Asks the nodes that have the group on record. Only its leader can release the replica.
+/// Asks the nodes that have the group on record. Only its leader can release the replica, unless the group was given up.
 pub(super) async fn ask(inner: &Inner, replica: &Replica) -> Option<Release> {
     let group = replica.parts.group;
+    if inner.map().is_dropped(group) {
+        return Some(Release {
+            leadership: (0, 0),
+            index: 0,
+        });
+    }
     let nodes = inner.map().replicas.get(&group)?.clone();
     let ask_node = |node: NodeId| async move {
         let call = Call {

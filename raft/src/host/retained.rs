@@ -228,9 +228,10 @@ impl Cleanup {
     fn is_elsewhere(&self, group: GroupId) -> bool {
         let map = self.inner.map();
         let nodes = map.replicas.get(&group);
-        nodes.is_some_and(|nodes| {
-            !nodes.contains(&self.inner.me) && !nodes.contains(&self.retained.node)
-        })
+        map.is_dropped(group)
+            || nodes.is_some_and(|nodes| {
+                !nodes.contains(&self.inner.me) && !nodes.contains(&self.retained.node)
+            })
     }
 
     /// What the old replica had applied; `None` while its state cannot be opened.

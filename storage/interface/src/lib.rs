@@ -184,6 +184,16 @@ pub trait Sessions: Send + Sync + 'static {
     /// The region of this node.
     fn own_region(&self) -> RegionId;
 
+    /// The region without which a tenant's own records cannot be used, if there is one.
+    fn records_need(&self, _tenant: TenantId) -> Option<RegionId> {
+        Some(self.own_region())
+    }
+
+    /// The regions that neither join nor leave the cluster, in order.
+    fn settled_regions(&self) -> Vec<RegionId> {
+        self.regions()
+    }
+
     /// All regions, in order.
     fn regions(&self) -> Vec<RegionId> {
         vec![self.own_region()]

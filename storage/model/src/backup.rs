@@ -12,7 +12,7 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use crate::codec::{self, Blob, CodecError};
-use crate::id::{ChunkId, SessionId, SessionKey, TenantId, Version};
+use crate::id::{ChunkId, RegionId, SessionId, SessionKey, TenantId, Version};
 use crate::limits::MAX_VALUE_BYTES;
 use crate::meta::history::BillingStart;
 use crate::shard::webhooks::WebhookBackup;
@@ -61,6 +61,8 @@ pub enum Frame {
     ChunkHash(ChunkId, [u8; 32]),
     /// For a restore: the webhook endpoints from a ledger's summary, after the tenant's name key. Since format 15.
     RestoreWebhooks(TenantId, WebhookBackup),
+    /// A region that was removed. Ids may still name it. Since format 15.
+    RemovedRegion(RegionId),
 }
 
 /// A session or name key of a backup that a node cannot open.
@@ -119,6 +121,7 @@ impl Frame {
             | Self::Tenant(_)
             | Self::ApiKey(..)
             | Self::End(_)
+            | Self::RemovedRegion(_)
             | Self::NameKey(..)
             | Self::Located(..)
             | Self::Ledger(..)

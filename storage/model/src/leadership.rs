@@ -13,6 +13,7 @@ pub fn leader_order(group: GroupId, voters: &[NodeId]) -> Vec<NodeId> {
     order.sort_unstable();
     let number = match group {
         GroupId::Meta => 0,
+        GroupId::Records(number) => usize::from(number),
         // Not 0 like the meta group, so that another node leads the directory.
         GroupId::Shard(_, ShardId::DIRECTORY) => 1,
         GroupId::Shard(_, shard) => usize::from(shard.0),

@@ -66,12 +66,18 @@ pub fn ledger_group(tenant: TenantId, region: RegionId, shards: u16) -> GroupId 
 /// The group that keeps the binding of a tenant's name, in the tenant's ledger region.
 #[must_use]
 pub fn name_group(tenant: TenantId, name: &SessionName, region: RegionId, shards: u16) -> GroupId {
+    GroupId::Shard(region, name_shard(tenant, name, shards))
+}
+
+/// The shard of [`name_group`].
+#[must_use]
+pub fn name_shard(tenant: TenantId, name: &SessionName, shards: u16) -> ShardId {
     let mut hasher = blake3::Hasher::new_derive_key("psp-edge 2026 shard of a session's name");
     hasher.update(&tenant.0.to_be_bytes());
     hasher.update(name.as_str().as_bytes());
     let [a, b, ..] = *hasher.finalize().as_bytes();
     let slot = Slot::wrapping(u16::from_be_bytes([a, b]));
-    GroupId::Shard(region, shard_of(slot, shards))
+    shard_of(slot, shards)
 }
 
 /// The birth region of a session that is created with an `Idempotency-Key`, among `regions`. Every gateway that knows

@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 
+use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use crate::calendar::{Day, Month};
@@ -18,7 +19,7 @@ use crate::time::UnixMillis;
     clippy::enum_variant_names,
     reason = "an API key and a wrapped key are keys of another kind"
 )]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Key {
     /// The shard's log time and counters (`shard::ShardHead`).
     Head,
@@ -198,10 +199,26 @@ pub enum Key {
     WebhookDelivery(TenantId, u64, UnixMillis, u64),
     /// The last ended deliveries of a queue (a `Vec<shard::webhooks::DeliveryReport>`).
     WebhookResults(TenantId, u64),
+    /// Where a tenant's own records are (`meta::records::RecordPlace`), in the meta group.
+    RecordPlace(TenantId),
+    /// The move of a tenant's own records that is under way (`meta::records::RecordMove`), in the meta group.
+    RecordMove(TenantId),
+    /// Whether a tenant's own records leave this group, or arrive in it (`shard::records::Custody`).
+    Custody(TenantId),
+    /// The number of shards whose keys have made the tokens of a tenant's names (a `u16`), in a record group.
+    NameShards(TenantId),
+    /// The number of the last change of a tenant's API keys (a `u64`), in a record group.
+    ApiKeysChanged(TenantId),
+    /// The rights whose sessions a tenant's ledger has (`shard::GrantedRights`), in a record group.
+    SettledRights(TenantId),
+    /// A row that has changed since its tenant's records began to leave, by the change's number (a `Key`).
+    ChangedRecord(TenantId, u64),
+    /// The last change of API keys that a directory has of each record group (a `BTreeMap<GroupId, u64>`).
+    ApiKeysFollowed,
 }
 
 /// An item that a sweep examines when it is due. The item's own record decides what happens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Due {
     /// A session that expired. Watches are notified; nothing is removed.
     Expire(TenantId, SessionId),
@@ -248,7 +265,7 @@ impl From<crate::codec::CodecError> for StateError {
 ///
 /// # Errors
 /// When the state cannot be read, or the value is damaged.
-pub(crate) fn load<T: bincode::Decode<()>>(
+pub(crate) fn load<T: Decode<()>>(
     state: &impl StateRead,
     key: &Key,
 ) -> Result<Option<T>, StateError> {

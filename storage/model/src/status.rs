@@ -202,10 +202,17 @@ pub struct RegionRequest {
     pub region: String,
     /// The action.
     pub act: RegionAction,
+    /// With `add`: its number of shards. The default is 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards: Option<u16>,
+    /// With `add`: the number of nodes that found it. The default is 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<u16>,
 }
 
 /// What an operator can do with a region. `failover` declares it lost, `evacuate` moves its sessions away, `return`
-/// lets sessions live there again, and `serve` states that no other region has taken over from it.
+/// lets sessions live there again, and `serve` states that no other region has taken over from it. `add` and `remove`
+/// change the cluster's regions, and `give-up` removes a lost one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum RegionAction {
@@ -218,6 +225,12 @@ pub enum RegionAction {
     /// State that no other region has taken over from it. Its nodes then serve again, although they reach no other
     /// region.
     Serve,
+    /// Add it to the cluster. It waits for its first nodes.
+    Add,
+    /// Empty it, and remove it from the cluster.
+    Remove,
+    /// Remove it although it is lost, with all that only it has.
+    GiveUp,
 }
 
 /// How far a region is behind the changes of another region's shards.

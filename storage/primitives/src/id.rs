@@ -99,17 +99,32 @@ pub enum GroupId {
     Meta,
     /// The sessions of one shard of one region.
     Shard(RegionId, ShardId),
+    /// The names, API keys, ledgers and audit logs of the tenants of one set of regions. Since format 15.
+    Records(u16),
 }
 
 impl GroupId {
     const SHARD_BIT: u32 = 1 << 31;
+    const RECORDS_BIT: u32 = 1 << 30;
+
+    /// Whether it is a record group.
+    #[must_use]
+    pub const fn is_records(self) -> bool {
+        matches!(self, Self::Records(_))
+    }
+
+    /// Whether it is a region's directory.
+    #[must_use]
+    pub const fn is_directory(self) -> bool {
+        matches!(self, Self::Shard(_, ShardId::DIRECTORY))
+    }
 
     /// The region of a shard or directory.
     #[must_use]
     pub const fn region(self) -> Option<RegionId> {
         match self {
             Self::Shard(region, _) => Some(region),
-            Self::Meta => None,
+            Self::Meta | Self::Records(_) => None,
         }
     }
 
@@ -118,6 +133,7 @@ impl GroupId {
     pub const fn to_raw(self) -> u32 {
         match self {
             Self::Meta => 0,
+            Self::Records(number) => Self::RECORDS_BIT | number as u32,
             Self::Shard(region, shard) => {
                 Self::SHARD_BIT | ((region.0 as u32) << 16) | shard.0 as u32
             }
@@ -129,6 +145,9 @@ impl GroupId {
     pub fn from_raw(raw: u32) -> Option<Self> {
         if raw == 0 {
             return Some(Self::Meta);
+        }
+        if let Ok(number) = u16::try_from(raw ^ Self::RECORDS_BIT) {
+            return Some(Self::Records(number));
         }
         let region = u16::try_from((raw & !Self::SHARD_BIT) >> 16).ok()?;
         let shard = u16::try_from(raw & 0xFFFF).ok()?;
@@ -142,6 +161,7 @@ impl fmt::Display for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Meta => f.write_str("meta"),
+            Self::Records(number) => write!(f, "records-{number}"),
             Self::Shard(region, ShardId::DIRECTORY) => write!(f, "r{}-directory", region.0),
             Self::Shard(region, shard) => write!(f, "r{}-s{}", region.0, shard.0),
         }
@@ -464,5 +484,6 @@ mod tests {
     fn the_meta_group_is_zero_and_other_numbers_are_refused() {
         assert_eq!(GroupId::from_raw(0), Some(GroupId::Meta));
         assert_eq!(GroupId::from_raw(7), None);
+        assert_eq!(GroupId::from_raw(0x4000_0007), Some(GroupId::Records(7)));
     }
 }

@@ -84,6 +84,14 @@ pub(super) const SUBSCRIPTION: u8 = 0x50;
 pub(super) const WEBHOOKS: u8 = 0x51;
 pub(super) const WEBHOOK_DELIVERY: u8 = 0x52;
 pub(super) const WEBHOOK_RESULTS: u8 = 0x53;
+pub(super) const RECORD_PLACE: u8 = 0x54;
+pub(super) const RECORD_MOVE: u8 = 0x55;
+pub(super) const CUSTODY: u8 = 0x56;
+pub(super) const NAME_SHARDS: u8 = 0x57;
+pub(super) const API_KEYS_CHANGED: u8 = 0x58;
+pub(super) const SETTLED_RIGHTS: u8 = 0x59;
+pub(super) const CHANGED_RECORD: u8 = 0x5A;
+pub(super) const API_KEYS_FOLLOWED: u8 = 0x5B;
 
 pub(super) const DUE_EXPIRE: u8 = 0x01;
 pub(super) const DUE_PURGE: u8 = 0x02;

@@ -197,6 +197,14 @@ pub fn encode(key: &Key) -> KeyBytes {
                 .and(&number.to_be_bytes())
         }
         Key::WebhookResults(tenant, queue) => numbered(kind::WEBHOOK_RESULTS, *tenant, *queue),
+        Key::RecordPlace(tenant) => of_tenant(kind::RECORD_PLACE, *tenant),
+        Key::RecordMove(tenant) => of_tenant(kind::RECORD_MOVE, *tenant),
+        Key::Custody(tenant) => of_tenant(kind::CUSTODY, *tenant),
+        Key::NameShards(tenant) => of_tenant(kind::NAME_SHARDS, *tenant),
+        Key::ApiKeysChanged(tenant) => of_tenant(kind::API_KEYS_CHANGED, *tenant),
+        Key::SettledRights(tenant) => of_tenant(kind::SETTLED_RIGHTS, *tenant),
+        Key::ChangedRecord(tenant, number) => numbered(kind::CHANGED_RECORD, *tenant, *number),
+        Key::ApiKeysFollowed => KeyBytes::new(kind::API_KEYS_FOLLOWED),
         Key::Target(group) => KeyBytes::new(kind::TARGET).and(&group.to_raw().to_be_bytes()),
         Key::TokenUses(hash) => KeyBytes::new(kind::TOKEN_USES).and(hash),
         Key::Revision(tenant, id, at) => versioned(KeyBytes::new(kind::REVISION), *tenant, id, *at),
@@ -281,7 +289,8 @@ pub fn decode(bytes: &[u8]) -> Result<Key, InvalidKey> {
 
 /// The smallest key of each kind, in order. Scans from each of them visit all keys.
 #[must_use]
-pub fn first_of_kinds() -> [Key; 83] {
+#[expect(clippy::too_many_lines, reason = "a line for each kind")]
+pub fn first_of_kinds() -> [Key; 91] {
     let (tenant, slot, hash) = (TenantId(0), Slot::wrapping(0), [0; 32]);
     let (id, chunk) = (SessionId::from_bytes([0; 16]), ChunkId([0; 16]));
     let version = Version::ZERO;
@@ -370,6 +379,14 @@ pub fn first_of_kinds() -> [Key; 83] {
         Key::Webhooks(tenant),
         Key::WebhookDelivery(tenant, 0, UnixMillis(0), 0),
         Key::WebhookResults(tenant, 0),
+        Key::RecordPlace(tenant),
+        Key::RecordMove(tenant),
+        Key::Custody(tenant),
+        Key::NameShards(tenant),
+        Key::ApiKeysChanged(tenant),
+        Key::SettledRights(tenant),
+        Key::ChangedRecord(tenant, 0),
+        Key::ApiKeysFollowed,
     ]
 }
 

@@ -310,6 +310,17 @@ fn the_bytes_of_the_keys_of_webhooks_stay() {
             Key::WebhookResults(tenant, 7),
             "53010203040000000000000007".to_owned(),
         ),
+        (Key::RecordPlace(tenant), "5401020304".to_owned()),
+        (Key::RecordMove(tenant), "5501020304".to_owned()),
+        (Key::Custody(tenant), "5601020304".to_owned()),
+        (Key::NameShards(tenant), "5701020304".to_owned()),
+        (Key::ApiKeysChanged(tenant), "5801020304".to_owned()),
+        (Key::SettledRights(tenant), "5901020304".to_owned()),
+        (
+            Key::ChangedRecord(tenant, 7),
+            "5a010203040000000000000007".to_owned(),
+        ),
+        (Key::ApiKeysFollowed, "5b".to_owned()),
     ]);
 }
 

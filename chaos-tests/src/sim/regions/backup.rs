@@ -17,7 +17,7 @@ use model::backup::{ExportRequest, Frame};
 use model::codec::Blob;
 use model::id::{GroupId, SessionKey, TenantId, Version};
 use model::placement;
-use model::shard::{Location, SessionTransfer};
+use model::shard::{LedgerPart, LedgerRecord, Location, SessionTransfer};
 use model::tenant::replication::ReplicationMode;
 use model::time::UnixMillis;
 use rand::Rng as _;
@@ -27,6 +27,7 @@ use tokio::time::{sleep, timeout};
 use super::users::TENANTS;
 use crate::invariants::Violation;
 use crate::sim::lab::Lab;
+use crate::sim::ledger::{billed_sessions, read_ledger};
 use crate::sim::plan::rng;
 use crate::sim::world::World;
 
@@ -52,6 +53,8 @@ pub(super) struct Backup {
     sessions: BTreeMap<SessionKey, SavedSession>,
     /// The encrypted keys of the sessions.
     keys: BTreeMap<SessionKey, Blob>,
+    /// The ledgers that were exported.
+    ledgers: BTreeMap<TenantId, Vec<LedgerRecord>>,
     /// The shards to which sessions moved, and their epoch there.
     moved: BTreeMap<SessionKey, (GroupId, u32)>,
     /// When the backup began, in the cluster's time, and whether a session has moved since.
@@ -93,6 +96,12 @@ impl Backup {
                         self.has_moves |= away.since >= self.since;
                     }
                     located.insert(SessionKey { tenant, session }, known);
+                }
+                Frame::Ledger(tenant, part) => {
+                    let ledger = self.ledgers.entry(tenant).or_default();
+                    if let LedgerPart::Records(records) = part {
+                        ledger.extend(records);
+                    }
                 }
                 frame @ Frame::Chunk(..) => chunks.push(frame),
                 _ => {}
@@ -194,7 +203,7 @@ impl Backup {
     }
 }
 
-/// All frames of a shard's export, from a node of its region.
+/// All frames of a group's export, from a node that has a replica.
 async fn export(
     lab: &Lab,
     group: GroupId,
@@ -205,10 +214,10 @@ async fn export(
         reason: reason.to_owned(),
         retry_after: Duration::ZERO,
     };
-    let GroupId::Shard(region, _) = group else {
-        return Err(unavailable("the group has no sessions"));
+    let endpoint = match group.region() {
+        Some(region) => lab.endpoint_in(region, dice),
+        None => lab.any_endpoint(dice).map(|(_, endpoint)| endpoint),
     };
-    let endpoint = lab.endpoint_in(region, dice);
     let endpoint = endpoint.ok_or_else(|| unavailable("no node of the region runs"))?;
     let read = async {
         let mut export = endpoint.service.export(group, request.clone()).await?;
@@ -234,7 +243,7 @@ async fn export(
     }
 }
 
-/// Takes a backup of all shards. Returns it with the number of missing sessions.
+/// Takes a backup of all shards, and then of the ledgers. Returns it with the number of missing sessions.
 pub(super) async fn take(lab: &Lab, dice: &mut StdRng) -> Result<(Backup, usize), Failure> {
     let mut backup = Backup {
         began: lab.trace.now(),
@@ -252,6 +261,13 @@ pub(super) async fn take(lab: &Lab, dice: &mut StdRng) -> Result<(Backup, usize)
         sleep(Duration::from_millis(dice.random_range(0..=1_500))).await;
     }
     let missing = backup.find_moved(lab, dice).await?;
+    let request = ExportRequest {
+        ledgers: Some(BTreeMap::new()),
+        ..ExportRequest::default()
+    };
+    // No tenant of these runs is pinned.
+    let frames = export(lab, GroupId::Records(0), &request, dice).await?;
+    backup.take(lab, frames);
     backup.ended = lab.trace.now();
     Ok((backup, missing))
 }
@@ -309,6 +325,21 @@ pub(super) async fn restore(lab: &Arc<Lab>) -> Result<(), Violation> {
     let wrong = |text: String| Violation::new("a restore does not change existing sessions", text);
     let endpoint = lab.any_endpoint(&mut rng(lab.plan.seed, 500));
     let (_, endpoint) = endpoint.ok_or_else(|| wrong("no node runs".to_owned()))?;
+    let tenants = lab.regions.tenants.lock().clone();
+    for tenant in tenants {
+        let ledger = read_ledger(&endpoint.service, tenant).await?;
+        billed_sessions(&ledger)?;
+        if !newest
+            .ledgers
+            .get(&tenant)
+            .is_some_and(|saved| ledger.starts_with(saved))
+        {
+            return Err(Violation::new(
+                "a backup has the beginning of each ledger",
+                format!("{tenant:?}"),
+            ));
+        }
+    }
     let restored = endpoint.service.restore(newest.frames()).await;
     match restored {
         Ok(0) => {

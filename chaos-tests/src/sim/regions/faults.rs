@@ -35,7 +35,7 @@ impl World {
         }
     }
 
-    fn nodes_of(&self, region: RegionId) -> Vec<NodeId> {
+    pub(super) fn nodes_of(&self, region: RegionId) -> Vec<NodeId> {
         let nodes = self.machines.keys().copied();
         nodes
             .filter(|node| self.lab.plan.region_of(*node) == region)

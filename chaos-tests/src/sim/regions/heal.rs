@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use interface::{Failure, NoPermit, ReadReply, Refused, Sessions as _};
 use model::id::{GroupId, NodeId, RegionId, SessionKey, TenantId, Version};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::history::{Marks, marks_of};
@@ -35,19 +36,49 @@ impl World {
     pub(super) async fn heal_regions(&mut self) -> Result<(), Violation> {
         self.end_faults();
         self.lab.regions.master_keys.complete();
+        self.until_solved(
+            "all regions serve again",
+            RECOVERY_LIMIT,
+            Self::problem_of_regions,
+        )
+        .await
+    }
+
+    /// Lets this time pass.
+    pub(super) async fn pass(&mut self, time: Duration) -> Result<(), Violation> {
+        self.until(Instant::now() + time).await
+    }
+
+    /// Waits until there is no problem. One that outlasts `limit` violates the rule.
+    pub(super) async fn until_solved(
+        &mut self,
+        rule: &'static str,
+        limit: Duration,
+        mut problem: impl FnMut(&Self) -> Option<String>,
+    ) -> Result<(), Violation> {
         let began = Instant::now();
         loop {
-            self.until(Instant::now() + CHECK_INTERVAL).await?;
-            let Some(problem) = self.problem_of_regions() else {
-                break;
-            };
-            if began.elapsed() > RECOVERY_LIMIT {
-                let text = format!("after {RECOVERY_LIMIT:?}: {problem}");
-                return Err(violation("all regions serve again", text));
+            self.pass(CHECK_INTERVAL).await?;
+            let Some(problem) = problem(self) else { break };
+            if began.elapsed() > limit {
+                return Err(violation(rule, format!("after {limit:?}: {problem}")));
             }
         }
-        self.trace_fault(format!("all regions serve after {:?}", began.elapsed()));
+        self.trace_fault(format!("{rule}: after {:?}", began.elapsed()));
         Ok(())
+    }
+
+    /// Waits for users that were stopped, and for a backup.
+    pub(super) async fn until_users_end(
+        &mut self,
+        users: &mut JoinSet<()>,
+    ) -> Result<(), Violation> {
+        self.until_solved("every request ends", super::END_TIMEOUT, |world| {
+            while users.try_join_next().is_some() {}
+            let is_busy = !users.is_empty() || world.lab.regions.backing_up.lock().is_some();
+            is_busy.then(|| format!("{} users are still waiting", users.len()))
+        })
+        .await
     }
 
     /// A reason why the cluster is not complete, or `None`.
@@ -66,7 +97,8 @@ impl World {
                 ));
             }
         }
-        let mut groups = self.lab.plan.groups().into_iter().chain([GroupId::Meta]);
+        let map = self.maps().next()?;
+        let mut groups = map.replicas.keys().copied().chain([GroupId::Meta]);
         let leaderless = groups.find(|group| self.leads(*group).is_none());
         leaderless.map(|group| format!("{group} has no leader"))
     }

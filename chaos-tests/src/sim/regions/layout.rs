@@ -11,11 +11,17 @@ use raft::transport::testing::Link;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 
+use crate::sim::clock::MONTH_END;
 use crate::sim::lab;
 use crate::sim::plan::{Plan, Style, rng};
 
 /// Delay of a message between two regions in one direction, in milliseconds, by their numbers.
-const DELAYS: [[u64; 3]; 3] = [[0, 20, 50], [20, 0, 35], [50, 35, 0]];
+const DELAYS: [[u64; 4]; 4] = [
+    [0, 20, 50, 40],
+    [20, 0, 35, 45],
+    [50, 35, 0, 25],
+    [40, 45, 25, 0],
+];
 /// Upper bound of an additional random delay, in milliseconds.
 const JITTER: u64 = 3;
 /// Length of the phase with faults, in milliseconds. A lost region is taken over after 11.25 s.
@@ -26,24 +32,30 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const CHECK_INTERVAL_OF_REGIONS: Duration = Duration::from_millis(250);
 
 impl Plan {
-    /// Adds the regions if the style is [`Style::Regions`] or [`Style::Locks`]. Other plans stay unchanged.
+    /// Adds the regions if the style has several. Other plans stay unchanged.
     #[must_use]
     pub(in crate::sim) fn with_regions(mut self) -> Self {
-        if !matches!(self.style, Style::Regions | Style::Locks) {
+        if !matches!(self.style, Style::Regions | Style::Locks) && !self.style.uses_records() {
             return self;
         }
         let mut dice = rng(self.seed, 20);
         // Most runs have small regions, because these need less computing time.
-        let sizes: &[u64] = if dice.random_ratio(2, 3) {
+        let sizes: &[u64] = if self.style == Style::Outages {
+            &[3]
+        } else if dice.random_ratio(2, 3) {
             &[1]
         } else {
             &[1, 3]
         };
-        self.regions = DELAYS
-            .iter()
+        let (first, all) = if self.style == Style::Growth {
+            (1, 4)
+        } else {
+            (3, 3)
+        };
+        self.regions = (0..all)
             .map(|_| *sizes.choose(&mut dice).expect("there are sizes"))
             .collect();
-        self.nodes = self.regions.iter().sum();
+        self.nodes = self.regions.iter().take(first).sum();
         self.faults = Duration::from_millis(dice.random_range(FAULTS_MILLIS));
         self.fault_gap = 500..=6_000;
         self.clients = 3 * dice.random_range(1..=2);
@@ -53,6 +65,12 @@ impl Plan {
         if self.style == Style::Locks {
             // The agents make most of the load.
             (self.clients, self.sessions, self.think) = (3, 3, 500..=2_000);
+        }
+        if self.style.uses_records() {
+            (self.clients, self.think) = (2 * all, 10..=1_200);
+            // A batch of all copies must fit in half a segment, and the logs of all groups on the disk.
+            (self.tuning.log.segment_bytes, self.tuning.log.max_segments) = (256 << 10, 32);
+            self.begin = MONTH_END.minus(Duration::from_millis(dice.random_range(15_000..=50_000)));
         }
         self
     }
@@ -81,11 +99,18 @@ impl Plan {
         lab::region()
     }
 
-    /// All groups of the regions.
+    /// The regions at the start.
+    fn first_regions(&self) -> impl Iterator<Item = RegionId> {
+        let last = self.region_of(NodeId(self.nodes));
+        self.all_regions()
+            .into_iter()
+            .filter(move |region| *region <= last)
+    }
+
+    /// The shards of the first regions.
     #[must_use]
     pub(in crate::sim) fn groups(&self) -> Vec<GroupId> {
-        let regions = self.all_regions().into_iter();
-        regions
+        self.first_regions()
             .flat_map(|region| placement::shard_groups(region, self.shards))
             .collect()
     }
@@ -130,7 +155,7 @@ impl Plan {
                 .cloned()
                 .collect(),
         };
-        self.all_regions().into_iter().map(of).collect()
+        self.first_regions().map(of).collect()
     }
 
     /// The name of a region.

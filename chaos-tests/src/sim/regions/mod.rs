@@ -13,8 +13,9 @@
 //! | `master_keys.rs` | the nodes' files with master keys, and their rotation |
 //! | `users.rs`, `history.rs` | the users, their operations, and the rules for these |
 //! | `backup.rs` | backups, and a restore into the same cluster |
-//! | `heal.rs` | what must hold at the end |
+//! | `heal.rs`, `record_groups.rs` | what must hold at the end |
 //! | `locks` | the agents and rules of the style `locks` |
+//! | `records` | the users and rules of the styles `records`, `outages` and `growth` |
 
 mod backup;
 mod faults;
@@ -23,6 +24,8 @@ mod history;
 mod layout;
 pub(super) mod locks;
 mod master_keys;
+mod record_groups;
+pub(super) mod records;
 mod users;
 
 use std::collections::BTreeMap;
@@ -111,15 +114,7 @@ pub(super) async fn play(lab: &Arc<Lab>, world: &mut World) -> Result<(), Violat
     // The users work for a moment without faults, then they stop.
     world.until(Instant::now() + Duration::from_secs(3)).await?;
     stop.cancel();
-    let limit = Instant::now() + END_TIMEOUT;
-    while !users.is_empty() || lab.regions.backing_up.lock().is_some() {
-        while users.try_join_next().is_some() {}
-        if Instant::now() > limit {
-            let text = format!("{} users are still waiting", users.len());
-            return Err(Violation::new("every request ends", text));
-        }
-        world.until(Instant::now() + CHECK_INTERVAL).await?;
-    }
+    world.until_users_end(&mut users).await?;
     world.until_copies_catch_up().await?;
     world.count_losses();
     heal::last_reads(lab).await?;
@@ -128,7 +123,7 @@ pub(super) async fn play(lab: &Arc<Lab>, world: &mut World) -> Result<(), Violat
     world.until_copies_catch_up().await?;
     heal::last_reads(lab).await?;
     world.check_single_home()?;
-    world.check_replicas()?;
+    world.until_records_settle().await?;
     if let Some(locks) = locks {
         Box::pin(locks.finish(world)).await?;
     }

@@ -438,6 +438,6 @@ impl User {
 }
 
 /// A document that adds this mark to the session.
-fn body(mark: u64) -> Blob {
+pub(super) fn body(mark: u64) -> Blob {
     Blob(format!(r#"{{"name":"shared","{FIELD}":{{"{mark}":1}}}}"#).into())
 }

@@ -2449,7 +2449,7 @@ export interface components {
         RefusedEvents: {
             refused: components["schemas"]["RefusedEvent"][];
         };
-        RegionAction: "failover" | "evacuate" | "return" | "serve";
+        RegionAction: "failover" | "evacuate" | "return" | "serve" | "add" | "remove" | "give-up";
         RegionCalls: {
             calls?: number | null;
             name: string;
@@ -2466,6 +2466,10 @@ export interface components {
             reachable: number;
             rtt_micros?: number | null;
         };
+        RegionLoss: {
+            effect: string;
+            region: string;
+        };
         RegionMeters: {
             calls?: number | null;
             liveSessions: number;
@@ -2476,7 +2480,9 @@ export interface components {
         };
         RegionRequest: {
             act: components["schemas"]["RegionAction"];
+            nodes?: number | null;
             region: string;
+            shards?: number | null;
         };
         RegionStatistics: {
             ages: components["schemas"]["DaysBucket"][];
@@ -2956,6 +2962,7 @@ export interface components {
             members: components["schemas"]["Member"][];
             name: string;
             plan: string | null;
+            regionLoss?: components["schemas"]["RegionLoss"][];
             regions: string[] | null;
             retention: components["schemas"]["Retention"];
             spendingCapMicroDollars?: number | null;

@@ -39,6 +39,13 @@ function* ofRegion(cluster: Cluster, region: Region): Generator<Finding> {
       title: `Region ${name} is declared lost`,
       advice: 'Other regions serve the sessions of which they have copies. Bring its nodes back.',
     };
+  } else if (standing === 'founding') {
+    yield {
+      tone: 'info',
+      title: `Region ${name} waits for its first nodes`,
+      advice: `Let them join with cluster.region = ${region.region}.`,
+      command: 'pspd node join-token',
+    };
   } else if (isSilent(cluster, region)) {
     yield {
       tone: 'bad',
@@ -51,6 +58,12 @@ function* ofRegion(cluster: Cluster, region: Region): Generator<Finding> {
       tone: 'info',
       title: `Region ${name} is returning`,
       advice: 'It catches up with the other regions by itself.',
+    };
+  } else if (standing === 'joining' || standing === 'leaving') {
+    yield {
+      tone: 'info',
+      title: `Region ${name} is ${standing}`,
+      advice: 'This ends by itself. The leader of records-0 logs what it waits for.',
     };
   } else if (standing === 'evacuated') {
     yield {
@@ -189,7 +202,7 @@ export function findings(cluster: Cluster, more: Finding[] = []): Finding[] {
   const { regions = [], placement = [] } = cluster;
   const heard = regions.filter((region) => !isSilent(cluster, region));
   const groups = [
-    ...placement.filter(({ group }) => group === 'meta'),
+    ...placement.filter(({ group }) => group === 'meta' || group.startsWith('records-')),
     ...heard.flatMap((region) => groupsOf(cluster, region)),
   ];
   const found = [

@@ -54,6 +54,7 @@ function GroupMap({
 
 function Maps({ cluster }: { cluster: Cluster }) {
   const meta = cluster.placement?.find(({ group }) => group === 'meta');
+  const records = cluster.placement?.filter(({ group }) => group.startsWith('records-')) ?? [];
   const moves = moving(cluster);
   return (
     <>
@@ -89,6 +90,17 @@ function Maps({ cluster }: { cluster: Cluster }) {
           cluster={cluster}
           groups={[meta]}
           nodes={cluster.nodes.filter(({ id }) => meta.replicas.includes(id) || meta.target_replicas.includes(id))}
+        />
+      )}
+      {records.length > 0 && (
+        <GroupMap
+          title="Record groups"
+          description="They hold the tenants' names, API keys, ledgers and audit logs."
+          cluster={cluster}
+          groups={records}
+          nodes={cluster.nodes.filter(({ id }) =>
+            records.some((group) => [...group.replicas, ...group.target_replicas].includes(id)),
+          )}
         />
       )}
     </>

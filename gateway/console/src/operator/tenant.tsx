@@ -84,7 +84,7 @@ function Details({ tenant }: { tenant: Tenant }) {
         facts={{
           State: <TenantState tenant={tenant} />,
           Plan: tenant.plan,
-          Regions: `${tenant.regions?.join(', ') ?? 'All'}; ledger in ${tenant.ledgerRegion}`,
+          Regions: tenant.regions?.join(', ') ?? 'All',
           Members: count(tenant.members.length),
           Created: <Time at={tenant.created} exact />,
         }}

@@ -52,7 +52,9 @@ function NewTenant({ onClose }: { onClose: () => void }) {
             />
           ))}
           <small>
-            {regions.length ? `Its ledger stays in ${regions[0]} for good.` : 'Without a pin, it uses all regions.'}
+            {regions.length
+              ? `With fewer than three regions, it depends on ${regions[0]}.`
+              : 'Without a pin, it uses all regions.'}
           </small>
         </>
       )}

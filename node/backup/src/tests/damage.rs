@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use model::format::Format;
-use model::shard::LedgerPart;
+use model::meta::history::BillingStart;
+use model::shard::{LedgerPart, LedgerPosition, LedgerSummary};
+use model::testing::MemoryState;
 
 use super::*;
 use crate::findings::Findings;
@@ -15,6 +17,20 @@ use crate::store::Condition;
 async fn with_ledgers(format: Format) -> Server {
     let (cluster, mut frames) = (Server::start(4).await, Vec::new());
     Frame::Ledger(TENANT, LedgerPart::Records(Vec::new())).write(&mut frames);
+    let (position, start) = (LedgerPosition::default(), BillingStart::default());
+    let summary = LedgerSummary::load(
+        &MemoryState::default(),
+        TENANT,
+        position,
+        start,
+        [1; 16],
+        None,
+    );
+    Frame::Ledger(
+        TENANT,
+        LedgerPart::Summary(Box::new(summary.expect("read"))),
+    )
+    .write(&mut frames);
     Frame::End(0).write(&mut frames);
     let mut world = cluster.world.lock();
     world.format = format.0;
@@ -305,4 +321,25 @@ async fn no_api_key_is_restored_while_a_name_key_lacks_its_master_key() {
     assert!(!cluster.world.lock().has_api_key);
     let text = stopped.err().expect("stopped").to_string();
     assert!(text.contains("master key 3"), "{text}");
+}
+
+#[tokio::test]
+async fn no_backup_is_made_if_no_group_had_a_tenants_ledger() {
+    let (cluster, (_folder, place)) = (with_ledgers(Format::NEWEST).await, folder());
+    for frames in cluster.world.lock().answers.values_mut() {
+        frames.clear();
+        Frame::End(0).write(frames);
+    }
+    let wanted = CreateOptions {
+        full: false,
+        partial: false,
+        foreign: ForeignPlace::Refuse,
+    };
+    let refusal = create(&cluster.http, &place, wanted)
+        .await
+        .expect_err("refused");
+    assert!(
+        refusal.to_string().contains("the ledger of acme has moved"),
+        "{refusal}"
+    );
 }

@@ -72,6 +72,33 @@ pub(crate) async fn region(context: &Context, command: RegionCommand) -> Result<
             }
             (region, RegionAction::Failover)
         }
+        RegionCommand::Add {
+            region,
+            shards,
+            nodes,
+        } => {
+            return region::add(
+                &storage_nodes(servers).await,
+                region,
+                shards,
+                nodes,
+                context.output(),
+            )
+            .await;
+        }
+        RegionCommand::Remove {
+            region,
+            force: true,
+            ..
+        } => {
+            region::check_unreachable(&servers, &region)
+                .await
+                .map_err(|problem| {
+                    problem.hint("stop them, or let the region return and leave out --force")
+                })?;
+            (region, RegionAction::GiveUp)
+        }
+        RegionCommand::Remove { region, .. } => (region, RegionAction::Remove),
         RegionCommand::Evacuate { region } => (region, RegionAction::Evacuate),
         RegionCommand::Return { region } => (region, RegionAction::Return),
         RegionCommand::Serve { region } => (region, RegionAction::Serve),

@@ -249,15 +249,22 @@ pub(super) async fn change(
     let body = RegionRequest {
         region: region.clone(),
         act,
+        shards: None,
+        nodes: None,
     };
     let call = Call::new(Method::POST, "/admin/v1/regions").json(&body);
     servers.call(&call).await?;
+    if matches!(act, RegionAction::Remove | RegionAction::GiveUp) {
+        console::note(&format!(
+            "{region} is being removed. It is gone when `pspd region status` no longer lists it. Keep `ca.key`, if only its nodes have it: no node can join without it"
+        ));
+    }
     let end = Instant::now() + CHANGE_TIMEOUT;
     // The other nodes see the change a moment later.
     while Instant::now() < end {
         if let Ok(Ok((reports, _))) = timeout_at(end, collect_reports(servers)).await {
             let named = regions(&reports).into_iter().find(|it| it.name == region);
-            if named.is_some_and(|it| has_state(act, &it.standing)) {
+            if named.is_none_or(|it| has_state(act, &it.standing)) {
                 break;
             }
         }
@@ -294,7 +301,47 @@ fn has_state(act: RegionAction, standing: &str) -> bool {
         RegionAction::Failover => matches!(standing, "lost" | "returning"),
         RegionAction::Evacuate => standing == "evacuated",
         RegionAction::Return => standing != "evacuated",
-        RegionAction::Serve => true,
+        RegionAction::Remove => standing == "leaving",
+        RegionAction::Serve | RegionAction::Add | RegionAction::GiveUp => true,
+    }
+}
+
+/// Adds a region, and prints its number.
+pub(super) async fn add(
+    servers: &Http,
+    region: String,
+    shards: u16,
+    nodes: u16,
+    output: Option<Output>,
+) -> Result<(), Problem> {
+    let body = RegionRequest {
+        region: region.clone(),
+        act: RegionAction::Add,
+        shards: Some(shards),
+        nodes: Some(nodes),
+    };
+    servers
+        .call(&Call::new(Method::POST, "/admin/v1/regions").json(&body))
+        .await?;
+    // `--timeout` ends the wait.
+    let number = loop {
+        if let Some(added) = regions(&collect_reports(servers).await?.0)
+            .into_iter()
+            .find(|known| known.name == region)
+        {
+            break added.region;
+        }
+        sleep(POLL_INTERVAL).await;
+    };
+    console::note(&format!(
+        "{region} waits for its first nodes ({nodes}): join them with cluster.region = {number} and a token of `pspd node join-token --region {number} --uses {nodes}`"
+    ));
+    match output {
+        Some(_) => super::output::if_asked(
+            &serde_json::json!({"region": number, "name": region}),
+            output,
+        ),
+        None => super::output::print(&number.to_string()),
     }
 }
 

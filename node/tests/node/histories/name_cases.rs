@@ -322,9 +322,23 @@ async fn a_repeated_save_is_refused_and_a_new_one_warned_while_a_former_region_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_erasure_by_name_points_to_the_id_while_the_ledger_region_is_lost() {
+async fn an_erasure_by_name_finds_its_session_while_the_first_region_is_lost() {
     let regions = Regions::start().await;
     let copies = json!({"mode": "geo-sync", "whenSilent": "degrade", "failover": "automatic"});
+    regions.set(json!({"copies": copies})).await;
+    let session = regions.create(US, "login").await;
+    regions.lose(EU).await;
+    let erase = Request::new("POST /@shop/erase").key("once");
+    let receipt = regions.send(US, &erase).await;
+    assert_eq!(receipt.id(), session, "{receipt:?}");
+    assert_eq!(receipt.json()["status"], "pending", "{receipt:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_by_name_points_to_the_id_while_the_only_region_of_its_names_is_lost() {
+    let regions = Regions::start().await;
+    let copies = json!({"mode": "geo-sync", "whenSilent": "degrade", "failover": "automatic"});
+    regions.pin(&["eu", "us"]).await;
     regions.set(json!({"copies": copies})).await;
     let session = regions.create(US, "login").await;
     regions.lose(EU).await;

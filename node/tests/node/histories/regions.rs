@@ -13,7 +13,7 @@ use tokio::time::{Instant, interval, timeout};
 
 use super::served::{Answer, Served};
 
-/// The regions and their names. The first one has the tenant's ledger.
+/// The regions and their names.
 pub(super) const REGIONS: [(RegionId, &str); 3] = [(EU, "eu"), (US, "us"), (AP, "ap")];
 /// Virtual time jumps to the next timer whenever a socket is waited for. A timer of this period bounds the jumps.
 const TICK: Duration = Duration::from_millis(5);
@@ -112,6 +112,17 @@ impl Regions {
         gateway
             .operate(Method::PATCH, "tenants/acme", &settings)
             .await;
+    }
+
+    /// Pins the tenant to two regions, and waits until its records are there.
+    pub(super) async fn pin(&self, regions: &[&str]) {
+        self.set(json!({"regions": regions})).await;
+        kit::until("the records have moved", async || {
+            let shown = self.gateways[&EU].operate(Method::GET, "tenants/acme", &Value::Null);
+            let said = shown.await["regionLoss"].to_string();
+            said.contains("new API keys").then_some(())
+        })
+        .await;
     }
 
     /// Lets this time pass, which must end the month, with a cap that refuses every use of a session.

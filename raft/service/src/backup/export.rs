@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use futures::future::try_join_all;
 use interface::Failure;
 use model::backup::{ExportRequest, Frame};
 use model::codec::{self, Blob};
@@ -29,6 +30,8 @@ use crate::encryption::content::ContentError;
 use crate::encryption::keys::KeyRing;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::view::View;
+use crate::routing::deadline::deadline_in;
+use crate::tenancy::names::NameKeyQuery;
 
 /// About how many bytes a piece has.
 const PIECE_BYTES: usize = 1 << 20;
@@ -118,7 +121,9 @@ impl Export {
                 // `pspd` before version 0.3.0 never sets `since`, and cannot read the keys of names.
                 Next::Tenants(after) => {
                     let with_names = self.request.since.is_some();
-                    self.backups.tenants_after(&self.view, after, with_names)
+                    self.backups
+                        .tenants_after(&self.view, after, with_names)
+                        .await
                 }
                 Next::Sessions(from) => {
                     let reader = self.reader();
@@ -199,8 +204,48 @@ impl Backups {
         Ok((view, Next::Sessions(SessionKey::FIRST)))
     }
 
+    /// A tenant's name key, if it is wanted and this region is one that decides on the tenant's records.
+    async fn name_key(
+        &self,
+        directory: &View,
+        tenant: &model::tenant::Tenant,
+        is_wanted: bool,
+    ) -> Result<Option<Blob>, TryError> {
+        let id = tenant.id;
+        if !is_wanted
+            || tenant.erased.is_some()
+            || !tenant.residency.allows(self.node.region)
+            || self
+                .regions
+                .records_need(id)?
+                .is_some_and(|region| region != self.node.region)
+        {
+            return Ok(None);
+        }
+        if self.regions.uses_record_group(id)? {
+            return self
+                .router
+                .query(
+                    self.regions.keys_group(id)?,
+                    NameKeyQuery(id, None),
+                    deadline_in(STEP_TIMEOUT),
+                )
+                .await;
+        }
+        // A key that does not open is exported as it is: the failure shows when the key is needed.
+        let newer = |(_, form): (u32, Blob)| {
+            self.node
+                .keys
+                .rewrap_tenant_key(id, &form.0)
+                .ok()
+                .flatten()
+                .unwrap_or(form)
+        };
+        Ok(TenantKeys::load(directory, id)?.keys.pop().map(newer))
+    }
+
     /// Tenants after this one, with their API keys and the keys of their names. The first piece begins with the plans.
-    fn tenants_after(
+    async fn tenants_after(
         &self,
         view: &View,
         after: Option<TenantId>,
@@ -209,6 +254,9 @@ impl Backups {
         let mut bytes = Vec::new();
         if after.is_none() {
             Frame::Plans(Plans::load(view)?).write(&mut bytes);
+            for region in model::meta::MetaState::load(view)?.removed_regions() {
+                Frame::RemovedRegion(region).write(&mut bytes);
+            }
         }
         let page = tenants::tenants_after(view, after, PAGE_TENANTS)?;
         let mut next = match page.last().filter(|_| page.len() == PAGE_TENANTS) {
@@ -216,14 +264,16 @@ impl Backups {
             None => Next::Over,
         };
         let directory = View::of(&self.node.directory()?)?;
-        for tenant in page {
+        let name_keys = try_join_all(
+            page.iter()
+                .map(|tenant| self.name_key(&directory, tenant, with_names)),
+        )
+        .await?;
+        for (tenant, name_key) in page.into_iter().zip(name_keys) {
             let id = tenant.id;
             Frame::Tenant(Box::new(tenant.clone())).write(&mut bytes);
-            let names = TenantKeys::load(&directory, id)?.keys.pop();
-            if let Some((_, form)) = names.filter(|_| with_names && tenant.erased.is_none()) {
-                // A key that does not open is exported as it is: the failure shows when the key is needed.
-                let newer = self.node.keys.rewrap_tenant_key(id, &form.0).ok().flatten();
-                Frame::NameKey(id, newer.unwrap_or(form)).write(&mut bytes);
+            if let Some(form) = name_key {
+                Frame::NameKey(id, form).write(&mut bytes);
             }
             for (_, hash) in ApiKey::hashes_of(&directory, id, MAX_ALL_KEYS)? {
                 let key = ApiKey::load(&directory, hash)?;

@@ -12,6 +12,7 @@ use model::id::{GroupId, TenantId};
 use model::limits::MAX_BOOKED_ACTIVATIONS;
 use model::meta::history::{self, BillingStart};
 use model::meta::{MetaState, TenantCommand, tenants};
+use model::shard::records::Custody;
 use model::shard::{
     self, BillingStep, Command, LedgerHead, LedgerOrigin, LedgerPart, LedgerPosition,
     LedgerRestore, LedgerSummary, Outcome, Rejection,
@@ -130,6 +131,12 @@ impl Backups {
             for tenant in page.iter().map(|record| record.id) {
                 if self.regions.ledger_of(&links, tenant)? != group.id() {
                     continue;
+                }
+                // A group that the ledger has just left has all of it until the meta group names the new one.
+                if Custody::load(&view, tenant)?
+                    .is_some_and(|custody| custody.serves() == Err(None))
+                {
+                    return Err(TryError::records_moved(None));
                 }
                 let position = known.get(&tenant).copied().unwrap_or_default();
                 if !position.is_in(&view, tenant)? {

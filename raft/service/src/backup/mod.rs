@@ -21,8 +21,8 @@ use model::backup::Frame;
 use model::codec::Blob;
 use model::format::Format;
 use model::id::{SessionId, SessionKey, TenantId};
-use model::meta::{MetaCommand, MetaOutcome, TenantCommand};
-use model::placement;
+use model::meta::{MetaCommand, MetaOutcome, PhaseCommand, TenantCommand};
+use model::shard::records::RecordStep;
 use model::shard::{
     Command, KeyCommand, Outcome, Rejection, SessionTransfer, TenantKeyStep, TenantKeys,
 };
@@ -35,11 +35,14 @@ use crate::core_parts::Core;
 use crate::encryption::content::{ContentError, open_summary};
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
+use crate::regions::homes::Homes;
 use crate::regions::states::Regions;
 use crate::routing::links::group_in_region;
 use crate::routing::proposer::Proposer;
+use crate::routing::router::Router;
 use crate::sessions::names::Names;
 use crate::tenancy::keys::ApiKeys;
+use crate::tenancy::names::NameKeyQuery;
 use crate::webhooks::endpoints::Endpoints;
 
 /// Sessions, or chunks of bodies, that are restored at a time.
@@ -82,6 +85,8 @@ impl Service {
 pub(crate) struct Backups {
     node: Arc<LocalNode>,
     regions: Arc<Regions>,
+    homes: Arc<Homes>,
+    router: Arc<Router>,
     proposer: Arc<Proposer>,
     ledgers: Arc<Ledgers>,
     names: Arc<Names>,
@@ -99,6 +104,8 @@ impl Backups {
         Self {
             node: Arc::clone(&core.node),
             regions: Arc::clone(&core.regions),
+            homes: Arc::clone(&core.homes),
+            router: Arc::clone(&core.router),
             proposer: Arc::clone(&core.proposer),
             ledgers: Arc::clone(&core.ledgers),
             names: Arc::clone(names),
@@ -130,6 +137,13 @@ impl Backups {
                     let home = session.birth_region();
                     let restore = Command::Restore(tenant, session, home, arrival);
                     sessions.push((session, restore));
+                }
+                Frame::RemovedRegion(region) => {
+                    self.node.needs_format(Format::RECORD_GROUPS)?;
+                    self.node
+                        .meta()?
+                        .change(MetaCommand::Phase(PhaseCommand::Retire(region)))
+                        .await?;
                 }
                 Frame::Plans(plans) => {
                     self.restore_meta(TenantCommand::RestorePlans(plans))
@@ -235,25 +249,70 @@ impl Backups {
     }
 
     async fn restore_commands(&self, commands: Vec<(SessionId, Command)>) -> Result<u64, TryError> {
-        let put = commands.into_iter().map(|(session, command)| async move {
-            let home = session.birth_region();
-            let group =
-                group_in_region(&self.node.links()?, session, home).map_err(|_unknown| {
-                    let why = format!("this cluster has no region {}", home.get());
-                    TryError::from(Refused::Invalid(why))
-                })?;
-            match self
-                .proposer
-                .propose_to_group(group, &command, Instant::now() + STEP_TIMEOUT)
-                .await?
-            {
-                Outcome::Done { changed } => Ok(u64::from(changed)),
-                // The session's tenant was erased since.
-                Outcome::Rejected(Rejection::Erased) => Ok(0),
-                Outcome::Rejected(Rejection::Invalid(why)) => Err(Refused::Invalid(why).into()),
-                _ => Err(TryError::Unknown),
-            }
-        });
+        let put = commands
+            .into_iter()
+            .map(|(session, mut command)| async move {
+                if let Command::Restore(tenant, ..) | Command::PutChunk { tenant, .. } = command
+                    && self
+                        .node
+                        .tenant(tenant)?
+                        .is_some_and(|record| record.erased.is_some())
+                {
+                    return Ok(0);
+                }
+                let mut home = session.birth_region();
+                if let Command::Restore(tenant, ..) | Command::PutChunk { tenant, .. } = command
+                    && self.regions.is_gone(home)
+                {
+                    // No birth region can say that the session lives elsewhere.
+                    if self
+                        .homes
+                        .locate(SessionKey { tenant, session })
+                        .await?
+                        .is_some()
+                    {
+                        return Ok(0);
+                    }
+                    home = self.regions.ledger_region_of(tenant)?;
+                    if let Command::Restore(_, _, own, _) = &mut command {
+                        *own = home;
+                    }
+                }
+                let group =
+                    group_in_region(&self.node.links()?, session, home).map_err(|_unknown| {
+                        let why = format!("this cluster has no region {}", home.get());
+                        TryError::from(Refused::Invalid(why))
+                    })?;
+                let removed = self.regions.meta_state().removed_regions();
+                if let Command::Restore(tenant, ..) = command
+                    && !removed.is_empty()
+                    && self
+                        .homes
+                        .locate(SessionKey { tenant, session })
+                        .await?
+                        .is_none()
+                {
+                    let step = RecordStep::DropPointer(SessionKey { tenant, session }, removed);
+                    self.proposer
+                        .propose_accepted(
+                            group,
+                            Command::Records(Box::new(step)),
+                            Instant::now() + STEP_TIMEOUT,
+                        )
+                        .await?;
+                }
+                match self
+                    .proposer
+                    .propose_to_group(group, &command, Instant::now() + STEP_TIMEOUT)
+                    .await?
+                {
+                    Outcome::Done { changed } => Ok(u64::from(changed)),
+                    // The session's tenant was erased since.
+                    Outcome::Rejected(Rejection::Erased) => Ok(0),
+                    Outcome::Rejected(Rejection::Invalid(why)) => Err(Refused::Invalid(why).into()),
+                    _ => Err(TryError::Unknown),
+                }
+            });
         let put = stream::iter(put).buffer_unordered(CONCURRENT_COMMANDS);
         put.try_fold(0, |sum, one| async move { Ok(sum + one) })
             .await
@@ -275,16 +334,28 @@ impl Backups {
     /// Gives a restored tenant the key for its names, unless it has one.
     async fn restore_name_key(&self, tenant: TenantId, form: &Blob) -> Result<(), TryError> {
         let form = self.node.keys.always_rewrap_tenant_key(tenant, &form.0);
-        let next = TenantKeyStep::Next(1, form.map_err(ContentError::from)?);
+        let form = form.map_err(ContentError::from)?;
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
         let record = self.node.tenant(tenant)?;
         if record.is_none_or(|record| record.erased.is_some()) {
             // The key of an erased tenant must not enter a log again.
             return Ok(());
         }
-        let group = placement::directory_group(self.regions.ledger_region_of(tenant)?);
-        let next = Command::TenantKey(tenant, next);
-        let until = Instant::now() + STEP_TIMEOUT;
+        let (group, until) = (
+            self.regions.keys_group(tenant)?,
+            Instant::now() + STEP_TIMEOUT,
+        );
+        if self.node.writes_format(Format::RECORD_GROUPS)? {
+            return match self
+                .router
+                .query(group, NameKeyQuery(tenant, Some(form)), until)
+                .await
+            {
+                Ok(_) | Err(TryError::Refused(Refused::Erased)) => Ok(()),
+                Err(error) => Err(error),
+            };
+        }
+        let next = Command::TenantKey(tenant, TenantKeyStep::Next(1, form));
         match self.proposer.propose_to_group(group, &next, until).await? {
             // The tenant was erased since.
             Outcome::Done { .. } | Outcome::Rejected(Rejection::Erased) => Ok(()),
@@ -296,6 +367,7 @@ impl Backups {
         if !self.node.writes_format(Format::ACTIVITY)? {
             key.last_used.0 = None;
         }
+        let id = key.id;
         // Older formats do not have `KeyCommand::Restore`.
         let make = if self.node.writes_format(Format::SESSION_KEY_COUNTS)? {
             KeyCommand::Restore { hash, key }
@@ -303,12 +375,8 @@ impl Backups {
             KeyCommand::Make { hash, key }
         };
         self.node.meta()?.barrier(STEP_TIMEOUT).await?;
-        let regions = self.regions.regions_of_keys(make.tenant())?;
-        let command = Command::ApiKey(make);
-        for region in regions {
-            let until = Instant::now() + STEP_TIMEOUT;
-            self.api_keys.change_key_in(region, &command, until).await?;
-        }
-        Ok(())
+        self.api_keys
+            .restore_key(make, id, Instant::now() + STEP_TIMEOUT)
+            .await
     }
 }

@@ -71,7 +71,7 @@ pub(crate) fn keep_outdated(tokens: &mut Vec<IndexToken>, mut former: Vec<IndexT
 }
 
 /// Computes a tenant's index tokens in one shard.
-pub(crate) struct IndexTokenizer(Secret);
+pub(crate) struct IndexTokenizer(pub(crate) Secret);
 
 impl IndexTokenizer {
     /// Loads the tenant's index key. `None` if the tenant never had a session in this shard.

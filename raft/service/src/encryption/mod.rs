@@ -13,6 +13,7 @@ pub(crate) mod index_tokens;
 pub(crate) mod key_rotation;
 pub(crate) mod keys;
 pub(crate) mod pack;
+pub(crate) mod record_keys;
 pub(crate) mod seal;
 pub(crate) mod secret;
 pub(crate) mod sharing;

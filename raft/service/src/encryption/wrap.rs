@@ -74,7 +74,7 @@ impl KeyRing {
         Ok((key, form))
     }
 
-    fn wrap_session(
+    pub(super) fn wrap_session(
         &self,
         keys: &TenantKeys,
         SessionKey { tenant, session }: SessionKey,

@@ -66,6 +66,14 @@ pub(crate) enum Job {
     FireAlerts,
     /// Brings session events to the ledgers.
     RelayEvents,
+    /// Moves tenants' own records to their record groups.
+    MoveRecords,
+    /// Takes regions that join or leave to their next phase.
+    CompletePhases,
+    /// Looks for sessions that have lost their names while this region was lost.
+    CheckReturnedNames,
+    /// Fetches the changes of API keys that the directory has missed.
+    FollowKeys,
 }
 
 /// Which rounds of a job take place.
@@ -92,11 +100,13 @@ impl Job {
             Self::EnforceResidency => (5 * MINUTE, 5 * MINUTE, Runs::WithOtherRegions),
             Self::SendChanges | Self::QueryReplicaAges => (0, 500, Runs::Always),
             Self::RecordDegraded => (0, 20_000, Runs::Always),
-            Self::WatchContinuity => (200, 200, Runs::WithOtherRegions),
+            Self::CheckReturnedNames | Self::WatchContinuity => (200, 200, Runs::WithOtherRegions),
             Self::WatchRegions => (0, 200, Runs::WithOtherRegions),
             Self::MaintainLease => (0, 200, Runs::Always),
             Self::TakeOver => (200, 200, Runs::Always),
-            Self::DeliverConflicts => (1000, 1000, Runs::WithOtherRegions),
+            Self::MoveRecords => (250, 250, Runs::WithOtherRegions),
+            Self::FollowKeys => (500, 500, Runs::WithOtherRegions),
+            Self::CompletePhases | Self::DeliverConflicts => (1000, 1000, Runs::WithOtherRegions),
             Self::MaintainKeys => (100, 1000, Runs::Always),
             Self::RemoveUnusedBindings => (HOUR, 24 * HOUR, Runs::Always),
             Self::FireAlerts => (1000, 1000, Runs::Always),

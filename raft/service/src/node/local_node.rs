@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use interface::Refused;
 use model::format::Format;
-use model::id::{RegionId, TenantId};
+use model::id::{GroupId, RegionId, TenantId};
 use model::meta::tenants;
 use model::placement;
 use model::state::StateError;
@@ -180,6 +180,26 @@ impl LocalNode {
         let local = placement::shard_groups(region, shards)
             .filter_map(|it| links.directory.local_replica(it));
         Ok(local.filter(|local| local.is_leader()).collect())
+    }
+
+    /// The record groups of which this node's region has replicas.
+    pub(crate) fn record_groups(&self) -> Result<Vec<GroupId>, TryError> {
+        Ok(self.links()?.directory.record_groups())
+    }
+
+    /// The record groups that this node leads.
+    pub(crate) fn led_record_groups(&self) -> Result<Vec<Arc<dyn ShardGroup>>, TryError> {
+        let links = self.links()?;
+        let local = self
+            .record_groups()?
+            .into_iter()
+            .filter_map(|group| links.directory.local_replica(group));
+        Ok(local.filter(|local| local.is_leader()).collect())
+    }
+
+    /// The groups that this node leads, and that may have ledgers and names.
+    pub(crate) fn led_ledgers(&self) -> Result<Vec<Arc<dyn ShardGroup>>, TryError> {
+        Ok([self.led_shards()?, self.led_record_groups()?].concat())
     }
 
     /// The deadline of one try that moves this many bytes.

@@ -8,6 +8,7 @@
 //! | `worker_threads.rs` | threads for large work |
 
 pub(crate) mod background;
+pub(crate) mod custody;
 pub(crate) mod local_node;
 pub(crate) mod permits;
 pub(crate) mod view;

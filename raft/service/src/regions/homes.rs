@@ -4,6 +4,7 @@
 //! pointers. The cache is bounded; a dropped pointer is learned again. Guarantees: a pointer gives way only to a later
 //! epoch. "Not found" counts only from the birth region, or from a home that the birth region has just named. If the
 //! asked region does not answer for [`SEARCH_DELAY`], all others are asked, and the latest epoch wins.
+//! So they are for a session whose birth region has left the cluster.
 
 use std::future::Future;
 use std::pin::pin;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use interface::{NameState, Refused};
 use model::id::{GroupId, RegionId, SessionId, SessionKey};
 use model::lru::Lru;
@@ -132,6 +134,89 @@ impl Homes {
         self.group_of(links, session)
     }
 
+    /// [`Self::group_for`], also if the region in which this node would look has left the cluster.
+    pub(crate) async fn find_group(
+        &self,
+        links: &Links,
+        key: SessionKey,
+    ) -> Result<GroupId, TryError> {
+        match self.group_for(links, key) {
+            Err(_) if self.is_home_gone(key.session) => {
+                let (home, epoch) = Box::pin(self.locate(key)).await?.ok_or(Refused::NotFound)?;
+                self.home_cache.learn(key.session, home, epoch);
+                group_in_region(links, key.session, home)
+            }
+            // The id may be of a region that has joined since this node last heard of the meta group.
+            Err(_)
+                if key.session.is_well_formed()
+                    && self.node.has_other_regions()
+                    && self
+                        .node
+                        .meta()?
+                        .staleness()
+                        .is_none_or(|age| age > model::meta::LEASE_DURATION) =>
+            {
+                Err(TryError::NotReady(NotReadyReason::Stale))
+            }
+            found => found,
+        }
+    }
+
+    /// Whether the region in which this node would look for a session has left the cluster.
+    pub(crate) fn is_home_gone(&self, session: SessionId) -> bool {
+        self.regions.is_gone(
+            self.home_cache
+                .of(session)
+                .unwrap_or_else(|| session.birth_region()),
+        )
+    }
+
+    /// The region in which a session lives or was deleted, and its epoch there, without the help of its birth region. A move
+    /// leaves a pointer for a week, so it cannot hide a session from this.
+    pub(crate) async fn locate(
+        &self,
+        key: SessionKey,
+    ) -> Result<Option<(RegionId, u32)>, TryError> {
+        let until = Instant::now() + ALL_REGIONS_TIMEOUT;
+        let groups = self
+            .regions
+            .groups_for_session(&self.node.links()?, key)?
+            .into_iter();
+        let mut answers: FuturesUnordered<_> = groups
+            .map(|group| async move {
+                (
+                    group.region(),
+                    self.router.query(group, LocationQuery(key), until).await,
+                )
+            })
+            .collect();
+        let (mut latest, mut silent) = (None, None);
+        while let Some((Some(region), answer)) = answers.next().await {
+            match answer {
+                Ok(Location::Here(epoch, _)) if !self.regions.is_lost(region) => {
+                    return Ok(Some((region, epoch)));
+                }
+                Ok(Location::Here(epoch, _)) => latest = latest.max(Some((epoch, None, region))),
+                Ok(Location::Moved(away)) => {
+                    latest = latest.max(Some((away.epoch, None, away.home)));
+                }
+                Ok(Location::Deleted(version)) => {
+                    latest = latest.max(Some((
+                        version.map_or(u32::MAX, |version| version.epoch),
+                        version,
+                        region,
+                    )));
+                }
+                Ok(Location::Unknown) => {}
+                Err(error) => silent = Some(error),
+            }
+        }
+        match latest.filter(|(.., home)| !self.regions.is_gone(*home)) {
+            Some((epoch, _, home)) => Ok(Some((home, epoch))),
+            None => silent.map_or(Ok(None), Err),
+        }
+    }
+
     /// Whether the region in which this node would look for a session is declared lost.
     pub(crate) fn is_home_lost(&self, session: SessionId) -> bool {
         let home = || {
@@ -186,7 +271,8 @@ impl Homes {
         let GroupId::Shard(home, _) = group else {
             return tried.await;
         };
-        if home == self.node.region {
+        // An edge outlives its region, and so does a node that has lost its region's majority.
+        if home == self.node.region && !self.node.is_edge() && !self.regions.is_lost(home) {
             return tried.await;
         }
         if self.regions.is_stranded(key.tenant, home)? {
@@ -250,7 +336,13 @@ impl Homes {
         };
         let reaches = |region| residency.as_ref().is_none_or(|it| it.may_have_data(region));
         let others = links.directory.regions().into_iter();
-        let others = others.filter(|(region, _)| *region != silent && reaches(*region));
+        let others = others.filter(|(region, _)| {
+            *region != silent
+                && reaches(*region)
+                && !self
+                    .regions
+                    .is_away(model::placement::directory_group(*region))
+        });
         let asked = others.map(|(region, _)| {
             let group = group_in_region(&links, session, region);
             async move {

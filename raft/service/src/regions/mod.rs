@@ -11,6 +11,7 @@
 //! | `moves/` | `Moves` moves sessions between regions |
 //! | `feed/`, `backfill.rs` | `Feed` sends changes to other regions; `Backfill` gives existing sessions copies |
 //! | `failover/` | `Failover`, `Conflicts`: the loss of a region, and its return |
+//! | `phases.rs` | regions that join or leave the cluster |
 //! | `residency.rs` | `ResidencyEnforcer` keeps tenants' data in their regions |
 //! | `session_counts.rs` | reports on the regions to operators |
 
@@ -21,6 +22,7 @@ pub(crate) mod feed;
 pub(crate) mod homes;
 pub(crate) mod leases;
 pub(crate) mod moves;
+pub(crate) mod phases;
 pub(crate) mod replication;
 pub(crate) mod residency;
 pub(crate) mod session_counts;

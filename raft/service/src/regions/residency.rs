@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures::future::join_all;
-use model::id::{SessionId, TenantId};
+use model::id::{RegionId, SessionId, TenantId};
+use model::meta::RegionPhase;
 use model::shard::{Command, KeyCommand, Record};
 use model::state::{Key, StateError, StateRead as _};
 use model::tenant::{ApiKey, Plans, Tenant};
@@ -75,6 +76,10 @@ impl ResidencyEnforcer {
                 tracing::debug!(%error, "the sessions of some tenants are not yet where they should be");
                 rounds.set_pause(RETRY_INTERVAL);
             }
+            // A session may still be born here, or a shard may have got another leader.
+            if self.regions.meta_state().phase(self.node.region) == Some(RegionPhase::Leaving) {
+                rounds.set_pause(RETRY_INTERVAL);
+            }
         }
     }
 
@@ -134,34 +139,41 @@ impl ResidencyEnforcer {
         let mut end = Ok(());
         for group in placement::shard_groups(region, shards) {
             if let Some(local) = links.directory.local_replica(group) {
-                end = end.and(self.clear_shard(tenant, &local).await);
+                end = end.and(self.clear_shard(tenant, &local, None).await);
             }
         }
         end
     }
 
-    /// Moves a tenant's sessions to other regions. If their number is limited, they stay where they are counted.
+    /// Moves a tenant's sessions to other regions. If their number is limited, they go only where they are counted.
     async fn evacuate(&self, tenant: &Tenant) -> Result<(), TryError> {
         let plans = self.node.read_meta(Plans::load)?;
-        if tenant.limits(&plans).live_sessions.is_some() {
+        let counted_in = tenant
+            .limits(&plans)
+            .live_sessions
+            .map(|_| tenant.residency.ledger_region);
+        let leaves = self.regions.meta_state().phase(self.node.region).is_some();
+        if counted_in.is_some() && !leaves {
             return Ok(());
         }
         let mut end = Ok(());
         for group in self.node.led_shards()? {
-            end = end.and(self.clear_shard(tenant, &group).await);
+            end = end.and(self.clear_shard(tenant, &group, counted_in).await);
         }
         end
     }
 
-    /// Moves a tenant's sessions from a shard to other regions, if this node leads the shard.
+    /// Moves a tenant's sessions from a shard to this region or else the nearest one, if this node leads the shard.
     async fn clear_shard(
         &self,
         tenant: &Tenant,
         group: &Arc<dyn ShardGroup>,
+        to: Option<RegionId>,
     ) -> Result<(), TryError> {
-        let to = self
-            .regions
-            .nearest(&|region| region != self.node.region && tenant.residency.allows(region));
+        let to = to.unwrap_or_else(|| {
+            self.regions
+                .nearest(&|region| region != self.node.region && tenant.residency.allows(region))
+        });
         if to == self.node.region {
             return Ok(());
         }

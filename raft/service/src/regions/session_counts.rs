@@ -71,7 +71,7 @@ impl Parts {
         }
         let name = |region: RegionId| {
             let known = regions.get(&region).map(|it| it.name.clone());
-            known.unwrap_or_else(|| region.get().to_string())
+            known.unwrap_or_else(|| format!("removed-{}", region.get()))
         };
         let by_name = |counts: BTreeMap<RegionId, u64>| {
             let counts = counts.into_iter();

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use interface::{GatewayInfo, Refused, RegionOutages};
 use model::id::{GroupId, RegionId, SessionKey, TenantId};
+use model::meta::records::{RecordMove, RecordPlace};
 use model::meta::{Loss, MetaState, RegionState};
 use model::placement;
 use model::shard::FeedPosition;
@@ -96,8 +97,10 @@ impl Regions {
         found.unwrap_or_else(|| {
             // No region is healthy, so the request waits for one that it may use.
             let all = links.directory.regions().into_iter();
-            let mut may = all.map(|(region, _)| region).filter(|it| among(*it));
-            match among(self.node.region) {
+            let mut may = all
+                .map(|(region, _)| region)
+                .filter(|it| among(*it) && self.meta_state().phase(*it).is_none());
+            match among(self.node.region) && self.meta_state().phase(self.node.region).is_none() {
                 true => self.node.region,
                 false => may.next().unwrap_or(self.node.region),
             }
@@ -125,10 +128,10 @@ impl Regions {
         outages
     }
 
-    /// Whether a region accepts sessions: it is neither lost nor being evacuated.
+    /// Whether a region accepts sessions: it is not lost, evacuated or joining.
     pub(crate) fn accepts_sessions(&self, region: RegionId) -> bool {
         let standing = self.region_state(region);
-        standing.lost.is_none() && !standing.evacuated
+        standing.lost.is_none() && !standing.evacuated && standing.phase.is_none()
     }
 
     /// The regions that a tenant may use. `None` if the cluster has only one region.
@@ -164,8 +167,59 @@ impl Regions {
         }
     }
 
+    /// The record group that has a tenant's own records. `None` if the groups of its ledger region have them.
+    pub(crate) fn record_group(&self, tenant: TenantId) -> Result<Option<GroupId>, TryError> {
+        // A node that does not know the tenant yet must not take the missing place for the ledger region.
+        if self.residency(&self.node.links()?, tenant)?.is_none() {
+            return Ok(None);
+        }
+        Ok(self
+            .node
+            .read_meta(|view| RecordPlace::load(view, tenant))?
+            .map(|place| place.group))
+    }
+
+    /// Whether a tenant's own records are in a record group, or on their way to one.
+    pub(crate) fn uses_record_group(&self, tenant: TenantId) -> Result<bool, TryError> {
+        Ok(self
+            .node
+            .read_meta(|view| RecordMove::load(view, tenant))?
+            .is_some()
+            || self.record_group(tenant)?.is_some())
+    }
+
+    /// The region without which a tenant's own records cannot be used, if there is one.
+    pub(crate) fn records_need(&self, tenant: TenantId) -> Result<Option<RegionId>, TryError> {
+        let Some(group) = self.record_group(tenant)? else {
+            return self.ledger_region_of(tenant).map(Some);
+        };
+        let regions = self.node.read_meta(MetaState::load)?.voting_regions(group);
+        Ok(regions.first().copied().filter(|_| regions.len() == 1))
+    }
+
+    /// The group that decides on a tenant's API keys, and has its name key.
+    pub(crate) fn keys_group(&self, tenant: TenantId) -> Result<GroupId, TryError> {
+        self.record_group(tenant)?.map_or_else(
+            || {
+                self.ledger_region_of(tenant)
+                    .map(placement::directory_group)
+            },
+            Ok,
+        )
+    }
+
     /// The group that has a tenant's ledger.
     pub(crate) fn ledger_of(&self, links: &Links, tenant: TenantId) -> Result<GroupId, TryError> {
+        self.record_group(tenant)?
+            .map_or_else(|| self.slot_shard_of(links, tenant), Ok)
+    }
+
+    /// The shard of a tenant's slot in its ledger region. It counts the sessions of a tenant with a limit.
+    pub(crate) fn slot_shard_of(
+        &self,
+        links: &Links,
+        tenant: TenantId,
+    ) -> Result<GroupId, TryError> {
         let (own, shards) = links.directory.region();
         let ledger_region = self
             .residency(links, tenant)?
@@ -194,7 +248,7 @@ impl Regions {
             .collect())
     }
 
-    /// The tenant's ledger region: its directory has all of the tenant's keys.
+    /// The tenant's ledger region.
     pub(crate) fn ledger_region_of(&self, tenant: TenantId) -> Result<RegionId, TryError> {
         let residency = self.residency(&self.node.links()?, tenant)?;
         Ok(residency.map_or(self.node.region, |it| it.ledger_region))
@@ -252,6 +306,29 @@ impl Regions {
     /// Whether a region is lost, as far as this node knows.
     pub(crate) fn is_lost(&self, region: RegionId) -> bool {
         self.meta_state().is_lost(region)
+    }
+
+    /// Whether a region has left the cluster.
+    pub(crate) fn is_gone(&self, region: RegionId) -> bool {
+        !self.meta_state().is_settled(region)
+            && self
+                .node
+                .read_meta(MetaState::load)
+                .is_ok_and(|map| map.is_gone(region))
+    }
+
+    /// Whether this node reaches a majority of a region's nodes.
+    pub(crate) fn reaches(&self, region: RegionId) -> bool {
+        self.node
+            .links()
+            .is_ok_and(|links| order(&links.directory.gateways(), region, false).contains(&region))
+    }
+
+    /// Whether bills and caps do without a group: its region is declared lost, and does not answer.
+    pub(crate) fn is_away(&self, group: GroupId) -> bool {
+        group
+            .region()
+            .is_some_and(|region| self.is_lost(region) && !self.reaches(region))
     }
 
     /// Whether a tenant's sessions in a region wait for its return: it is lost, no other region takes them over, and this

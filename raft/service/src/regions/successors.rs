@@ -72,7 +72,7 @@ impl Successors {
     ) -> Result<Option<RegionId>, TryError> {
         let map = self.regions.meta_state();
         let backing = self.replication.replication_kind(tenant)?;
-        let regions: Vec<RegionId> = map.regions.keys().copied().collect();
+        let regions = map.successor_regions();
         let mut successor = region;
         // The successor may have been lost since.
         for _ in 0..=regions.len() {

@@ -7,8 +7,8 @@ use async_trait::async_trait;
 use interface::{
     ActivityLog, ChangedSessions, ConflictChoice, ConflictSummary, Failure, GatewayInfo, History,
     JournalPositions, ListReply, ListRequest, NamedSessions, ReadReply, ReadRequest, Receipt,
-    RegionOutages, RunPermit, SearchReply, SearchRequest, Sessions, Undeleted, Watch, WriteReply,
-    WriteRequest,
+    RegionOutages, RunPermit, SearchReply, SearchRequest, Sessions, Undeleted, Watch, WriteOp,
+    WriteReply, WriteRequest,
 };
 use model::id::{GroupId, RegionId, SessionId, SessionKey, TenantId, Version};
 use model::placement;
@@ -33,6 +33,20 @@ impl Sessions for Service {
         let known = links.map(|links| links.directory.regions());
         let known = known.unwrap_or_else(|_starting| vec![(self.parts.core.node.region, 0)]);
         known.into_iter().map(|(region, _)| region).collect()
+    }
+
+    fn records_need(&self, tenant: TenantId) -> Option<RegionId> {
+        self.parts
+            .core
+            .regions
+            .records_need(tenant)
+            .unwrap_or_else(|_| Some(self.own_region()))
+    }
+
+    fn settled_regions(&self) -> Vec<RegionId> {
+        let (mut regions, map) = (self.regions(), self.parts.core.regions.meta_state());
+        regions.retain(|region| map.phase(*region).is_none());
+        regions
     }
 
     fn nearest(&self, among: &dyn Fn(RegionId) -> bool) -> RegionId {
@@ -67,11 +81,22 @@ impl Sessions for Service {
 
     async fn write(
         &self,
-        request: WriteRequest,
+        mut request: WriteRequest,
         permit: &dyn RunPermit,
     ) -> Result<WriteReply, Failure> {
         if share_op(&request).is_some() {
             return Box::pin(self.parts.writes.write_or_wait(request, None, permit)).await;
+        }
+        if let (WriteOp::Create(_) | WriteOp::CreateV1(_), Some(tag)) =
+            (&request.op, request.idempotency)
+        {
+            request.session = Box::pin(
+                self.parts
+                    .names
+                    .id_of_repeated_creation(SessionKey::new(request.tenant, request.session), tag),
+            )
+            .await
+            .map_err(|error| error.into_failure(false))?;
         }
         self.parts.writes.write(request, None, permit).await
     }

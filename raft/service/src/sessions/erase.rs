@@ -17,6 +17,8 @@ use futures::future::join_all;
 use interface::{Receipt, Refused};
 use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId, Version};
+use model::meta::MetaState;
+use model::meta::records::{RecordMove, RecordPlace};
 use model::placement;
 use model::shard::{self, Command, Erase, Location, MoveStep, Outcome, Rejection};
 use model::tagged::Added;
@@ -29,7 +31,7 @@ use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::regions::homes::{ALL_REGIONS_TIMEOUT, Homes};
 use crate::regions::states::Regions;
-use crate::routing::links::group_in_region;
+use crate::routing::links::{Links, group_in_region};
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, NodeRequest, Queried};
@@ -148,10 +150,8 @@ impl Erasures {
             None => {
                 let mut groups = self.regions.shards_of(&links, tenant)?;
                 if self.node.writes_format(Format::SEALED_NAMES)? {
-                    // The directory may have the tenant's name key.
-                    groups.push(placement::directory_group(
-                        self.regions.ledger_region_of(tenant)?,
-                    ));
+                    // It may have the tenant's name key.
+                    groups.push(self.regions.keys_group(tenant)?);
                 }
                 groups
             }
@@ -163,48 +163,92 @@ impl Erasures {
                 .query(*group, ErasureQuery { tenant, session }, until)
         });
         let queried = join_all(queries).await;
-        let (mut regions, mut silent) = (BTreeSet::new(), None);
-        let mut erased: BTreeMap<RegionId, Vec<(GroupId, u64)>> = BTreeMap::new();
+        let mut unaware = Vec::new();
+        let (mut erased, mut pending, mut silent) = (Vec::new(), Vec::new(), None);
         for (group, queried) in groups.into_iter().zip(queried) {
-            let Some(region) = group.region() else {
-                continue;
-            };
             match queried {
-                Ok(Some(number)) => {
-                    erased.entry(region).or_default().push((group, number));
-                }
+                Ok(Some(number)) => erased.push((group, number)),
                 queried => {
-                    regions.insert(region);
+                    unaware.extend(queried.is_ok().then_some(group));
+                    pending.push(group);
                     silent = queried.err().or(silent);
                 }
             }
         }
         // The erasure of a tenant begins in the meta group, so the shards may not have it yet.
-        if erased.is_empty() && (session.is_some() || silent.is_some()) {
+        if erased.is_empty() && session.is_some() {
             return silent.map_or(Ok(None), Err);
         }
         if let Some(session) = session {
-            let until = Instant::now() + ALL_REGIONS_TIMEOUT;
+            let until = Instant::now() + REGION_TIMEOUT;
             let key = SessionKey { tenant, session };
             for (group, number) in self.names.erase_bindings(key, until).await? {
-                match (group.region(), number) {
-                    (Some(region), Ok(number)) => {
-                        erased.entry(region).or_default().push((group, number));
-                    }
-                    (region, _) => regions.extend(region),
+                match number {
+                    Ok(number) => erased.push((group, number)),
+                    Err(_silent) => pending.push(group),
                 }
             }
         }
-        let asked = erased.into_iter().flat_map(|(region, groups)| {
+        // The groups that had the tenant's names and keys before must be rid of them, too.
+        let (map, place, moving) = self.node.read_meta(|view| {
+            Ok((
+                MetaState::load(view)?,
+                RecordPlace::load(view, tenant)?,
+                RecordMove::load(view, tenant)?,
+            ))
+        })?;
+        erased.extend(place.into_iter().flat_map(|place| place.erasures));
+        if let Some(session) = session.filter(|_| map.records.regions_changed.0 > 0) {
+            // A region that has joined since has never heard of the erasure.
+            let (erase, until) = (
+                Command::Erase(
+                    tenant,
+                    Erase::Session {
+                        session,
+                        notify_regions: false,
+                    },
+                ),
+                Instant::now() + ALL_REGIONS_TIMEOUT,
+            );
+            join_all(
+                unaware
+                    .iter()
+                    .map(|group| self.proposer.propose_to_group(*group, &erase, until)),
+            )
+            .await;
+        }
+        pending.extend(moving.into_iter().flat_map(|moving| moving.from));
+        Ok(Some(self.receipt_of(&links, &map, erased, pending).await))
+    }
+
+    /// Asks the nodes that may have had these erasures' groups. The `pending` groups have not taken theirs.
+    async fn receipt_of(
+        &self,
+        links: &Links,
+        map: &MetaState,
+        erased: Vec<(GroupId, u64)>,
+        pending: Vec<GroupId>,
+    ) -> Receipt {
+        let regions: BTreeSet<_> = pending
+            .into_iter()
+            .flat_map(|group| map.voting_regions(group))
+            .collect();
+        let mut by_region: BTreeMap<RegionId, Vec<(GroupId, u64)>> = BTreeMap::new();
+        for (group, number) in erased {
+            for region in map.regions_of(group) {
+                by_region.entry(region).or_default().push((group, number));
+            }
+        }
+        let asked = by_region.into_iter().flat_map(|(region, groups)| {
             let nodes = links.directory.nodes_of(region).into_iter();
             nodes.map(move |node| (node, groups.clone()))
         });
         let asked = asked.map(|(node, groups)| self.unless_purged(node, groups));
         let nodes = join_all(asked).await.into_iter().flatten().collect();
-        Ok(Some(Receipt {
+        Receipt {
             regions: regions.into_iter().collect(),
             nodes,
-        }))
+        }
     }
 
     /// Returns the node if its disk may still have what was erased, or if it does not answer.
@@ -252,7 +296,9 @@ impl Erasures {
                 Ok(Outcome::Rejected(Rejection::SessionLimit { cap })) => {
                     return Err(Refused::SessionLimit { cap }.into());
                 }
-                Ok(Outcome::Rejected(Rejection::NotFound | Rejection::Moved(_))) => {}
+                Ok(Outcome::Rejected(
+                    Rejection::NotFound | Rejection::Moved(_) | Rejection::Sealed,
+                )) => {}
                 Ok(_) => end = TryError::Unknown,
                 Err(error @ TryError::Refused(Refused::SessionLimit { .. })) => return Err(error),
                 Err(error) => end = error,

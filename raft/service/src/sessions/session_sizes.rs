@@ -170,7 +170,9 @@ impl SessionSizes {
 
     fn size_here(&self, request: &WriteRequest) -> Result<Option<u64>, TryError> {
         let links = self.node.links()?;
-        let group = self.homes.group_of(&links, request.session)?;
+        let Ok(group) = self.homes.group_of(&links, request.session) else {
+            return Ok(None);
+        };
         let Some(local) = links.directory.local_replica(group) else {
             return Ok(None);
         };
@@ -205,7 +207,10 @@ impl SessionSizes {
             return Ok(bytes);
         }
         let (links, session) = (self.node.links()?, request.session);
-        let group = self.homes.group_of(&links, session)?;
+        let group = self
+            .homes
+            .find_group(&links, SessionKey::new(request.tenant, session))
+            .await?;
         let part = PartRequest {
             tenant: request.tenant,
             after: session.previous(),

@@ -110,7 +110,7 @@ impl Writes {
         until: Instant,
     ) -> Result<bool, TryError> {
         let (links, mut avoid) = (self.node.links()?, Vec::new());
-        let group = self.homes.group_for(&links, key)?;
+        let group = self.homes.find_group(&links, key).await?;
         let node = match self.router.leader(&links, group, &mut avoid)? {
             Target::Local(local) => {
                 return self

@@ -249,7 +249,7 @@ impl Writes {
     ) -> Result<WriteReply, TryError> {
         let links = self.node.links()?;
         let key = SessionKey::new(request.tenant, request.session);
-        let group = self.homes.group_for(&links, key)?;
+        let group = self.homes.find_group(&links, key).await?;
         let bytes = STORE_TIME_FACTOR * body_bytes(&request.op).max(time.stored);
         let deadline = self.node.try_deadline(time.deadline, bytes);
         match self.router.leader(&links, group, avoid)? {

@@ -65,6 +65,8 @@ impl Tenants {
         } else {
             &title
         };
+        let spans_regions = regions.len() >= model::rebalance::REPLICAS
+            && self.node.writes_format(Format::RECORD_GROUPS)?;
         let make = TenantCommand::Create {
             request: RequestId(random()),
             title: first_title.clone(),
@@ -85,9 +87,15 @@ impl Tenants {
             seal: false,
             names: Vec::new(),
         };
-        self.sealed_names
-            .convert_names(ledger_region, nothing, SEAL_TIMEOUT)
-            .await?;
+        if !spans_regions {
+            self.sealed_names
+                .convert_names(
+                    model::placement::directory_group(ledger_region),
+                    nothing,
+                    SEAL_TIMEOUT,
+                )
+                .await?;
+        }
         let tenant = self.changed_tenant(make).await?.id;
         let change = TenantChange::Title(title);
         let titled = async {

@@ -59,8 +59,14 @@ impl Usage {
     async fn deliver_pending_activations(&self, links: &Links) {
         let mut failing = BTreeSet::new();
         for key in self.activations.active.take() {
-            let Ok(group) = self.homes.group_of(links, key.session) else {
-                continue;
+            let group = match self.homes.find_group(links, key).await {
+                Ok(group) => group,
+                Err(error) => {
+                    if error.may_retry() {
+                        self.activations.active.note(key);
+                    }
+                    continue;
+                }
             };
             if failing.contains(&group) || self.activate(group, key).await.is_err() {
                 failing.insert(group);

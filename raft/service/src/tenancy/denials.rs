@@ -1,13 +1,13 @@
 //! Delivers revocations of keys to the directories.
 //!
-//! A revoked key is denied in memory until the directory of every region that may have the key has recorded the
-//! revocation, and this node's copy shows it. A region that is cut off receives the revocation when it is back, if a
-//! node that knows of it still runs.
+//! A revoked key is denied in memory until this node's copy shows the revocation, and the tenant's record group has it.
+//! Without a record group, the directory of every region that may have the key must have it.
 
 use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use interface::Refused;
 use model::id::TenantId;
+use model::placement::directory_group;
 use model::shard::{Command, KeyCommand};
 use model::tenant::{KeyHash, KeyId};
 use tokio::time::Instant;
@@ -44,22 +44,28 @@ impl ApiKeys {
         (tenant, key): (TenantId, KeyId),
     ) -> Result<(), TryError> {
         let regions = self.regions.regions_of_keys(tenant)?;
+        let own = directory_group(self.node.region);
+        let mut groups: Vec<_> = regions.iter().copied().map(directory_group).collect();
+        if let Some(records) = self.regions.record_group(tenant)? {
+            groups.retain(|group| *group == own);
+            groups.push(records);
+        }
         let revoke = Command::ApiKey(KeyCommand::Revoke { tenant, key });
         let is_over = self.authenticator.has_ended(hash, self.node.clock.now())?;
-        let open = regions.iter().filter(|region| {
-            let known = is_over && **region == self.node.region;
-            !known && !self.authenticator.identities.is_logged(&hash, **region)
+        let open = groups.iter().filter(|group| {
+            let known = is_over && **group == own;
+            !known && !self.authenticator.identities.is_logged(&hash, **group)
         });
-        let tried = open.map(|region| async {
-            let revoked = self.change_key_in(*region, &revoke, Instant::now() + DELIVERY_TIMEOUT);
-            (*region, revoked.await)
+        let tried = open.map(|group| async {
+            let revoked = self.change_key_at(*group, &revoke, Instant::now() + DELIVERY_TIMEOUT);
+            (*group, revoked.await)
         });
         let mut end = Ok(());
-        for (region, tried) in join_all(tried).await {
+        for (group, tried) in join_all(tried).await {
             match tried {
                 // The region never had the key, or purged it long after its end.
                 Ok(()) | Err(TryError::Refused(Refused::NotFound)) => {
-                    self.authenticator.identities.set_logged(&hash, region);
+                    self.authenticator.identities.set_logged(&hash, group);
                 }
                 Err(error) => end = Err(error),
             }

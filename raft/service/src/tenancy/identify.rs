@@ -4,13 +4,14 @@
 //! Guarantees:
 //! - What was found of a key is cached for [`CACHE_TTL`] at most, and not beyond a revocation or change of which this
 //!   node was notified.
-//! - A node that has not heard from a directory leader for `auth_max_age` accepts no key.
+//! - A node that has not heard from a directory leader for `auth_max_age` accepts no key by its own copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use model::id::{RegionId, TenantId};
+use model::id::{GroupId, TenantId};
 use model::lru::Lru;
 use model::meta::tenants;
 use model::tenant::service::{Access, KeyLookup};
@@ -29,6 +30,8 @@ use crate::routing::router::Router;
 
 /// How long a key's permissions are cached.
 const CACHE_TTL: Duration = Duration::from_millis(100);
+/// A group counts as silent when this node has not heard of its leader for so long.
+const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// Stands for the key in the configuration, which has no record.
 const CONFIGURED_KEY: KeyHash = KeyHash([0; 32]);
 /// Most keys whose permissions are cached.
@@ -50,8 +53,8 @@ pub(crate) struct Identities {
 
 struct Denied {
     key: (TenantId, KeyId),
-    /// The regions whose directories have recorded the revocation.
-    logged: BTreeSet<RegionId>,
+    /// The groups that have recorded the revocation.
+    logged: BTreeSet<GroupId>,
 }
 
 /// The last time at which a copy was known to be current. A leader that loses its lease does not know its copy's age
@@ -112,17 +115,17 @@ impl Identities {
         denied.map(|(hash, denied)| (*hash, denied.key)).collect()
     }
 
-    /// Notes that a region's directory has recorded the revocation.
-    pub(super) fn set_logged(&self, hash: &KeyHash, region: RegionId) {
+    /// Notes that a group has recorded the revocation.
+    pub(super) fn set_logged(&self, hash: &KeyHash, group: GroupId) {
         if let Some(denied) = self.denied.lock().get_mut(hash) {
-            denied.logged.insert(region);
+            denied.logged.insert(group);
         }
     }
 
-    pub(super) fn is_logged(&self, hash: &KeyHash, region: RegionId) -> bool {
+    pub(super) fn is_logged(&self, hash: &KeyHash, group: GroupId) -> bool {
         let denied = self.denied.lock();
         let denied = denied.get(hash);
-        denied.is_some_and(|denied| denied.logged.contains(&region))
+        denied.is_some_and(|denied| denied.logged.contains(&group))
     }
 
     /// Stops remembering a denial, because the key's own record shows the revocation now.
@@ -168,6 +171,8 @@ pub(crate) struct Authenticator {
     pub(super) regions: Arc<Regions>,
     pub(super) identities: Identities,
     pub(super) remote_keys: RemoteKeyCache,
+    /// Whether the node has asked the record groups for changes of keys since its start (`key_follower.rs`).
+    pub(super) has_caught_up: AtomicBool,
 }
 
 impl Authenticator {
@@ -178,6 +183,7 @@ impl Authenticator {
             regions: Arc::clone(&core.regions),
             identities: Identities::default(),
             remote_keys: RemoteKeyCache::default(),
+            has_caught_up: AtomicBool::new(false),
         }
     }
 
@@ -243,16 +249,29 @@ impl Authenticator {
     }
 
     fn directory_age(&self) -> Result<Option<Duration>, TryError> {
+        if !self.has_caught_up.load(Ordering::Relaxed) && !self.node.record_groups()?.is_empty() {
+            return Ok(None);
+        }
         let staleness = self.node.directory()?.staleness();
         Ok(self.identities.directory.age(staleness))
     }
 
     /// See [`model::tenant::service::Tenancy::copy_age`].
     pub(crate) fn metadata_age(&self) -> Option<Duration> {
-        let staleness = self.node.meta().ok().and_then(|meta| meta.staleness());
-        let meta = self.identities.meta.age(staleness);
+        let meta = self.meta_age();
         let directory = self.directory_age().ok().flatten();
         Some(meta?.max(directory?))
+    }
+
+    fn meta_age(&self) -> Option<Duration> {
+        self.identities
+            .meta
+            .age(self.node.meta().ok().and_then(|meta| meta.staleness()))
+    }
+
+    /// Whether other regions can stand in for this one's directory: this node still hears of changes of tenants.
+    pub(super) fn hears_other_regions(&self) -> bool {
+        self.node.has_other_regions() && self.meta_age().is_some_and(|age| age <= SILENT_AFTER)
     }
 
     /// Notes the age of this node's copies, so that it is known even if no request asks for it.
@@ -266,6 +285,13 @@ impl Authenticator {
             return Err(TryError::NotReady(NotReadyReason::Stale));
         }
         let key = self.node.read_directory(|view| ApiKey::load(view, *hash))?;
+        // The key may have been made since this region was lost, or may not have arrived in a new region.
+        if key.is_none()
+            && (age > Some(SILENT_AFTER) || self.regions.meta_state().is_joining(self.node.region))
+            && self.hears_other_regions()
+        {
+            return Err(TryError::NotReady(NotReadyReason::Stale));
+        }
         let Some(key) = key.filter(|key| key.is_valid(self.node.clock.now())) else {
             return Ok(None);
         };

@@ -1,9 +1,10 @@
-//! Makes, replaces and revokes API keys in the directories of all regions, and tells every node.
+//! Makes, replaces and revokes API keys and tells every node. The tenant's record group decides (`key_follower.rs`).
+//! Without one, the directories of all its regions must take each change.
 //!
 //! Guarantees:
 //! - When the request to make a key is answered, every node that can be reached accepts the key.
 //! - A revoked key is refused at once on every node that can be reached, whether or not a log takes the revocation.
-//!   These nodes refuse it until every region that may have the key has recorded the revocation (`denials.rs`).
+//!   These nodes refuse it until it is recorded (`denials.rs`).
 
 use std::slice::from_mut;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use futures::future::join_all;
 use interface::Refused;
 use model::calendar::Month;
 use model::format::Format;
-use model::id::{RegionId, TenantId};
+use model::id::{GroupId, RegionId, TenantId};
 use model::meta::TenantCommand;
 use model::placement;
 use model::shard::{self, Command, KeyCommand, Outcome, Rejection};
@@ -27,6 +28,7 @@ use tokio::time::Instant;
 use super::CHANGE_TIMEOUT;
 use super::changes::Tenants;
 use super::identify::Authenticator;
+use super::key_follower::SpreadKey;
 use super::names::SealedNames;
 use crate::core_parts::Core;
 use crate::error::TryError;
@@ -80,8 +82,21 @@ impl ApiKeys {
         let (name, member) = (new.name.clone(), new.member.clone());
         self.sealed_names.seal_key(&mut new).await?;
         let key = new.record(self.node.clock.now());
-        self.store_key(hash, key).await?;
-        let (key, spread) = self.until_known_everywhere(tenant, hash).await?;
+        let stored = if self.regions.uses_record_group(tenant)? {
+            let ids = vec![key.id];
+            Some(
+                self.change_and_spread(
+                    KeyCommand::Make { hash, key },
+                    ids,
+                    Instant::now() + CHANGE_TIMEOUT,
+                )
+                .await?,
+            )
+        } else {
+            self.store_key(hash, key).await?;
+            None
+        };
+        let (key, spread) = self.until_known_everywhere(tenant, hash, stored).await?;
         self.end_rights(&key).await;
         // The names came in plain text, so they need not be opened.
         let mut key = ApiKey {
@@ -174,7 +189,17 @@ impl ApiKeys {
             until: self.node.clock.now().plus(grace),
         };
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let lacking = self.change_key(replace, deadline).await?;
+        let (stored, lacking) = if self.regions.uses_record_group(tenant)? {
+            (
+                Some(
+                    self.change_and_spread(replace, vec![new, old], deadline)
+                        .await?,
+                ),
+                Vec::new(),
+            )
+        } else {
+            (None, self.change_key(replace, deadline).await?)
+        };
         if !lacking.is_empty() {
             // The tenant was not allowed to use these regions when the old key was made. They get the new key's whole
             // record.
@@ -189,7 +214,7 @@ impl ApiKeys {
                 tracing::warn!(%error, "a region has not stored a replaced key: requests with the key may fail there");
             }
         }
-        let (mut key, spread) = self.until_known_everywhere(tenant, hash).await?;
+        let (mut key, spread) = self.until_known_everywhere(tenant, hash, stored).await?;
         self.end_rights(&key).await;
         self.sealed_names
             .open_keys(tenant, from_mut(&mut key))
@@ -209,7 +234,16 @@ impl ApiKeys {
         let denial = DenyKey { tenant, key, hash };
         let notified = self.router.notify_all(&*self.authenticator, &denial);
         let revoke = KeyCommand::Revoke { tenant, key };
-        let logged = self.change_key(revoke, Instant::now() + REVOKE_TIMEOUT);
+        let logged = async {
+            let deadline = Instant::now() + REVOKE_TIMEOUT;
+            if self.regions.uses_record_group(tenant)? {
+                self.change_and_spread(revoke, vec![key], deadline)
+                    .await
+                    .map(drop)
+            } else {
+                self.change_key(revoke, deadline).await.map(drop)
+            }
+        };
         let (mut spread, logged) = tokio::join!(notified, logged);
         spread.committed = logged.is_ok();
         Ok(spread)
@@ -259,10 +293,37 @@ impl ApiKeys {
         }
     }
 
+    /// Adds a key from a backup, which has this id.
+    pub(crate) async fn restore_key(
+        &self,
+        make: KeyCommand,
+        id: KeyId,
+        deadline: Instant,
+    ) -> Result<(), TryError> {
+        if self.regions.uses_record_group(make.tenant())? {
+            self.change_and_spread(make, vec![id], deadline)
+                .await
+                .map(drop)
+        } else {
+            self.change_key(make, deadline).await.map(drop)
+        }
+    }
+
     /// Changes keys in one region's directory.
     pub(crate) async fn change_key_in(
         &self,
         region: RegionId,
+        command: &Command,
+        deadline: Instant,
+    ) -> Result<(), TryError> {
+        self.change_key_at(placement::directory_group(region), command, deadline)
+            .await
+    }
+
+    /// Changes keys in a directory or a record group.
+    pub(super) async fn change_key_at(
+        &self,
+        group: GroupId,
         command: &Command,
         deadline: Instant,
     ) -> Result<(), TryError> {
@@ -272,7 +333,6 @@ impl ApiKeys {
         {
             self.node.needs_format(Format::KEY_LIMITS)?;
         }
-        let group = placement::directory_group(region);
         match self
             .proposer
             .propose_to_group(group, command, deadline)
@@ -291,13 +351,24 @@ impl ApiKeys {
         &self,
         tenant: TenantId,
         hash: KeyHash,
+        stored: Option<SpreadKey>,
     ) -> Result<(ApiKey, Propagation), TryError> {
         let mut spread = self.tenants.sync_all().await;
         spread.committed = true;
-        Ok((
-            self.authenticator.new_key_record(tenant, hash).await?,
-            spread,
-        ))
+        match stored {
+            Some(SpreadKey { key, lacking }) => {
+                spread.missing.extend(
+                    spread
+                        .confirmed
+                        .extract_if(.., |node| lacking.contains(node)),
+                );
+                Ok((key, spread))
+            }
+            None => Ok((
+                self.authenticator.new_key_record(tenant, hash).await?,
+                spread,
+            )),
+        }
     }
 }
 

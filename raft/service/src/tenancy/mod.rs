@@ -6,6 +6,8 @@
 //! | `identify.rs` | what a key permits, from this node's own copies |
 //! | `remote_keys.rs`, `key_cache.rs` | keys that are stored in other regions only |
 //! | `changes.rs` | makes and changes tenants and plans |
+//! | `record_moves.rs` | moves a tenant's own records to their record group |
+//! | `key_follower.rs` | keeps directories up to date with the API keys of record groups |
 //! | `keys.rs` | makes, replaces and revokes keys, and tells every node |
 //! | `names/` | names of pinned tenants, which are stored sealed |
 //! | `usage.rs`, `usage_queries.rs` | usage, corrections, audit logs, and grants of daily calls |
@@ -22,8 +24,10 @@ mod delivery;
 mod denials;
 pub(crate) mod identify;
 mod key_cache;
+pub(crate) mod key_follower;
 pub(crate) mod keys;
 pub(crate) mod names;
+pub(crate) mod record_moves;
 pub(crate) mod remote_keys;
 pub(crate) mod session_limits;
 pub(crate) mod storage_limits;

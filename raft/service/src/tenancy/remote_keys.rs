@@ -11,6 +11,7 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 use futures::future::join_all;
 use model::id::{RegionId, TenantId};
+use model::meta::records::RecordMove;
 use model::placement;
 use model::tenant::key::MAX_ALL_KEYS;
 use model::tenant::service::KeyLookup;
@@ -34,13 +35,21 @@ const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
 impl Authenticator {
     /// See [`model::tenant::service::Tenancy::identify_in`].
     pub(crate) async fn identify_in(&self, region: RegionId, hash: &KeyHash) -> KeyLookup {
+        if region == self.node.region {
+            match self.identify(hash) {
+                KeyLookup::Stale if self.hears_other_regions() => {}
+                found => return found,
+            }
+        }
         let is_there = self.node.links().is_ok_and(|links| {
             let mut regions = links.directory.regions().into_iter();
             regions.any(|(there, _)| there == region)
         });
         // A record here that shows the key's end is right: another region may have missed it.
         let is_over = self.has_ended(*hash, self.node.clock.now());
-        if region == self.node.region || !is_there || is_over.unwrap_or(false) {
+        if !(is_there || region == self.node.region || self.regions.is_gone(region))
+            || is_over.unwrap_or(false)
+        {
             return KeyLookup::Unknown;
         }
         let access = match self.remote_key(region, *hash).await {
@@ -71,7 +80,7 @@ impl Authenticator {
                 Err(_) => return KeyLookup::Stale,
             },
         };
-        if let Some(region) = region {
+        if let Some(region) = region.filter(|region| *region != self.node.region) {
             return self.identify_in(region, &hash).await;
         }
         let is_here = self.node.read_directory(|view| ApiKey::load(view, hash));
@@ -80,7 +89,7 @@ impl Authenticator {
             (Ok(None), Ok(ledger_region)) if ledger_region != self.node.region => {
                 self.identify_in(ledger_region, &hash).await
             }
-            _ => self.identify(&hash),
+            _ => self.identify_in(self.node.region, &hash).await,
         }
     }
 
@@ -146,17 +155,31 @@ impl Authenticator {
     /// Asks the region that the key names, and the others if that one does not answer.
     async fn query_key(&self, region: RegionId, hash: KeyHash) -> Result<Option<ApiKey>, TryError> {
         let asked = Instant::now();
-        let mut keys = match self.query_keys(region, ApiKeyQuery(hash)).await {
+        let is_asked = |region| {
+            region != self.node.region
+                && !self.regions.is_gone(region)
+                && !self.regions.is_away(placement::directory_group(region))
+        };
+        let named = if is_asked(region) {
+            self.query_keys(region, ApiKeyQuery(hash)).await
+        } else {
+            Err(TryError::NotReady(NotReadyReason::Unreachable))
+        };
+        let mut keys = match named {
             Ok(keys) => keys,
             Err(error) => {
                 let regions = self.node.links()?.directory.regions().into_iter();
                 let others = regions.map(|(other, _)| other);
-                let others = others.filter(|other| *other != region && *other != self.node.region);
+                let others = others.filter(|other| *other != region && is_asked(*other));
                 let answers = others.map(|other| self.query_keys(other, ApiKeyQuery(hash)));
-                let keys = join_all(answers).await.into_iter().flatten().flatten();
+                let answers = join_all(answers).await;
+                let have_all_answered = self.regions.is_gone(region)
+                    && self.regions.meta_state().has_all_regions()
+                    && answers.iter().all(Result::is_ok);
+                let keys = answers.into_iter().flatten().flatten();
                 let keys: Vec<_> = keys.collect();
                 // The others may lack the key because only the region that does not answer has it.
-                if keys.is_empty() {
+                if keys.is_empty() && !have_all_answered {
                     return Err(error);
                 }
                 keys
@@ -185,13 +208,26 @@ impl Authenticator {
             .await
     }
 
-    /// All of a tenant's keys. If the region that has them all does not answer, those that are known here.
+    /// All of a tenant's keys. If the group that has them all does not answer, those that are known here.
     pub(crate) async fn keys(&self, tenant: TenantId) -> Result<Vec<(KeyHash, ApiKey)>, TryError> {
         let own = || self.node.read_directory(|view| api_keys_of(view, tenant));
-        match self.regions.ledger_region_of(tenant)? {
-            ledger_region if ledger_region == self.node.region => own(),
-            ledger_region => match self.query_keys(ledger_region, ApiKeysQuery(tenant)).await {
-                Err(_) if self.regions.stores_keys_of(tenant)? => own(),
+        let is_moving = self
+            .node
+            .read_meta(|view| RecordMove::load(view, tenant))?
+            .is_some();
+        let until = Instant::now()
+            + if is_moving {
+                FIRST_LOOKUP_TIMEOUT
+            } else {
+                QUERY_TIMEOUT
+            };
+        match self.regions.keys_group(tenant)? {
+            group if group == placement::directory_group(self.node.region) => own(),
+            group => match self.router.query(group, ApiKeysQuery(tenant), until).await {
+                // A region that the tenant may use since a moment ago has none of its keys yet.
+                Err(error) if self.regions.stores_keys_of(tenant)? => {
+                    Some(own()?).filter(|keys| !keys.is_empty()).ok_or(error)
+                }
                 keys => keys,
             },
         }
@@ -261,6 +297,10 @@ impl GroupQuery for ApiKeysQuery {
     const ANSWER_NUMBER: u8 = 9;
     type Answer = Vec<(KeyHash, ApiKey)>;
     type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0)
+    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(api_keys_of(&at.view, self.0)?)

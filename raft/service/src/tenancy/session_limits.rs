@@ -87,7 +87,7 @@ impl SessionLimits {
         let Some(spread) = spread?? else {
             return Ok(None);
         };
-        let slot_shard = self.regions.ledger_of(&self.node.links()?, tenant)?;
+        let slot_shard = self.regions.slot_shard_of(&self.node.links()?, tenant)?;
         let counted = self.count_in(slot_shard, tenant, spread, deadline);
         Box::pin(counted).await.map_err(|error| match error {
             TryError::NotReady(_) => error,

@@ -29,6 +29,10 @@ impl GroupQuery for RecordsQuery {
     type Answer = (Vec<LedgerRecord>, LedgerHead);
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.tenant)
+    }
+
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let records = shard::ledger_records(&at.view, self.tenant, self.after, self.limit)?;
         Ok((records, LedgerHead::load(&at.view, self.tenant)?))
@@ -67,6 +71,10 @@ impl GroupQuery for CallsQuery {
     type Answer = Vec<(Day, CallCounts)>;
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.tenant)
+    }
+
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let Self { tenant, from, to } = *self;
         Ok(shard::daily_calls(&at.view, tenant, from, to)?)
@@ -85,6 +93,10 @@ impl GroupQuery for BadMinutesQuery {
     const NUMBER: u8 = 5;
     type Answer = Vec<(u32, u64, u64)>;
     type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.tenant)
+    }
 
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let (tenant, (first, last), view) = (self.tenant, minutes_of(self.month), at.view);
@@ -107,6 +119,10 @@ impl GroupQuery for AuditQuery {
     type Answer = (Vec<AuditRecord>, LedgerHead);
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.tenant)
+    }
+
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let records = shard::audit_records(&at.view, self.tenant, self.after, self.limit)?;
         Ok((records, shard::audit_head(&at.view, self.tenant)?))
@@ -123,6 +139,10 @@ impl GroupQuery for AuditRemovedQuery {
     type Answer = LedgerHead;
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0)
+    }
+
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(shard::removed_audit_records(&at.view, self.0)?)
     }
@@ -136,6 +156,10 @@ impl GroupQuery for RegionCallsQuery {
     const NUMBER: u8 = 31;
     type Answer = CallsByRegion;
     type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0.tenant)
+    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let CallsQuery { tenant, from, to } = self.0;
@@ -156,6 +180,10 @@ impl GroupQuery for SourcesQuery {
     type Answer = RecordSources;
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.tenant)
+    }
+
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(RecordSources::load(&at.view, self.tenant, self.current)?)
     }
@@ -169,6 +197,10 @@ impl GroupQuery for RefusedQuery {
     const NUMBER: u8 = 33;
     type Answer = Vec<shard::RefusedEvent>;
     type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0)
+    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(shard::refused_events(&at.view, self.0)?)

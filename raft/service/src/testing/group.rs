@@ -48,6 +48,8 @@ struct Replica {
     applied: usize,
     /// Whether the replica applies nothing for now.
     lags: bool,
+    /// How long a leader takes to commit, and a follower to ask its leader.
+    round_trip: Duration,
     /// The service that receives the events of applied entries.
     sink: Weak<Service>,
     /// Sends the applied index.
@@ -82,6 +84,7 @@ impl FakeGroup {
             state: Arc::default(),
             applied: 0,
             lags: false,
+            round_trip: Duration::ZERO,
             sink,
             changed: watch::Sender::new(0),
         };
@@ -123,6 +126,13 @@ impl FakeGroup {
         let mut nodes: Vec<_> = self.state.lock().replicas.keys().copied().collect();
         nodes.sort_unstable();
         nodes
+    }
+
+    /// Sets how far a node is from its leader, or a leader from its majority.
+    pub(super) fn set_round_trip(&self, node: NodeId, time: Duration) {
+        if let Some(replica) = self.state.lock().replicas.get_mut(&node) {
+            replica.round_trip = time;
+        }
     }
 
     /// Deletes a node's replica.
@@ -243,6 +253,21 @@ struct Handle {
     group: Arc<FakeGroup>,
 }
 
+impl Handle {
+    async fn round_trip(&self) {
+        let time = self
+            .group
+            .state
+            .lock()
+            .replicas
+            .get(&self.node)
+            .map(|replica| replica.round_trip);
+        if let Some(time) = time.filter(|time| !time.is_zero()) {
+            tokio::time::sleep(time).await;
+        }
+    }
+}
+
 #[async_trait]
 impl ShardGroup for Handle {
     fn id(&self) -> GroupId {
@@ -263,6 +288,9 @@ impl ShardGroup for Handle {
 
     async fn propose(&self, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
         tokio::task::yield_now().await;
+        if self.is_leader() {
+            self.round_trip().await;
+        }
         let leader = self.leader();
         if leader != Some(self.node) {
             return Err(ProposeError::NotLeader { leader });
@@ -336,6 +364,9 @@ impl ShardGroup for Handle {
 
     async fn barrier(&self, timeout: Duration) -> Result<(), BarrierError> {
         tokio::task::yield_now().await;
+        if !self.is_leader() {
+            self.round_trip().await;
+        }
         let lags = self.group.with(self.node, |replica| replica.lags);
         if lags || self.leader().is_none() {
             tokio::time::sleep(timeout).await;

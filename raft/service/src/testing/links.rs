@@ -10,7 +10,7 @@ use model::id::RegionId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::regions::{AP, EU, US};
+use super::cluster::{AP, EU, US};
 use raft_api::shard::PeerError;
 
 /// A connection without an answer for this long is closed.

@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::FakeClock;
+use super::cluster::REGIONS;
 use super::links::{Links, round_trip};
-use super::regions::REGIONS;
 
 /// How long there is no leader after the last one was lost.
 const ELECTION_TIME: Duration = Duration::from_millis(1500);
@@ -36,6 +36,7 @@ pub(super) struct FakeMetaGroup {
 }
 
 struct State {
+    format: Format,
     log: Vec<Committed>,
     replicas: BTreeMap<RegionId, Replica>,
     leader: Option<RegionId>,
@@ -60,9 +61,11 @@ impl State {
     /// Applies the log up to an index in one region. Returns the outcome of the last command.
     fn apply(&mut self, region: RegionId, upto: usize) -> Option<MetaOutcome> {
         let replica = self.replicas.entry(region).or_default();
-        Format::NEWEST.store(Arc::make_mut(&mut replica.state));
+
         let mut last = None;
         for committed in &self.log[replica.applied..upto] {
+            Format::of_apply_version(committed.entry.apply_version)
+                .store(Arc::make_mut(&mut replica.state));
             let outcomes = meta::apply(Arc::make_mut(&mut replica.state), &committed.entry);
             last = outcomes.expect("a state in memory can be read").pop();
         }
@@ -76,12 +79,14 @@ impl FakeMetaGroup {
     pub(super) fn new(
         clock: Arc<FakeClock>,
         links: Arc<Links>,
+        format: Format,
         commands: impl Iterator<Item = MetaCommand>,
     ) -> Self {
         let voters = Self {
             clock,
             links,
             state: Mutex::new(State {
+                format,
                 log: Vec::new(),
                 replicas: BTreeMap::new(),
                 leader: REGIONS.first().copied(),
@@ -125,6 +130,15 @@ impl FakeMetaGroup {
         }
     }
 
+    /// Raises the format to the newest one.
+    pub(super) fn upgrade(&self) {
+        self.state.lock().format = Format::NEWEST;
+        self.commit(
+            self.leader().expect("a leader"),
+            &MetaCommand::SetTargets(Vec::new()),
+        );
+    }
+
     /// The leader, once it is elected.
     fn leader(&self) -> Option<RegionId> {
         let state = self.state.lock();
@@ -137,9 +151,10 @@ impl FakeMetaGroup {
             return None;
         }
         let mut state = self.state.lock();
+        let apply_version = state.format.apply_version();
         state.log.push(Committed {
             entry: MetaEntry {
-                apply_version: Format::NEWEST.apply_version(),
+                apply_version,
                 log_time: self.clock.now(),
                 commands: vec![command.clone()],
             },

@@ -12,20 +12,23 @@
 //!
 //! Not simulated: disks, and elections of shards. Faults happen in the order in which they were added.
 
+mod cluster;
 mod gate;
 mod group;
 mod key_scanner;
 mod links;
 mod meta_group;
+mod record_groups;
 mod region;
 mod regions;
 #[cfg(test)]
 pub(crate) mod requests;
 
+pub use cluster::{AP, EU, US};
 pub use group::{FakeGroup, Fault};
 pub use key_scanner::KeyScanner;
 pub use region::{CallFault, FakeRegion};
-pub use regions::{AP, EU, FakeRegions, US};
+pub use regions::FakeRegions;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

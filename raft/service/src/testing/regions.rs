@@ -4,209 +4,28 @@
 //! A node that was killed has only the state of its groups when it starts again. The node of a region leads the
 //! region's shards as soon as it runs.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use interface::GatewayInfo;
-use model::id::{GroupId, NodeId, RegionId};
-use model::meta::{MetaCommand, MetaOutcome, MetaState, NodeAddress, RegionRecord};
+use model::format::Format;
+use model::id::{NodeId, RegionId};
+use model::meta::{MetaCommand, MetaState, NodeAddress, RegionRecord};
 use model::placement;
-use model::state::StateRead;
 use model::testing::MemoryState;
 use model::time::Clock;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::cluster::{
+    BOOT, Cluster, EU, Handle, Node, REGIONS, SHARDS, name_of, peer_of, region_of,
+};
 use super::gate::PauseGate;
-use super::links::{Links, round_trip};
+use super::links::Links;
 use super::meta_group::FakeMetaGroup;
+use super::record_groups::{FakeRecordGroups, node_of};
 use super::{FakeClock, FakeGroup};
 use crate::{KeyRing, MasterKey, Service, ServiceConfig};
-use raft_api::shard::{
-    BarrierError, MetaGroup, PeerError, Peers, ProposeError, ReplicaClosed, ServiceHandler,
-    ShardGroup, Topology,
-};
-
-/// The region `eu`.
-pub const EU: RegionId = RegionId::FIRST;
-/// The region `us`: the successor of `eu`.
-pub const US: RegionId = RegionId::new(1).expect("a small number");
-/// The region `ap`: the successor of `us`.
-pub const AP: RegionId = RegionId::new(2).expect("a small number");
-
-pub(super) const REGIONS: [RegionId; 3] = [EU, US, AP];
-const NAMES: [&str; 3] = ["eu", "us", "ap"];
-/// Shards of each region.
-const SHARDS: u16 = 3;
-/// From the start of a process until it serves.
-const BOOT: Duration = Duration::from_secs(1);
-
-fn node_of(region: RegionId) -> NodeId {
-    NodeId(u64::from(region.get()) + 1)
-}
-
-/// The region's second node, where regions have two. It leads nothing.
-fn peer_of(region: RegionId) -> NodeId {
-    NodeId(node_of(region).0 + 10)
-}
-
-fn region_of(node: NodeId) -> Option<RegionId> {
-    let mut regions = REGIONS.into_iter();
-    regions.find(|it| [node_of(*it), peer_of(*it)].contains(&node))
-}
-
-fn name_of(region: RegionId) -> String {
-    NAMES[usize::from(region.get())].to_owned()
-}
-
-/// A fake process. Its tasks end with it.
-struct Node {
-    service: Arc<Service>,
-    tasks: JoinSet<()>,
-    gate: Arc<PauseGate>,
-}
-
-/// What all nodes share: the links between them, and the contents of their disks.
-struct Cluster {
-    links: Arc<Links>,
-    meta: FakeMetaGroup,
-    groups: HashMap<GroupId, Arc<FakeGroup>>,
-    nodes: BTreeMap<NodeId, Mutex<Option<Node>>>,
-}
-
-impl Cluster {
-    /// Has a node handle a call to its end, even if the caller does not wait any more.
-    fn handle(
-        &self,
-        to: NodeId,
-        from: NodeId,
-        group: GroupId,
-        body: Bytes,
-    ) -> oneshot::Receiver<Bytes> {
-        let (sender, answer) = oneshot::channel();
-        let node = self.nodes.get(&to).map(Mutex::lock);
-        if let Some(mut node) = node
-            && let Some(node) = &mut *node
-        {
-            while node.tasks.try_join_next().is_some() {}
-            let (service, gate) = (Arc::clone(&node.service), Arc::clone(&node.gate));
-            node.tasks.spawn(async move {
-                let answer = gate.run(service.handle(from, group, body)).await;
-                drop(sender.send(answer));
-            });
-        }
-        answer
-    }
-}
-
-/// A node's view of the cluster.
-#[derive(Clone)]
-struct Handle {
-    node: NodeId,
-    region: RegionId,
-    cluster: Arc<Cluster>,
-}
-
-impl Topology for Handle {
-    fn me(&self) -> NodeId {
-        self.node
-    }
-
-    fn region(&self) -> (RegionId, u16) {
-        (self.region, SHARDS)
-    }
-
-    fn regions(&self) -> Vec<(RegionId, u16)> {
-        REGIONS.map(|region| (region, SHARDS)).to_vec()
-    }
-
-    fn gateways(&self) -> Vec<GatewayInfo> {
-        let edge = |region| GatewayInfo {
-            node: node_of(region),
-            region: (region, name_of(region)),
-            url: String::new(),
-            round_trip: Some(round_trip(self.region, region)),
-            jitter: Duration::ZERO,
-            is_edge: false,
-            reachable: self.cluster.links.are_connected(self.region, region),
-        };
-        REGIONS.map(edge).to_vec()
-    }
-
-    fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>> {
-        FakeGroup::replica(self.cluster.groups.get(&group)?, self.me())
-    }
-
-    fn replicas(&self, group: GroupId) -> Vec<NodeId> {
-        let group = self.cluster.groups.get(&group);
-        group.map(|group| group.nodes()).unwrap_or_default()
-    }
-
-    fn nodes(&self) -> Vec<NodeId> {
-        REGIONS.map(node_of).to_vec()
-    }
-
-    fn nodes_of(&self, region: RegionId) -> Vec<NodeId> {
-        let all = [node_of(region), peer_of(region)].into_iter();
-        all.filter(|it| self.cluster.nodes.contains_key(it))
-            .collect()
-    }
-
-    fn meta(&self) -> Option<Arc<dyn MetaGroup>> {
-        Some(Arc::new(self.clone()))
-    }
-}
-
-#[async_trait]
-impl MetaGroup for Handle {
-    fn view(&self) -> Result<Arc<dyn StateRead + Send + Sync>, ReplicaClosed> {
-        Ok(self.cluster.meta.view(self.region))
-    }
-
-    async fn barrier(&self, limit: Duration) -> Result<(), BarrierError> {
-        let confirmed = timeout(limit, self.cluster.meta.confirm(self.region));
-        confirmed.await.map_err(|_late| BarrierError::NoQuorum)
-    }
-
-    fn staleness(&self) -> Option<Duration> {
-        Some(Duration::ZERO)
-    }
-
-    async fn change(&self, command: MetaCommand) -> Result<MetaOutcome, ProposeError> {
-        let outcome = self.cluster.meta.change(self.region, &command).await;
-        outcome.ok_or(ProposeError::Unknown)
-    }
-}
-
-#[async_trait]
-impl Peers for Handle {
-    async fn call(
-        &self,
-        to: NodeId,
-        group: GroupId,
-        body: Bytes,
-        limit: Duration,
-    ) -> Result<Bytes, PeerError> {
-        let there = region_of(to).ok_or(PeerError::NotSent)?;
-        let links = &self.cluster.links;
-        let answer = async {
-            links.transfer(self.region, there).await?;
-            let answer = self.cluster.handle(to, self.me(), group, body).await;
-            let answer = answer.map_err(|_killed| PeerError::OutcomeUnknown)?;
-            let arrived = links.transfer(there, self.region).await;
-            arrived.map_err(|_lost| PeerError::OutcomeUnknown)?;
-            Ok(answer)
-        };
-        timeout(limit, answer)
-            .await
-            .unwrap_or(Err(PeerError::OutcomeUnknown))
-    }
-}
 
 /// Three regions: `eu`, `us` and `ap`.
 pub struct FakeRegions {
@@ -230,7 +49,7 @@ impl FakeRegions {
     /// Outside of a runtime.
     #[must_use]
     pub fn new(clock_rates: [f64; 3]) -> Self {
-        Self::with_nodes(clock_rates, |region| vec![node_of(region)])
+        Self::with_nodes(clock_rates, Format::NEWEST, |region| vec![node_of(region)])
     }
 
     /// The same with a second node in each region, which has all replicas and leads nothing.
@@ -239,10 +58,29 @@ impl FakeRegions {
     /// Outside of a runtime.
     #[must_use]
     pub fn with_peers() -> Self {
-        Self::with_nodes([1.0; 3], |region| vec![node_of(region), peer_of(region)])
+        Self::with_nodes([1.0; 3], Format::NEWEST, |region| {
+            vec![node_of(region), peer_of(region)]
+        })
     }
 
-    fn with_nodes(clock_rates: [f64; 3], nodes_of: impl Fn(RegionId) -> Vec<NodeId>) -> Self {
+    /// Regions that write format 14 until [`Self::upgrade`].
+    #[must_use]
+    pub fn before_upgrade() -> Self {
+        Self::with_nodes([1.0; 3], Format::LEDGER_EVENTS, |region| {
+            vec![node_of(region)]
+        })
+    }
+
+    /// Raises the format to the newest one.
+    pub fn upgrade(&self) {
+        self.cluster.meta.upgrade();
+    }
+
+    fn with_nodes(
+        clock_rates: [f64; 3],
+        format: Format,
+        nodes_of: impl Fn(RegionId) -> Vec<NodeId>,
+    ) -> Self {
         let (clock, links) = (Arc::new(FakeClock::running()), Arc::new(Links::default()));
         let groups = REGIONS.into_iter().flat_map(|region| {
             let nodes = nodes_of(region);
@@ -272,9 +110,15 @@ impl FakeRegions {
                 },
             }
         });
+        // As the planner would, once there are three regions.
+        let made = made.chain([MetaCommand::SetReplicas {
+            group: model::meta::records::OF_ALL_REGIONS,
+            replicas: REGIONS.map(node_of).to_vec(),
+        }]);
         let cluster = Cluster {
             groups: groups.collect(),
-            meta: FakeMetaGroup::new(Arc::clone(&clock), Arc::clone(&links), made),
+            records: FakeRecordGroups::new(Arc::clone(&clock), Arc::clone(&links)),
+            meta: FakeMetaGroup::new(Arc::clone(&clock), Arc::clone(&links), format, made),
             nodes: REGIONS
                 .into_iter()
                 .flat_map(&nodes_of)
@@ -305,6 +149,9 @@ impl FakeRegions {
         for group in self.cluster.groups.values() {
             group.restart(node, Arc::downgrade(&service));
         }
+        self.cluster
+            .records
+            .restart(node, &Arc::downgrade(&service));
         let handle = Handle {
             node,
             region,
@@ -368,7 +215,16 @@ impl FakeRegions {
         let meta = MemoryState::clone(&self.cluster.meta.view(region));
         let groups = placement::all_groups(region, SHARDS);
         let states = groups.map(|id| self.cluster.groups[&id].stored(node_of(region)));
-        states.chain([meta]).collect()
+        states
+            .chain(
+                self.cluster
+                    .records
+                    .all()
+                    .iter()
+                    .map(|group| group.stored(node_of(region))),
+            )
+            .chain([meta])
+            .collect()
     }
 
     /// Changes the stored state of the region's groups on its node.
@@ -381,7 +237,7 @@ impl FakeRegions {
     /// Kills the nodes of a region.
     pub fn kill(&self, region: RegionId) {
         let down = |links: &Links| links.fail(region, region);
-        self.cluster.meta.change_links(down);
+        self.cluster.change_links(down);
         self.end(node_of(region));
         self.end(peer_of(region));
     }
@@ -413,7 +269,7 @@ impl FakeRegions {
     /// Pauses a region's node, as SIGSTOP does.
     pub fn pause(&self, region: RegionId) {
         let down = |links: &Links| links.fail(region, region);
-        self.cluster.meta.change_links(down);
+        self.cluster.change_links(down);
         if let Some(node) = &*self.cluster.nodes[&node_of(region)].lock() {
             node.gate.close();
         }
@@ -422,7 +278,7 @@ impl FakeRegions {
     /// Resumes a region's node that was paused.
     pub fn resume(&self, region: RegionId) {
         let up = |links: &Links| links.heal(region, region);
-        self.cluster.meta.change_links(up);
+        self.cluster.change_links(up);
         if let Some(node) = &*self.cluster.nodes[&node_of(region)].lock() {
             node.gate.open();
         }
@@ -437,19 +293,19 @@ impl FakeRegions {
             }
         }
         let up = |links: &Links| links.heal(region, region);
-        self.cluster.meta.change_links(up);
+        self.cluster.change_links(up);
     }
 
     /// Cuts the link between two regions.
     pub fn cut(&self, one: RegionId, other: RegionId) {
         let cut = |links: &Links| links.fail(one, other);
-        self.cluster.meta.change_links(cut);
+        self.cluster.change_links(cut);
     }
 
     /// Mends the link between two regions.
     pub fn heal(&self, one: RegionId, other: RegionId) {
         let heal = |links: &Links| links.heal(one, other);
-        self.cluster.meta.change_links(heal);
+        self.cluster.change_links(heal);
     }
 
     /// The state of a region, as most nodes see it: a word such as `lost`.

@@ -14,7 +14,6 @@ use model::format::Format;
 use model::id::{GroupId, TenantId};
 use model::meta::TenantCommand;
 use model::meta::subscriptions::Subscription;
-use model::placement;
 use model::shard::webhooks::{
     self, DeliveryReport, EndpointId, Target, TenantWebhooks, WebhookBackup, WebhookStep,
 };
@@ -69,9 +68,7 @@ impl Endpoints {
 
     fn directory(&self, tenant: TenantId) -> Result<GroupId, TryError> {
         self.node.needs_format(Format::WEBHOOKS)?;
-        self.regions
-            .ledger_region_of(tenant)
-            .map(placement::directory_group)
+        self.regions.keys_group(tenant)
     }
 
     fn read(&self, tenant: TenantId) -> BoxFuture<'_, Result<TenantWebhooks, TryError>> {
@@ -241,6 +238,10 @@ impl GroupQuery for EndpointsQuery {
     type Answer = TenantWebhooks;
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0)
+    }
+
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(TenantWebhooks::load(&at.view, self.0)?)
     }
@@ -254,6 +255,10 @@ impl GroupQuery for DeliveriesQuery {
     const NUMBER: u8 = 51;
     type Answer = Vec<DeliveryReport>;
     type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0)
+    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(webhooks::deliveries(&at.view, self.0, self.1)?)

@@ -12,7 +12,6 @@ use futures::future::{BoxFuture, join_all};
 use interface::Failure;
 use model::codec::Blob;
 use model::id::{SessionKey, TenantId};
-use model::shard::TenantKeys;
 use model::shard::webhooks::{
     Attempt, AttemptResult, Delivery, EndpointId, Place, Queue, SessionDetails, Subject, Target,
     TenantWebhooks, WebhookEvent, WebhookStep, tenants_with_webhooks,
@@ -23,8 +22,10 @@ use super::endpoints::Endpoints;
 use super::targets;
 use crate::billing::changed::ChangedLedgers;
 use crate::core_parts::Core;
+use crate::encryption::record_keys::name_key_of;
 use crate::error::TryError;
 use crate::events::details::open_details;
+use crate::node::custody::check_custody;
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::states::Regions;
@@ -71,6 +72,7 @@ pub struct DueDelivery {
 
 /// The endpoint of a tenant that has been due for the longest time.
 struct Candidate {
+    group: model::id::GroupId,
     key: EndpointKey,
     target: Blob,
     queue: Queue,
@@ -114,7 +116,7 @@ impl WebhookQueue {
         let mut candidates = Vec::new();
         for group in self
             .node
-            .led_shards()
+            .led_ledgers()
             .map_err(|error| error.into_failure(false))?
         {
             if let Err(error) = self.add_candidates(&group, busy, &mut candidates) {
@@ -180,6 +182,7 @@ impl WebhookQueue {
                 .min_by_key(|(_, queue)| queue.next_due())
             {
                 candidates.push(Candidate {
+                    group: group.id(),
                     key: key(endpoint.id),
                     target: endpoint.target,
                     queue,
@@ -198,10 +201,18 @@ impl WebhookQueue {
             .node
             .tenant(tenant)?
             .filter(|record| record.erased.is_none());
-        let keys = self
+        check_custody(&candidate.view, tenant)?;
+        let (group, view) = if candidate.group.is_records() {
+            (candidate.group, candidate.view.clone())
+        } else {
+            let directory = self.node.directory()?;
+            (directory.id(), View::of(&directory)?)
+        };
+        let key = self
             .node
-            .read_directory(|view| TenantKeys::load(view, tenant))?;
-        let target = targets::open(&self.node.keys, tenant, &keys, &candidate.target)?;
+            .keys
+            .record_key(&view, group, name_key_of(tenant))?;
+        let target = targets::open(key.as_ref(), tenant, &candidate.target);
         let Some((record, target)) = record.zip(target) else {
             return Ok(None);
         };

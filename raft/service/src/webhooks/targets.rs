@@ -1,20 +1,18 @@
 //! Seals and opens the URLs and secrets of endpoints, under a key that is derived from their tenant's name key.
 //!
-//! The directory of the ledger region has that key (`tenancy/names/`). It follows each change of the master key, is in
+//! That key (`encryption/record_keys.rs`) follows each change of the master key, is in
 //! the key files of backups, and is destroyed with its tenant. So a sealed target is never written again.
 
 use bincode::{Decode, Encode};
 use model::codec::{self, Blob};
 use model::id::TenantId;
-use model::shard::TenantKeys;
 use model::shard::webhooks::Target;
 use zeroize::Zeroizing;
 
-use crate::encryption::content::ContentError;
-use crate::encryption::keys::KeyRing;
-use crate::encryption::seal::{self, Kind, Owner, SealError};
+use crate::encryption::record_keys::name_key_of;
+use crate::encryption::seal::{self, Kind, Owner};
 use crate::encryption::secret::Secret;
-use crate::error::{NotReadyReason, TryError};
+use crate::error::TryError;
 use crate::node::local_node::LocalNode;
 use crate::routing::router::query::{GroupQuery, Queried};
 use crate::tenancy::names::make_name_key;
@@ -22,29 +20,16 @@ use crate::tenancy::names::make_name_key;
 /// The key id in the envelopes. A name key is never replaced.
 const KEY_ID: u32 = 1;
 
-fn key_of(ring: &KeyRing, tenant: TenantId, keys: &TenantKeys) -> Result<Secret, TryError> {
-    match ring.tenant_key(tenant, keys, keys.newest()) {
-        Ok(key) => Ok(Secret::new(blake3::derive_key(
-            "psp-edge 2026 webhook targets",
-            key.bytes(),
-        ))),
-        // An edge has no master key: another node is asked.
-        Err(SealError::NoMasterKey(_)) => Err(TryError::NotReady(NotReadyReason::NoMasterKey)),
-        Err(error) => Err(ContentError::from(error).into()),
-    }
+fn key_of(name_key: &Secret) -> Secret {
+    Secret::new(blake3::derive_key(
+        "psp-edge 2026 webhook targets",
+        name_key.bytes(),
+    ))
 }
 
-/// Opens a target with the tenant's keys in the directory. `None` if the tenant has no name key, or another one.
-pub(super) fn open(
-    ring: &KeyRing,
-    tenant: TenantId,
-    keys: &TenantKeys,
-    sealed: &Blob,
-) -> Result<Option<Target>, TryError> {
-    if keys.newest() == 0 {
-        return Ok(None);
-    }
-    let key = key_of(ring, tenant, keys)?;
+/// Opens a target. `None` if the tenant has no name key, or another one.
+pub(super) fn open(name_key: Option<&Secret>, tenant: TenantId, sealed: &Blob) -> Option<Target> {
+    let key = key_of(name_key?);
     let plain = seal::open(
         &key,
         Kind::WebhookTarget,
@@ -52,12 +37,10 @@ pub(super) fn open(
         Owner::tenant(tenant),
         &sealed.0,
     );
-    Ok(plain
-        .ok()
-        .and_then(|plain| codec::decode(&Zeroizing::new(plain)).ok()))
+    codec::decode(&Zeroizing::new(plain.ok()?)).ok()
 }
 
-/// Has the directory of a tenant's ledger region seal a target. Since format 15.
+/// Has the group with a tenant's name key seal a target. Since format 15.
 #[derive(Encode, Decode)]
 pub(crate) struct SealTargetQuery(pub(super) TenantId, pub(super) Target);
 
@@ -66,13 +49,16 @@ impl GroupQuery for SealTargetQuery {
     type Answer = Blob;
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0)
+    }
+
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let tenant = self.0;
-        let mut keys = TenantKeys::load(&at.view, tenant)?;
-        if keys.newest() == 0 {
-            keys = make_name_key(node, at.group, tenant, at.deadline).await?;
-        }
-        let (key, plain) = (key_of(&node.keys, tenant, &keys)?, codec::encode(&self.1));
+        let (key, plain) = (
+            key_of(&make_name_key(node, &at, tenant).await?),
+            codec::encode(&self.1),
+        );
         Ok(Blob(seal::seal(
             &key,
             Kind::WebhookTarget,
@@ -83,7 +69,7 @@ impl GroupQuery for SealTargetQuery {
     }
 }
 
-/// Has that directory open targets. The answer is `None` unless all open. Since format 15.
+/// Has that group open targets. The answer is `None` unless all open. Since format 15.
 #[derive(Encode, Decode)]
 pub(crate) struct OpenTargetsQuery(pub(super) TenantId, pub(super) Vec<Blob>);
 
@@ -92,11 +78,18 @@ impl GroupQuery for OpenTargetsQuery {
     type Answer = Option<Vec<Target>>;
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0)
+    }
+
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        let keys = TenantKeys::load(&at.view, self.0)?;
-        self.1
+        let key = node
+            .keys
+            .record_key(&at.view, at.group.id(), name_key_of(self.0))?;
+        Ok(self
+            .1
             .iter()
-            .map(|sealed| open(&node.keys, self.0, &keys, sealed))
-            .collect()
+            .map(|sealed| open(key.as_ref(), self.0, sealed))
+            .collect())
     }
 }

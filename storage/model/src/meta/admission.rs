@@ -84,7 +84,9 @@ impl MetaState {
         }
         let node = NodeId(self.next_node);
         self.next_node = self.next_node.saturating_add(1);
+        let region = record.region;
         self.nodes.insert(node, record);
+        self.found_region(region);
         Ok(node)
     }
 }

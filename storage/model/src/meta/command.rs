@@ -119,6 +119,10 @@ pub enum MetaCommand {
         /// One of [`REPLICA_CHOICES`](super::REPLICA_CHOICES).
         replicas: u16,
     },
+    /// Advances a move of a tenant's own records. Since [`Format::RECORD_GROUPS`].
+    Records(super::records::RecordCommand),
+    /// Adds or removes a region while the cluster runs. Since [`Format::RECORD_GROUPS`].
+    Phase(super::PhaseCommand),
 }
 
 impl MetaCommand {
@@ -144,6 +148,7 @@ impl MetaCommand {
             | Self::Undrain { .. }
             | Self::AddSharedToken { .. } => Format::TARGETS,
             Self::SetRegionReplicas { .. } => Format::REGION_SETTINGS,
+            Self::Records(_) | Self::Phase(_) => Format::RECORD_GROUPS,
         }
     }
 }

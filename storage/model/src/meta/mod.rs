@@ -10,6 +10,9 @@ mod command;
 mod drain;
 mod dry_run;
 pub mod history;
+pub mod records;
+mod region_phases;
+mod region_removal;
 mod region_settings;
 mod region_state;
 mod removal;
@@ -22,6 +25,7 @@ mod testing;
 pub use admission::INVALID_TOKEN;
 pub use command::{MetaCommand, MetaOutcome};
 pub use dry_run::refusal;
+pub use region_phases::{PhaseCommand, RegionPhase};
 pub use region_settings::{REPLICA_CHOICES, RegionSettings};
 pub use region_state::{
     LEASE_DURATION, LOSS_TIMEOUT, Loss, RENEW_INTERVAL, RegionCommand, RegionState,
@@ -38,6 +42,7 @@ use utoipa::ToSchema;
 use crate::format::Format;
 use crate::id::{GroupId, NodeId, RegionId, RequestId};
 use crate::state::{self, Key, StateError, StateRead, StateWithFormat, StateWrite};
+use crate::tagged::Added;
 use crate::time::UnixMillis;
 use crate::{codec, placement};
 
@@ -168,6 +173,8 @@ pub struct MetaState {
     pub admissions: Vec<(RequestId, NodeId)>,
     /// The next tenant number to assign.
     pub next_tenant: u32,
+    /// The record groups. Since format 15.
+    pub records: Added<records::RecordGroups>,
     /// The master key that wraps tenants' keys. `None` until a node has set the first one.
     pub master_key: Option<MasterKeyId>,
     /// Whether any tenant has or had sessions that need a region's lease.
@@ -206,6 +213,8 @@ pub fn apply(
     let state = &mut StateWithFormat { state, format };
     let mut meta = MetaState::load(state)?;
     meta.log_time = meta.log_time.max(entry.log_time);
+    let record_groups = meta.records.regions.len();
+    meta.begin_records(state)?;
     let mut outcomes = Vec::with_capacity(entry.commands.len());
     for command in &entry.commands {
         let is_new = !meta.is_bootstrapped();
@@ -224,9 +233,13 @@ pub fn apply(
         .contains(&MetaCommand::Tenants(TenantCommand::NewCluster));
     history::begin(state, &meta, is_founding)?;
     region_settings::begin(state, &meta)?;
+    meta.begin_records(state)?;
     // Targets change often, and each node saves the cluster map whenever this value changes.
     let sets_targets = |command: &MetaCommand| matches!(command, MetaCommand::SetTargets(_));
-    if entry.commands.is_empty() || !entry.commands.iter().all(sets_targets) {
+    if entry.commands.is_empty()
+        || meta.records.regions.len() != record_groups
+        || !entry.commands.iter().all(sets_targets)
+    {
         state.put(Key::Meta, codec::encode(&meta));
     }
     Ok(outcomes)
@@ -281,6 +294,8 @@ impl MetaState {
             } => self.add_region(*region, record, nodes),
             MetaCommand::UseMasterKey(key) => self.use_master_key(*key),
             MetaCommand::Region(command) => self.change_region(*command),
+            MetaCommand::Records(command) => self.advance_records(state, command)?,
+            MetaCommand::Phase(command) => self.change_phase(state, command)?,
             MetaCommand::CancelLeave { node } => self.cancel_leave(*node),
             MetaCommand::SetTargets(targets) => self.set_targets(state, targets),
             MetaCommand::Drain { node, retire } => self.drain(*node, *retire),
@@ -299,6 +314,9 @@ impl MetaState {
     fn set_replicas(&mut self, group: GroupId, replicas: &[NodeId]) -> Applied {
         if replicas.is_empty() || replicas.iter().any(|node| !self.nodes.contains_key(node)) {
             return Err("a replica's node does not belong to the cluster");
+        }
+        if group.is_records() && !self.records.regions.contains_key(&group) {
+            return Err("there is no such group");
         }
         self.replicas.insert(group, replicas.to_vec());
         Ok(MetaOutcome::Done)

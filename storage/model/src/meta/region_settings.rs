@@ -72,7 +72,7 @@ pub(super) fn begin(state: &mut impl StateWrite, meta: &MetaState) -> Result<(),
     }
     for &region in meta.regions.keys() {
         let key = Key::RegionSettings(region);
-        if state.get(&key)?.is_none() {
+        if state.get(&key)?.is_none() && !meta.is_founding(region) {
             let settings = RegionSettings::load(state, meta, region)?;
             state.put(key, codec::encode(&settings));
         }

@@ -16,8 +16,10 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 
+use super::RegionPhase;
 use super::{MetaOutcome, MetaState};
 use crate::id::{RegionId, ShardId};
+use crate::tagged::Added;
 use crate::tenant::Residency;
 use crate::tenant::replication::successor;
 use crate::time::UnixMillis;
@@ -41,8 +43,12 @@ pub struct RegionState {
     pub renewals: u64,
     /// How often it was lost.
     pub losses: u32,
+    /// How far it has joined or left. Since format 15.
+    pub phase: Added<Option<RegionPhase>>,
     /// The current loss, if the region is lost or returning.
     pub lost: Option<Loss>,
+    /// If it was given up: the time from its loss to its removal. Since format 15.
+    pub last_outage: Added<Option<std::ops::Range<UnixMillis>>>,
     /// Whether its sessions must move to other regions.
     pub evacuated: bool,
 }
@@ -54,6 +60,8 @@ pub struct Loss {
     pub since: UnixMillis,
     /// Its number among the losses of all regions.
     pub number: u32,
+    /// Whether an operator has the region removed with all that only it has. Since format 15.
+    pub is_given_up: Added<bool>,
     /// Whether an operator declared it. Then sessions without a lease are taken over, too.
     pub by_operator: bool,
     /// Regions that were lost at that time, too. They take nothing over.
@@ -100,8 +108,13 @@ impl RegionState {
         match &self.lost {
             Some(lost) if lost.returned_shards.is_empty() => "lost",
             Some(_) => "returning",
-            None if self.evacuated => "evacuated",
-            None => "well",
+            None => match self.phase.0 {
+                Some(RegionPhase::Founding(_)) => "founding",
+                Some(RegionPhase::Copying | RegionPhase::Syncing) => "joining",
+                Some(RegionPhase::Leaving | RegionPhase::Removed) => "leaving",
+                None if self.evacuated => "evacuated",
+                None => "well",
+            },
         }
     }
 }
@@ -153,7 +166,7 @@ impl MetaState {
     }
 
     /// Whether any other region may take sessions.
-    fn others_take(&self, region: RegionId) -> bool {
+    pub(super) fn others_take(&self, region: RegionId) -> bool {
         let mut others = self.regions.keys().filter(|it| **it != region);
         others.any(|it| self.region_state(*it).name() == "well")
     }
@@ -171,7 +184,10 @@ impl MetaState {
         let out = self.regions.keys().filter(|it| self.is_lost(**it));
         let mut out: BTreeSet<RegionId> = out.copied().collect();
         out.remove(&region);
-        let all = self.regions.len();
+        let has_successor = self
+            .successor_regions()
+            .iter()
+            .any(|other| *other != region && !out.contains(other));
         let may_leave = self.others_take(region);
         let now = self.log_time;
         let standing = self.region_states.entry(region).or_default();
@@ -181,6 +197,14 @@ impl MetaState {
                     return Err("the region is lost and has not returned yet");
                 }
                 standing.renewals = standing.renewals.saturating_add(1);
+            }
+            RegionCommand::DeclareLost { .. }
+                if matches!(standing.phase.0, Some(RegionPhase::Founding(_))) =>
+            {
+                return Err("the region is not founded yet");
+            }
+            RegionCommand::Evacuate(..) if standing.phase.is_some() => {
+                return Err("the region is joining or leaving the cluster");
             }
             RegionCommand::DeclareLost { renewals, .. } => {
                 let by_operator = renewals.is_none();
@@ -194,7 +218,7 @@ impl MetaState {
                 if standing.lost.as_ref().is_some_and(is_known) {
                     return Ok(MetaOutcome::Done);
                 }
-                if out.len().saturating_add(1) >= all {
+                if !has_successor {
                     return Err("all other regions are lost: none could take over");
                 }
                 standing.losses = standing.losses.saturating_add(1);
@@ -216,6 +240,9 @@ impl MetaState {
                 if standing.losses == loss
                     && let Some(lost) = &mut standing.lost
                 {
+                    if *lost.is_given_up {
+                        return Err("the region was given up");
+                    }
                     if lost.returned_since.len() != joined {
                         return Err("another region has returned since and must be followed, too");
                     }

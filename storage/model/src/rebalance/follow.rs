@@ -18,7 +18,8 @@ use crate::meta::{GroupTarget, MetaState, NodePhase, NodeRecord, NodeRole};
 pub fn is_usable(meta: &MetaState, group: GroupId, target: &GroupTarget) -> bool {
     let may_hold = |node: &NodeRecord| {
         let is_near = match group {
-            GroupId::Meta => true,
+            GroupId::Meta => meta.phase(node.region).is_none(),
+            GroupId::Records(_) => meta.voting_regions(group).contains(&node.region),
             GroupId::Shard(region, _) => node.region == region,
         };
         is_near && node.role == NodeRole::Store && node.phase != NodePhase::Leaving

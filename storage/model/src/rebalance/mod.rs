@@ -158,7 +158,9 @@ fn step_of(
         return Some(PlacementStep::ChangeVoters { group, voters });
     }
     let may_hold = |node: &&NodeId| match group {
-        GroupId::Meta => true,
+        GroupId::Meta => region_of(meta, **node).is_some_and(|region| meta.phase(region).is_none()),
+        GroupId::Records(_) => region_of(meta, **node)
+            .is_some_and(|region| meta.voting_regions(group).contains(&region)),
         GroupId::Shard(region, _) => region_of(meta, **node) == Some(region),
     };
     let active = &active.iter().filter(may_hold).copied().collect();

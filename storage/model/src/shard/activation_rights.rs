@@ -66,6 +66,14 @@ impl GrantedRights {
     pub fn load(state: &impl StateRead, tenant: TenantId) -> Result<Self, StateError> {
         Ok(state::load(state, &Key::GrantedRights(tenant))?.unwrap_or_default())
     }
+
+    /// The rights up to which the ledger has the sessions. A shard that is away may have spent all its later ones.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn settled(state: &impl StateRead, tenant: TenantId) -> Result<Self, StateError> {
+        Ok(state::load(state, &Key::SettledRights(tenant))?.unwrap_or_default())
+    }
 }
 
 /// A shard's request for rights.
@@ -201,4 +209,23 @@ pub(super) fn spend(
     rights.spent = rights.spent.saturating_add(1);
     state.put(Key::ActivationRights(tenant), codec::encode(&rights));
     Ok(true)
+}
+
+/// Raises [`GrantedRights::settled`].
+pub(super) fn settle(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    rights: &GrantedRights,
+) -> Result<(), StateError> {
+    let mut settled = GrantedRights::settled(state, tenant)?;
+    if settled.month < rights.month {
+        settled = rights.clone();
+    } else if settled.month == rights.month {
+        for (shard, spent) in &rights.by_shard {
+            let last = settled.by_shard.entry(*shard).or_default();
+            *last = (*last).max(*spent);
+        }
+    }
+    state.put(Key::SettledRights(tenant), codec::encode(&settled));
+    Ok(())
 }

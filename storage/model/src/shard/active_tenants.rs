@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::records::{MoveAction, RecordStep};
 use super::{CallRequest, Command, RelayStep, Report};
 use crate::id::TenantId;
 
@@ -20,6 +21,11 @@ impl Command {
             | Self::Relay(tenant, RelayStep::Receive(..))
             | Self::GrantCalls(CallRequest { tenant, .. })
             | Self::ReportCalls(Report { tenant, .. }) => tenants.extend([tenant]),
+            Self::Records(step) => {
+                if let RecordStep::Move(tenant, _, MoveAction::Open(_)) = **step {
+                    tenants.insert(tenant);
+                }
+            }
             _ => {}
         }
     }

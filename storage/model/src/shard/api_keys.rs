@@ -68,6 +68,13 @@ pub enum KeyCommand {
         /// The keys, each with the time of a use.
         uses: Vec<(KeyId, UnixMillis)>,
     },
+    /// Brings a directory up to date with the tenant's record group. An earlier end of a key stays. Since format 15.
+    Follow {
+        /// The tenant.
+        tenant: TenantId,
+        /// The keys as the record group has them. One that it lacks is removed.
+        keys: Vec<(KeyHash, Option<ApiKey>)>,
+    },
 }
 
 impl KeyCommand {
@@ -79,8 +86,17 @@ impl KeyCommand {
             Self::Replace { tenant, .. }
             | Self::Revoke { tenant, .. }
             | Self::Used { tenant, .. }
+            | Self::Follow { tenant, .. }
             | Self::RemoveAll { tenant } => *tenant,
         }
+    }
+
+    /// Whether only the group with the tenant's own records may decide on it.
+    pub(super) const fn is_authoritative(&self) -> bool {
+        !matches!(
+            self,
+            Self::Used { .. } | Self::RemoveAll { .. } | Self::Follow { .. }
+        )
     }
 }
 
@@ -199,6 +215,16 @@ pub(super) fn apply(
                 if let Some((hash, mut key)) = find(state, *tenant, *id)? {
                     key.last_used.0 = key.last_used.0.max(Some(now.min(*at)));
                     state.put(Key::ApiKey(hash), codec::encode(&key));
+                }
+            }
+            Ok(Outcome::Done { changed: 0 })
+        }
+        KeyCommand::Follow { keys, .. } => {
+            for (hash, key) in keys {
+                match (key, ApiKey::load(state, *hash)?) {
+                    (Some(key), _) => merge(state, *hash, key)?,
+                    (None, Some(own)) => remove(state, *hash, &own)?,
+                    (None, None) => {}
                 }
             }
             Ok(Outcome::Done { changed: 0 })
@@ -355,13 +381,45 @@ pub(super) fn remove_expired(
     let end = key.revoked.into_iter().chain(key.expires).min();
     if end.is_some_and(|end| end.plus(KEY_RETENTION) <= now) {
         key_seats::end(state, &key, now)?;
-        state.delete(Key::ApiKey(hash));
-        state.delete(Key::ApiKeyHash(key.tenant, key.id));
-        if let Some(mut counts) = KeyCounts::stored(state, key.tenant)? {
-            let own = counts.of(&key);
-            *own = own.saturating_sub(1);
-            counts.put(state, key.tenant);
-        }
+        remove(state, hash, &key)?;
     }
+    Ok(())
+}
+
+fn remove(state: &mut impl StateWrite, hash: KeyHash, key: &ApiKey) -> Result<(), StateError> {
+    state.delete(Key::ApiKey(hash));
+    state.delete(Key::ApiKeyHash(key.tenant, key.id));
+    if let Some(mut counts) = KeyCounts::stored(state, key.tenant)? {
+        let own = counts.of(key);
+        *own = own.saturating_sub(1);
+        counts.put(state, key.tenant);
+    }
+    Ok(())
+}
+
+/// Stores another group's record of a key. Records may come in any order, because a key's end only ever gets earlier.
+pub(super) fn merge(
+    state: &mut impl StateWrite,
+    hash: KeyHash,
+    key: &ApiKey,
+) -> Result<(), StateError> {
+    let mut key = key.clone();
+    if let Some(own) = ApiKey::load(state, hash)? {
+        key.revoked = key.revoked.or(own.revoked);
+        key.expires = key.expires.into_iter().chain(own.expires).min();
+        key.replaced_by = key.replaced_by.or(own.replaced_by);
+        key.last_used.0 = key.last_used.0.max(own.last_used.0);
+    } else {
+        let mut counts = KeyCounts::load(state, key.tenant)?;
+        let own = counts.of(&key);
+        *own = own.saturating_add(1);
+        counts.put(state, key.tenant);
+    }
+    put(
+        state,
+        hash,
+        &key,
+        key.revoked.into_iter().chain(key.expires).min(),
+    );
     Ok(())
 }

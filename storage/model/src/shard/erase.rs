@@ -222,6 +222,9 @@ fn remove_rest(
         return Ok(0);
     }
     state.delete(Key::WrappedKey(tenant, INDEX_KEY_ID));
+    for (key, _) in super::records::secret_keys(state, tenant)? {
+        state.delete(Key::WrappedKey(tenant, key.session));
+    }
     names::remove_first_of_tenant(state, tenant)?;
     placeholder::remove_first_of_tenant(state, tenant)?;
     super::webhooks::remove_first_of_tenant(state, tenant)?;

@@ -5,6 +5,8 @@
 //! The list outlives the erasure of a binding. So it is stored under only two bytes of the name's token, which many
 //! names share. A session of another name in the list costs a question, and does no harm.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -113,5 +115,27 @@ pub(super) fn remove_expired(
     } else {
         state.put(key, codec::encode(&list));
     }
+    Ok(())
+}
+
+/// Adds another group's list to this one's.
+pub(super) fn import(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    prefix: [u8; 2],
+    mut list: Vec<FormerSession>,
+) -> Result<(), StateError> {
+    for former in &list {
+        state.put(
+            Key::Due(former.until, Due::FormerSession(tenant, prefix)),
+            Bytes::new(),
+        );
+    }
+    let key = Key::FormerSessions(tenant, prefix);
+    list.extend(state::load::<Vec<FormerSession>>(state, &key)?.unwrap_or_default());
+    list.sort_by_key(|former| Reverse(former.until));
+    let mut seen = BTreeSet::new();
+    list.retain(|former| seen.insert(former.session));
+    state.put(key, codec::encode(&list));
     Ok(())
 }

@@ -181,7 +181,12 @@ pub(super) fn import(
     }
 }
 
-fn put(
+/// Whether [`remember_erasure`] may have stored this row.
+pub(super) fn may_be_erasure(slot: Slot, hash: &[u8; 32], kept: &IdempotencyOutcome) -> bool {
+    kept.ending == RequestOutcome::Deleted && slot == slot_for_idempotency_key(hash)
+}
+
+pub(super) fn put(
     state: &mut impl StateWrite,
     tenant: TenantId,
     slot: Slot,

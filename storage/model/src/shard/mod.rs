@@ -39,6 +39,7 @@
 //! | `names.rs`, `former_sessions.rs` | `Name`: the bindings of names to sessions, and the sessions that names have lost |
 //! | `encryption_keys.rs` | `TenantKey`, `RewrapKeys`: encryption keys of tenants and sessions |
 //! | `replication/` | `Replicate`: copies in other regions, and the loss of a region |
+//! | `records/` | `Records`: moves of a tenant's own records, and the guard of their commands |
 //! | `erase.rs` | `Erase`, `Undelete`, `Restore` |
 //!
 //! The crate's header lists the invariants S-1 to S-7.
@@ -73,6 +74,7 @@ mod outages;
 mod outbox;
 mod outcome;
 mod record;
+pub mod records;
 mod redirects;
 mod remembered_requests;
 mod rename;
@@ -359,6 +361,8 @@ pub enum Command {
     Relay(TenantId, RelayStep),
     /// Replaces the sealed activity of sessions. Since format 15.
     StoreActivity(Vec<ActivityUpdate>),
+    /// A step for record groups. Since format 15.
+    Records(Box<records::RecordStep>),
 }
 
 /// The results of one log entry.
@@ -377,6 +381,8 @@ pub struct Applied {
 pub struct ShardHead {
     /// Never goes back.
     pub log_time: UnixMillis,
+    /// Whether the shard takes no session any more, because its region leaves. Since format 15.
+    pub is_sealed: Added<bool>,
     /// The number of erasures. After each, every replica removes what was erased from its disk.
     pub erasures: u64,
     /// The number of the last change in the shard's feed.
@@ -417,6 +423,14 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
         }
         let outcome = match command {
             Command::Create { .. }
+            | Command::Undelete { .. }
+            | Command::Restore(..)
+            | Command::Move(.., MoveStep::Stage(_))
+                if *before.is_sealed =>
+            {
+                Outcome::Rejected(Rejection::Sealed)
+            }
+            Command::Create { .. }
             | Command::Update { .. }
             | Command::Touch(_)
             | Command::Rename(_)
@@ -434,23 +448,19 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
             Command::Activate { tenant, session } => {
                 activations::activate(state, SessionKey::new(*tenant, *session), now)?
             }
-            Command::Book(rows) => Outcome::Done {
-                changed: ledger::add_activations(state, rows, now)?,
-            },
-            Command::Billing(step) => step.apply(state, now)?,
+            Command::Book(_)
+            | Command::Billing(_)
+            | Command::Correct { .. }
+            | Command::GrantCalls(_)
+            | Command::ApiKey(_)
+            | Command::ReportCalls(_)
+            | Command::SinkAcknowledged { .. }
+            | Command::TenantKey(..)
+            | Command::Relay(..)
+            | Command::Audit(..)
+            | Command::Name(..)
+            | Command::Records(_) => records::apply(state, command, now)?,
             Command::DropBooked(rows) => activations::drop_booked(state, rows),
-            Command::Correct {
-                tenant,
-                id,
-                micro_dollars,
-                text,
-            } => invoices::correct(state, *tenant, *id, *micro_dollars, text, now)?,
-            Command::GrantCalls(ask) => call_grants::grant(state, ask, now)?,
-            Command::ApiKey(command) => api_keys::apply(state, command, now)?,
-            Command::ReportCalls(report) => call_reports::apply(state, report, now)?,
-            Command::SinkAcknowledged { tenant, number } => {
-                ledger::note_sink_position(state, *tenant, *number)?
-            }
             Command::Move(tenant, session, step) => step.apply(
                 state,
                 SessionKey::new(*tenant, *session),
@@ -458,7 +468,6 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
                 &mut applied.events,
             )?,
             Command::RewrapKeys(keys) => encryption_keys::rewrap(state, keys)?,
-            Command::TenantKey(tenant, step) => encryption_keys::apply(state, *tenant, step)?,
             Command::Erase(tenant, what) => what.apply(state, *tenant, now, &mut applied.events)?,
             Command::Undelete {
                 tenant,
@@ -474,10 +483,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
                 erase::restore(state, key, what.0, what.1, now, &mut applied.events)?
             }
             Command::Replicate(step) => step.apply(state, now, &mut applied.events)?,
-            Command::Relay(tenant, step) => step.apply(state, *tenant, now)?,
-            Command::Audit(tenant, act) => audit::apply(state, *tenant, act, now)?,
             Command::TrimRetained { tenant, budget } => retained::trim(state, *tenant, *budget)?,
-            Command::Name(tenant, step) => step.apply(state, *tenant, now)?,
             Command::DropChunks { tenant, chunks } => {
                 chunk::remove_unreferenced(state, *tenant, chunks)?
             }

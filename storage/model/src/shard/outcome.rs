@@ -99,6 +99,10 @@ pub enum Rejection {
     SharingChanged,
     /// The tenant already has the maximum number of placeholders in this shard. Since format 15.
     TooManyPlaceholders,
+    /// The tenant's own records are not served here. Names their group, if it is known. Since format 15.
+    RecordsMoved(Option<crate::id::GroupId>),
+    /// The shard takes no session, because its region leaves the cluster. Since format 15.
+    Sealed,
 }
 
 /// A committed change of a session, for its watches.

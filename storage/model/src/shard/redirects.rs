@@ -100,3 +100,22 @@ pub(super) fn redirect(
     }
     Ok(DONE)
 }
+
+/// Removes the pointer to a session, or its copy, if its home is one of these regions.
+pub(super) fn drop_pointer(
+    state: &mut impl StateWrite,
+    key: SessionKey,
+    homes: &[RegionId],
+) -> Result<Outcome, StateError> {
+    let record = Record::load(state, key.tenant, key.session)?;
+    match &record {
+        Some(Record::Moved(away)) if homes.contains(&away.home) => {}
+        Some(Record::Replica(copied)) if homes.contains(&copied.pointer.home) => {
+            replication::remove_replica(state, key, copied)?;
+        }
+        _ => return Ok(Outcome::Done { changed: 0 }),
+    }
+    replication::leave_feed(state, record.as_ref().and_then(Record::feed_position));
+    state.delete(Key::Session(key.tenant, key.session));
+    Ok(Outcome::Done { changed: 1 })
+}

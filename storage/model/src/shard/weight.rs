@@ -1,5 +1,6 @@
 //! Estimates the size of a command, by which batches and the log's space are limited.
 
+use super::KeyCommand;
 use crate::shard::sharing::guard_of;
 use crate::shard::{ActivityUpdate, Command, MoveStep, WriteGuard};
 
@@ -23,6 +24,8 @@ impl Command {
             Self::Replicate(step) => step.weight(),
             Self::Relay(_, step) => step.weight(),
             Self::Billing(step) => step.weight(),
+            Self::Records(step) => step.weight(),
+            Self::ApiKey(KeyCommand::Follow { keys, .. }) => keys.len().saturating_mul(512),
             Self::ApiKey(_) | Self::ReportCalls(_) | Self::Audit(..) | Self::TenantKey(..) => 512,
             Self::Move(_, _, MoveStep::Stage(arrival)) | Self::Restore(.., arrival) => {
                 arrival.weight()

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use environment::console;
+use environment::exit::Problem;
 
 use super::target::Target;
 use crate::commands::output::Output;
@@ -50,6 +52,30 @@ pub(crate) enum RegionCommand {
         /// The output format.
         #[arg(short, long, value_enum, default_value_t = Output::Table)]
         output: Output,
+    },
+    /// Add a region, and print its number. It is founded by the first nodes that join it, and takes sessions once it has its
+    /// copies.
+    Add {
+        /// Name of the region: 1 to 40 of a-z, 0-9 and inner hyphens.
+        region: String,
+        /// Its number of shards.
+        #[arg(long, default_value_t = 6)]
+        shards: u16,
+        /// The number of nodes that found it.
+        #[arg(long, default_value_t = 3)]
+        nodes: u16,
+    },
+    /// Move everything out of a region, and remove it for good. Its nodes then stop. Sessions that were deleted there can no
+    /// longer be undeleted. Send it to a node of another region (`--admin`).
+    Remove {
+        /// Name of the region.
+        region: String,
+        /// Give up a region that is declared lost, with its sessions that have no copies.
+        #[arg(long)]
+        force: bool,
+        /// Do not ask for a confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// Set the number of replicas of each shard of a region. Three survive the loss of one node, five of two.
     Replicas {
@@ -180,4 +206,24 @@ pub(crate) enum NodeCommand {
         /// Id of the node.
         id: u64,
     },
+}
+
+impl RegionCommand {
+    /// Asks a person before a command that cannot be undone.
+    pub(crate) fn confirm(&self) -> Result<(), Problem> {
+        match self {
+            Self::Remove {
+                region,
+                force: true,
+                yes: false,
+            } => console::confirm("this region and its sessions without copies", region),
+            Self::Remove {
+                region, yes: false, ..
+            } => console::confirm(
+                "this region, once it is empty, and its deleted sessions",
+                region,
+            ),
+            _ => Ok(()),
+        }
+    }
 }

@@ -1,7 +1,8 @@
 //! Books activations in tenants' ledgers, and makes invoices of them.
 //!
 //! Before a ledger is read, everything unbooked that the shards have of its tenant is brought there. So the answer
-//! shows all usage that was acknowledged before. A closed invoice is stored when it or a later one is first made.
+//! shows all usage that was acknowledged before. What a lost region has not booked is billed when it is back.
+//! A closed invoice is stored when it or a later one is first made.
 
 pub(crate) mod queries;
 
@@ -15,10 +16,11 @@ use model::calendar::Month;
 use model::format::Format;
 use model::id::{GroupId, TenantId};
 use model::limits::{INVOICE_CLOSE_DELAY, MAX_BOOKED_ACTIVATIONS};
+use model::meta::LOSS_TIMEOUT;
 use model::meta::history;
 use model::placement;
 use model::shard::{
-    Activation, BillingStep, Command, InvoiceSource, MissedCalls, MonthTotal, Outage,
+    Activation, BillingStep, Command, GrantedRights, InvoiceSource, MissedCalls, MonthTotal, Outage,
 };
 use model::tenant::invoice::{Invoice, KeysByPlan, MonthUsage, Terms};
 use model::tenant::sla::OutageCost;
@@ -71,6 +73,33 @@ impl Ledgers {
         let links = self.node.links()?;
         let ledger = self.regions.ledger_of(&links, tenant)?;
         Ok((ledger, self.regions.shards_of(&links, tenant)?))
+    }
+
+    /// See [`Regions::is_away`].
+    pub(crate) fn is_away(&self, group: GroupId) -> bool {
+        self.regions.is_away(group)
+    }
+
+    /// The rights that a tenant's ledger has granted, and those whose sessions it has.
+    pub(crate) async fn granted_rights(
+        &self,
+        tenant: TenantId,
+        deadline: Instant,
+    ) -> Result<(GrantedRights, GrantedRights), TryError> {
+        let ledger = self.regions.ledger_of(&self.node.links()?, tenant)?;
+        if self.node.writes_format(Format::RECORD_GROUPS)? {
+            return self
+                .router
+                .query(ledger, queries::GrantedQuery(tenant), deadline)
+                .await;
+        }
+        Ok((
+            self.router
+                .query(ledger, queries::RightsQuery(tenant), deadline)
+                .await?
+                .1,
+            GrantedRights::default(),
+        ))
     }
 
     /// A tenant's terms, from this node's copy.
@@ -148,7 +177,7 @@ impl Ledgers {
         }
     }
 
-    /// Computes an invoice. The directory is asked only if a plan of the month charges for API keys.
+    /// Computes an invoice. API keys are counted only if a plan of the month charges for them.
     async fn compute(
         &self,
         terms: &Terms,
@@ -159,10 +188,10 @@ impl Ledgers {
         let (tenant, times) = (terms.tenant.id, terms.times_with_key_fee(used.month));
         let mut keys = KeysByPlan::new();
         if !times.is_empty() {
-            let directory = placement::directory_group(self.regions.ledger_region_of(tenant)?);
+            let group = self.regions.keys_group(tenant)?;
             keys = self
                 .router
-                .query(directory, KeySeatsQuery { tenant, times }, deadline)
+                .query(group, KeySeatsQuery { tenant, times }, deadline)
                 .await?;
         }
         let format = self.node.read_meta(Format::load)?;
@@ -184,10 +213,20 @@ impl Ledgers {
         regions.dedup();
         let of_regions = regions.into_iter().map(|region| async move {
             let directory = placement::directory_group(region);
-            let times = self
-                .router
-                .query(directory, OutagesQuery(month), deadline)
-                .await?;
+            let times = match self.regions.region_state(region).lost {
+                // A region records its outage only when it is back.
+                Some(lost) if self.is_away(directory) => {
+                    let time = lost.since.minus(LOSS_TIMEOUT)..self.node.clock.now();
+                    Vec::from_iter(
+                        (time.start < month.end() && month.start() < time.end).then_some(time),
+                    )
+                }
+                _ => {
+                    self.router
+                        .query(directory, OutagesQuery(month), deadline)
+                        .await?
+                }
+            };
             let outage = move |time: Range<_>| Outage {
                 region,
                 from: time.start,
@@ -195,7 +234,18 @@ impl Ledgers {
             };
             Ok::<_, TryError>(times.into_iter().map(outage).collect::<Vec<_>>())
         });
-        let outages = try_join_all(of_regions).await?.concat();
+        let mut outages = try_join_all(of_regions).await?.concat();
+        for (region, state) in &self.regions.meta_state().region_states {
+            let time = state
+                .last_outage
+                .as_ref()
+                .filter(|time| time.start < month.end() && month.start() < time.end);
+            outages.extend(time.map(|time| Outage {
+                region: *region,
+                from: time.start.minus(LOSS_TIMEOUT),
+                to: time.end,
+            }));
+        }
         if outages.is_empty() {
             return Ok(MissedCalls::default());
         }
@@ -233,6 +283,7 @@ impl Ledgers {
         let (ledger, shards) = self.ledger_and_shards(tenant)?;
         let booked = shards
             .into_iter()
+            .filter(|shard| !self.is_away(*shard))
             .map(|shard| self.book_shard(shard, tenant, deadline));
         try_join_all(booked).await?;
         Ok(ledger)

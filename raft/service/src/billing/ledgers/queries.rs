@@ -54,6 +54,10 @@ impl GroupQuery for MonthQuery {
     type Answer = MonthTotal;
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.tenant)
+    }
+
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let view = view_with_month_closed(at.group, at.view, self.month, at.deadline).await?;
         month_total(&view, self.tenant, self.month)
@@ -73,6 +77,10 @@ impl GroupQuery for InvoiceQuery {
     const NUMBER: u8 = 26;
     type Answer = InvoiceSource;
     type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.tenant)
+    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         // The month before passes its credit on, so it must be closed in time, too.
@@ -106,6 +114,27 @@ impl GroupQuery for RightsQuery {
     }
 }
 
+/// The rights that a tenant's ledger has granted, and those that are settled. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct GrantedQuery(pub(crate) TenantId);
+
+impl GroupQuery for GrantedQuery {
+    const NUMBER: u8 = 78;
+    type Answer = (GrantedRights, GrantedRights);
+    type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0)
+    }
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        Ok((
+            GrantedRights::load(&at.view, self.0)?,
+            GrantedRights::settled(&at.view, self.0)?,
+        ))
+    }
+}
+
 /// The most API keys without a member that a tenant had at one moment of each plan's times. Since format 14.
 #[derive(Encode, Decode)]
 pub(crate) struct KeySeatsQuery {
@@ -117,6 +146,10 @@ impl GroupQuery for KeySeatsQuery {
     const NUMBER: u8 = 28;
     type Answer = KeysByPlan;
     type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.tenant)
+    }
 
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let (tenant, times, view) = (self.tenant, self.times.clone(), at.view);
@@ -155,6 +188,10 @@ impl GroupQuery for MissedCallsQuery {
     const NUMBER: u8 = 30;
     type Answer = MissedCalls;
     type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.tenant)
+    }
 
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let (query, view) = (self.clone(), at.view);

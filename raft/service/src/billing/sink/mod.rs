@@ -29,6 +29,7 @@ use tokio::time::Instant;
 use crate::billing::changed::ChangedLedgers;
 use crate::core_parts::Core;
 use crate::error::TryError;
+use crate::node::custody::check_custody;
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::states::Regions;
@@ -114,7 +115,7 @@ impl SinkQueue {
     /// If the node starts or stops.
     pub fn unsent_ledgers(&self, after: Option<TenantId>) -> Result<Vec<UnsentLedger>, Failure> {
         let mut found = Vec::new();
-        for group in self.node.led_shards().map_err(fail)? {
+        for group in self.node.led_ledgers().map_err(fail)? {
             if let Err(error) = self.add_unsent(&group, after, &mut found) {
                 tracing::debug!(%error, "cannot read which events the usage sink lacks");
                 self.changed.scan_again(group.id());
@@ -153,7 +154,7 @@ impl SinkQueue {
                     .map(|(sent, last)| last.saturating_sub(sent))
             };
             let (records, in_outbox) = (lacks(SinkStream::Ledger)?, lacks(SinkStream::Outbox)?);
-            if records > 0 || in_outbox > 0 {
+            if (records > 0 || in_outbox > 0) && check_custody(&view, tenant).is_ok() {
                 self.changed.add_unsent(group.id(), &[tenant]);
                 found.push(UnsentLedger {
                     tenant,
@@ -182,6 +183,7 @@ impl SinkQueue {
                 .local_replica(self.regions.ledger_of(&links, tenant)?);
             let local = local.filter(|local| local.is_leader());
             let view = View::of(&local.ok_or(TryError::NotLeader(None))?)?;
+            check_custody(&view, tenant)?;
             let current = self.node.read_meta(history::event_source)?;
             Ok(SinkBatch {
                 tenant,

@@ -75,20 +75,25 @@ impl Notices {
         }
     }
 
-    fn led_shards(&self) -> Vec<Arc<dyn ShardGroup>> {
+    fn led_ledgers(&self) -> Vec<Arc<dyn ShardGroup>> {
         if self.node.writes_format(Format::LEDGER_EVENTS) != Ok(true) {
             return Vec::new();
         }
-        self.node.led_shards().unwrap_or_default()
+        self.node.led_ledgers().unwrap_or_default()
     }
 
     /// Closes the invoices of all tenants, until the service is closed.
     pub(crate) async fn close_invoices(&self) {
         let mut rounds = Job::CloseInvoices.rounds(&self.node);
-        let mut done: HashMap<GroupId, (Month, bool)> = HashMap::new();
+        let mut done: HashMap<GroupId, (Month, bool, u64)> = HashMap::new();
         while rounds.next().await {
-            for group in self.led_shards() {
-                let due = (last_closed_month(&group), self.queue.changed.has_sink());
+            for group in self.led_ledgers() {
+                // A tenant may arrive whose old group has not closed its month.
+                let due = (
+                    last_closed_month(&group),
+                    self.queue.changed.has_sink(),
+                    self.regions.meta_state().records.switches,
+                );
                 if done.get(&group.id()) == Some(&due) {
                     continue;
                 }
@@ -230,7 +235,7 @@ impl Notices {
         let mut rounds = Job::FindMarks.rounds(&self.node);
         let mut again: HashMap<GroupId, BTreeSet<TenantId>> = HashMap::new();
         while rounds.next().await {
-            for group in self.led_shards() {
+            for group in self.led_ledgers() {
                 // A change of a tenant reaches its ledger before it applies, so each is visited in two rounds.
                 let mut active = self.queue.changed.take_active(group.id());
                 if !self.queue.changed.has_sink()

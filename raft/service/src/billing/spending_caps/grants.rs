@@ -8,11 +8,14 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::future::try_join_all;
+use futures::future::{OptionFuture, try_join_all};
 use interface::Refused;
 use model::calendar::Month;
 use model::id::{GroupId, TenantId};
-use model::shard::{ActivationRights, BillingStep, Command, Outcome, RightsRequest, RightsStep};
+use model::shard::records::RecordStep;
+use model::shard::{
+    ActivationRights, BillingStep, Command, GrantedRights, Outcome, RightsRequest, RightsStep,
+};
 use tokio::time::{Instant, sleep};
 
 use crate::billing::ledgers::Ledgers;
@@ -37,8 +40,12 @@ pub(super) struct Request {
 /// The rights of all shards of a tenant.
 #[derive(Default)]
 struct Counted {
-    /// How many were used or given up.
-    spent: u64,
+    /// How many each shard has used or given up.
+    spent: BTreeMap<GroupId, u64>,
+    /// How many the shards that are away may have left, or have spent on sessions that the ledger lacks.
+    away: u64,
+    /// The shards that have answered.
+    asked: Vec<GroupId>,
     /// The shards that have some left, each with the record by which it gives them up.
     held: Vec<(GroupId, ActivationRights)>,
 }
@@ -75,7 +82,11 @@ impl Grants {
         deadline: Instant,
     ) -> Result<(), TryError> {
         let counted = self.count(tenant, month, deadline).await?;
-        self.take_back(tenant, counted.held, deadline).await
+        self.take_back(tenant, counted.held, deadline).await?;
+        if counted.away > 0 {
+            return Err(TryError::NotReady(NotReadyReason::Unreachable));
+        }
+        Ok(())
     }
 
     /// Asks once. Returns `false` if other shards held all rights; these are then taken back.
@@ -96,6 +107,14 @@ impl Grants {
         let invoice = self.ledgers.invoice(tenant, month, deadline).await?;
         // The shard's log time is just before the tenant's first month.
         let invoice = invoice.ok_or(TryError::NotReady(NotReadyReason::ClocksDiffer))?;
+        if counted
+            .asked
+            .iter()
+            .any(|shard| self.ledgers.is_away(*shard))
+        {
+            // The invoice may lack sessions whose rights were counted as spent.
+            return Ok(false);
+        }
         let room = invoice.room_below(cap);
         if room == 0 {
             // Sessions that need no right have filled the room that these rights were for.
@@ -110,16 +129,39 @@ impl Grants {
             shard,
             month,
             corrections: invoice.corrections(),
-            limit: room.saturating_add(counted.spent),
+            limit: counted
+                .spent
+                .values()
+                .copied()
+                .fold(room, u64::saturating_add),
             shards: u32::try_from(shards.len()).unwrap_or(u32::MAX),
             waiting,
         });
+        let settle = Command::Records(Box::new(RecordStep::SettleRights(
+            tenant,
+            GrantedRights {
+                month,
+                by_shard: counted.spent,
+            },
+        )));
+        let settled = OptionFuture::from(
+            ledger
+                .is_records()
+                .then(|| Box::pin(self.proposer.propose_accepted(ledger, settle, deadline))),
+        );
         let Outcome::RightsGranted { after, up_to } =
-            self.step(ledger, tenant, grant, deadline).await?
+            tokio::join!(self.step(ledger, tenant, grant, deadline), settled).0?
         else {
             return Err(TryError::Unknown);
         };
         if after == up_to {
+            if room <= counted.away {
+                return Err(Refused::SpendingCap {
+                    cap,
+                    spent: invoice.total,
+                }
+                .into());
+            }
             // These were granted before this round began, so their shards have had time to use them.
             self.take_back(tenant, counted.held, deadline).await?;
             return Ok(false);
@@ -141,36 +183,43 @@ impl Grants {
         month: Month,
         deadline: Instant,
     ) -> Result<Counted, TryError> {
-        let (ledger, mut shards) = self.ledgers.ledger_and_shards(tenant)?;
-        if !shards.contains(&ledger) {
-            shards.push(ledger);
-        }
-        let queries = shards
-            .iter()
-            .map(|shard| self.router.query(*shard, RightsQuery(tenant), deadline));
-        let mut answers: BTreeMap<_, _> = shards
-            .iter()
-            .copied()
-            .zip(try_join_all(queries).await?)
-            .collect();
-        let granted = answers
-            .get_mut(&ledger)
-            .map(|(_, granted)| std::mem::take(granted));
-        if granted
-            .as_ref()
-            .is_some_and(|granted| granted.month > month)
-        {
+        let (_, shards) = self.ledgers.ledger_and_shards(tenant)?;
+        let (away, asked): (Vec<_>, Vec<_>) = shards
+            .into_iter()
+            .partition(|shard| self.ledgers.is_away(*shard));
+        let queries = try_join_all(
+            asked
+                .iter()
+                .map(|shard| self.router.query(*shard, RightsQuery(tenant), deadline)),
+        );
+        let (answers, (granted, settled)) =
+            tokio::try_join!(queries, self.ledgers.granted_rights(tenant, deadline))?;
+        let answers: BTreeMap<_, _> = asked.iter().copied().zip(answers).collect();
+        if granted.month > month {
             // The ledger grants for the next month already, which the next try asks for.
             return Err(TryError::NotReady(NotReadyReason::ClocksDiffer));
         }
-        let granted = granted
-            .filter(|granted| granted.month == month)
-            .unwrap_or_default();
-        let mut counted = Counted::default();
-        for (shard, last) in granted.by_shard {
+        let [granted, settled] = [granted, settled].map(|rights| {
+            if rights.month == month {
+                rights.by_shard
+            } else {
+                BTreeMap::new()
+            }
+        });
+        let mut counted = Counted {
+            asked,
+            ..Counted::default()
+        };
+        for (shard, last) in granted {
+            if away.contains(&shard) {
+                let spent = settled.get(&shard).copied().unwrap_or(0);
+                counted.spent.insert(shard, spent);
+                counted.away += last.saturating_sub(spent);
+                continue;
+            }
             // A region that the tenant has left has no sessions any more, so it spends no right.
             let Some((own, _)) = answers.get(&shard) else {
-                counted.spent = counted.spent.saturating_add(last);
+                counted.spent.insert(shard, last);
                 continue;
             };
             let own = own.unwrap_or_default();
@@ -180,7 +229,7 @@ impl Grants {
                 Ordering::Equal => own.spent.min(last),
                 Ordering::Greater => last,
             };
-            counted.spent = counted.spent.saturating_add(spent);
+            counted.spent.insert(shard, spent);
             if spent < last {
                 let none = ActivationRights {
                     month,

@@ -190,7 +190,12 @@ impl KeyRotation {
     }
 
     async fn erase_tenant(&self, tenant: TenantId) -> Result<(), TryError> {
-        for group in self.node.led_shards()? {
+        let (own, mut records) = (
+            self.regions.record_group(tenant)?,
+            self.node.led_record_groups()?,
+        );
+        records.retain(|group| Some(group.id()) == own);
+        for group in self.node.led_shards()?.into_iter().chain(records.clone()) {
             if shard::erasure(&View::of(&group)?, tenant, None)?.is_none() {
                 let erase = Command::Erase(tenant, Erase::Tenant);
                 group.propose(erase, Instant::now() + STEP_TIMEOUT).await?;
@@ -205,13 +210,12 @@ impl KeyRotation {
                 .await?;
         }
         // One command deletes a thousand keys.
-        while directory.is_leader()
-            && !ApiKey::hashes_of(&View::of(&directory)?, tenant, 1)?.is_empty()
-        {
-            let forget = Command::ApiKey(KeyCommand::RemoveAll { tenant });
-            directory
-                .propose(forget, Instant::now() + STEP_TIMEOUT)
-                .await?;
+        for group in records.into_iter().chain([directory]) {
+            while group.is_leader() && !ApiKey::hashes_of(&View::of(&group)?, tenant, 1)?.is_empty()
+            {
+                let forget = Command::ApiKey(KeyCommand::RemoveAll { tenant });
+                group.propose(forget, Instant::now() + STEP_TIMEOUT).await?;
+            }
         }
         Ok(())
     }
@@ -220,7 +224,7 @@ impl KeyRotation {
     async fn update_keys(&self) -> Result<(), TryError> {
         let mut end = Ok(());
         let directory = Some(self.node.directory()?).filter(|it| it.is_leader());
-        for group in self.node.led_shards()?.into_iter().chain(directory) {
+        for group in self.node.led_ledgers()?.into_iter().chain(directory) {
             let master_key = self.node.keys.current();
             let (mut is_checked, mut from) = (true, Some(TenantId(0)));
             while let Some(begin) = from {
@@ -397,6 +401,15 @@ impl KeyRotation {
         }
         let (mut of_names, current) = (BTreeMap::new(), self.node.keys.current());
         count_forms(&View::of(&self.node.directory()?)?, &mut of_names)?;
+        let links = self.node.links()?;
+        for group in self
+            .node
+            .record_groups()?
+            .into_iter()
+            .filter_map(|group| links.directory.local_replica(group))
+        {
+            count_forms(&View::of(&group)?, &mut of_names)?;
+        }
         Ok(MasterKeyStatus {
             current,
             known: self.node.keys.ids(),
@@ -410,7 +423,7 @@ impl KeyRotation {
     async fn has_leftovers(&self) -> Result<bool, TryError> {
         let links = self.node.links()?;
         let (region, shards) = links.directory.region();
-        for group in placement::all_groups(region, shards) {
+        for group in placement::all_groups(region, shards).chain(self.node.record_groups()?) {
             let Some(local) = links.directory.local_replica(group) else {
                 // The disk may have a replica that is not in service, or old entries of a deleted one.
                 if links.directory.purged_erasures(group) == Some(0) {

@@ -71,7 +71,7 @@ pub(crate) struct SessionKeys {
 impl KeyRotation {
     /// Whether this node has become the leader of a shard since the last call.
     pub(super) fn leads_new_shard(&self) -> bool {
-        let led = self.node.led_shards().unwrap_or_default();
+        let led = self.node.led_ledgers().unwrap_or_default();
         self.checked_shards.follow(&led)
     }
 

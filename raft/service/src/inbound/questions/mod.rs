@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures::FutureExt as _;
 
 use crate::billing::ledgers::queries::{
-    InvoiceQuery, KeySeatsQuery, MissedCallsQuery, MonthQuery, OutagesQuery, RightsQuery,
-    UnbookedQuery,
+    GrantedQuery, InvoiceQuery, KeySeatsQuery, MissedCallsQuery, MonthQuery, OutagesQuery,
+    RightsQuery, UnbookedQuery,
 };
 use crate::encryption::key_rotation::queries::{HasMasterKey, KeysChanged, TenantKeysQuery};
 use crate::error::TryError;
@@ -20,6 +20,7 @@ use crate::regions::failover::conflicts::{ConflictingQuery, ConflictsQuery};
 use crate::regions::homes::LocationQuery;
 use crate::regions::leases::continuity::KnowsRegionState;
 use crate::regions::moves::LocationAfterMoveQuery;
+use crate::regions::phases::ProgressQuery;
 use crate::regions::replication::queries::{FeedProgressQuery, LastChangeQuery, ReplicaCountQuery};
 use crate::regions::residency::ResidencyChanged;
 use crate::regions::successors::TakenOverQuery;
@@ -31,14 +32,17 @@ use crate::sessions::erase::{ErasureQuery, PurgedErasures};
 use crate::sessions::list::journal::JournalQuery;
 use crate::sessions::list::merge::IdsQuery;
 use crate::sessions::list::search::SearchQuery;
+use crate::sessions::names::bindings::NearBindingQuery;
 use crate::sessions::names::cleanup::NameErasureQuery;
 use crate::sessions::names::repeats::IdempotencyQuery;
 use crate::sessions::reads::history::HistoryQuery;
 use crate::sessions::reads::revisions::RevisionsQuery;
 use crate::tenancy::analytics::AnalyticsQuery;
 use crate::tenancy::changes::SyncCopies;
+use crate::tenancy::key_follower::{ChangedKeysQuery, KeysByIdQuery};
 use crate::tenancy::keys::DenyKey;
-use crate::tenancy::names::NamesQuery;
+use crate::tenancy::names::{NameKeyQuery, NamesQuery};
+use crate::tenancy::record_moves::{ErasureCountQuery, PageQuery};
 use crate::tenancy::remote_keys::{ApiKeyQuery, ApiKeysQuery};
 use crate::tenancy::session_limits::{CountersQuery, ElsewhereQuery};
 use crate::tenancy::storage_limits::LiveBytesQuery;
@@ -115,6 +119,14 @@ impl Parts {
             DetailsQuery: node,
             SearchQuery: &self.lists,
             JournalQuery: &self.lists,
+            PageQuery: node,
+            ErasureCountQuery: node,
+            ChangedKeysQuery: node,
+            KeysByIdQuery: node,
+            GrantedQuery: node,
+            NearBindingQuery: &self.names,
+            NameKeyQuery: node,
+            ProgressQuery: node,
         };
         answer.await
     }

@@ -222,7 +222,7 @@ impl Conflicts {
     async fn home_group(&self, key: SessionKey, deadline: Instant) -> Result<GroupId, TryError> {
         let mut lookup = LookupState::default();
         for _ in 0..MAX_HOPS {
-            let group = self.homes.group_of(&self.node.links()?, key.session)?;
+            let group = self.homes.find_group(&self.node.links()?, key).await?;
             let query = LocationQuery(key);
             let until = deadline.min(Instant::now() + QUERY_TIMEOUT);
             match self.router.query(group, query, until).await {
@@ -264,7 +264,7 @@ impl Conflicts {
         let map = self.regions.meta_state();
         let serves = |it: &GroupId| match it {
             GroupId::Shard(region, _) => map.region_state(*region).lost.is_none(),
-            GroupId::Meta => true,
+            GroupId::Meta | GroupId::Records(_) => true,
         };
         let groups = self
             .regions

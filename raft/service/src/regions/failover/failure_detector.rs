@@ -14,9 +14,11 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use interface::Refused;
 use metrics::gauge;
+use model::format::Format;
 use model::id::RegionId;
 use model::meta::{
-    LOSS_TIMEOUT, MetaCommand, MetaOutcome, MetaState, RENEW_INTERVAL, RegionCommand,
+    LOSS_TIMEOUT, MetaCommand, MetaOutcome, MetaState, PhaseCommand, RENEW_INTERVAL, RegionCommand,
+    RegionRecord, tenants,
 };
 use model::status::{RegionAction, RegionRequest};
 use tokio::time::Instant;
@@ -26,6 +28,11 @@ use crate::error::TryError;
 use crate::node::background::{Job, Turn, next_ended};
 use crate::regions::leases::ClockRate;
 
+/// The shards and the first nodes of a region that is added, unless the request names them.
+const DEFAULT_SHARDS: u16 = 6;
+const DEFAULT_NODES: u16 = 3;
+/// Most tenants that a refusal names.
+const MAX_NAMED_TENANTS: usize = 10;
 /// Shortest time between two declarations that the same region is lost.
 const DECLARE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -184,6 +191,15 @@ impl Failover {
         renewals: &mut Renewals,
     ) -> Vec<(RegionId, u64)> {
         let mut silent = Vec::new();
+        for removed in before
+            .regions
+            .keys()
+            .filter(|region| !map.regions.contains_key(region))
+        {
+            gauge!("psp_region_lost", "lost" => removed.get().to_string()).set(0.0);
+            self.node.residency_changed.notify_one();
+            self.node.keys_changed.notify_one();
+        }
         for region in map.regions.keys() {
             let standing = map.region_state(*region);
             if before.is_lost(*region) != standing.lost.is_some() {
@@ -197,7 +213,11 @@ impl Failover {
             let label = region.get().to_string();
             gauge!("psp_region_lost", "lost" => label)
                 .set(f64::from(u8::from(standing.lost.is_some())));
-            if *region == self.node.region || !map.uses_leases || standing.lost.is_some() {
+            if *region == self.node.region
+                || !map.uses_leases
+                || map.is_founding(*region)
+                || standing.lost.is_some()
+            {
                 renewals.last_renewals.remove(region);
                 continue;
             }
@@ -237,8 +257,32 @@ impl Failover {
                 request.region
             ))
         };
-        let region = *named.ok_or_else(unknown)?.0;
+        let region = match named {
+            Some((region, _)) => *region,
+            None if request.act == RegionAction::Add => self.node.region,
+            None => return Err(unknown().into()),
+        };
         self.change_region(match request.act {
+            RegionAction::Add => {
+                let record = RegionRecord {
+                    name: request.region.clone(),
+                    shards: request.shards.unwrap_or(DEFAULT_SHARDS),
+                };
+                return self
+                    .change_phase(
+                        PhaseCommand::Add(record, request.nodes.unwrap_or(DEFAULT_NODES)),
+                        region,
+                    )
+                    .await;
+            }
+            RegionAction::Remove => {
+                return self.change_phase(PhaseCommand::Leave(region), region).await;
+            }
+            RegionAction::GiveUp => {
+                return self
+                    .change_phase(PhaseCommand::GiveUp(region), region)
+                    .await;
+            }
             RegionAction::Failover => RegionCommand::DeclareLost {
                 region,
                 renewals: None,
@@ -255,6 +299,30 @@ impl Failover {
             }
         })
         .await
+    }
+
+    /// Adds or removes a region. A refusal names the first tenants that cause it.
+    async fn change_phase(&self, command: PhaseCommand, region: RegionId) -> Result<(), TryError> {
+        self.node.needs_format(Format::RECORD_GROUPS)?;
+        let meta = self.node.meta()?;
+        let MetaOutcome::Refused(mut why) = meta.change(MetaCommand::Phase(command)).await? else {
+            return Ok(());
+        };
+        let names = self.node.read_meta(|view| {
+            let map = MetaState::load(view)?;
+            let causes = tenants::all(view)?.into_iter().filter(|tenant| {
+                map.holds_back(view, tenant, region)
+                    .is_ok_and(|own| own == Some(&why))
+            });
+            Ok(causes
+                .take(MAX_NAMED_TENANTS)
+                .map(|tenant| tenant.name)
+                .collect::<Vec<_>>())
+        })?;
+        if !names.is_empty() {
+            why = format!("{why} ({})", names.join(", "));
+        }
+        Err(Refused::Invalid(why).into())
     }
 
     /// Changes the state of a region.

@@ -104,7 +104,7 @@ impl Failover {
                             region: *region,
                             standing,
                             lost,
-                            regions: map.regions.keys().copied().collect(),
+                            regions: map.successor_regions(),
                         };
                         self.take_over_from(&lost_region).await
                     }

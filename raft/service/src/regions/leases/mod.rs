@@ -31,6 +31,8 @@ use raft_api::sleep::SleepWatch;
 
 /// Between two tries to get a lease.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// For so long after a start, requests wait for the first lease. The meta group may have to elect a leader first.
+const FIRST_LEASE_TIME: Duration = Duration::from_secs(4);
 /// Most requests for the lease that are in progress.
 const MAX_RENEWALS: usize = 8;
 
@@ -39,6 +41,7 @@ pub(crate) struct Lease {
     sleep: Arc<SleepWatch>,
     clock_rate: ClockRate,
     requests: Mutex<LeaseRequests>,
+    started: Instant,
 }
 
 /// When this node asked for its last leases.
@@ -56,7 +59,14 @@ impl Lease {
             sleep: SleepWatch::new(),
             clock_rate: pace,
             requests: Mutex::default(),
+            started: Instant::now(),
         }
+    }
+
+    /// Whether the node has just started, and has had no answer to a request for the lease.
+    fn is_awaited(&self) -> bool {
+        let LeaseRequests { granted, refused } = *self.requests.lock();
+        granted.or(refused).is_none() && self.started.elapsed() < FIRST_LEASE_TIME
     }
 
     /// How long ago the last granted lease was asked for.
@@ -133,6 +143,9 @@ impl Leases {
         };
         match may {
             true => Ok(()),
+            false if change.leased && self.lease.is_awaited() => {
+                Err(TryError::NotReady(NotReadyReason::Starting))
+            }
             false => Err(TryError::NotReady(NotReadyReason::NoRegionLease)),
         }
     }

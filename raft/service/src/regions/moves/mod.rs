@@ -7,6 +7,7 @@
 //! the old home continues by itself. After it, the new home finds out, because it looks every half second
 //! ([`Moves::finish_moves`]).
 
+mod arrival;
 mod follow_user;
 mod redirects;
 
@@ -116,6 +117,12 @@ impl Moves {
         relocation: MoveRequest,
         deadline: Instant,
     ) -> Result<Version, Failure> {
+        if self.regions.meta_state().phase(relocation.to).is_some() {
+            return Err(Refused::Invalid(
+                "the region is joining or leaving the cluster".to_owned(),
+            )
+            .into());
+        }
         let (mut avoid, mut lookup) = (Vec::new(), LookupState::default());
         loop {
             self.homes.begin_try(relocation.session, &mut lookup);
@@ -141,7 +148,13 @@ impl Moves {
         avoid: &mut Vec<NodeId>,
     ) -> Result<Version, TryError> {
         let links = self.node.links()?;
-        let group = self.homes.group_of(&links, relocation.session)?;
+        let group = self
+            .homes
+            .find_group(
+                &links,
+                SessionKey::new(relocation.tenant, relocation.session),
+            )
+            .await?;
         let node = match self.router.leader(&links, group, avoid)? {
             Target::Local(local) => return self.relocate_here(&local, relocation, deadline).await,
             Target::Node(node) => node,
@@ -397,39 +410,6 @@ impl Moves {
             }
         }
         end
-    }
-
-    async fn finish_arrival(
-        &self,
-        here: GroupId,
-        SessionKey { tenant, session }: SessionKey,
-        arrival: &SessionTransfer,
-    ) -> Result<(), TryError> {
-        let epoch = arrival.moving.epoch;
-        let old = group_in_region(&self.node.links()?, session, arrival.from)?;
-        let query = LocationAfterMoveQuery(SessionKey { tenant, session });
-        let step = match self
-            .router
-            .query_with(
-                &*self.replication,
-                old,
-                query,
-                Instant::now() + STEP_TIMEOUT,
-            )
-            .await?
-        {
-            Location::Moved(away) if (away.epoch, away.home) == (epoch, self.node.region) => {
-                MoveStep::Activate(epoch)
-            }
-            Location::Here(_, Some(moving)) if moving.epoch == epoch => {
-                return Ok(());
-            }
-            _ => MoveStep::Discard(epoch),
-        };
-        let command = Command::Move(tenant, session, step);
-        self.proposer
-            .propose_accepted(here, command, Instant::now() + STEP_TIMEOUT)
-            .await
     }
 }
 

@@ -133,7 +133,7 @@ impl Moves {
         let birth = session.birth_region();
         for region in BTreeSet::from([from, birth]) {
             // Skip the session's present home: it may not have activated the session yet, and knows its state best.
-            if region == self.node.region || home == Some(region) {
+            if region == self.node.region || home == Some(region) || self.regions.is_gone(region) {
                 continue;
             }
             // Try an unreachable region once in each round, not once for each session.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use model::id::{SessionKey, TenantId};
+use model::id::{RegionId, SessionKey, TenantId};
 use model::shard::{ChangeStamp, Record};
 use model::tenant::replication::{ReplicationMode, SilentSuccessor};
 use parking_lot::Mutex;
@@ -331,24 +331,24 @@ impl Replication {
             return Err(TryError::NotLeader(group.leader()));
         }
         // The successor is the session's new home region, so it knows.
-        let knows = self.tenant_replication(key.tenant)?.successor == Some(away.home);
+        let knows = self
+            .tenant_replication(key.tenant)?
+            .all_successors(|to| to == away.home);
         match knows || self.successor_has(group, key, deadline).await? {
             true => self.leases.may_serve(group.id(), away.change),
             false => Err(TryError::NotReady(NotReadyReason::SuccessorBehind)),
         }
     }
 
-    /// Waits until the successor has a session as this replica shows it. Returns `false` if the successor does not
+    /// Waits until a region has a session as this replica shows it. Returns `false` if the region does not
     /// answer or cannot take the session.
-    async fn successor_has(
+    pub(super) async fn region_has(
         &self,
+        to: RegionId,
         group: &Arc<dyn ShardGroup>,
         key: SessionKey,
         deadline: Instant,
     ) -> Result<bool, TryError> {
-        let Some(to) = self.tenant_replication(key.tenant)?.successor else {
-            return Ok(false);
-        };
         let Some((mut change, stamp)) = feed_position(group, key)? else {
             return Ok(true);
         };

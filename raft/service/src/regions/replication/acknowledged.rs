@@ -18,6 +18,26 @@ use crate::routing::wire::{Reply, Request};
 use raft_api::shard::ShardGroup;
 
 impl Replication {
+    /// [`Self::region_has`] for the successor, and for the next one while a region joins or leaves.
+    pub(super) async fn successor_has(
+        &self,
+        group: &Arc<dyn ShardGroup>,
+        key: SessionKey,
+        deadline: Instant,
+    ) -> Result<bool, TryError> {
+        let settings = self.tenant_replication(key.tenant)?;
+        for to in settings
+            .successor
+            .into_iter()
+            .chain(settings.next_successor)
+        {
+            if !self.region_has(to, group, key, deadline).await? {
+                return Ok(false);
+            }
+        }
+        Ok(settings.successor.is_some())
+    }
+
     /// Waits until clients may see a session, or its deletion, as this replica has it. A follower asks the leader,
     /// which knows what the successor region has.
     pub(crate) async fn until_acknowledged(

@@ -171,8 +171,7 @@ impl Replication {
         let Some(FeedPosition { number, .. }) = position else {
             return Ok(true);
         };
-        let successor = self.tenant_replication(key.tenant)?.successor;
-        Ok(successor.is_some_and(|to| {
+        Ok(self.tenant_replication(key.tenant)?.all_successors(|to| {
             let ack_tracker = self.ack_tracker(group.id(), to);
             ack_tracker.has_all(key.tenant, number) || ack_tracker.has_out_of_order(key, number)
         }))

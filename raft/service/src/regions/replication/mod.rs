@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 use model::id::{GroupId, RegionId, TenantId};
 use model::lru::Lru;
+use model::meta::{MetaState, RegionPhase};
 use model::tenant::replication::{self, ReplicationMode, SilentSuccessor};
 use model::tenant::{ReplicationKind, Residency};
 use parking_lot::{Mutex, RwLock};
@@ -57,6 +58,15 @@ pub(crate) struct TenantReplication {
     pub(crate) residency: Option<Residency>,
     /// The region that takes over the tenant's sessions if this region is lost.
     successor: Option<RegionId>,
+    /// The one that will, once a region has joined or left, if that is another one. Writes wait for both.
+    next_successor: Option<RegionId>,
+}
+
+impl TenantReplication {
+    /// Whether there is a successor, and it passes a test, as does the next one.
+    fn all_successors(&self, test: impl Fn(RegionId) -> bool) -> bool {
+        self.successor.is_some_and(&test) && self.next_successor.is_none_or(test)
+    }
 }
 
 /// An entry that is in use is inserted anew after [`SETTINGS_TTL`], so reading it need not count as a use.
@@ -133,18 +143,23 @@ impl Replication {
         let record = self.node.tenant(tenant)?;
         let regions = self.node.links()?.directory.regions();
         let regions: Vec<RegionId> = regions.into_iter().map(|(region, _)| region).collect();
+        let map = self.node.read_meta(MetaState::load)?;
+        let successor = |residency: &Residency, changing| {
+            replication::successor(self.node.region, &regions, residency, |region| {
+                self.regions.is_lost(region)
+                    || map.phase(region).is_some_and(|phase| phase != changing)
+            })
+        };
         let settings = record
             .filter(|it| it.erased.is_none())
             .map(|tenant| TenantReplication {
                 mode: tenant.replication.mode,
                 when_silent: tenant.replication.when_silent,
                 replication_kind: tenant.replication.replication_kind(),
-                successor: replication::successor(
-                    self.node.region,
-                    &regions,
-                    &tenant.residency,
-                    |region| self.regions.is_lost(region),
-                ),
+                successor: successor(&tenant.residency, RegionPhase::Leaving),
+                next_successor: successor(&tenant.residency, RegionPhase::Syncing).filter(|next| {
+                    Some(*next) != successor(&tenant.residency, RegionPhase::Leaving)
+                }),
                 residency: Some(tenant.residency),
             });
         let settings = Arc::new(settings.unwrap_or_default());
@@ -171,8 +186,9 @@ impl Replication {
         tenant: TenantId,
         number: u64,
     ) -> Result<bool, TryError> {
-        let successor = self.tenant_replication(tenant)?.successor;
-        Ok(successor.is_some_and(|to| self.ack_tracker(group, to).has_all(tenant, number)))
+        Ok(self
+            .tenant_replication(tenant)?
+            .all_successors(|to| self.ack_tracker(group, to).has_all(tenant, number)))
     }
 
     /// The regions that a tenant may use. `None` for a tenant that this node does not know, or that was erased.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::stream::{self, TryStreamExt as _};
 use model::codec::Blob;
 use model::id::{ChunkId, GroupId, NodeId, SessionKey, TenantId};
+use model::shard::records::RecordStep;
 use model::shard::{
     self, Command, FailoverStep, MoveStep, Outcome, Record, Rejection, ReplicationStep,
     SessionTransfer,
@@ -20,6 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::encryption::wrap::is_stored_form;
 use crate::error::{NotReadyReason, TryError};
+use crate::node::custody::in_custody;
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::regions::leases::Leases;
@@ -62,6 +64,7 @@ pub(crate) const fn is_idempotent(command: &Command) -> bool {
         | Command::DropChunks { .. }
         | Command::Name(..)
         | Command::Relay(..)
+        | Command::Records(_)
         | Command::Audit(..) => true,
         // A second one would name another epoch.
         Command::Move(_, _, step) => !matches!(step, MoveStep::Prepare(_)),
@@ -105,7 +108,7 @@ impl Proposer {
     /// Has the group's leader carry out a command. Retries until there is an outcome or the deadline passes.
     pub(crate) async fn propose_to_group(
         &self,
-        group: GroupId,
+        mut group: GroupId,
         command: &Command,
         deadline: Instant,
     ) -> Result<Outcome, TryError> {
@@ -114,6 +117,11 @@ impl Proposer {
             let tried = self.try_propose(group, command, deadline, &mut avoid);
             let error = match tried.await {
                 Ok(outcome) => return Ok(outcome),
+                Err(TryError::RecordsMoved(to)) => {
+                    (group, avoid) = (to, Vec::new());
+                    time_left(deadline)?;
+                    continue;
+                }
                 Err(error) => error,
             };
 
@@ -186,6 +194,9 @@ impl Proposer {
                     self.rewrap_and_index(&place, session_key.session, key, live)?;
                 }
             }
+            Command::ApiKey(change) if group.id().is_records() => {
+                command = Command::Records(Box::new(RecordStep::ApiKey(change.clone())));
+            }
             Command::Undelete { tenant, policy, .. } => {
                 policy.replication_kind = self.replication.replication_kind(*tenant)?;
             }
@@ -209,7 +220,7 @@ impl Proposer {
             _ => None,
         };
         let Some(session_key) = guarded else {
-            return Ok(group.propose(command, until).await?);
+            return in_custody(group.propose(command, until).await?);
         };
         let record = Record::load(&View::of(group)?, session_key.tenant, session_key.session)?;
         let change = record.as_ref().and_then(Record::feed_position);

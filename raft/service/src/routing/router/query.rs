@@ -11,15 +11,17 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures::future::join_all;
-use model::id::{GroupId, NodeId};
+use model::id::{GroupId, NodeId, TenantId};
 use model::tenant::service::Propagation;
 use tokio::time::Instant;
 
 use super::Router;
-use crate::error::TryError;
+use crate::error::{NotReadyReason, TryError};
+use crate::node::custody::check_custody;
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
 use crate::routing::deadline::time_left;
+use crate::routing::retry::retry_after;
 use crate::routing::wire::encoded::Encoded;
 use crate::routing::wire::{NotUnderstood, Reply, Request};
 use raft_api::shard::ShardGroup;
@@ -39,6 +41,11 @@ pub(crate) trait GroupQuery: Encode + Decode<()> + Send + Sync {
     type Answer: Encode + Decode<()> + Send;
     /// The part of the service that the answer needs.
     type Part: Sync;
+
+    /// The tenant whose own records it reads. Such a query follows them to their present group.
+    fn records_of(&self) -> Option<TenantId> {
+        None
+    }
 
     /// Answers from a replica on this node.
     fn answer(
@@ -82,13 +89,35 @@ impl Router {
     pub(crate) async fn query_with<Q: GroupQuery>(
         &self,
         part: &Q::Part,
-        group: GroupId,
+        mut group: GroupId,
         query: Q,
+        deadline: Instant,
+    ) -> Result<Q::Answer, TryError> {
+        loop {
+            match self.query_group(part, group, &query, deadline).await {
+                Err(TryError::RecordsMoved(to)) => group = to,
+                Err(error @ TryError::NotReady(_)) if group.is_records() => {
+                    retry_after(&self.node, error, deadline).await?;
+                }
+                end => return end,
+            }
+        }
+    }
+
+    async fn query_group<Q: GroupQuery>(
+        &self,
+        part: &Q::Part,
+        group: GroupId,
+        query: &Q,
         deadline: Instant,
     ) -> Result<Q::Answer, TryError> {
         let links = self.node.links()?;
         if let Some(local) = links.directory.local_replica(group) {
-            match self.query_local(part, &local, &query, deadline).await {
+            match self.query_local(part, &local, query, deadline).await {
+                // No other replica knows more.
+                Err(error @ TryError::NotReady(NotReadyReason::RecordsMoving)) => {
+                    return Err(error);
+                }
                 Err(error) if error.may_retry() || error == TryError::Damaged => {}
                 end => return end,
             }
@@ -111,6 +140,9 @@ impl Router {
         let timeout = time_left(deadline)?.min(self.node.config.barrier_timeout);
         group.barrier(timeout).await?;
         let view = View::of(group)?;
+        if let Some(tenant) = query.records_of() {
+            check_custody(&view, tenant)?;
+        }
         let at = Queried {
             group,
             view,

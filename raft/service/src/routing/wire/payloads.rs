@@ -92,7 +92,7 @@ pub(crate) struct BindingRequest {
 }
 
 /// What the ledger region has of a name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct NameRecord {
     pub(crate) binding: Option<NameBinding>,
     /// Empty before format 15.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, StreamExt as _};
 use model::format::Format;
-use model::id::{RegionId, TenantId};
+use model::id::{GroupId, TenantId};
 use model::placement;
 use model::shard::{Command, KeyCommand};
 use model::tenant::KeyId;
@@ -93,19 +93,25 @@ impl KeyUses {
 
     /// Stores the uses that are due in all regions that have the keys.
     pub(super) fn store(&self, purpose: Purpose) -> BoxFuture<'_, ()> {
-        let mut regions = BTreeMap::<RegionId, Vec<Batch>>::new();
+        let mut groups = BTreeMap::<GroupId, Vec<Batch>>::new();
         for (tenant, uses) in self.due(purpose) {
-            for region in self.regions.regions_of_keys(tenant).unwrap_or_default() {
+            let directories = self
+                .regions
+                .regions_of_keys(tenant)
+                .unwrap_or_default()
+                .into_iter()
+                .map(placement::directory_group);
+            for group in directories.chain(self.regions.record_group(tenant).unwrap_or_default()) {
                 let batches = uses
                     .chunks(BATCH_KEYS)
                     .map(|batch| (tenant, batch.to_vec()));
-                regions.entry(region).or_default().extend(batches);
+                groups.entry(group).or_default().extend(batches);
             }
         }
         let deadline = Instant::now() + ROUND_TIMEOUT;
         let mut stored = Vec::<BoxFuture<'_, ()>>::new();
-        for (region, batches) in regions {
-            let store = move |batch| self.store_batch(region, batch, deadline);
+        for (group, batches) in groups {
+            let store = move |batch| self.store_batch(group, batch, deadline);
             stored.push(Box::pin(
                 stream::iter(batches).for_each_concurrent(CONCURRENT_BATCHES, store),
             ));
@@ -137,15 +143,14 @@ impl KeyUses {
         due
     }
 
-    /// A use is sent again until the ledger region has it, because that region lists the keys.
-    async fn store_batch(&self, region: RegionId, (tenant, uses): Batch, deadline: Instant) {
+    /// A use is sent again until the group that lists the keys has it.
+    async fn store_batch(&self, group: GroupId, (tenant, uses): Batch, deadline: Instant) {
         let command = Command::ApiKey(KeyCommand::Used {
             tenant,
             uses: uses.clone(),
         });
-        let group = placement::directory_group(region);
         let stored = Box::pin(self.proposer.propose_accepted(group, command, deadline)).await;
-        if stored.is_ok() && self.regions.ledger_region_of(tenant) == Ok(region) {
+        if stored.is_ok() && self.regions.keys_group(tenant) == Ok(group) {
             let mut state = self.state.lock();
             for (key, at) in uses {
                 if let Some(known) = state.keys.get_mut(&(tenant, key)) {

@@ -57,11 +57,15 @@ impl Locator {
         search: Search,
     ) -> Result<GroupId, TryError> {
         let group = match (search.named, search.misses.checked_sub(1)) {
-            (Some(region), _) => group_in_region(links, key.session, region)?,
-            (None, None) => self.homes.group_for(links, key)?,
-            (None, Some(next)) => {
+            (Some(region), _) if !self.regions.is_gone(region) => {
+                group_in_region(links, key.session, region)?
+            }
+            (None, None) if !self.homes.is_home_gone(key.session) => {
+                self.homes.group_for(links, key)?
+            }
+            (_, next) => {
                 let groups = self.regions.groups_for_session(links, key)?;
-                *groups.get(next).ok_or(Refused::NotFound)?
+                *groups.get(next.unwrap_or(0)).ok_or(Refused::NotFound)?
             }
         };
         if let Some(lost) = group

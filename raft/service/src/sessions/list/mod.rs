@@ -37,6 +37,7 @@ use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
 use crate::node::permits::{release_if_far, release_when_slow};
 use crate::node::view::View;
+use crate::regions::homes::Homes;
 use crate::regions::leases::Leases;
 use crate::regions::replication::Replication;
 use crate::regions::states::Regions;
@@ -92,6 +93,7 @@ pub(crate) struct Lists {
     node: Arc<LocalNode>,
     router: Arc<Router>,
     regions: Arc<Regions>,
+    homes: Arc<Homes>,
     leases: Arc<Leases>,
     replication: Arc<Replication>,
     successors: Arc<Successors>,
@@ -104,6 +106,7 @@ impl Lists {
             node: Arc::clone(&core.node),
             router: Arc::clone(&core.router),
             regions: Arc::clone(&core.regions),
+            homes: Arc::clone(&core.homes),
             leases: Arc::clone(&core.leases),
             replication: Arc::clone(&core.replication),
             successors: Arc::clone(&core.successors),

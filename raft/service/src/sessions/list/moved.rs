@@ -151,6 +151,16 @@ impl Lists {
         deadline: Instant,
     ) -> Result<Option<Row>, TryError> {
         loop {
+            if self.regions.is_gone(region) {
+                let Some((home, _)) = self
+                    .homes
+                    .locate(SessionKey::new(request.tenant, session))
+                    .await?
+                else {
+                    return Ok(None);
+                };
+                region = home;
+            }
             let group = group_in_region(links, session, region)?;
             match self.location_of(request, session, group, deadline).await? {
                 Location::Here(epoch, _) => {

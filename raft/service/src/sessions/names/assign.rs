@@ -164,7 +164,7 @@ impl Names {
 
     /// The state of a binding's session. A session that the binding has not created yet is abandoned first, because its
     /// save may have been refused. A save that is still in progress then looks the name up again.
-    async fn end_claim(
+    pub(super) async fn end_claim(
         &self,
         tenant: TenantId,
         binding: &NameBinding,

@@ -42,8 +42,13 @@ impl Names {
             return Ok(Vec::new());
         }
         // The erased session no longer says which name it had, so all shards are asked.
-        let (region, shards) = self.binding_region(key.tenant)?;
-        let erasures = placement::shard_groups(region, shards).map(|group| async move {
+        let groups: Vec<_> = if let Some(group) = self.regions.record_group(key.tenant)? {
+            vec![group]
+        } else {
+            let (region, shards) = self.binding_region(key.tenant)?;
+            placement::shard_groups(region, shards).collect()
+        };
+        let erasures = groups.into_iter().map(|group| async move {
             let number = self.erase_bindings_in(group, key, until).await;
             Some((group, number.transpose()?))
         });
@@ -77,7 +82,7 @@ impl Names {
         let searches = async {
             let mut rounds = Job::RemoveUnusedBindings.rounds(&self.node);
             while rounds.next().await {
-                for group in self.node.led_shards().unwrap_or_default() {
+                for group in self.node.led_ledgers().unwrap_or_default() {
                     if let Err(error) = self.remove_unused_bindings_of(&group).await {
                         tracing::info!(%error, "some unused bindings of names were not removed yet");
                     }
@@ -150,6 +155,10 @@ impl GroupQuery for NameErasureQuery {
     const ANSWER_NUMBER: u8 = 22;
     type Answer = NameErasure;
     type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0.tenant)
+    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         Ok(NameErasure::of(&at.view, self.0)?)

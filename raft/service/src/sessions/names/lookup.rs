@@ -81,7 +81,40 @@ impl<'a> NameLookup<'a> {
             self.former = cached.former;
             return Ok(cached.binding);
         }
+        if self.names.node.has_other_regions()
+            && let Some(near) = Box::pin(self.confirmed_nearby()).await
+        {
+            (self.is_cached, self.former) = (true, near.former.clone());
+            let binding = near.binding;
+            self.names.name_cache.insert(self.tenant, self.name, near);
+            return Ok(binding);
+        }
         self.stored(self.claim(None, None)).await
+    }
+
+    /// The binding in this region's replica, if its session lives here and has the name. It is then as good as a cached one.
+    async fn confirmed_nearby(&self) -> Option<CachedBinding> {
+        let (names, until) = (
+            self.names,
+            self.deadline.min(Instant::now() + SEARCH_TIMEOUT),
+        );
+        let record = names.near_record(self.tenant, self.name, until).await?;
+        let binding = record.binding?;
+        let home = names
+            .homes
+            .group_for(
+                &names.node.links().ok()?,
+                SessionKey::new(self.tenant, binding.session),
+            )
+            .ok()?;
+        if home.region() != Some(names.node.region) {
+            return None;
+        }
+        let state = names.inspect(self.tenant, &binding, until).await.ok()?;
+        (state == NameState::Named(self.name.clone(), binding.epoch)).then_some(CachedBinding {
+            binding,
+            former: record.former,
+        })
     }
 
     /// The binding to try after one whose session the caller may not see. The cache keeps that one, for other callers.
@@ -182,8 +215,11 @@ impl<'a> NameLookup<'a> {
 
     /// Reads or swaps the binding. The permit is released if it is stored in another region.
     async fn binding(&mut self, swap: Option<Swap>) -> Result<Option<NameBinding>, Failure> {
-        let region = self.names.binding_region(self.tenant);
-        let is_far = region.is_ok_and(|(region, _)| region != self.names.node.region);
+        let is_far = self
+            .names
+            .regions
+            .records_need(self.tenant)
+            .is_ok_and(|region| region != Some(self.names.node.region));
         let _released = is_far.then(|| Released::new(self.permit));
         let record = self
             .names
@@ -212,7 +248,8 @@ impl<'a> NameLookup<'a> {
     }
 
     /// Whether a binding's session would be asked in a lost region, and the other regions have only its tombstone, of
-    /// the binding's epoch or a later one. Without this, the name would stay unusable until that region returns.
+    /// the binding's epoch or a later one. Or they know nothing of a [lost claim](Names::is_lost_claim).
+    /// Without this, the name would stay unusable until that region returns.
     async fn has_ended_in_lost_region(&self, binding: &NameBinding) -> bool {
         let (names, session) = (self.names, binding.session);
         if !names.homes.is_home_lost(session) {
@@ -227,10 +264,12 @@ impl<'a> NameLookup<'a> {
         groups.retain(
             |group| !matches!(group, GroupId::Shard(region, _) if names.regions.is_lost(*region)),
         );
+        let is_lost_claim = names.is_lost_claim(self.tenant, binding);
         let until = self.deadline.min(Instant::now() + SEARCH_TIMEOUT);
         let query = |group| names.router.query(group, LocationQuery(key), until);
-        let mut has_ended = false;
+        let (mut has_ended, mut is_unknown) = (false, true);
         for reply in join_all(groups.into_iter().map(query)).await {
+            is_unknown &= reply == Ok(Location::Unknown);
             match reply {
                 Ok(Location::Here(..)) => return false,
                 Ok(Location::Deleted(version)) => {
@@ -239,7 +278,7 @@ impl<'a> NameLookup<'a> {
                 _ => {}
             }
         }
-        has_ended
+        has_ended || (is_unknown && is_lost_claim)
     }
 }
 

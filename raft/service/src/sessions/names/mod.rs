@@ -2,7 +2,7 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `bindings.rs` | reads and swaps the binding of a name, in the tenant's ledger region |
+//! | `bindings.rs` | reads and swaps the binding of a name, among the tenant's own records |
 //! | `cache.rs` | the bindings that this node has used |
 //! | `lookup.rs` | one request's way from a name to its session |
 //! | `requests.rs` | writes and reads by name |
@@ -12,6 +12,7 @@
 //! | `last.rs` | the session that an erasure or an undeletion by name is for |
 //! | `naming.rs` | gives a name to an existing session |
 //! | `assign.rs` | the names of sessions that come back |
+//! | `lost_claims.rs` | names that were claimed just as their session's region was lost |
 //! | `cleanup.rs` | removes the bindings of erased and vanished sessions |
 //!
 //! Guarantee: a request by name reaches a session only if the session has that name, in an epoch for which the name
@@ -24,6 +25,7 @@ pub(crate) mod cleanup;
 mod expired;
 mod last;
 mod lookup;
+mod lost_claims;
 mod naming;
 pub(crate) mod repeats;
 mod requests;

@@ -20,8 +20,10 @@ use tokio::time::Instant;
 
 use super::Names;
 use super::assign::{unbound, unchanged};
+use crate::encryption::secret::random;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
+use crate::regions::homes::ALL_REGIONS_TIMEOUT;
 use crate::regions::homes::SEARCH_TIMEOUT;
 use crate::routing::router::query::{GroupQuery, Queried};
 use crate::routing::wire::name_check::{NameAction, NameCheck};
@@ -292,6 +294,50 @@ fn explain(mut failure: Failure) -> Failure {
     failure
 }
 
+impl Names {
+    /// The id for a creation with an idempotency key. The key chooses the region, and may have chosen another one before a
+    /// region joined or left. For a day after that, the creation goes to the region that knows the key.
+    pub(crate) async fn id_of_repeated_creation(
+        &self,
+        key: SessionKey,
+        tag: IdempotencyTag,
+    ) -> Result<SessionId, TryError> {
+        let (map, SessionKey { tenant, session }) = (self.regions.meta_state(), key);
+        let changed = map.records.regions_changed;
+        if changed.0 == 0 || changed.plus(IDEMPOTENCY_TTL) < self.node.clock.now() {
+            return Ok(session);
+        }
+        let mut groups = self.regions.groups_for_session(&self.node.links()?, key)?;
+        groups.retain(|group| {
+            group
+                .region()
+                .is_some_and(|region| !map.is_lost(region) && self.regions.reaches(region))
+        });
+        groups.sort_by_key(|group| group.region().is_some_and(|region| !map.is_settled(region)));
+        let until = Instant::now() + 3 * ALL_REGIONS_TIMEOUT;
+        let ask = |group: &GroupId| {
+            self.router.query(
+                *group,
+                IdempotencyQuery {
+                    tenant,
+                    slots: [session.slot()].into(),
+                    sessions: vec![session],
+                    tag,
+                },
+                until,
+            )
+        };
+        let answers = futures::future::try_join_all(groups.iter().map(ask)).await?;
+        let knows = groups
+            .iter()
+            .zip(answers)
+            .find_map(|(group, answer)| answer.outcome.and_then(|_| group.region()));
+        Ok(knows.map_or(session, |region| {
+            SessionId::new(region, session.slot(), random())
+        }))
+    }
+}
+
 /// The outcome of the request that has used an idempotency key in one of these slots. Since format 15.
 #[derive(Encode, Decode)]
 pub(crate) struct IdempotencyQuery {
@@ -337,6 +383,11 @@ impl GroupQuery for IdempotencyQuery {
     const NUMBER: u8 = 40;
     type Answer = IdempotencyAnswer;
     type Part = LocalNode;
+
+    /// Only the question for the key of an erasure names no session.
+    fn records_of(&self) -> Option<TenantId> {
+        self.sessions.is_empty().then_some(self.tenant)
+    }
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
         let (now, mut answer) = (at.group.log_time(), IdempotencyAnswer::default());

@@ -104,6 +104,19 @@ impl Names {
                     continue;
                 }
                 Err(Failure::Refused(Refused::OutdatedBinding(state))) => state,
+                // An earlier save has claimed the name in a region that the tenant has left since.
+                Err(Failure::Refused(Refused::Residency))
+                    if birth
+                        .is_some_and(|own| own.birth_region() != key.session.birth_region()) =>
+                {
+                    Box::pin(self.end_claim(key.tenant, &binding, deadline)).await?
+                }
+                Err(Failure::Refused(Refused::NotFound))
+                    if self.homes.is_home_gone(key.session)
+                        && Box::pin(self.homes.locate(key)).await == Ok(None) =>
+                {
+                    NameState::Missing
+                }
                 mut end => {
                     // A placeholder has no version, and does not have the name yet.
                     if let Ok(reply) = &mut end

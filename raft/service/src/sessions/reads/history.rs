@@ -76,7 +76,7 @@ impl Reads {
         loop {
             time_left(deadline)?;
             self.homes.begin_try(key.session, &mut lookup);
-            let group = self.homes.group_for(&self.node.links()?, key)?;
+            let group = self.homes.find_group(&self.node.links()?, key).await?;
             match self
                 .router
                 .query_with(self, group, HistoryQuery(key), deadline)

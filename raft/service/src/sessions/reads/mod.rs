@@ -152,7 +152,8 @@ impl Reads {
         let asked = request;
         let group = self
             .homes
-            .group_for(&links, SessionKey::new(request.tenant, request.session))?;
+            .find_group(&links, SessionKey::new(request.tenant, request.session))
+            .await?;
         let mut request = request.clone();
         if let Some(local) = links.directory.local_replica(group) {
             // The replica here gets half of the time, and leaves the other half for the leader.

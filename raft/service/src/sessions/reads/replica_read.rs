@@ -122,7 +122,7 @@ impl Reads {
         }
         // An edge may be far from its region, so it asks the session's home at once.
         if links.directory.is_edge()
-            || self.homes.group_of(links, key.session)? == here
+            || self.homes.group_of(links, key.session) == Ok(here)
             || self.replication.tenant_replication(key.tenant)?.mode == ReplicationMode::None
         {
             return Ok(None);

@@ -46,7 +46,10 @@ impl Reads {
         timeout: Duration,
     ) -> Result<Vec<(Version, Revision)>, Failure> {
         let query = async {
-            let group = self.homes.group_of(&self.node.links()?, session)?;
+            let group = self
+                .homes
+                .find_group(&self.node.links()?, SessionKey { tenant, session })
+                .await?;
             let query = RevisionsQuery(SessionKey { tenant, session });
             self.router
                 .query_with(&*self.replication, group, query, deadline_in(timeout))

@@ -454,6 +454,9 @@ pub(super) fn rejected(rejection: &Rejection) -> Result<RoundResult, TryError> {
         Rejection::Moving | Rejection::OutdatedRound => {
             Err(TryError::NotReady(NotReadyReason::Moving))
         }
+        Rejection::Sealed | Rejection::RecordsMoved(_) => {
+            Err(TryError::NotReady(NotReadyReason::Moving))
+        }
         Rejection::OutdatedKey => Err(TryError::NotReady(NotReadyReason::TenantKeyChanged)),
         Rejection::Erased => Err(Refused::Erased.into()),
         Rejection::Moved(away) => Err(TryError::Moved(away.home, away.epoch)),

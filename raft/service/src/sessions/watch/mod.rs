@@ -188,7 +188,11 @@ async fn begin(
     deadline: Instant,
 ) -> Result<Source, TryError> {
     let links = watched.watches.node.links()?;
-    let group = watched.watches.homes.group_of(&links, watched.session)?;
+    let group = watched
+        .watches
+        .homes
+        .find_group(&links, SessionKey::new(watched.tenant, watched.session))
+        .await?;
     match links.directory.local_replica(group) {
         Some(local) => match Local::begin(watched, local, from, deadline).await {
             // The local replica is not ready. Replicas on other nodes may be.

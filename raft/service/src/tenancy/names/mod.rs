@@ -1,9 +1,9 @@
 //! Names of pinned tenants: titles, members' names, and the names of API keys.
 //!
 //! Every node of every region has the tenants' records. So the names of a pinned tenant are stored sealed, under its
-//! *name key*. Only the directory of the tenant's ledger region has that key, wrapped like all keys of tenants.
+//! *name key*. That key is among the tenant's own records (`encryption/record_keys.rs`).
 //! [`Tenancy`](model::tenant::service::Tenancy) seals names that come in and opens those that go out: it asks a node of
-//! the ledger region that has the master key.
+//! their group that has the master key.
 //!
 //! Guarantees:
 //! - A name always has the same sealed form. So members are compared without any key, and authentication waits for no
@@ -23,27 +23,23 @@ use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 use bincode::{Decode, Encode};
 use futures::future::join_all;
 use interface::Refused;
+use model::codec::Blob;
 use model::format::Format;
-use model::id::{RegionId, TenantId};
+use model::id::{GroupId, TenantId};
 use model::meta::{TenantChange, TenantCommand, tenants};
-use model::placement;
-use model::shard::{Command, Outcome, Rejection, TenantKeyStep, TenantKeys};
 use model::tenant::service::NewKey;
 use model::tenant::{ApiKey, MAX_TITLE, SEALED, Tenant, is_sealed, is_title, title_of};
 use tokio::time::Instant;
 
 use super::CHANGE_TIMEOUT;
 use crate::core_parts::Core;
-use crate::encryption::content::ContentError;
-use crate::encryption::seal::SealError;
+use crate::encryption::record_keys::name_key_of;
 use crate::encryption::secret::Secret;
 use crate::error::{NotReadyReason, TryError};
 use crate::node::local_node::LocalNode;
-use crate::node::view::View;
 use crate::regions::states::Regions;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, Queried};
-use raft_api::shard::ShardGroup;
 
 /// How long a change waits for its names to be sealed.
 pub(crate) const SEAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -120,19 +116,18 @@ impl SealedNames {
         }
     }
 
-    /// Has a region's directory seal or open names.
+    /// Has a group seal or open names.
     pub(crate) async fn convert_names(
         &self,
-        ledger_region: RegionId,
+        group: GroupId,
         query: NamesQuery,
         timeout: Duration,
     ) -> Result<Vec<String>, TryError> {
-        let group = placement::directory_group(ledger_region);
         let until = Instant::now() + timeout;
         self.router.query(group, query, until).await
     }
 
-    /// Has the tenant's ledger region seal a name.
+    /// Seals a name.
     async fn seal_name(&self, record: &Tenant, name: &str) -> Result<String, TryError> {
         if !is_title(name) {
             return Err(invalid_title());
@@ -142,10 +137,8 @@ impl SealedNames {
             seal: true,
             names: vec![name.to_owned()],
         };
-        let ledger_region = record.residency.ledger_region;
-        let sealed = self
-            .convert_names(ledger_region, query, SEAL_TIMEOUT)
-            .await?;
+        let group = self.regions.keys_group(record.id)?;
+        let sealed = self.convert_names(group, query, SEAL_TIMEOUT).await?;
         let sealed = sealed.into_iter().next();
         sealed.ok_or(TryError::NotReady(NotReadyReason::NotUnderstood))
     }
@@ -283,14 +276,14 @@ impl SealedNames {
         Ok(known.filter(|it| is_alone || (it.residency.is_pinned() && has_member(it))))
     }
 
-    /// Opens those of a tenant's names that are sealed. They stay sealed if the ledger region does not answer.
+    /// Opens those of a tenant's names that are sealed. They stay sealed if the group with the name key does not answer.
     pub(crate) async fn open_names(&self, tenant: TenantId, names: Vec<&mut String>) {
         let names = names.into_iter();
         let mut sealed: Vec<&mut String> = names.filter(|name| is_sealed(name)).collect();
         if sealed.is_empty() {
             return;
         }
-        let Ok(ledger_region) = self.regions.ledger_region_of(tenant) else {
+        let Ok(group) = self.regions.keys_group(tenant) else {
             return;
         };
         let queries = sealed.chunks(PAGE_NAMES).map(|page| {
@@ -299,7 +292,7 @@ impl SealedNames {
                 seal: false,
                 names: page.iter().map(|name| (**name).clone()).collect(),
             };
-            self.convert_names(ledger_region, query, OPEN_TIMEOUT)
+            self.convert_names(group, query, OPEN_TIMEOUT)
         });
         let opened = join_all(queries).await;
         for (page, opened) in sealed.chunks_mut(PAGE_NAMES).zip(opened) {
@@ -378,7 +371,7 @@ pub(crate) fn invalid_title() -> TryError {
 #[cfg(test)]
 mod tests;
 
-/// Names of a tenant, to be sealed or opened with the name key that the directory of its ledger region has. Names that
+/// Names of a tenant, to be sealed or opened with its name key. Names that
 /// do not open stay as they are.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct NamesQuery {
@@ -394,20 +387,20 @@ impl GroupQuery for NamesQuery {
     type Answer = Vec<String>;
     type Part = LocalNode;
 
+    fn records_of(&self) -> Option<TenantId> {
+        (!self.names.is_empty()).then_some(self.tenant)
+    }
+
     async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
-        let mut keys = TenantKeys::load(&at.view, self.tenant)?;
-        if self.seal && keys.newest() == 0 {
-            keys = make_name_key(node, at.group, self.tenant, at.deadline).await?;
-        }
-        if keys.newest() == 0 {
+        let key = if self.seal {
+            Some(make_name_key(node, &at, self.tenant).await?)
+        } else {
+            node.keys
+                .record_key(&at.view, at.group.id(), name_key_of(self.tenant))?
+        };
+        let Some(key) = key else {
             return Ok(self.names.clone());
-        }
-        let key = node.keys.tenant_key(self.tenant, &keys, keys.newest());
-        let key = key.map_err(|error| match error {
-            // An edge has no master key: another node is asked.
-            SealError::NoMasterKey(_) => TryError::NotReady(NotReadyReason::NoMasterKey),
-            error => ContentError::from(error).into(),
-        })?;
+        };
         let cipher = NameCipher::new(self.tenant, &key);
         let other_form = |name: &String| {
             if self.seal {
@@ -420,25 +413,44 @@ impl GroupQuery for NamesQuery {
     }
 }
 
-/// Makes a tenant's name key. This node must lead the directory. If another request has made one meanwhile, that
-/// one counts.
+/// A tenant's name key. The group's leader makes one if there is none.
 pub(crate) async fn make_name_key(
     node: &LocalNode,
-    directory: &Arc<dyn ShardGroup>,
+    at: &Queried<'_>,
     tenant: TenantId,
-    until: Instant,
-) -> Result<TenantKeys, TryError> {
-    if !directory.is_leader() {
-        return Err(TryError::NotLeader(directory.leader()));
+) -> Result<Secret, TryError> {
+    match node
+        .keys
+        .add_record_key(at.group, name_key_of(tenant), Secret::random(), at.deadline)
+        .await
+    {
+        Err(TryError::Refused(Refused::Erased)) => Err(tenant_erased()),
+        key => key,
     }
-    if node.keys.lacks_cluster_key() {
-        return Err(TryError::NotReady(NotReadyReason::NoMasterKey));
+}
+
+/// A tenant's name key, wrapped by the master key. If it has none, it gets the given one. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct NameKeyQuery(pub(crate) TenantId, pub(crate) Option<Blob>);
+
+impl GroupQuery for NameKeyQuery {
+    const NUMBER: u8 = 77;
+    type Answer = Option<Blob>;
+    type Part = LocalNode;
+
+    fn records_of(&self) -> Option<TenantId> {
+        Some(self.0)
     }
-    let key = node.keys.new_tenant_key(tenant);
-    let first = TenantKeyStep::Next(1, key.map_err(ContentError::from)?);
-    let made = directory.propose(Command::TenantKey(tenant, first), until);
-    match made.await? {
-        Outcome::Rejected(Rejection::Erased) => Err(tenant_erased()),
-        _ => Ok(TenantKeys::load(&View::of(directory)?, tenant)?),
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        let (ring, id) = (&node.keys, name_key_of(self.0));
+        let key = match &self.1 {
+            Some(form) => Some(
+                ring.add_record_key(at.group, id, ring.import_key(self.0, form)?, at.deadline)
+                    .await?,
+            ),
+            None => ring.record_key(&at.view, at.group.id(), id)?,
+        };
+        key.map(|key| ring.export_key(self.0, &key)).transpose()
     }
 }

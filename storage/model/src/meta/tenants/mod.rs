@@ -5,6 +5,7 @@
 
 mod change;
 mod plans;
+mod restore;
 
 use bincode::{Decode, Encode};
 
@@ -174,6 +175,21 @@ pub fn tenants_after(
     rows.iter().map(decode).collect()
 }
 
+/// All tenants.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn all(state: &impl StateRead) -> Result<Vec<Tenant>, StateError> {
+    let mut all: Vec<Tenant> = Vec::new();
+    loop {
+        let page = tenants_after(state, all.last().map(|last| last.id), 1024)?;
+        if page.is_empty() {
+            return Ok(all);
+        }
+        all.extend(page);
+    }
+}
+
 fn name_key(name: &str) -> Key {
     Key::TenantName(*blake3::hash(name.as_bytes()).as_bytes())
 }
@@ -238,9 +254,14 @@ fn fresh(
 impl MetaState {
     /// The residency of a new tenant that is pinned to these regions, if any.
     fn residency(&self, wanted: &[RegionId]) -> Result<Residency, &'static str> {
-        let first = self.regions.keys().next().copied();
+        let first = self
+            .regions
+            .keys()
+            .copied()
+            .filter(|region| self.is_settled(*region))
+            .min_by_key(|region| self.is_lost(*region) && !self.records.regions.is_empty());
         let first = first.ok_or("there is no region yet")?;
-        Residency::new(wanted, |region| self.regions.contains_key(&region), first)
+        Residency::new(wanted, |region| self.is_settled(region), first)
     }
 
     #[expect(
@@ -264,7 +285,7 @@ impl MetaState {
                 Err("the cluster's own tenant cannot be pinned to regions")
             }
             TenantChange::Regions(regions) => {
-                let there = |region| self.regions.contains_key(&region);
+                let there = |region| self.is_settled(region);
                 record.residency.change(regions, there)?;
                 self.has_room_for(record.replication, &record.residency)
             }
@@ -283,7 +304,9 @@ impl MetaState {
         residency: &Residency,
     ) -> Result<(), &'static str> {
         let mut regions = self.regions.keys();
-        let others = regions.any(|it| *it != residency.ledger_region && residency.allows(*it));
+        let others = regions.any(|it| {
+            *it != residency.ledger_region && self.is_settled(*it) && residency.allows(*it)
+        });
         match copies.mode == ReplicationMode::None || others {
             true => Ok(()),
             false => Err("copies need a second region that the tenant may use"),
@@ -336,6 +359,15 @@ pub(super) fn apply(
                 return Ok(Err("there is no such plan"));
             }
             let residency = match meta.residency(regions) {
+                Ok(residency)
+                    if meta.is_lost(residency.ledger_region)
+                        && regions.len() < 3
+                        && state.format() >= Format::RECORD_GROUPS =>
+                {
+                    return Ok(Err(
+                        "the first of the tenant's regions is lost: name another one first",
+                    ));
+                }
                 Ok(residency) => residency,
                 Err(why) => return Ok(Err(why)),
             };
@@ -352,6 +384,7 @@ pub(super) fn apply(
                 residency,
             );
             put(state, &made);
+            meta.place_records(state, id, &made.residency);
             state.put(name_key(name), codec::encode(&id));
             Ok(MetaOutcome::Tenant(id))
         }
@@ -366,9 +399,9 @@ pub(super) fn apply(
             plans::restore(state, plans, kept, has_tenants);
             Ok(MetaOutcome::Done)
         }
-        TenantCommand::Restore(tenant) => restore(state, meta, tenant, None)?,
+        TenantCommand::Restore(tenant) => restore::restore(state, meta, tenant, None)?,
         TenantCommand::RestoreBeforeLedger(tenant, start) => {
-            restore(state, meta, tenant, Some(*start))?
+            restore::restore(state, meta, tenant, Some(*start))?
         }
         TenantCommand::Subscribe(tenant, subscription) => {
             subscription.store(state, *tenant)?;
@@ -404,6 +437,13 @@ fn change_all(
     if let Some(before) = before.filter(|_| format >= Format::PLAN_PERIODS) {
         changed = changed.and_then(|()| record.record_period(&before, meta.log_time));
     }
+    if changed.is_ok()
+        && changes
+            .iter()
+            .any(|change| matches!(change, TenantChange::Regions(_)))
+    {
+        changed = meta.move_records(state, tenant, &record.residency)?;
+    }
     if changed.is_ok() && had_no_limit && record.limits(plans).live_sessions.is_some() {
         history::note_limited(state, tenant, meta.log_time)?;
     }
@@ -416,37 +456,6 @@ fn change_all(
         put(state, &record);
         MetaOutcome::Tenant(record.id)
     }))
-}
-
-fn restore(
-    state: &mut impl StateWrite,
-    meta: &mut MetaState,
-    tenant: &Tenant,
-    start: Option<BillingStart>,
-) -> Result<Result<MetaOutcome, &'static str>, StateError> {
-    if load(state, tenant.id)?.is_some_and(|there| there.made_by == tenant.made_by) {
-        return Ok(Ok(MetaOutcome::Tenant(tenant.id)));
-    }
-    if load(state, tenant.id)?.is_some() || tenant_named(state, &tenant.name)?.is_some() {
-        return Ok(Err("another tenant has this number or name"));
-    }
-    let regions = tenant
-        .residency
-        .allowed
-        .iter()
-        .chain([&tenant.residency.ledger_region]);
-    if !regions
-        .into_iter()
-        .all(|region| meta.regions.contains_key(region))
-    {
-        return Ok(Err("the cluster lacks a region of the tenant"));
-    }
-    meta.next_tenant = meta.next_tenant.max(tenant.id.0.saturating_add(1));
-    meta.uses_leases |= tenant.replication.replication_kind() == ReplicationKind::Leased;
-    put(state, tenant);
-    state.put(name_key(&tenant.name), codec::encode(&tenant.id));
-    history::note_restored(state, tenant.id, start, meta.log_time)?;
-    Ok(Ok(MetaOutcome::Tenant(tenant.id)))
 }
 
 #[cfg(test)]

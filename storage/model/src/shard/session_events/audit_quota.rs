@@ -11,6 +11,7 @@ use crate::calendar::Day;
 use crate::codec;
 use crate::date::format_date;
 use crate::id::TenantId;
+use crate::shard::records::Custody;
 use crate::shard::{AuditEvent, audit};
 use crate::state::{self, Due, Key, StateError, StateRead, StateWrite};
 use crate::tagged_fields;
@@ -157,6 +158,12 @@ pub(in crate::shard) fn record_counts(
         keys,
         has_other_keys,
     } = AuditQuota::load(state, tenant)?;
+    // Counts that move get their record when they have arrived.
+    if counted.is_empty()
+        || Custody::load(state, tenant)?.is_some_and(|custody| !custody.has_arrived())
+    {
+        return Ok(());
+    }
     let mut actors: Vec<_> = keys.iter().map(|key| format!("key {key}")).collect();
     actors.extend(has_other_keys.then(|| "unnamed keys".to_owned()));
     let counts: Vec<_> = counted

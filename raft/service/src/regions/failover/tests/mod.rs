@@ -42,7 +42,9 @@ mod outages;
 mod permits;
 mod quorum;
 mod reads;
+mod records;
 mod refusals;
+mod removal;
 mod session_limits;
 mod sharing_copies;
 mod sink;
@@ -359,7 +361,14 @@ impl Clients {
     async fn act(&self, through: RegionId, region: &str, act: RegionAction) -> Result<(), Failure> {
         let region = region.to_owned();
         let service = self.regions.service(through);
-        service.change_region(RegionRequest { region, act }).await
+        service
+            .change_region(RegionRequest {
+                region,
+                act,
+                shards: None,
+                nodes: None,
+            })
+            .await
     }
 
     /// The number of sessions that live in a region, by their birth region.

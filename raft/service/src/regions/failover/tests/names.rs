@@ -12,7 +12,7 @@ use super::*;
 use crate::testing::requests::named_write;
 
 impl Clients {
-    async fn save(&self, from: RegionId, name: &str) -> Result<WriteReply, Failure> {
+    pub(super) async fn save(&self, from: RegionId, name: &str) -> Result<WriteReply, Failure> {
         let id = self.id(from, None).await;
         let request = self.request(id, WriteOp::Put(document_named(name)));
         let write = named_write(name, request);
@@ -20,7 +20,7 @@ impl Clients {
         service.write_named(write, &NoPermit).await
     }
 
-    async fn until_saved(&self, from: RegionId, name: &str) -> SessionId {
+    pub(super) async fn until_saved(&self, from: RegionId, name: &str) -> SessionId {
         let save = async || self.save(from, name).await.ok();
         until("a save succeeds", save).await.session
     }
@@ -49,8 +49,9 @@ async fn saves_in_three_regions_make_one_session_that_is_found_after_it_moves() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn known_names_work_and_new_ones_wait_while_the_ledger_region_is_lost() {
-    let users = clients(ReplicationMode::GeoSync).await;
+async fn with_two_regions_known_names_work_and_new_ones_wait_while_the_first_is_lost() {
+    let settings = replication(ReplicationMode::GeoSync, FailoverMode::Automatic);
+    let users = Clients::new(settings, &[EU, US]).await.0;
     let session = users.until_saved(EU, "github").await;
     assert_eq!(users.until_saved(US, "github").await, session);
     users.regions.kill(EU);
@@ -95,7 +96,10 @@ async fn the_name_of_a_deleted_session_is_free_while_its_birth_region_is_lost() 
 
 #[tokio::test(start_paused = true)]
 async fn a_session_that_is_undeleted_while_the_ledger_region_is_lost_has_no_name() {
-    let users = clients(ReplicationMode::GeoSync).await;
+    let settings = replication(ReplicationMode::GeoSync, FailoverMode::Automatic);
+    let users = Clients::in_regions(FakeRegions::before_upgrade(), settings, &[])
+        .await
+        .0;
     let old = users.until_saved(AP, "github").await;
     users.delete(AP, old).await;
     let new = users.until_saved(US, "github").await;

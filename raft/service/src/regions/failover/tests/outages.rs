@@ -117,7 +117,12 @@ async fn an_invoice_that_waits_for_a_region_has_its_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn a_key_that_could_not_be_made_while_a_region_was_down_is_no_seat() {
-    let (users, _) = Clients::new(ReplicationSettings::default(), &[]).await;
+    let (users, _) = Clients::in_regions(
+        FakeRegions::before_upgrade(),
+        ReplicationSettings::default(),
+        &[],
+    )
+    .await;
     users.regions.kill(AP);
     let key = new_key(users.tenant);
     let tenancy = users.regions.tenancy(EU);

@@ -97,6 +97,10 @@ async fn a_request_for_another_region_releases_its_permit_at_once() {
 #[tokio::test(start_paused = true)]
 async fn a_request_within_its_region_keeps_its_permit() {
     let (users, session) = clients(ReplicationMode::None).await;
+    // A new name needs a second region.
+    users
+        .timed(&users.regions.service(EU), Kind::SaveByName, session)
+        .await;
     for service in [users.regions.service(EU), users.regions.peer(EU)] {
         for kind in [Kind::Write, Kind::Read, Kind::SaveByName] {
             let [_, released] = users.timed(&service, kind, session).await;

@@ -158,3 +158,27 @@ async fn local_reads_are_billed_again_once_the_cap_is_removed() {
     let is_billed = async || (users.total().await == PRICE).then_some(());
     until("the read is billed", is_billed).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_other_regions_fill_a_cap_while_the_first_is_lost_and_do_not_pass_it() {
+    let users = Clients::capped(200).await;
+    for _ in 0..100 {
+        users.try_create(EU, None).await.unwrap();
+    }
+    users.regions.kill(EU);
+    users.act(US, "eu", RegionAction::Failover).await.unwrap();
+    until_passed(Duration::from_secs(1)).await;
+    let mut made = 100;
+    let refused = loop {
+        match users.try_create(US, None).await {
+            Ok(_) => made += 1,
+            refused => break refused,
+        }
+    };
+    assert!(is_at_cap(&refused), "{refused:?}");
+    assert!((185..=200).contains(&made), "{made}");
+    users.regions.start(EU).await;
+    users.until_region_state(EU, "well").await;
+    assert_eq!(made + users.fill().await.len(), 200);
+    assert_eq!(users.total().await, 200 * PRICE);
+}

@@ -1,0 +1,12 @@
+//! No region is special: any of them may be lost, added or removed while clients use names, locks, keys and invoices.
+//!
+//! `fleet` has the processes, `client` sends requests and notes each failure, and `load` checks the answers.
+
+mod backups;
+mod client;
+mod fleet;
+mod growth;
+mod in_turn;
+mod load;
+mod sentences;
+mod upgrade;

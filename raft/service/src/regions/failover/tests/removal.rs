@@ -1,0 +1,206 @@
+//! A region leaves the cluster, or is given up.
+
+use interface::Refused;
+use model::id::{GroupId, NodeId};
+use model::meta::MetaCommand;
+use model::tenant::KeyHash;
+use model::tenant::service::KeyLookup;
+
+use super::*;
+
+impl Clients {
+    /// Removes `eu`. The test moves its votes, because these regions have no planner.
+    async fn remove_eu(&self, act: RegionAction) {
+        until("the removal begins", async || {
+            self.act(US, "eu", act).await.ok()
+        })
+        .await;
+        let service = self.regions.service(US);
+        for group in [GroupId::Meta, GroupId::Records(0)] {
+            let votes = MetaCommand::SetReplicas {
+                group,
+                replicas: vec![NodeId(2)],
+            };
+            service
+                .parts
+                .core
+                .node
+                .meta()
+                .unwrap()
+                .change(votes)
+                .await
+                .unwrap();
+        }
+        until("eu is gone", async || {
+            (service.regions() == [US, AP]).then_some(())
+        })
+        .await;
+        self.regions.kill(EU);
+        self.regions.restart_first(AP).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn ids_names_and_idempotency_keys_outlive_the_region_in_which_they_were_born() {
+    for copies in [NO_COPIES, STRICT] {
+        let (users, sessions) = Clients::new(copies, &[]).await;
+        let (named, keyed) = (
+            users.until_saved(EU, "shop").await,
+            users.create_with_keys(EU, "once").await,
+        );
+        users.add_key(EU, 1).await;
+        let billed = users.billed(EU).await;
+        users.remove_eu(RegionAction::Remove).await;
+        for session in &sessions {
+            users.until_written(AP, *session, 7).await;
+        }
+        assert_eq!(users.until_saved(AP, "shop").await, named);
+        assert_eq!(users.create_with_keys(AP, "once").await, keyed);
+        assert_eq!(users.billed(AP).await, billed);
+        assert!(matches!(
+            users
+                .regions
+                .tenancy(AP)
+                .identify_in(EU, &KeyHash([1; 32]))
+                .await,
+            KeyLookup::Known(_)
+        ));
+
+        users.relocate(US, sessions[0], AP).await;
+        assert_eq!(users.name(US, sessions[0]).await.as_deref(), Some("7"));
+        users.delete(US, named).await;
+        assert_eq!(
+            users.write(AP, named, 8).await,
+            Err(Refused::NotFound.into())
+        );
+        assert_ne!(users.save(AP, "shop").await.unwrap().session, named);
+        let list = interface::ListRequest::new(users.tenant, 100, REQUEST);
+        let listed = users
+            .regions
+            .service(AP)
+            .list(list, &NoPermit)
+            .await
+            .unwrap();
+        assert_eq!(listed.sessions.len(), sessions.len() + keyed.len() + 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_that_is_given_up_leaves_its_copies_and_frees_the_names_of_other_sessions() {
+    for copies in [NO_COPIES, GEO_MANUAL] {
+        let (users, _) = Clients::new(copies, &[]).await;
+        let (born, moved) = (
+            users.until_saved(EU, "born").await,
+            users.until_saved(AP, "moved").await,
+        );
+        users.relocate(AP, moved, EU).await;
+        until_passed(Duration::from_secs(3)).await;
+        assert!(users.act(US, "eu", RegionAction::GiveUp).await.is_err());
+        users.regions.kill(EU);
+        users.act(US, "eu", RegionAction::Failover).await.unwrap();
+        assert!(users.act(US, "eu", RegionAction::Remove).await.is_err());
+        users.remove_eu(RegionAction::GiveUp).await;
+        for (name, session) in [("born", born), ("moved", moved)] {
+            assert_eq!(
+                users.until_saved(AP, name).await == session,
+                copies == GEO_MANUAL,
+                "{name}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_does_not_leave_while_a_tenant_needs_it() {
+    for (copies, regions, why) in [
+        (NO_COPIES, &[EU][..], "no other region"),
+        (STRICT, &[US, EU], "two regions"),
+    ] {
+        let (users, _) = Clients::new(copies, regions).await;
+        until_passed(Duration::from_secs(3)).await;
+        let refusal = users
+            .act(US, "eu", RegionAction::Remove)
+            .await
+            .unwrap_err()
+            .to_string();
+        assert!(
+            refusal.contains(why) && refusal.ends_with("(payg)"),
+            "{refusal}"
+        );
+        assert_eq!(users.regions.region_state(EU), "well");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_that_is_lost_before_it_has_deleted_moved_records_can_be_given_up() {
+    let (users, _) = Clients::in_regions(FakeRegions::before_upgrade(), STRICT, &[]).await;
+    let session = users.until_saved(EU, "shop").await;
+    users.regions.upgrade();
+    let regions = std::sync::Arc::clone(&users.regions.service(EU).parts.core.regions);
+    until("the switch", async || {
+        regions.record_group(users.tenant).unwrap()
+    })
+    .await;
+    users.regions.kill(EU);
+    users.remove_eu(RegionAction::GiveUp).await;
+    assert_eq!(users.until_saved(AP, "shop").await, session);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_of_two_regions_keeps_its_records_when_the_first_is_given_up() {
+    for was_leaving in [false, true] {
+        let (users, _) =
+            Clients::new(if was_leaving { NO_COPIES } else { STRICT }, &[EU, US]).await;
+        let session = users.until_saved(US, "shop").await;
+        users.add_key(US, 1).await;
+        let billed = users.billed(US).await;
+        if was_leaving {
+            until("eu leaves", async || {
+                users.act(US, "eu", RegionAction::Remove).await.ok()
+            })
+            .await;
+        }
+        users.regions.kill(EU);
+        users.act(US, "eu", RegionAction::Failover).await.unwrap();
+        users.remove_eu(RegionAction::GiveUp).await;
+        assert_eq!(users.until_saved(AP, "shop").await, session);
+        assert_eq!(users.billed(AP).await, billed);
+        assert_eq!(
+            users.regions.tenancy(AP).keys(users.tenant).await.unwrap()[0].name,
+            "agent"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_region_of_a_tenant_is_given_up_once_the_tenant_is_erased() {
+    let (users, _) = Clients::new(NO_COPIES, &[]).await;
+    users.set(TenantChange::Regions(vec![EU])).await;
+    until_passed(Duration::from_secs(5)).await;
+    users.regions.kill(EU);
+    users.act(US, "eu", RegionAction::Failover).await.unwrap();
+    let refusal = users
+        .act(US, "eu", RegionAction::GiveUp)
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(refusal.ends_with("erase the tenant (payg)"), "{refusal}");
+    users
+        .regions
+        .tenancy(US)
+        .change_tenant(users.tenant, TenantChange::Erase)
+        .await
+        .unwrap();
+    assert_eq!(
+        users
+            .regions
+            .tenancy(US)
+            .erased(users.tenant)
+            .await
+            .unwrap()
+            .regions,
+        [EU]
+    );
+    users.remove_eu(RegionAction::GiveUp).await;
+    assert_eq!(users.billed(AP).await, 0);
+}

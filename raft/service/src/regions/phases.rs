@@ -1,0 +1,304 @@
+//! Takes regions through the phases by which they join and leave (`model::meta::RegionPhase`). The leader of the record
+//! group of all regions does so. A new leader checks everything again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bincode::{Decode, Encode};
+use futures::future::try_join_all;
+use model::id::{GroupId, RegionId, SessionId, SessionKey, ShardId, TenantId};
+use model::meta::records::OF_ALL_REGIONS;
+use model::meta::{LOSS_TIMEOUT, MetaCommand, MetaState, PhaseCommand, RegionPhase};
+use model::placement::{directory_group, overlapping_shards, shard_groups};
+use model::shard::records::{RecordStep, followed_api_keys};
+use model::shard::{self, Command, SessionEvent, ShardHead};
+use model::state::{Key, StateError, StateRead};
+use tokio::time::{Instant, sleep};
+
+use super::replication::queries::FeedProgressQuery;
+use super::successors::Successors;
+use crate::core_parts::Core;
+use crate::error::TryError;
+use crate::node::background::Job;
+use crate::node::local_node::LocalNode;
+use crate::routing::deadline::{deadline_in, time_left};
+use crate::routing::proposer::Proposer;
+use crate::routing::router::Router;
+use crate::routing::router::query::{GroupQuery, Queried};
+
+/// Timeout for one query.
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
+/// A region has caught up if it gets within this time what another one has now.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Completes the phases of regions.
+pub(crate) struct Phases {
+    node: Arc<LocalNode>,
+    router: Arc<Router>,
+    proposer: Arc<Proposer>,
+    successors: Arc<Successors>,
+}
+
+fn shards_of(map: &MetaState, region: RegionId) -> u16 {
+    map.regions.get(&region).map_or(0, |record| record.shards)
+}
+
+impl Phases {
+    pub(crate) fn new(core: &Core) -> Self {
+        Self {
+            node: Arc::clone(&core.node),
+            router: Arc::clone(&core.router),
+            proposer: Arc::clone(&core.proposer),
+            successors: Arc::clone(&core.successors),
+        }
+    }
+
+    /// Runs until the service is closed.
+    pub(crate) async fn complete_phases(&self) {
+        let mut rounds = Job::CompletePhases.rounds(&self.node);
+        let (mut last_change, mut since, mut reported) = (None, Instant::now(), BTreeMap::new());
+        while rounds.next().await {
+            let Ok(map) = self.node.read_meta(MetaState::load) else {
+                continue;
+            };
+            if last_change.replace(map.records.regions_changed) != last_change {
+                since = Instant::now();
+            }
+            if self
+                .node
+                .led_record_groups()
+                .unwrap_or_default()
+                .iter()
+                .all(|group| group.id() != OF_ALL_REGIONS)
+            {
+                continue;
+            }
+            for (&region, record) in &map.regions {
+                let Some(phase) = map.phase(region) else {
+                    continue;
+                };
+                // By then, a node that still waits for the old successor alone has lost its lease.
+                if matches!(phase, RegionPhase::Syncing | RegionPhase::Leaving)
+                    && since.elapsed() < LOSS_TIMEOUT
+                {
+                    continue;
+                }
+                let why = self
+                    .complete(&map, region, phase)
+                    .await
+                    .unwrap_or(Some("a region does not answer, or lacks copies"));
+                if reported.insert(region, why) != Some(why)
+                    && let Some(why) = why
+                {
+                    tracing::info!(
+                        region = record.name,
+                        ?phase,
+                        why,
+                        "a region waits in its phase"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Ends a phase, or returns what it waits for.
+    async fn complete(
+        &self,
+        map: &MetaState,
+        region: RegionId,
+        phase: RegionPhase,
+    ) -> Result<Option<&'static str>, TryError> {
+        let why = match phase {
+            RegionPhase::Founding(_) if !map.replicas.contains_key(&directory_group(region)) => {
+                Some("too few nodes have joined it")
+            }
+            RegionPhase::Founding(_) => self.progress_of_all(map, region).await.map(|_| None)?,
+            RegionPhase::Copying | RegionPhase::Syncing => {
+                let last = self.progress(OF_ALL_REGIONS).await?.changes;
+                self.until_caught_up(map).await?;
+                let followed = self.progress(directory_group(region)).await?.followed;
+                (followed < last).then_some("it lacks API keys")
+            }
+            RegionPhase::Leaving | RegionPhase::Removed => self.empty(map, region).await?,
+        };
+        if why.is_none() {
+            let complete = PhaseCommand::Complete {
+                region,
+                phase,
+                losses: map.losses,
+                is_lost: map.is_lost(region),
+            };
+            self.node
+                .meta()?
+                .change(MetaCommand::Phase(complete))
+                .await?;
+        }
+        Ok(why)
+    }
+
+    /// Returns what a leaving region still has that others need.
+    async fn empty(
+        &self,
+        map: &MetaState,
+        region: RegionId,
+    ) -> Result<Option<&'static str>, TryError> {
+        if let Some(why) = self.node.read_meta(|view| map.keeps_region(view, region))? {
+            return Ok(Some(why));
+        }
+        let state = map.region_state(region);
+        if let Some(lost) = state.lost {
+            if !lost.is_given_up.0 {
+                return Ok(Some("it is lost: bring it back, or remove it with --force"));
+            }
+            let others = map
+                .successor_regions()
+                .into_iter()
+                .filter(|other| !map.is_lost(*other));
+            let shards = others.flat_map(|other| shard_groups(other, shards_of(map, other)));
+            try_join_all(shards.map(|shard| {
+                self.successors
+                    .last_change_after_takeover(shard, region, state.losses)
+            }))
+            .await?;
+        } else {
+            // Requests for a sealed shard wait until the region is gone, so the slow checks come first.
+            for seals in [false, true] {
+                let shards = shard_groups(region, shards_of(map, region)).filter(|_| seals);
+                try_join_all(shards.map(|shard| {
+                    self.proposer.propose_accepted(
+                        shard,
+                        Command::Records(Box::new(RecordStep::Seal)),
+                        deadline_in(STEP_TIMEOUT),
+                    )
+                }))
+                .await?;
+                if self
+                    .progress_of_all(map, region)
+                    .await?
+                    .iter()
+                    .any(|shard| !shard.is_empty)
+                {
+                    return Ok(Some(
+                        "it still has sessions, or their usage, events or conflicts",
+                    ));
+                }
+                self.until_caught_up(map).await?;
+            }
+        }
+        Ok(None)
+    }
+
+    async fn progress(&self, group: GroupId) -> Result<Progress, TryError> {
+        self.router
+            .query(group, ProgressQuery, deadline_in(STEP_TIMEOUT))
+            .await
+    }
+
+    async fn progress_of_all(
+        &self,
+        map: &MetaState,
+        region: RegionId,
+    ) -> Result<Vec<Progress>, TryError> {
+        try_join_all(
+            model::placement::all_groups(region, shards_of(map, region))
+                .map(|group| self.progress(group)),
+        )
+        .await
+    }
+
+    /// Waits until each region has the changes that each other one has now.
+    async fn until_caught_up(&self, map: &MetaState) -> Result<(), TryError> {
+        let regions = || {
+            map.regions
+                .keys()
+                .copied()
+                .filter(|region| !map.is_lost(*region) && !map.is_founding(*region))
+        };
+        let deadline = deadline_in(CATCH_UP_TIMEOUT);
+        let senders = regions().flat_map(|region| {
+            (0..shards_of(map, region)).map(move |shard| (region, ShardId(shard)))
+        });
+        try_join_all(senders.map(|(region, shard)| async move {
+            let last = self.progress(GroupId::Shard(region, shard)).await?.changes;
+            let receivers = regions().filter(|to| *to != region).flat_map(|to| {
+                overlapping_shards(shard, shards_of(map, region), shards_of(map, to))
+                    .map(move |other| GroupId::Shard(to, other))
+            });
+            try_join_all(receivers.map(|receiver| async move {
+                while self
+                    .router
+                    .query(receiver, FeedProgressQuery { region, shard }, deadline)
+                    .await?
+                    .received_upto
+                    < last
+                {
+                    sleep(POLL_INTERVAL.min(time_left(deadline)?)).await;
+                }
+                Ok(())
+            }))
+            .await
+        }))
+        .await
+        .map(drop)
+    }
+}
+
+/// What the phases need to know of a group. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct ProgressQuery;
+
+/// The answer to a [`ProgressQuery`].
+#[derive(Encode, Decode)]
+pub(crate) struct Progress {
+    /// The last change of a shard's feed, or of a record group's API keys.
+    changes: u64,
+    /// The last change that a directory has of the record group of all regions.
+    followed: u64,
+    is_empty: bool,
+}
+
+fn is_empty(view: &impl StateRead) -> Result<bool, StateError> {
+    let mut next = Some(0);
+    while let Some(from) = next.take() {
+        for (key, _) in view.scan(&Key::TenantCounters(TenantId(from)), 256)? {
+            let Key::TenantCounters(tenant) = key else {
+                break;
+            };
+            if shard::live_sessions(view, tenant)? > 0 {
+                return Ok(false);
+            }
+            next = tenant.0.checked_add(1);
+        }
+    }
+    Ok(
+        shard::staged_sessions(view, SessionKey::FIRST, 1)?.is_empty()
+            && shard::pending_redirects(view, SessionKey::FIRST, 1)?.is_empty()
+            && shard::unbooked_activations(view, None, None, 1)?.is_empty()
+            && SessionEvent::next_tenant(view, TenantId(0))?.is_none()
+            && view
+                .scan(
+                    &Key::Conflict(TenantId(0), SessionId::FIRST, model::id::Version::ZERO),
+                    1,
+                )?
+                .is_empty(),
+    )
+}
+
+impl GroupQuery for ProgressQuery {
+    const NUMBER: u8 = 80;
+    type Answer = Progress;
+    type Part = LocalNode;
+
+    async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<Progress, TryError> {
+        Ok(Progress {
+            changes: ShardHead::load(&at.view)?.changes,
+            followed: followed_api_keys(&at.view)?
+                .get(&OF_ALL_REGIONS)
+                .copied()
+                .unwrap_or(0),
+            is_empty: is_empty(&at.view)?,
+        })
+    }
+}

@@ -1,0 +1,92 @@
+//! Names that were claimed for a new session just as its region was lost.
+//!
+//! With `geo-sync`, a session that no other region knows was never acknowledged or shown. So its name may be claimed again.
+//! The lost region may have the session all the same, and takes the name from it when it is back.
+
+use std::time::Duration;
+
+use model::id::{SessionKey, TenantId, Version};
+use model::limits::NAME_CLAIM_TTL;
+use model::meta::LOSS_TIMEOUT;
+use model::shard::{BindingBasis, NameBinding, Record};
+use model::tenant::replication::{
+    FailoverMode, ReplicationMode, ReplicationSettings, SilentSuccessor,
+};
+use model::time::UnixMillis;
+
+use super::Names;
+use crate::error::TryError;
+use crate::node::background::Job;
+use crate::node::view::View;
+use crate::regions::backfill::read_page;
+use crate::routing::deadline::deadline_in;
+
+/// Timeout for the check of one name, and the pause after a failure.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Names {
+    /// Whether each write of a tenant is in two regions before it is acknowledged, and a lost region acknowledges none.
+    pub(super) fn is_synchronous(&self, tenant: TenantId) -> bool {
+        let settings = ReplicationSettings {
+            mode: ReplicationMode::GeoSync,
+            when_silent: SilentSuccessor::Stop,
+            failover: FailoverMode::Automatic,
+        };
+        matches!(self.node.tenant(tenant), Ok(Some(record)) if record.replication == settings)
+    }
+
+    /// Whether a binding was still open when its session's region fell silent, as the only region that is lost.
+    pub(super) fn is_lost_claim(&self, tenant: TenantId, binding: &NameBinding) -> bool {
+        let map = self.regions.meta_state();
+        let lost = map.region_state(binding.session.birth_region()).lost;
+        // An operator's declaration does not wait for the end of the lease.
+        lost.is_some_and(|lost| {
+            binding.open_until.plus(LOSS_TIMEOUT) > lost.since
+                && (!lost.by_operator || lost.since.plus(LOSS_TIMEOUT) < self.node.clock.now())
+        }) && *binding.basis == BindingBasis::NewSession
+            && map
+                .regions
+                .keys()
+                .filter(|region| map.is_lost(**region))
+                .count()
+                == 1
+            && self.is_synchronous(tenant)
+    }
+
+    /// After each return of this region, checks the names of its last new sessions. Runs until the service is closed.
+    pub(crate) async fn check_returned_names(&self) {
+        let (mut rounds, mut lost_since) = (Job::CheckReturnedNames.rounds(&self.node), None);
+        while rounds.next().await {
+            match (self.regions.region_state(self.node.region).lost, lost_since) {
+                (Some(lost), None) => lost_since = Some(lost.since),
+                (None, Some(since)) => match self.check_names(since).await {
+                    Ok(()) => lost_since = None,
+                    Err(_undecided) => rounds.set_pause(STEP_TIMEOUT),
+                },
+                _ => {}
+            }
+        }
+    }
+
+    async fn check_names(&self, lost: UnixMillis) -> Result<(), TryError> {
+        let created = lost.minus(NAME_CLAIM_TTL + LOSS_TIMEOUT)..lost.plus(LOSS_TIMEOUT);
+        for group in self.node.led_shards()? {
+            let mut next = Some(SessionKey::FIRST);
+            while let Some(from) = next {
+                let (records, more) = read_page(&View::of(&group)?, from, None)?;
+                next = more;
+                for (key, record) in records {
+                    if matches!(record, Record::Live(live) if live.version.epoch == Version::FIRST.epoch && created.contains(&live.created))
+                        && self.is_synchronous(key.tenant)
+                    {
+                        self.reconcile_name(key, deadline_in(STEP_TIMEOUT))
+                            .await
+                            .map_err(|_undecided| TryError::Unknown)?;
+                    }
+                }
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(())
+    }
+}

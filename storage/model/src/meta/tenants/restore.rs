@@ -1,0 +1,50 @@
+//! Adds a tenant from a backup.
+
+use super::{load, name_key, put, tenant_named};
+use crate::codec;
+use crate::format::Format;
+use crate::meta::history::{self, BillingStart};
+use crate::meta::{MetaOutcome, MetaState};
+use crate::state::{StateError, StateWrite};
+use crate::tenant::Tenant;
+use crate::tenant::replication::ReplicationKind;
+
+pub(super) fn restore(
+    state: &mut impl StateWrite,
+    meta: &mut MetaState,
+    tenant: &Tenant,
+    start: Option<BillingStart>,
+) -> Result<Result<MetaOutcome, &'static str>, StateError> {
+    if load(state, tenant.id)?.is_some_and(|there| there.made_by == tenant.made_by) {
+        return Ok(Ok(MetaOutcome::Tenant(tenant.id)));
+    }
+    if load(state, tenant.id)?.is_some() || tenant_named(state, &tenant.name)?.is_some() {
+        return Ok(Err("another tenant has this number or name"));
+    }
+    // A backup may be older than the removal of a region.
+    let tenant = &mut tenant.clone();
+    let mut left = tenant.residency.allowed.clone();
+    left.retain(|region| !meta.is_gone(*region));
+    if state.format() >= Format::RECORD_GROUPS
+        && left.is_empty() != tenant.residency.is_pinned()
+        && (left != tenant.residency.allowed || meta.is_gone(tenant.residency.ledger_region))
+        && let Ok(residency) = meta.residency(&left)
+    {
+        tenant.residency = residency;
+    }
+    let regions = tenant
+        .residency
+        .allowed
+        .iter()
+        .chain([&tenant.residency.ledger_region]);
+    if !regions.into_iter().all(|region| meta.is_settled(*region)) {
+        return Ok(Err("the cluster lacks a region of the tenant"));
+    }
+    meta.next_tenant = meta.next_tenant.max(tenant.id.0.saturating_add(1));
+    meta.uses_leases |= tenant.replication.replication_kind() == ReplicationKind::Leased;
+    put(state, tenant);
+    meta.place_records(state, tenant.id, &tenant.residency);
+    state.put(name_key(&tenant.name), codec::encode(&tenant.id));
+    history::note_restored(state, tenant.id, start, meta.log_time)?;
+    Ok(Ok(MetaOutcome::Tenant(tenant.id)))
+}
