@@ -209,17 +209,23 @@ impl Service {
     pub fn unready(&self) -> Option<&'static str> {
         let core = &self.parts.core;
         let map = core.regions.meta_state();
+        if !map.is_bootstrapped() && core.node.has_other_regions() {
+            return Some("starting");
+        }
         if map.is_founding(core.node.region) {
             return Some("founding");
         }
         if map.phase(core.node.region) == Some(model::meta::RegionPhase::Leaving) {
             return Some("leaving");
         }
+        if core.node.is_edge() {
+            let has_no_keys =
+                map.is_lost(core.node.region) && !self.parts.authenticator.hears_other_regions();
+            return has_no_keys.then_some("alone");
+        }
         // Of two regions, the one without a lease may be the only one that still serves other tenants.
-        (map.successor_regions().len() > 2
-            && !core.node.is_edge()
-            && !core.leases.holds_lease_if_needed())
-        .then_some("lease")
+        (map.successor_regions().len() > 2 && !core.leases.holds_lease_if_needed())
+            .then_some("lease")
     }
 
     /// Stores the uses that this node has counted, for at most this time. All other nodes store theirs, too, because the

@@ -283,8 +283,8 @@ fn is_alone_in(
     is_reached: impl Fn(&NodeId) -> bool,
 ) -> bool {
     let mut stores = stores_of(map, region);
-    if stores.is_empty() {
-        // If its region has no stores, an edge needs a node of another region.
+    if stores.is_empty() || map.is_lost(region) && !stores.contains(&me) {
+        // If its region is lost or has no stores, an edge needs a node of another region.
         stores = map
             .regions
             .keys()

@@ -22,6 +22,9 @@ pub struct ClusterStatus {
     /// The format that the cluster writes. Zero from pspd 0.1.0, which writes format 6.
     #[serde(default)]
     pub format: u16,
+    /// Whether the node has the authority's key, `ca.key`, with which it admits others.
+    #[serde(default)]
+    pub may_admit: bool,
     /// All regions.
     #[serde(default)]
     pub regions: Vec<RegionStatus>,

@@ -34,8 +34,35 @@ pub(super) async fn join_token(context: &Context, request: &JoinTokenInput) -> R
         let hint = "a token with --uses 2 or more may be valid for up to 366 days";
         return Err(Problem::new(Exit::Usage, text).hint(hint));
     }
-    let made = make_join_token(&context.admin()?, request).await?;
+    let servers = context.admin()?;
+    if request.region.is_none() && request.role.is_none() {
+        refuse_while_founding(&servers).await?;
+    }
+    let made = make_join_token(&servers, request).await?;
     output::text(&made.token, &to_json(&made), context.output())
+}
+
+/// A node for a new region whose file lacks `cluster.region` would join the first one, far away.
+async fn refuse_while_founding(servers: &Http) -> Result<(), Problem> {
+    let answer = servers
+        .call(&client::Call::new(Method::GET, client::CLUSTER))
+        .await?;
+    let cluster: model::status::ClusterStatus = typed(&client::json_of(&answer)?)?;
+    let Some(new) = cluster
+        .regions
+        .iter()
+        .find(|region| region.standing == "founding")
+    else {
+        return Ok(());
+    };
+    let text = format!(
+        "region {} waits for its first nodes, so a token must name its region",
+        new.name
+    );
+    Err(Problem::new(Exit::Refused, text).hint(format!(
+        "add --region {}, or the number of another region",
+        new.region
+    )))
 }
 
 /// Creates a token with which new nodes can join.

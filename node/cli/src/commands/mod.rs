@@ -98,7 +98,10 @@ pub(crate) async fn region(context: &Context, command: RegionCommand) -> Result<
                 })?;
             (region, RegionAction::GiveUp)
         }
-        RegionCommand::Remove { region, .. } => (region, RegionAction::Remove),
+        RegionCommand::Remove { region, .. } => {
+            region::check_authority_stays(&servers, &region).await?;
+            (region, RegionAction::Remove)
+        }
         RegionCommand::Evacuate { region } => (region, RegionAction::Evacuate),
         RegionCommand::Return { region } => (region, RegionAction::Return),
         RegionCommand::Serve { region } => (region, RegionAction::Serve),

@@ -239,6 +239,27 @@ pub(super) async fn check_unreachable(servers: &Http, region: &str) -> Result<()
     }
 }
 
+/// Fails if no node could join the cluster without this region.
+pub(super) async fn check_authority_stays(servers: &Http, region: &str) -> Result<(), Problem> {
+    let admitting: Vec<_> = reports(servers)
+        .await?
+        .into_iter()
+        .filter(|node| node.may_admit)
+        .collect();
+    let is_there = |node: &ClusterStatus| {
+        node.regions
+            .iter()
+            .any(|own| own.region == node.region && own.name == region)
+    };
+    if admitting.is_empty() || !admitting.iter().all(is_there) {
+        return Ok(());
+    }
+    let text =
+        format!("only nodes of {region} have `ca.key`: without it, no node can join or be rebuilt");
+    Err(Problem::new(Exit::Refused, text)
+        .hint("copy it into `secrets.identity` of a node of another region, and restart that node"))
+}
+
 /// `pspd region failover|evacuate|return|serve`.
 pub(super) async fn change(
     servers: &Http,
@@ -256,7 +277,7 @@ pub(super) async fn change(
     servers.call(&call).await?;
     if matches!(act, RegionAction::Remove | RegionAction::GiveUp) {
         console::note(&format!(
-            "{region} is being removed. It is gone when `pspd region status` no longer lists it. Keep `ca.key`, if only its nodes have it: no node can join without it"
+            "{region} is being removed. It is gone when `pspd region status` no longer lists it"
         ));
     }
     let end = Instant::now() + CHANGE_TIMEOUT;

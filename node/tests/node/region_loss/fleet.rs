@@ -160,6 +160,17 @@ impl Fleet {
         number
     }
 
+    /// Restarts a node that has joined with the authority's key.
+    pub(super) async fn give_authority(&mut self, node: usize) {
+        self.stop(node).await;
+        fs::copy(
+            self.cluster.folder().join("secrets/ca.key"),
+            self.folder(node).join("identity/ca.key"),
+        )
+        .unwrap();
+        self.start(&[node]).await;
+    }
+
     /// Waits until a region has this standing, or with `None` is no longer listed.
     pub(super) async fn until_standing(&self, name: &str, wanted: Option<&str>) {
         let what = format!("{name} is {}", wanted.unwrap_or("gone"));

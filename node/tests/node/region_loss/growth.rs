@@ -33,6 +33,7 @@ async fn one_region_grows_to_four_and_the_first_is_removed_without_a_failed_requ
     fleet.until_records_span().await;
     load.until_served().await;
 
+    fleet.give_authority(3).await;
     client.withdraw(&[0, 1, 2]);
     fleet.run("region remove local --yes");
     fleet.until_standing("local", None).await;

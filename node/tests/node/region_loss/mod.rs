@@ -8,5 +8,6 @@ mod fleet;
 mod growth;
 mod in_turn;
 mod load;
+mod removal;
 mod sentences;
 mod upgrade;

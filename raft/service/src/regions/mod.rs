@@ -21,6 +21,7 @@ pub(crate) mod failover;
 pub(crate) mod feed;
 pub(crate) mod homes;
 pub(crate) mod leases;
+pub(crate) mod leftovers;
 pub(crate) mod moves;
 pub(crate) mod phases;
 pub(crate) mod replication;

@@ -16,6 +16,7 @@ use model::shard::{self, Command, SessionEvent, ShardHead};
 use model::state::{Key, StateError, StateRead};
 use tokio::time::{Instant, sleep};
 
+use super::leftovers::Leftovers;
 use super::replication::queries::FeedProgressQuery;
 use super::successors::Successors;
 use crate::core_parts::Core;
@@ -39,10 +40,17 @@ pub(crate) struct Phases {
     router: Arc<Router>,
     proposer: Arc<Proposer>,
     successors: Arc<Successors>,
+    leftovers: Leftovers,
 }
 
 fn shards_of(map: &MetaState, region: RegionId) -> u16 {
     map.regions.get(&region).map_or(0, |record| record.shards)
+}
+
+fn living_regions(map: &MetaState) -> Vec<RegionId> {
+    let mut regions = map.successor_regions();
+    regions.retain(|region| !map.is_lost(*region));
+    regions
 }
 
 impl Phases {
@@ -52,6 +60,7 @@ impl Phases {
             router: Arc::clone(&core.router),
             proposer: Arc::clone(&core.proposer),
             successors: Arc::clone(&core.successors),
+            leftovers: Leftovers::new(core),
         }
     }
 
@@ -118,6 +127,11 @@ impl Phases {
             RegionPhase::Copying | RegionPhase::Syncing => {
                 let last = self.progress(OF_ALL_REGIONS).await?.changes;
                 self.until_caught_up(map).await?;
+                if phase == RegionPhase::Copying {
+                    for other in living_regions(map) {
+                        self.spread_erasures(map, other).await?;
+                    }
+                }
                 let followed = self.progress(directory_group(region)).await?.followed;
                 (followed < last).then_some("it lacks API keys")
             }
@@ -148,20 +162,32 @@ impl Phases {
             return Ok(Some(why));
         }
         let state = map.region_state(region);
-        if let Some(lost) = state.lost {
+        if let Some(lost) = &state.lost {
             if !lost.is_given_up.0 {
                 return Ok(Some("it is lost: bring it back, or remove it with --force"));
             }
-            let others = map
-                .successor_regions()
+            if map.regions.keys().any(|other| {
+                *other != region && map.is_lost(*other) && !lost.lost_before.contains(other)
+            }) {
+                return Ok(Some(
+                    "a region that may have to take over is lost: bring it back, or repeat the removal with --force",
+                ));
+            }
+            let shards = living_regions(map)
                 .into_iter()
-                .filter(|other| !map.is_lost(*other));
-            let shards = others.flat_map(|other| shard_groups(other, shards_of(map, other)));
+                .flat_map(|other| shard_groups(other, shards_of(map, other)));
             try_join_all(shards.map(|shard| {
                 self.successors
                     .last_change_after_takeover(shard, region, state.losses)
             }))
             .await?;
+            for other in living_regions(map) {
+                try_join_all(
+                    shard_groups(other, shards_of(map, other))
+                        .map(|shard| self.leftovers.adopt_copies(shard, region, &state)),
+                )
+                .await?;
+            }
         } else {
             // Requests for a sealed shard wait until the region is gone, so the slow checks come first.
             for seals in [false, true] {
@@ -184,10 +210,22 @@ impl Phases {
                         "it still has sessions, or their usage, events or conflicts",
                     ));
                 }
+                if !seals {
+                    self.spread_erasures(map, region).await?;
+                }
                 self.until_caught_up(map).await?;
             }
         }
         Ok(None)
+    }
+
+    async fn spread_erasures(&self, map: &MetaState, region: RegionId) -> Result<(), TryError> {
+        try_join_all(
+            shard_groups(region, shards_of(map, region))
+                .map(|shard| self.leftovers.spread_erasures(shard)),
+        )
+        .await
+        .map(drop)
     }
 
     async fn progress(&self, group: GroupId) -> Result<Progress, TryError> {

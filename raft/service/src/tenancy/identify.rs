@@ -270,13 +270,19 @@ impl Authenticator {
     }
 
     /// Whether other regions can stand in for this one's directory: this node still hears of changes of tenants.
-    pub(super) fn hears_other_regions(&self) -> bool {
+    pub(crate) fn hears_other_regions(&self) -> bool {
         self.node.has_other_regions() && self.meta_age().is_some_and(|age| age <= SILENT_AFTER)
     }
 
     /// Notes the age of this node's copies, so that it is known even if no request asks for it.
     pub(super) fn note_metadata_age(&self) {
         self.metadata_age();
+    }
+
+    /// A node that has just started does not know its region's phase yet.
+    fn may_be_joining(&self) -> bool {
+        let map = self.regions.meta_state();
+        map.is_joining(self.node.region) || !map.is_bootstrapped() && self.node.has_other_regions()
     }
 
     fn look_up(&self, hash: &KeyHash) -> Result<Option<Arc<Access>>, TryError> {
@@ -287,8 +293,7 @@ impl Authenticator {
         let key = self.node.read_directory(|view| ApiKey::load(view, *hash))?;
         // The key may have been made since this region was lost, or may not have arrived in a new region.
         if key.is_none()
-            && (age > Some(SILENT_AFTER) || self.regions.meta_state().is_joining(self.node.region))
-            && self.hears_other_regions()
+            && (self.may_be_joining() || age > Some(SILENT_AFTER) && self.hears_other_regions())
         {
             return Err(TryError::NotReady(NotReadyReason::Stale));
         }

@@ -10,7 +10,7 @@ use bincode::{Decode, Encode};
 use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
 use model::codec::{self, Blob};
-use model::id::{GroupId, SessionId, SessionKey, TenantId};
+use model::id::{GroupId, NodeId, SessionId, SessionKey, TenantId};
 use model::meta::records::{RecordCommand, RecordMove, RecordPlace};
 use model::meta::{MetaCommand, MetaState};
 use model::service::Refused;
@@ -28,7 +28,7 @@ use crate::node::view::View;
 use crate::routing::deadline::deadline_in;
 use crate::routing::proposer::Proposer;
 use crate::routing::router::Router;
-use crate::routing::router::query::{GroupQuery, LARGE_QUERY, Queried};
+use crate::routing::router::query::{GroupQuery, LARGE_QUERY, NodeRequest, Queried};
 
 /// Tenants that a node moves at a time.
 const CONCURRENT_MOVES: usize = 16;
@@ -181,6 +181,27 @@ impl RecordMoves {
         Ok(self.node.read_meta(MetaState::load)?.is_given_up(group))
     }
 
+    /// The node that has the most of a group that is given up. All must answer, so that every driver reads the same state.
+    async fn newest_replica(&self, group: GroupId) -> Result<NodeId, TryError> {
+        let map = self.node.read_meta(MetaState::load)?;
+        let nodes = map.nodes.iter().filter(|(node, record)| {
+            !map.is_lost(record.region) && map.keeps_records(group, **node)
+        });
+        let applied = try_join_all(nodes.map(|(&node, _)| async move {
+            let index = self
+                .router
+                .request_any_node(&*self.node, node, &AppliedIndex(group))
+                .await;
+            index.map(|index| (index, node))
+        }))
+        .await?;
+        Ok(applied
+            .into_iter()
+            .max()
+            .ok_or(TryError::NotLeader(None))?
+            .1)
+    }
+
     /// Returns what the step has changed.
     async fn step(
         &self,
@@ -224,15 +245,12 @@ impl RecordMoves {
                 return Ok(());
             }
             let (mut page, keys) = if from.is_records() && self.is_given_up(from)? {
-                // This replica has no leader any more, so it no longer changes.
-                let own = self
-                    .node
-                    .links()?
-                    .directory
-                    .local_replica(from)
-                    .ok_or(TryError::NotLeader(None))?;
-                PageQuery(tenant, position)
-                    .read(&self.node, from, View::of(&own)?, true)
+                let (node, query) = (
+                    self.newest_replica(from).await?,
+                    SalvageQuery(PageQuery(tenant, position)),
+                );
+                self.router
+                    .query_node(node, from, query, deadline_in(STEP_TIMEOUT))
                     .await?
             } else {
                 self.router
@@ -315,5 +333,38 @@ impl GroupQuery for ErasureCountQuery {
 
     async fn answer(&self, _: &LocalNode, at: Queried<'_>) -> Result<u64, TryError> {
         Ok(ShardHead::load(&at.view)?.erasures)
+    }
+}
+
+/// A page of a group that is given up. Its replicas have no leader, so they no longer change. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct SalvageQuery(PageQuery);
+
+impl GroupQuery for SalvageQuery {
+    const NUMBER: u8 = 81;
+    const NEEDS_LEADER: bool = false;
+    type Answer = <PageQuery as GroupQuery>::Answer;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode, at: Queried<'_>) -> Result<Self::Answer, TryError> {
+        self.0.read(node, at.group.id(), at.view, true).await
+    }
+}
+
+/// The last entry of a group that a node has applied, or 0 without a replica. Since format 15.
+#[derive(Encode, Decode)]
+pub(crate) struct AppliedIndex(GroupId);
+
+impl NodeRequest for AppliedIndex {
+    const NUMBER: u8 = 21;
+    type Part = LocalNode;
+
+    async fn answer(&self, node: &LocalNode) -> Result<u32, TryError> {
+        let index = node
+            .links()?
+            .directory
+            .local_replica(self.0)
+            .map_or(0, |local| *local.applied().borrow());
+        Ok(u32::try_from(index).unwrap_or(u32::MAX))
     }
 }

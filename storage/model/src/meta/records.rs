@@ -91,6 +91,21 @@ impl RecordMove {
         state::load(state, &Key::RecordMove(tenant))
     }
 
+    /// Ends a move whose new group is lost. The next one has a higher number.
+    pub(super) fn abandon(&self, state: &mut impl StateWrite) -> Result<(), StateError> {
+        state.delete(Key::RecordMove(self.tenant));
+        if let Some(place) = RecordPlace::load(state, self.tenant)? {
+            state.put(
+                Key::RecordPlace(self.tenant),
+                codec::encode(&RecordPlace {
+                    moves: self.number,
+                    ..place
+                }),
+            );
+        }
+        Ok(())
+    }
+
     /// The moves that are under way, from this tenant on, at most `limit`.
     ///
     /// # Errors

@@ -28,26 +28,39 @@ impl MetaState {
                 **other != region && self.is_settled(**other) && tenant.residency.allows(**other)
             })
             .count();
-        Ok(if self.has_stranded_records(state, tenant, region)? {
-            (tenant.erased.is_none() && !self.can_salvage(state, tenant)?).then_some(
-                "a tenant's records are only in this region: bring it back, or restore a backup in another cluster and erase the tenant",
-            )
-        } else if tenant.residency.ledger_region == region
-            && RecordPlace::load(state, tenant.id)?.is_none()
-        {
-            Some("a tenant's records have not moved to their group yet: try again later")
-        } else if tenant.erased.is_some() || !tenant.residency.allows(region) {
-            None
-        } else if others == 0 {
-            Some("a tenant may use no other region: add one with `pspd tenant set --regions`")
-        } else {
-            (others == 1
-                && tenant.replication.mode != ReplicationMode::None
+        Ok(
+            if self.has_stranded_records(state, tenant, region)?
+                && !self.can_salvage(state, tenant)?
+            {
+                tenant.erased.is_none().then_some(
+"a tenant's records are only in this region: bring it back, or restore a backup in another cluster and erase the tenant",
+)
+            } else if tenant.residency.ledger_region == region
+                && RecordPlace::load(state, tenant.id)?.is_none()
+            {
+                Some("a tenant's records have not moved to their group yet: try again later")
+            } else if !tenant.residency.allows(region) {
+                None
+            } else if others == 0 {
+                Some("a tenant may use no other region: add one with `pspd tenant set --regions`")
+            } else {
+                (others == 1 && tenant.erased.is_none() && tenant.replication.mode != ReplicationMode::None
                 && !self.is_lost(region))
             .then_some(
                 "a tenant's copies need two regions: give it another one, or set `--copies none`",
             )
-        })
+            },
+        )
+    }
+
+    /// Whether a tenant without copies is pinned to a region that leaves. It may get another one even while a region is lost.
+    pub(super) fn needs_another_region(&self, tenant: &Tenant) -> bool {
+        tenant.replication.mode == ReplicationMode::None
+            && tenant
+                .residency
+                .allowed
+                .iter()
+                .any(|region| self.phase(*region) == Some(RegionPhase::Leaving))
     }
 
     pub(super) fn give_up(
@@ -111,15 +124,21 @@ impl MetaState {
         self.set_phase(region, Some(RegionPhase::Leaving));
         self.region_states.entry(region).or_default().evacuated = true;
         self.finish_stranded_move(state, TenantId::OPERATOR, region)?;
-        for tenant in all {
+        for mut tenant in all {
             let (id, is_stranded) = (
                 tenant.id,
                 self.has_stranded_records(state, &tenant, region)?,
             );
             if is_stranded && self.can_salvage(state, &tenant)? {
                 self.salvage(state, tenant, region)?;
-            } else if is_stranded || tenant.residency.ledger_region == region {
-                self.choose_ledger_region(state, tenant, is_stranded)?;
+            } else if is_stranded {
+                // The tenant is erased, and nothing of it is left that a pin could protect.
+                (tenant.residency.allowed, tenant.residency.data_regions) =
+                    (Vec::new(), Vec::new());
+                begin_anew(state, id)?;
+                self.choose_ledger_region(state, &mut tenant)?;
+            } else if tenant.residency.ledger_region == region {
+                self.choose_ledger_region(state, &mut tenant)?;
             }
             self.finish_stranded_move(state, id, region)?;
         }
@@ -154,20 +173,19 @@ impl MetaState {
                 .is_some_and(|moving| self.is_stranded(moving.to, region)))
     }
 
-    /// Whether a living region has replicas of a tenant's stranded records, and they are not moving elsewhere.
+    /// Whether a living region has replicas of a tenant's stranded records.
     fn can_salvage(&self, state: &impl StateRead, tenant: &Tenant) -> Result<bool, StateError> {
         let Some(place) = RecordPlace::load(state, tenant.id)? else {
             return Ok(false);
         };
-        let mut living = self.regions_of(place.group);
-        living.retain(|region| !self.is_lost(*region));
-        Ok(living.len() == 1
-            && tenant.residency.is_pinned()
-            && RecordMove::load(state, tenant.id)?
-                .is_none_or(|moving| self.regions_of(moving.to) == living))
+        Ok(tenant.residency.is_pinned()
+            && self
+                .regions_of(place.group)
+                .iter()
+                .any(|region| !self.is_lost(*region)))
     }
 
-    /// Pins a tenant to its other region. The leader of its new group copies the records from its own replica of the old one.
+    /// Pins a tenant to its other regions. A move that was to end in the lost one begins again.
     fn salvage(
         &mut self,
         state: &mut impl StateWrite,
@@ -175,8 +193,14 @@ impl MetaState {
         region: RegionId,
     ) -> Result<(), StateError> {
         tenant.residency.allowed.retain(|other| *other != region);
-        self.move_records(state, tenant.id, &tenant.residency)?.ok();
-        self.choose_ledger_region(state, tenant, false)
+        if let Some(moving) =
+            RecordMove::load(state, tenant.id)?.filter(|moving| self.is_stranded(moving.to, region))
+        {
+            moving.abandon(state)?;
+        }
+        self.choose_ledger_region(state, &mut tenant)?;
+        self.move_records(state, tenant.id, &tenant.residency)
+            .map(drop)
     }
 
     /// Whether a group has no majority without a region that is given up.
@@ -209,30 +233,18 @@ impl MetaState {
         Ok(())
     }
 
-    /// Gives a tenant another ledger region. Only an erased one can lack a region, or have stranded records.
+    /// Gives a tenant another of its regions as its ledger region, and stores its record.
     fn choose_ledger_region(
-        &mut self,
+        &self,
         state: &mut impl StateWrite,
-        mut tenant: Tenant,
-        is_stranded: bool,
+        tenant: &mut Tenant,
     ) -> Result<(), StateError> {
-        let settled = self
+        let own = self
             .regions
             .keys()
-            .copied()
-            .filter(|region| self.is_settled(*region));
-        let Some(next) =
-            settled.min_by_key(|region| (!tenant.residency.allows(*region), self.is_lost(*region)))
-        else {
-            return Ok(());
-        };
-        tenant.residency.ledger_region = next;
-        if is_stranded || !tenant.residency.allows(next) {
-            (tenant.residency.allowed, tenant.residency.data_regions) = (Vec::new(), Vec::new());
-            if is_stranded {
-                begin_anew(state, tenant.id)?;
-            }
-            self.move_records(state, tenant.id, &tenant.residency)?.ok();
+            .filter(|region| self.is_settled(**region) && tenant.residency.allows(**region));
+        if let Some(next) = own.min_by_key(|region| self.is_lost(**region)) {
+            tenant.residency.ledger_region = *next;
         }
         // Its sessions are not all in the shard that counts them from now on.
         history::note_limited(state, tenant.id, self.log_time)?;

@@ -146,8 +146,8 @@ pub trait Tenancy: Send + Sync + 'static {
     }
 
     /// Finds an API key that only another region has. The answer is cached for a while.
-    async fn identify_in(&self, _region: RegionId, _hash: &KeyHash) -> KeyLookup {
-        KeyLookup::Unknown
+    async fn identify_in(&self, _region: RegionId, hash: &KeyHash) -> KeyLookup {
+        self.identify(hash)
     }
 
     /// Finds an API key by its tenant and id. If `region` is set, that region checks the key. Otherwise this node does,

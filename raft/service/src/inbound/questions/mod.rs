@@ -19,6 +19,7 @@ use crate::regions::access_log::LastServed;
 use crate::regions::failover::conflicts::{ConflictingQuery, ConflictsQuery};
 use crate::regions::homes::LocationQuery;
 use crate::regions::leases::continuity::KnowsRegionState;
+use crate::regions::leftovers::LeftoversQuery;
 use crate::regions::moves::LocationAfterMoveQuery;
 use crate::regions::phases::ProgressQuery;
 use crate::regions::replication::queries::{FeedProgressQuery, LastChangeQuery, ReplicaCountQuery};
@@ -42,7 +43,7 @@ use crate::tenancy::changes::SyncCopies;
 use crate::tenancy::key_follower::{ChangedKeysQuery, KeysByIdQuery};
 use crate::tenancy::keys::DenyKey;
 use crate::tenancy::names::{NameKeyQuery, NamesQuery};
-use crate::tenancy::record_moves::{ErasureCountQuery, PageQuery};
+use crate::tenancy::record_moves::{AppliedIndex, ErasureCountQuery, PageQuery, SalvageQuery};
 use crate::tenancy::remote_keys::{ApiKeyQuery, ApiKeysQuery};
 use crate::tenancy::session_limits::{CountersQuery, ElsewhereQuery};
 use crate::tenancy::storage_limits::LiveBytesQuery;
@@ -127,6 +128,8 @@ impl Parts {
             NearBindingQuery: &self.names,
             NameKeyQuery: node,
             ProgressQuery: node,
+            SalvageQuery: node,
+            LeftoversQuery: node,
         };
         answer.await
     }
@@ -167,6 +170,7 @@ impl Parts {
             HasMasterKey: node,
             PurgedErasures: node,
             KeysChanged: node,
+            AppliedIndex: node,
             ActivityRequest: &self.activity,
             KnowsRegionState: &core.leases,
         }

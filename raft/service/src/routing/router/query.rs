@@ -37,6 +37,8 @@ pub(crate) trait GroupQuery: Encode + Decode<()> + Send + Sync {
     const NUMBER: u8;
     /// Names the answer on the wire.
     const ANSWER_NUMBER: u8 = Self::NUMBER;
+    /// `false` for a query of a group that has lost its majority: the replica answers with what it has.
+    const NEEDS_LEADER: bool = true;
     /// What the replica answers.
     type Answer: Encode + Decode<()> + Send;
     /// The part of the service that the answer needs.
@@ -129,6 +131,32 @@ impl Router {
         }
     }
 
+    /// Queries the replica on one node, which may be this one.
+    pub(crate) async fn query_node<Q: GroupQuery<Part = LocalNode>>(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        query: Q,
+        deadline: Instant,
+    ) -> Result<Q::Answer, TryError> {
+        let links = self.node.links()?;
+        if node == links.directory.me() {
+            let local = links
+                .directory
+                .local_replica(group)
+                .ok_or(TryError::NotLeader(None))?;
+            return self
+                .query_local(&*self.node, &local, &query, deadline)
+                .await;
+        }
+        let request = Request::Query(Encoded::new(Q::NUMBER, &(&query, time_left(deadline)?)));
+        match self.ask(&links, node, group, request, deadline).await {
+            Ok(Reply::Queried(answer)) => Ok(answer.value(Q::ANSWER_NUMBER)?),
+            Ok(_) => Err(NotUnderstood.into()),
+            Err(error) => Err(error.into_read_error()),
+        }
+    }
+
     /// Queries a replica on this node.
     pub(crate) async fn query_local<Q: GroupQuery>(
         &self,
@@ -138,7 +166,9 @@ impl Router {
         deadline: Instant,
     ) -> Result<Q::Answer, TryError> {
         let timeout = time_left(deadline)?.min(self.node.config.barrier_timeout);
-        group.barrier(timeout).await?;
+        if Q::NEEDS_LEADER {
+            group.barrier(timeout).await?;
+        }
         let view = View::of(group)?;
         if let Some(tenant) = query.records_of() {
             check_custody(&view, tenant)?;

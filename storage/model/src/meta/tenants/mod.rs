@@ -275,9 +275,13 @@ impl MetaState {
         plans: &Plans,
         format: Format,
     ) -> Result<(), &'static str> {
+        let needs_region =
+            matches!(change, TenantChange::Regions(_)) && self.needs_another_region(record);
         match change {
             // When a lost region returns, it receives the other regions' changes as copies, so the copies must stay.
-            TenantChange::Regions(_) | TenantChange::Replication(_) if !self.has_all_regions() => {
+            TenantChange::Regions(_) | TenantChange::Replication(_)
+                if !self.has_all_regions() && !needs_region =>
+            {
                 Err("a tenant's regions and copies cannot be changed while a region is lost")
             }
             // The API key in the configuration works on every node, so the tenant must be usable in every region.
@@ -426,7 +430,10 @@ fn change_all(
     let Some(mut record) = load(state, tenant)? else {
         return Ok(Err("there is no such tenant"));
     };
-    if record.erased.is_some() {
+    // Its ledger and audit log stay, and may have to leave a region.
+    let moves_records =
+        state.format() >= Format::RECORD_GROUPS && matches!(changes, [TenantChange::Regions(_)]);
+    if record.erased.is_some() && !moves_records {
         return Ok(Err("the tenant was erased"));
     }
     let format = state.format();

@@ -138,6 +138,11 @@ impl MoveAction {
         let stage = match Custody::load(state, tenant)? {
             Some(custody) if custody.number > number => return Ok(IGNORED),
             Some(custody) if custody.number == number => Some(custody.stage),
+            // An abandoned move has begun to list changes, or has frozen the records.
+            Some(Custody {
+                stage: stage @ (Stage::Leaving { .. } | Stage::Left { .. }),
+                ..
+            }) if matches!(self, Self::Leave { .. }) => Some(stage),
             _ => matches!(self, Self::Import(..) | Self::Open(_))
                 .then(|| Stage::Arriving(BTreeMap::new())),
         };
@@ -147,6 +152,10 @@ impl MoveAction {
                 to,
                 changes: 0,
             },
+            (&Self::Leave { from, to }, Some(Stage::Leaving { changes, .. })) => {
+                Stage::Leaving { from, to, changes }
+            }
+            (&Self::Leave { from, to }, Some(Stage::Left { .. })) => Stage::Left { from, to },
             (Self::Import(from, position, page), Some(Stage::Arriving(mut positions))) => {
                 if positions.insert(*from, page.next).unwrap_or_default() != *position {
                     return Ok(IGNORED);

@@ -15,8 +15,15 @@ impl Clients {
             self.act(US, "eu", act).await.ok()
         })
         .await;
+        self.until_eu_is_gone(&[]).await;
+        self.regions.kill(EU);
+        self.regions.restart_first(AP).await;
+    }
+
+    /// Moves the votes of these groups too.
+    async fn until_eu_is_gone(&self, pinned: &[GroupId]) {
         let service = self.regions.service(US);
-        for group in [GroupId::Meta, GroupId::Records(0)] {
+        for &group in [GroupId::Meta, GroupId::Records(0)].iter().chain(pinned) {
             let votes = MetaCommand::SetReplicas {
                 group,
                 replicas: vec![NodeId(2)],
@@ -35,8 +42,6 @@ impl Clients {
             (service.regions() == [US, AP]).then_some(())
         })
         .await;
-        self.regions.kill(EU);
-        self.regions.restart_first(AP).await;
     }
 }
 
@@ -203,4 +208,100 @@ async fn the_only_region_of_a_tenant_is_given_up_once_the_tenant_is_erased() {
     );
     users.remove_eu(RegionAction::GiveUp).await;
     assert_eq!(users.billed(AP).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_the_successor_lacks_outlives_a_region_that_is_given_up() {
+    let (users, _) = Clients::new(GEO_MANUAL, &[]).await;
+    users.regions.cut(EU, US);
+    let session = users.until_saved(EU, "shop").await;
+    users.until_written(EU, session, 7).await;
+    users.until_copied(AP, session, "7").await;
+    users.regions.kill(EU);
+    users.act(US, "eu", RegionAction::Failover).await.unwrap();
+    users.remove_eu(RegionAction::GiveUp).await;
+    assert_eq!(users.name(US, session).await.as_deref(), Some("7"));
+    assert_eq!(users.until_saved(US, "shop").await, session);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_outlives_the_only_region_that_knew_it() {
+    let (users, sessions) = Clients::new(NO_COPIES, &[EU]).await;
+    users
+        .regions
+        .service(EU)
+        .erase(users.tenant, sessions[0], REQUEST)
+        .await
+        .unwrap();
+    until_passed(Duration::from_secs(5)).await;
+    users.set(TenantChange::Regions(vec![EU, US])).await;
+    users.act(US, "eu", RegionAction::Remove).await.unwrap();
+    users.until_eu_is_gone(&[GroupId::Records(2)]).await;
+    let has_it = |region| {
+        users.regions.stored(region).iter().any(|state| {
+            model::shard::erasure(state, users.tenant, Some(sessions[0]))
+                .unwrap()
+                .is_some()
+        })
+    };
+    assert_eq!([US, AP].map(has_it), [true, false]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_that_were_to_move_to_a_lost_region_go_to_another_one() {
+    for millis in (0..1200).step_by(100) {
+        let (users, _) = Clients::new(NO_COPIES, &[]).await;
+        let session = users.until_saved(US, "shop").await;
+        let billed = users.billed(US).await;
+        let tenancy = users.regions.tenancy(US);
+        let (pinned, ()) = tokio::join!(
+            tenancy.change_tenant(users.tenant, TenantChange::Regions(vec![EU, US])),
+            async {
+                until_passed(Duration::from_millis(millis)).await;
+                users.regions.kill(EU);
+            }
+        );
+        pinned.unwrap();
+        users.act(US, "eu", RegionAction::Failover).await.unwrap();
+        users.remove_eu(RegionAction::GiveUp).await;
+        assert_eq!(users.until_saved(AP, "shop").await, session, "{millis}");
+        assert_eq!(users.billed(AP).await, billed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_whose_regions_are_lost_or_leaving_gets_only_a_region_that_the_operator_names() {
+    let (users, _) = Clients::new(NO_COPIES, &[AP, EU]).await;
+    let session = users.until_saved(EU, "shop").await;
+    until_passed(Duration::from_secs(3)).await;
+    users.regions.kill(AP);
+    users.act(US, "eu", RegionAction::Remove).await.unwrap();
+    users.act(US, "ap", RegionAction::Failover).await.unwrap();
+    let refusal = users
+        .act(US, "ap", RegionAction::GiveUp)
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(refusal.contains("no other region"), "{refusal}");
+    users.set(TenantChange::Regions(vec![AP, US])).await;
+    users.act(US, "ap", RegionAction::GiveUp).await.unwrap();
+    assert_eq!(users.until_saved(US, "shop").await, session);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_ledger_of_an_erased_tenant_goes_only_to_a_region_that_the_operator_names() {
+    let (users, _) = Clients::new(NO_COPIES, &[EU]).await;
+    let billed = users.billed(EU).await;
+    users.set(TenantChange::Erase).await;
+    until_passed(Duration::from_secs(3)).await;
+    let refusal = users
+        .act(US, "eu", RegionAction::Remove)
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(refusal.contains("no other region"), "{refusal}");
+    users.set(TenantChange::Regions(vec![EU, US])).await;
+    users.act(US, "eu", RegionAction::Remove).await.unwrap();
+    users.until_eu_is_gone(&[GroupId::Records(2)]).await;
+    assert_eq!(users.billed(US).await, billed);
 }
