@@ -45,7 +45,7 @@ pub(super) async fn join_token(context: &Context, request: &JoinTokenInput) -> R
 /// A node for a new region whose file lacks `cluster.region` would join the first one, far away.
 async fn refuse_while_founding(servers: &Http) -> Result<(), Problem> {
     let answer = servers
-        .call(&client::Call::new(Method::GET, client::CLUSTER))
+        .call(&Call::new(Method::GET, client::CLUSTER))
         .await?;
     let cluster: model::status::ClusterStatus = typed(&client::json_of(&answer)?)?;
     let Some(new) = cluster

@@ -59,6 +59,7 @@ impl Hooks {
             ..GroupStatus::default()
         };
         ClusterStatus {
+            may_admit: true,
             // Two clusters that run at the same time need different names.
             cluster: admin.clone(),
             placement: Vec::new(),

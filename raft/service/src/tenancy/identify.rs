@@ -263,7 +263,7 @@ impl Authenticator {
         Some(meta?.max(directory?))
     }
 
-    fn meta_age(&self) -> Option<Duration> {
+    pub(super) fn meta_age(&self) -> Option<Duration> {
         self.identities
             .meta
             .age(self.node.meta().ok().and_then(|meta| meta.staleness()))
@@ -314,8 +314,9 @@ impl Authenticator {
     pub(super) fn access_of(&self, key: ApiKey) -> Result<Option<Arc<Access>>, TryError> {
         let query = |view: &View| Ok((tenants::load(view, key.tenant)?, Plans::load(view)?));
         let (tenant, plans) = self.node.read_meta(query)?;
-        let access = tenant.and_then(|tenant| Access::of(key, &tenant, &plans));
-        Ok(access.map(Arc::new))
+        // No tenant is ever deleted, so this node's copy is behind.
+        let tenant = tenant.ok_or(TryError::NotReady(NotReadyReason::Stale))?;
+        Ok(Access::of(key, &tenant, &plans).map(Arc::new))
     }
 
     /// Whether a key's own record shows its end, so that no node has to remember its denial.

@@ -45,6 +45,10 @@ impl Authenticator {
             let mut regions = links.directory.regions().into_iter();
             regions.any(|(there, _)| there == region)
         });
+        // A node that starts may not know all regions yet.
+        if !is_there && self.meta_age().is_none() {
+            return KeyLookup::Stale;
+        }
         // A record here that shows the key's end is right: another region may have missed it.
         let is_over = self.has_ended(*hash, self.node.clock.now());
         if !(is_there || region == self.node.region || self.regions.is_gone(region))

@@ -249,7 +249,7 @@ impl MetaState {
         // Its sessions are not all in the shard that counts them from now on.
         history::note_limited(state, tenant.id, self.log_time)?;
         tenant.version = tenant.version.saturating_add(1);
-        state.put(Key::Tenant(tenant.id), codec::encode(&tenant));
+        state.put(Key::Tenant(tenant.id), codec::encode(tenant));
         Ok(())
     }
 

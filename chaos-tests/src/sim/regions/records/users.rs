@@ -235,7 +235,7 @@ impl User {
                 book.lock().audits.insert(id, true);
             }
             (Request::Invoice, _) => {
-                drop(tenancy.invoice(tenant, Month::of(at.clock.now())).await?)
+                drop(tenancy.invoice(tenant, Month::of(at.clock.now())).await?);
             }
         }
         Ok(String::new())

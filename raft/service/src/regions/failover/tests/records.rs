@@ -314,3 +314,18 @@ async fn a_name_that_was_claimed_in_a_region_that_the_tenant_has_left_can_be_sav
         EU
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_starts_calls_no_key_of_another_region_invalid() {
+    let clock = std::sync::Arc::new(crate::testing::FakeClock::new());
+    let service = crate::Service::new(
+        crate::ServiceConfig::default(),
+        EU,
+        crate::KeyRing::default(),
+        clock,
+    );
+    assert!(matches!(
+        service.tenancy().identify_in(US, &KeyHash([1; 32])).await,
+        KeyLookup::Stale
+    ));
+}
