@@ -208,9 +208,13 @@ impl Service {
     #[must_use]
     pub fn unready(&self) -> Option<&'static str> {
         let core = &self.parts.core;
-        let map = core.regions.meta_state();
+        let mut map = core.regions.meta_state();
         if !map.is_bootstrapped() && core.node.has_other_regions() {
-            return Some("starting");
+            // The watch of the regions has not had its first round.
+            match core.node.read_meta(model::meta::MetaState::load) {
+                Ok(own) if own.is_bootstrapped() => map = Arc::new(own),
+                _ => return Some("starting"),
+            }
         }
         if map.is_founding(core.node.region) {
             return Some("founding");

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use bincode::{Decode, Encode};
 use futures::future::{join_all, try_join_all};
-use model::id::{GroupId, NodeId, TenantId};
+use model::id::{GroupId, TenantId};
 use model::placement::directory_group;
 use model::shard::records::{RecordStep, changed_api_keys, followed_api_keys};
 use model::shard::{Command, KeyCommand};
 use model::tenant::{ApiKey, KeyHash, KeyId};
 use tokio::time::{Instant, timeout};
 
-use super::keys::ApiKeys;
+use super::keys::{ApiKeys, SpreadKey};
 use super::remote_keys::{ApiKeysQuery, api_keys_of};
 use crate::error::TryError;
 use crate::node::background::Job;
@@ -33,13 +33,6 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 const CONCURRENT_TENANTS: usize = 32;
 /// Most keys in one command.
 const BATCH_KEYS: usize = 256;
-
-/// A key that its record group has stored.
-pub(super) struct SpreadKey {
-    pub(super) key: ApiKey,
-    /// The nodes whose directory may lack it.
-    pub(super) lacking: Vec<NodeId>,
-}
 
 impl ApiKeys {
     /// Has the tenant's record group make a change, and brings these keys to the directories.

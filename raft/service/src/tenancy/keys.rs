@@ -15,7 +15,7 @@ use futures::future::join_all;
 use interface::Refused;
 use model::calendar::Month;
 use model::format::Format;
-use model::id::{GroupId, RegionId, TenantId};
+use model::id::{GroupId, NodeId, RegionId, TenantId};
 use model::meta::TenantCommand;
 use model::placement;
 use model::shard::{self, Command, KeyCommand, Outcome, Rejection};
@@ -28,7 +28,6 @@ use tokio::time::Instant;
 use super::CHANGE_TIMEOUT;
 use super::changes::Tenants;
 use super::identify::Authenticator;
-use super::key_follower::SpreadKey;
 use super::names::SealedNames;
 use crate::core_parts::Core;
 use crate::error::TryError;
@@ -54,6 +53,13 @@ pub(crate) struct ApiKeys {
     pub(super) authenticator: Arc<Authenticator>,
     pub(super) sealed_names: Arc<SealedNames>,
     pub(super) tenants: Arc<Tenants>,
+}
+
+/// A key that its record group has stored.
+pub(super) struct SpreadKey {
+    pub(super) key: ApiKey,
+    /// The nodes whose directory may lack it.
+    pub(super) lacking: Vec<NodeId>,
 }
 
 impl ApiKeys {

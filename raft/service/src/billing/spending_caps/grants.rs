@@ -44,6 +44,8 @@ struct Counted {
     spent: BTreeMap<GroupId, u64>,
     /// How many the shards that are away may have left, or have spent on sessions that the ledger lacks.
     away: u64,
+    /// How many the others have left.
+    left: u64,
     /// The shards that have answered.
     asked: Vec<GroupId>,
     /// The shards that have some left, each with the record by which it gives them up.
@@ -58,14 +60,15 @@ pub(super) struct Grants {
 }
 
 impl Grants {
-    /// Returns when the shard has received at least one right. `waiting` is the number of activations that need one.
+    /// Returns when the shard has received at least one right. `waiting` counts the activations that need one. It is
+    /// called late: those that come meanwhile would take the rights of older ones, round after round.
     ///
     /// # Errors
     /// [`Refused::SpendingCap`] if the invoice has no room for another session.
     pub(super) async fn get(
         &self,
         request: Request,
-        waiting: u32,
+        waiting: &(dyn Fn() -> u32 + Sync),
         deadline: Instant,
     ) -> Result<(), TryError> {
         while !self.ask_ledger(request, waiting, deadline).await? {
@@ -93,7 +96,7 @@ impl Grants {
     async fn ask_ledger(
         &self,
         request: Request,
-        waiting: u32,
+        waiting: &(dyn Fn() -> u32 + Sync),
         deadline: Instant,
     ) -> Result<bool, TryError> {
         let Request {
@@ -124,6 +127,11 @@ impl Grants {
             let spent = invoice.total;
             return Err(Refused::SpendingCap { cap, spent }.into());
         }
+        if counted.away < room && room <= counted.away + counted.left {
+            // The ledger could grant nothing.
+            self.take_back(tenant, counted.held, deadline).await?;
+            return Ok(false);
+        }
         let (ledger, shards) = self.ledgers.ledger_and_shards(tenant)?;
         let grant = RightsStep::Grant(RightsRequest {
             shard,
@@ -135,7 +143,7 @@ impl Grants {
                 .copied()
                 .fold(room, u64::saturating_add),
             shards: u32::try_from(shards.len()).unwrap_or(u32::MAX),
-            waiting,
+            waiting: waiting(),
         });
         let settle = Command::Records(Box::new(RecordStep::SettleRights(
             tenant,
@@ -231,6 +239,7 @@ impl Grants {
             };
             counted.spent.insert(shard, spent);
             if spent < last {
+                counted.left += last - spent;
                 let none = ActivationRights {
                     month,
                     granted: last,

@@ -276,14 +276,16 @@ impl SpendingCaps {
             return Err(last.refused.clone().into());
         }
         // The map has one reference, and each waiting request another.
-        let waiting = u32::try_from(Arc::strong_count(&queue) - 1).unwrap_or(u32::MAX);
+        let counted = Arc::downgrade(&queue);
+        let waiting =
+            move || u32::try_from(counted.strong_count().saturating_sub(1)).unwrap_or(u32::MAX);
         let (grants, closed) = (Arc::clone(&self.grants), self.node.closed.clone());
         // Over distant regions, a grant can take longer than one try of a request. It goes on, and serves the next try.
         let asked = self
             .tasks
             .spawn(closed.run_until_cancelled_owned(async move {
                 let asked = grants
-                    .get(request, waiting, Instant::now() + GRANT_TIMEOUT)
+                    .get(request, &waiting, Instant::now() + GRANT_TIMEOUT)
                     .await;
                 if let Err(TryError::Refused(refused)) = &asked {
                     let (refused, until) = (refused.clone(), Instant::now() + REFUSAL_TTL);
