@@ -329,3 +329,23 @@ async fn a_node_that_starts_calls_no_key_of_another_region_invalid() {
         KeyLookup::Stale
     ));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_revocation_in_a_region_that_is_cut_off_and_restarts_reaches_the_others() {
+    let (users, _) = Clients::new(NO_COPIES, &[]).await;
+    users.add_key(EU, 1).await;
+    users.cut_off(AP);
+    let revoked = users
+        .regions
+        .tenancy(AP)
+        .revoke_key(users.tenant, KeyId([1; 8]))
+        .await;
+    assert!(!revoked.unwrap().committed);
+    users.regions.restart_first(AP).await;
+    assert!(users.accepts(EU, 1));
+    users.reconnect(AP);
+    until("eu refuses the key", async || {
+        (!users.accepts(EU, 1)).then_some(())
+    })
+    .await;
+}
