@@ -1789,6 +1789,7 @@ export interface components {
             cluster: string;
             format?: number;
             groups: components["schemas"]["GroupStatus"][];
+            may_admit?: boolean;
             node: number;
             nodes: components["schemas"]["NodeStatus"][];
             placement?: components["schemas"]["GroupPlacement"][];
