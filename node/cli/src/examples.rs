@@ -57,6 +57,8 @@ pspd cluster scale
 pspd cluster scale --admin http://10.0.0.1:7400 -o json
 pspd cluster upgrade
 pspd region status
+pspd region add us
+pspd region remove eu --admin http://10.1.0.1:7400
 pspd region replicas eu 5
 pspd region failover us
 pspd region evacuate us

@@ -66,10 +66,10 @@ impl Plan {
             // The agents make most of the load.
             (self.clients, self.sessions, self.think) = (3, 3, 500..=2_000);
         }
+        // A batch of all copies must fit in half a segment, and the logs of all groups on the disk.
+        (self.tuning.log.segment_bytes, self.tuning.log.max_segments) = (256 << 10, 32);
         if self.style.uses_records() {
             (self.clients, self.think) = (2 * all, 10..=1_200);
-            // A batch of all copies must fit in half a segment, and the logs of all groups on the disk.
-            (self.tuning.log.segment_bytes, self.tuning.log.max_segments) = (256 << 10, 32);
             self.begin = MONTH_END.minus(Duration::from_millis(dice.random_range(15_000..=50_000)));
         }
         self
