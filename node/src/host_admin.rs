@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::backups::{BackupStatus, Compared};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream;
@@ -22,7 +21,6 @@ use service::{Export, Service};
 use tokio::time::{Instant, timeout};
 
 use crate::admin::{AdminApi, AdminError, TokenTerms};
-use crate::backups::ScheduledBackups;
 
 /// For how long after its start a node reports `starting` because it has not learned how old its API keys are. If no
 /// node knows that for so long, another node would serve clients no better.
@@ -34,22 +32,16 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct HostAdmin {
     host: Arc<Host>,
     service: Arc<Service>,
-    backups: Arc<ScheduledBackups>,
     /// When the node started.
     since: Instant,
 }
 
 impl HostAdmin {
-    pub(crate) fn new(
-        host: Arc<Host>,
-        service: Arc<Service>,
-        backups: Arc<ScheduledBackups>,
-    ) -> Self {
+    pub(crate) fn new(host: Arc<Host>, service: Arc<Service>) -> Self {
         let since = Instant::now();
         Self {
             host,
             service,
-            backups,
             since,
         }
     }
@@ -229,35 +221,7 @@ impl AdminApi for HostAdmin {
     }
 
     async fn restore(&self, frames: Bytes) -> Result<u64, Failure> {
-        let frames = read_frames(frames)?;
-        if frames.contains(&Frame::Overwrite)
-            && let Some(Frame::Session(tenant, first, _)) = frames
-                .iter()
-                .find(|frame| matches!(frame, Frame::Session(..)))
-        {
-            self.write_audit_record(
-                "backup.replace",
-                &format!("sessions of tenant {}, among them {first}", tenant.0),
-            )
-            .await;
-        }
-        self.service.restore(frames).await
-    }
-
-    fn backups(&self) -> Result<BackupStatus, AdminError> {
-        self.backups
-            .status()
-            .map_err(|problem| AdminError::Unavailable(problem.to_string()))
-    }
-
-    async fn compare_backup(&self, frames: Bytes) -> Result<Compared, AdminError> {
-        let compared = self
-            .service
-            .compare_backup(read_frames(frames).map_err(service_error)?)
-            .await;
-        Ok(Compared {
-            sessions: compared.map_err(service_error)?,
-        })
+        self.service.restore(read_frames(frames)?).await
     }
 
     async fn check_backup(&self, frames: Bytes) -> Result<Vec<Unopened>, Failure> {

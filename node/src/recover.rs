@@ -2,7 +2,6 @@
 //!
 //! It works on the node's folder and contacts no other node.
 
-use std::fs::File;
 use std::path::PathBuf;
 
 use model::date::format_date;
@@ -16,7 +15,6 @@ use cli::{Output, RecoverArgs, Table};
 use environment::config::{Config, Source};
 use environment::console;
 use environment::exit::{Exit, OrProblem as _, Problem};
-use environment::markers::RECOVERED_FILE;
 
 /// Reports the node's data. Changes it only with `--accept-loss`.
 pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
@@ -28,12 +26,7 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
         );
     }
     let look = |accept_loss| {
-        let found = recover(
-            &config.data,
-            &args.with,
-            Tuning::default().state,
-            accept_loss,
-        );
+        let found = recover(&config.data, Tuning::default().state, accept_loss);
         found.map_err(|error| not_recovered(&config, error))
     };
     // This fails if the node runs. Its folders must not be renamed then.
@@ -46,9 +39,6 @@ pub(crate) fn run(args: RecoverArgs) -> Result<(), Problem> {
         )
     })?;
     if args.accept_loss {
-        let marked = File::create(config.data.join(RECOVERED_FILE))
-            .and_then(|_| File::open(&config.data)?.sync_all());
-        marked.or_problem(Exit::Failed, || "cannot write to the data folder")?;
         found = look(true)?;
     }
     let changed = args.accept_loss && !found.is_recovered();
@@ -73,9 +63,7 @@ fn not_recovered(config: &Config, error: RecoveryError) -> Problem {
             "`data` in the configuration names {}: is that the folder of a node that survived?",
             config.data.display()
         ),
-        RecoveryError::Survivor(..) | RecoveryError::Foreign(_) => "--with takes a copy of the `data` folder of another stopped node of this cluster, each once".to_owned(),
-RecoveryError::GivenUp(_) => "leave out its --with; to recover anew, begin with copies of all folders from before".to_owned(),
-RecoveryError::Running => "stop `pspd serve` on this machine, then try again".to_owned(),
+        RecoveryError::Running => "stop `pspd serve` on this machine, then try again".to_owned(),
         RecoveryError::ManyRegions(_) => {
             "see docs/recovery.md: other regions can take over what they have copies of".to_owned()
         }
@@ -109,7 +97,6 @@ fn to_json(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> Value {
     let group = |replica: &ReplicaReport| {
         json!({
             "group": replica.group.to_string(),
-            "node": replica.node.0,
             "role": role_name(replica.role),
             "lastTerm": replica.last_term,
             "lastIndex": replica.last_index,
@@ -117,17 +104,12 @@ fn to_json(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> Value {
             "lastWritten": date(replica.last_written),
         })
     };
-    let lost = found.lost_ids.iter().map(|(group, [first, last])| {
- json!({"group": group.to_string(), "first": first.to_string(), "last": last.to_string()})
-});
     let given_up = found.others.iter();
     let given_up = given_up.map(|(node, peer)| json!({"id": node.0, "peer": peer}));
     json!({
         "node": found.node.0,
         "groups": found.replicas.iter().map(group).collect::<Vec<_>>(),
         "givenUp": given_up.collect::<Vec<_>>(),
-        "lostIds": lost.collect::<Vec<_>>(),
-        "lostLedgers": found.lost_ledgers,
         "olderReplicas": older,
         "changed": changed,
     })
@@ -135,15 +117,7 @@ fn to_json(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> Value {
 
 fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
     let node = found.node;
-    let mut table = Table::new([
-        "GROUP",
-        "ROLE",
-        "TERM",
-        "LAST",
-        "COMMITTED",
-        "LAST WRITTEN",
-        "NODE",
-    ]);
+    let mut table = Table::new(["GROUP", "ROLE", "TERM", "LAST", "COMMITTED", "LAST WRITTEN"]);
     for replica in &found.replicas {
         table.row([
             replica.group.to_string(),
@@ -152,17 +126,9 @@ fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
             replica.last_index.to_string(),
             replica.committed_index.to_string(),
             date(replica.last_written).unwrap_or_else(|| "-".to_owned()),
-            if replica.role == ReplicaRole::Missing {
-                "-".to_owned()
-            } else {
-                replica.node.to_string()
-            },
         ]);
     }
-    let mut text = format!(
-        "Node {node} can continue with these replicas:\n\n{}\n",
-        table.text()
-    );
+    let mut text = format!("Node {node} has these log entries:\n\n{}\n", table.text());
     for folder in older {
         text.push_str(&format!(
             "Before it was rebuilt, this node had other replicas. They are in {} and may have sessions that the replicas above lack.\n\n",
@@ -192,29 +158,18 @@ fn to_text(found: &RecoveryReport, older: &[PathBuf], changed: bool) -> String {
     };
     if let Some(groups) = without(ReplicaRole::Missing) {
         text.push_str(&format!(
-            "All of {groups} {rest}: no given folder has a replica.\n"
-        ));
-    }
-    for (group, [first, last]) in &found.lost_ids {
-        text.push_str(&format!(
-            "  {group} had the sessions from {first} to {last}. Only their names become free.\n"
-        ));
-    }
-    if !found.lost_ledgers.is_empty() {
-        text.push_str(&format!(
-            "  With it go the ledgers, audit logs and webhooks of {}.\n",
-            found.lost_ledgers.join(", ")
+            "All sessions of {groups} {rest}: this node has no replica.\n"
         ));
     }
     if let Some(groups) = without(ReplicaRole::Former) {
         text.push_str(&format!(
-            "The data of {groups} is old, because its node was no longer a replica.\n"
+            "This node's data of {groups} is old, because it was no longer a replica.\n"
         ));
     }
     text.push_str(if changed {
         "\nStart this node with `pspd serve`: it serves alone. Then let new nodes join (`pspd node join-token`).\n"
     } else {
-        "\nNothing was changed. If more nodes survived, stop them, copy their data folders here, and name each with --with.\n\
+        "\nNothing was changed. If more nodes survived, run this on each, and continue with the one that lacks the fewest shards, then has the highest TERM, then the highest LAST.\n\
          Make sure that the other nodes never start again, then add --accept-loss.\n"
     });
     text

@@ -186,7 +186,6 @@ impl<'a> ShardReader<'a> {
                 | Frame::NameKey(..)
                 | Frame::RestoreWebhooks(..)
                 | Frame::RemovedRegion(_)
-                | Frame::Overwrite
                 | Frame::ChunkHash(..)
                 | Frame::Ledger(..)
                 | Frame::TenantBeforeLedger(..)

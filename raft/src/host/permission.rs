@@ -81,7 +81,6 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
         | MetaCommand::SetRegionReplicas { .. }
         | MetaCommand::Region(_)
         | MetaCommand::Records(_)
-        | MetaCommand::SetBackupSchedule(_)
         | MetaCommand::Phase(_) => false,
     }
 }

@@ -205,8 +205,6 @@ impl Reader<'_> {
             kind::SETTLED_RIGHTS => Key::SettledRights(self.tenant()?),
             kind::CHANGED_RECORD => Key::ChangedRecord(self.tenant()?, self.number()?),
             kind::API_KEYS_FOLLOWED => Key::ApiKeysFollowed,
-            kind::BACKUP_SCHEDULE => Key::BackupSchedule,
-            kind::AUDIT_IMPORTED => Key::AuditImported(self.tenant()?),
             kind::OUTAGE => Key::Outage(self.time()?),
             kind::REGION_CALLS => Key::RegionCalls(self.tenant()?, self.day()?),
             kind::REGION_SETTINGS => Key::RegionSettings(self.region()?),

@@ -100,22 +100,6 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
-    "/admin/v1/backups": {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        get: operations["showBackups"];
-        put?: never;
-        post?: never;
-        delete?: never;
-        options?: never;
-        head?: never;
-        patch?: never;
-        trace?: never;
-    };
     "/admin/v1/cluster": {
         parameters: {
             query?: never;
@@ -1719,40 +1703,9 @@ export interface components {
             ledgers?: components["schemas"]["KnownLedger"][] | null;
             sessions?: components["schemas"]["BackupSession"][] | null;
         };
-        BackupRuns: {
-            began: number;
-            create: components["schemas"]["BackupStep"];
-            node: number;
-            places: {
-                [key: string]: string;
-            };
-            prune: components["schemas"]["BackupStep"];
-            running: boolean;
-            sets: components["schemas"]["BackupSummary"][];
-            to: string;
-            verify: components["schemas"]["BackupStep"];
-        };
         BackupSession: {
             session: string;
             tenant: number;
-        };
-        BackupStatus: {
-            due?: number | null;
-            problem?: string | null;
-            runs: components["schemas"]["BackupRuns"];
-            to?: string | null;
-        };
-        BackupStep: {
-            error?: string | null;
-            lastSuccess?: number | null;
-        };
-        BackupSummary: {
-            bytes: number;
-            cluster: string;
-            sessions: number;
-            set: string;
-            time: string;
-            whole: boolean;
         };
         BadMinute: {
             good: number;
@@ -3690,31 +3643,6 @@ export interface operations {
             503: components["responses"]["E503"];
             504: components["responses"]["E504"];
             507: components["responses"]["E507"];
-        };
-    };
-    showBackups: {
-        parameters: {
-            query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
-        };
-        requestBody?: never;
-        responses: {
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["BackupStatus"];
-                };
-            };
-            400: components["responses"]["NodeError"];
-            404: components["responses"]["E404"];
-            405: components["responses"]["E405"];
-            408: components["responses"]["E408"];
-            500: components["responses"]["E500"];
-            503: components["responses"]["NodeError"];
         };
     };
     showCluster: {

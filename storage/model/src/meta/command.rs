@@ -123,8 +123,6 @@ pub enum MetaCommand {
     Records(super::records::RecordCommand),
     /// Adds or removes a region while the cluster runs. Since [`Format::RECORD_GROUPS`].
     Phase(super::PhaseCommand),
-    /// Replaces the state of the scheduled backups. Since [`Format::BACKUP_SERVICE`].
-    SetBackupSchedule(super::ScheduleState),
 }
 
 impl MetaCommand {
@@ -151,7 +149,6 @@ impl MetaCommand {
             | Self::AddSharedToken { .. } => Format::TARGETS,
             Self::SetRegionReplicas { .. } => Format::REGION_SETTINGS,
             Self::Records(_) | Self::Phase(_) => Format::RECORD_GROUPS,
-            Self::SetBackupSchedule(_) => Format::BACKUP_SERVICE,
         }
     }
 }

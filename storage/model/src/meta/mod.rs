@@ -6,7 +6,6 @@
 //! nothing.
 
 mod admission;
-mod backup_schedule;
 mod command;
 mod drain;
 mod dry_run;
@@ -24,7 +23,6 @@ pub mod tenants;
 mod testing;
 
 pub use admission::INVALID_TOKEN;
-pub use backup_schedule::ScheduleState;
 pub use command::{MetaCommand, MetaOutcome};
 pub use dry_run::refusal;
 pub use region_phases::{PhaseCommand, RegionPhase};
@@ -298,7 +296,6 @@ impl MetaState {
             MetaCommand::Region(command) => self.change_region(*command),
             MetaCommand::Records(command) => self.advance_records(state, command)?,
             MetaCommand::Phase(command) => self.change_phase(state, command)?,
-            MetaCommand::SetBackupSchedule(next) => next.store(state)?,
             MetaCommand::CancelLeave { node } => self.cancel_leave(*node),
             MetaCommand::SetTargets(targets) => self.set_targets(state, targets),
             MetaCommand::Drain { node, retire } => self.drain(*node, *retire),

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 
-use crate::backup::sessions::HoldingQuery;
 use crate::billing::ledgers::queries::{
     GrantedQuery, InvoiceQuery, KeySeatsQuery, MissedCallsQuery, MonthQuery, OutagesQuery,
     RightsQuery, UnbookedQuery,
@@ -76,7 +75,6 @@ impl Parts {
         let answer = answer! {
             UnbookedQuery: node,
             MonthQuery: node,
-            HoldingQuery: node,
             RecordsQuery: node,
             DaysQuery: node,
             CallsQuery: node,

@@ -81,7 +81,6 @@ impl<'a> NameLookup<'a> {
             self.former = cached.former;
             return Ok(cached.binding);
         }
-        self.names.check_recovered()?;
         if self.names.node.has_other_regions()
             && let Some(near) = Box::pin(self.confirmed_nearby()).await
         {

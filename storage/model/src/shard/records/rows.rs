@@ -101,7 +101,6 @@ kinds! {
     Audit(0),
     AuditHead(),
     AuditTruncated(),
-    AuditImported(),
     AuditQuota(),
     SessionInbox(),
     Webhooks(),

@@ -406,11 +406,7 @@ pub(super) fn resolve_conflict(
     };
     match (record, &conflict.content, take) {
         (Some(Record::Live(live)), Some((other, body)), Some(_)) => {
-            let lost = LostContent {
-                live: other,
-                body,
-                updated: now,
-            };
+            let lost = LostContent { live: other, body };
             take_lost_content(state, key, live, lost, policy, now, events)?;
         }
         (Some(Record::Live(live)), None, Some(_)) => {
@@ -418,11 +414,7 @@ pub(super) fn resolve_conflict(
             record_removal(state, key, now)?;
         }
         (Some(Record::Tombstone(ended)), Some((other, body)), Some(home)) => {
-            let lost = LostContent {
-                live: other,
-                body,
-                updated: now,
-            };
+            let lost = LostContent { live: other, body };
             restore_lost_content(state, key, &ended, home, lost, now, events)?;
         }
         _ => {}

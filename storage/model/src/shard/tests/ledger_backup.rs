@@ -18,7 +18,7 @@ impl Shard {
         let head = LedgerHead::load(&self.state, TENANT).unwrap();
         let position = LedgerPosition {
             head,
-            ..LedgerPosition::default()
+            invoice: None,
         };
         let summary = LedgerSummary::load(
             &self.state,
