@@ -209,10 +209,10 @@ impl Service {
     pub fn unready(&self) -> Option<&'static str> {
         let core = &self.parts.core;
         let mut map = core.regions.meta_state();
-        if !map.is_bootstrapped() && core.node.has_other_regions() {
-            // The watch of the regions has not had its first round.
+        if !map.regions.contains_key(&core.node.region) && core.node.has_other_regions() {
+            // The watch of the regions has not seen this one yet.
             match core.node.read_meta(model::meta::MetaState::load) {
-                Ok(own) if own.is_bootstrapped() => map = Arc::new(own),
+                Ok(own) if own.regions.contains_key(&core.node.region) => map = Arc::new(own),
                 _ => return Some("starting"),
             }
         }

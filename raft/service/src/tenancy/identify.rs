@@ -279,10 +279,11 @@ impl Authenticator {
         self.metadata_age();
     }
 
-    /// A node that has just started does not know its region's phase yet.
+    /// A new node does not know its region until it has caught up with the meta group.
     fn may_be_joining(&self) -> bool {
         let map = self.regions.meta_state();
-        map.is_joining(self.node.region) || !map.is_bootstrapped() && self.node.has_other_regions()
+        map.is_joining(self.node.region)
+            || !map.regions.contains_key(&self.node.region) && self.node.has_other_regions()
     }
 
     fn look_up(&self, hash: &KeyHash) -> Result<Option<Arc<Access>>, TryError> {
