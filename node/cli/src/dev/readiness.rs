@@ -105,7 +105,10 @@ impl Readiness {
             return Self::WaitsForPeers(text.to_owned());
         }
         // A node that is drained or leaves does not become ready, but it serves clients.
-        let is_phase = |reason: &String| reason == "draining" || reason == "leaving";
+        // So does one without its region's lease, which may come only after the start of another region.
+        let is_phase = |reason: &String| {
+            reason == "draining" || reason == "leaving" || reason == "lease" && start == Start::Node
+        };
         let serves = !reasons.is_empty() && reasons.iter().all(is_phase);
         if !serves && !body.ready {
             return Self::NotReady(format!("`/readyz` says: {}", reasons.join(", ")));
@@ -160,6 +163,8 @@ mod tests {
         let drained = r#"{"ready": false, "reasons": ["draining"]}"#;
         let found = |second| if second < 3 { behind } else { drained };
         assert_eq!(wait(Start::Cluster, found).await, (Ok(()), 3));
+        let unleased = r#"{"ready": false, "reasons": ["lease"]}"#;
+        assert_eq!(wait(Start::Node, |_| unleased).await, (Ok(()), 0));
     }
 
     #[tokio::test(start_paused = true)]
