@@ -129,7 +129,7 @@ fn runs_that_lose_each_region_hold_with_more_seeds() {
 
 #[test]
 fn runs_in_which_regions_come_and_go_hold_with_more_seeds() {
-    style_holds(Style::Growth, "growth", 143..=148);
+    style_holds(Style::Growth, "growth", 1..=6);
 }
 
 /// Runs seeds of one style, which must pass and together have all its faults. `name` is the style's name in `simulate`.

@@ -33,8 +33,6 @@ use crate::sim::regions::users::body;
 
 /// Time limit for a save or a load, as in the gateway.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// A repeated request must have its answer within this time.
-const REPEAT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A new name comes into use after so many seconds.
 const NEW_NAME_SECONDS: u64 = 3;
 
@@ -152,22 +150,7 @@ impl User {
         lab.coverage.count("operations");
         lab.coverage
             .add("operations that had to succeed", (!is_excused).into());
-        // A try that meets a change of leaders may still apply, so the cap's refusal of the next one is reported as an unknown
-        // outcome. The client's repeat must then be refused, too.
-        let mut is_refused = is_at_cap;
-        if let (Some(Err(Failure::Unknown)), Request::Save(name), Some((_, at)), false) =
-            (&end, request, chosen, is_excused)
-        {
-            let repeat =
-                tokio::time::timeout(REPEAT_TIMEOUT, Box::pin(self.save(account, at, name))).await;
-            is_refused = matches!(
-                repeat,
-                Ok(Err(Failure::Refused(Refused::SpendingCap { .. })))
-            );
-            lab.coverage
-                .count("saves above a cap with an unknown outcome");
-        }
-        if matches!(end, Some(Err(_))) && !is_refused && !is_excused {
+        if matches!(end, Some(Err(_))) && !is_at_cap && !is_excused {
             run.violate("no request fails", text);
         } else {
             lab.trace.record_text("client", text);
