@@ -202,7 +202,7 @@ const fn faults_of(style: Style) -> &'static [Fault] {
         Style::Regions => REGIONS,
         Style::Locks => LOCKS,
         Style::Records => RECORDS,
-        Style::Outages => &[],
+        Style::Outages | Style::Upgrade => &[],
         Style::Growth => &[Kill, PowerCut, CutPair, PurgeLogs],
     }
 }
@@ -239,7 +239,7 @@ pub fn missing(seeds: u64, style: Option<Style>, have: impl Fn(&str) -> bool) ->
         Some(Style::Locks) => &regions::locks::REQUIRED_EVENTS,
         Some(Style::Moves) => &moves::REQUIRED_EVENTS,
         Some(Style::Records) => &regions::records::REQUIRED_EVENTS,
-        Some(Style::Outages | Style::Growth) => &[],
+        Some(Style::Outages | Style::Growth | Style::Upgrade) => &[],
         _ => &[DECAY],
     };
     names

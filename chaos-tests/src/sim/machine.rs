@@ -130,6 +130,8 @@ pub(super) struct Machine {
     pub(super) state: MemoryDisk,
     /// Whether its disks are full.
     pub(super) full: bool,
+    /// The newest format of its program.
+    pub(super) format: model::format::Format,
     /// Number of the node's starts.
     pub(super) incarnation: u64,
     /// Earlier images of its disks.
@@ -160,6 +162,7 @@ impl Machine {
             node_files: SimDisk::new(seed ^ 0xFF00),
             state: MemoryDisk::default(),
             full: false,
+            format: lab.plan.tuning.newest_format,
             incarnation: 0,
             images: VecDeque::new(),
             chosen_byte: None,
@@ -217,7 +220,8 @@ impl Machine {
         let dead = CancellationToken::new();
         let writer: Arc<Mutex<Option<JoinHandle<()>>>> = Arc::default();
         let engines = self.engines(lab, &writer);
-        let config = config(lab, self.node, self.address, first);
+        let mut config = config(lab, self.node, self.address, first);
+        config.tuning.newest_format = self.format;
         let clock: Arc<dyn Clock> = Arc::<WallClock>::clone(&self.clock);
         let node = self.node;
         let connect = self.connect(lab);

@@ -53,11 +53,13 @@ pub enum Style {
     Outages,
     /// One region grows to four, the first is removed, and a lost one is given up.
     Growth,
+    /// Three regions of format 14 are upgraded, and the first is lost for good.
+    Upgrade,
 }
 
 impl Style {
     /// All styles.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Mixed,
         Self::Crashes,
         Self::Links,
@@ -74,6 +76,7 @@ impl Style {
         Self::Records,
         Self::Outages,
         Self::Growth,
+        Self::Upgrade,
     ];
     /// Number of styles, from the first one on, in which a node is replaced only if its disk is lost.
     const OF_A_FIXED_CLUSTER: usize = 7;
@@ -83,7 +86,10 @@ impl Style {
 
     /// Whether its users work with tenants' own records (`regions/records`).
     pub(super) const fn uses_records(self) -> bool {
-        matches!(self, Self::Records | Self::Outages | Self::Growth)
+        matches!(
+            self,
+            Self::Records | Self::Outages | Self::Growth | Self::Upgrade
+        )
     }
 
     /// The styles that seeds have without a request.

@@ -132,6 +132,11 @@ fn runs_in_which_regions_come_and_go_hold_with_more_seeds() {
     style_holds(Style::Growth, "growth", 1..=6);
 }
 
+#[test]
+fn runs_that_upgrade_and_lose_the_first_region_hold_with_more_seeds() {
+    style_holds(Style::Upgrade, "upgrade", 1..=2);
+}
+
 /// Runs seeds of one style, which must pass and together have all its faults. `name` is the style's name in `simulate`.
 fn style_holds(style: Style, name: &str, seeds: RangeInclusive<u64>) {
     let credentials = Credentials::make();

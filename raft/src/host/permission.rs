@@ -80,6 +80,7 @@ pub(super) fn edge_may_propose(edge: NodeId, command: &MetaCommand) -> bool {
         | MetaCommand::AddSharedToken { .. }
         | MetaCommand::SetRegionReplicas { .. }
         | MetaCommand::Region(_)
+        | MetaCommand::AddOutages(..)
         | MetaCommand::Records(_)
         | MetaCommand::Phase(_) => false,
     }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use model::format::Format;
 use model::id::{GroupId, NodeId, RegionId};
 use model::meta::{NodeAddress, RegionRecord};
 use model::placement;
@@ -40,7 +41,7 @@ impl Plan {
         }
         let mut dice = rng(self.seed, 20);
         // Most runs have small regions, because these need less computing time.
-        let sizes: &[u64] = if self.style == Style::Outages {
+        let sizes: &[u64] = if matches!(self.style, Style::Outages | Style::Upgrade) {
             &[3]
         } else if dice.random_ratio(2, 3) {
             &[1]
@@ -62,6 +63,9 @@ impl Plan {
         self.sessions = 3 * dice.random_range(1..=3);
         self.think = 10..=dice.random_range(100..=500);
         self.tuning.log_bytes = 256 << 10;
+        if self.style == Style::Upgrade {
+            self.tuning.newest_format = Format::LEDGER_EVENTS;
+        }
         if self.style == Style::Locks {
             // The agents make most of the load.
             (self.clients, self.sessions, self.think) = (3, 3, 500..=2_000);

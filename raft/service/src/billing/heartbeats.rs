@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use model::calendar::Month;
 use model::format::Format;
+use model::meta::MetaCommand;
 use model::shard::{
-    BillingStep, Command, HEARTBEAT_INTERVAL, Heartbeat, HeartbeatStep, MIN_OUTAGE,
+    self, BillingStep, Command, HEARTBEAT_INTERVAL, Heartbeat, HeartbeatStep, MIN_OUTAGE, Outage,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::core_parts::Core;
 use crate::error::TryError;
@@ -46,12 +48,47 @@ impl Heartbeats {
     /// Writes heartbeats until the service is closed.
     pub(crate) async fn write_heartbeats(&self) {
         let mut rounds = Job::WriteHeartbeats.rounds(&self.node);
-        let mut last_own = None;
+        let (mut last_own, mut copied) = (None, Vec::new());
         while rounds.next().await {
             if let Err(error) = self.round(&mut last_own).await {
                 tracing::debug!(%error, "the region's heartbeat is not written");
             }
+            if let Err(error) = self.copy_outages(&mut copied).await {
+                tracing::debug!(%error, "the region's outages are not copied yet");
+            }
         }
+    }
+
+    /// Brings the outages of the months whose invoices may be open to the meta group. `copied` is what it was last given.
+    async fn copy_outages(&self, copied: &mut Vec<MetaCommand>) -> Result<(), TryError> {
+        let directory = self.node.directory()?;
+        if !directory.is_leader() || self.node.record_groups()?.is_empty() {
+            return Ok(());
+        }
+        let (region, present, mut commands) = (
+            self.node.region,
+            Month::of(self.node.clock.now()),
+            Vec::new(),
+        );
+        for month in [present.previous(), present] {
+            let times = shard::outages(&View::of(&directory)?, month)?;
+            let outages = times.iter().map(|time| Outage {
+                region,
+                from: time.start,
+                to: time.end,
+            });
+            commands.extend(
+                (!times.is_empty()).then(|| MetaCommand::AddOutages(month, outages.collect())),
+            );
+        }
+        for command in commands.iter().filter(|command| !copied.contains(command)) {
+            // A longer wait would look like an outage.
+            timeout(PROPOSE_TIMEOUT, self.node.meta()?.change(command.clone()))
+                .await
+                .map_err(|_elapsed| TryError::Unknown)??;
+        }
+        *copied = commands;
+        Ok(())
     }
 
     /// `last_own` is when this node proposed its last heartbeat that was committed.

@@ -18,6 +18,8 @@ use interface::{
 use model::format::Format;
 use model::id::{GroupId, NodeId, SessionId, SessionKey, Version};
 use model::limits::MAX_NOT_AFTER;
+use model::shard::records::RecordStep;
+use model::shard::{Command, Outcome, RequestTag};
 use model::tagged::is_default;
 use tokio::time::{Instant, sleep};
 
@@ -30,6 +32,7 @@ use crate::regions::homes::{Homes, LookupState};
 use crate::regions::replication::Replication;
 use crate::routing::deadline::time_left;
 use crate::routing::links::Links;
+use crate::routing::proposer::Proposer;
 use crate::routing::retry::retry_pause;
 use crate::routing::router::{RemoteCallError, Router, Target};
 use crate::routing::wire::name_check::NameCheck;
@@ -56,6 +59,18 @@ fn says_ended(error: &TryError, name: Option<&NameCheck>) -> bool {
     is_gone && !name.is_some_and(NameCheck::only_inspects)
 }
 
+/// Whether a write is refused by a limit of its tenant, which may have room again when an earlier try arrives.
+const fn is_at_limit(error: &TryError) -> bool {
+    matches!(
+        error,
+        TryError::Refused(
+            Refused::SpendingCap { .. }
+                | Refused::SessionLimit { .. }
+                | Refused::StorageLimit { .. }
+        )
+    )
+}
+
 /// The answer to a refused request for the lock or the sites, of which an earlier try may have been applied.
 fn after_unknown_try(op: &ShareOp, refused: &Refused) -> Failure {
     match (op, refused) {
@@ -76,6 +91,7 @@ pub(crate) struct Writes {
     pub(super) router: Arc<Router>,
     pub(super) homes: Arc<Homes>,
     replication: Arc<Replication>,
+    proposer: Arc<Proposer>,
     sizes: Arc<SessionSizes>,
     access_log: Arc<AccessLog>,
     pub(super) shard_writer: Arc<ShardWriter>,
@@ -92,6 +108,7 @@ impl Writes {
             router: Arc::clone(&core.router),
             homes: Arc::clone(&core.homes),
             replication: Arc::clone(&core.replication),
+            proposer: Arc::clone(&core.proposer),
             sizes: Arc::clone(&core.sizes),
             access_log: Arc::clone(&core.access_log),
             shard_writer: Arc::clone(shard_writer),
@@ -215,6 +232,9 @@ impl Writes {
             if uncertain && says_ended(&error, name) && self.node.has_other_regions() {
                 return Err(Failure::Unknown);
             }
+            if uncertain && is_at_limit(&error) {
+                uncertain = Box::pin(self.cancel(&request, deadline)).await != Ok(true);
+            }
             let again = error.may_retry()
                 || uncertain
                     && matches!(
@@ -236,6 +256,23 @@ impl Writes {
             self.node.metrics.retries.increment(1);
             sleep(pause).await;
         }
+    }
+
+    /// Returns whether no try of a write was applied, and none will be.
+    async fn cancel(&self, request: &WriteRequest, deadline: Instant) -> Result<bool, TryError> {
+        self.node.needs_format(Format::RECORD_GROUPS)?;
+        let key = SessionKey::new(request.tenant, request.session);
+        let group = self.homes.group_for(&self.node.links()?, key)?;
+        let tag = RequestTag {
+            id: request.request,
+            not_after: request.not_after,
+        };
+        let cancel = Command::Records(Box::new(RecordStep::Cancel(key, tag)));
+        Ok(self
+            .proposer
+            .propose_to_group(group, &cancel, deadline)
+            .await?
+            == Outcome::Done { changed: 1 })
     }
 
     async fn try_write(

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bincode::{Decode, Encode};
-use futures::future::try_join_all;
+use futures::future::{select_ok, try_join_all};
 use futures::stream::FuturesUnordered;
 use model::codec::{self, Blob};
-use model::id::{GroupId, NodeId, SessionId, SessionKey, TenantId};
+use model::id::{GroupId, NodeId, RegionId, SessionId, SessionKey, TenantId};
 use model::meta::records::{RecordCommand, RecordMove, RecordPlace};
 use model::meta::{MetaCommand, MetaState};
 use model::service::Refused;
@@ -18,6 +18,7 @@ use model::shard::records::{Custody, MoveAction, Page, Position, RecordStep};
 use model::shard::{Command, Outcome, ShardHead};
 use model::state::Key;
 use raft_api::shard::ShardGroup;
+use tokio::time::sleep;
 
 use crate::core_parts::Core;
 use crate::encryption::tenant_keys::tenant_keys;
@@ -25,8 +26,9 @@ use crate::error::TryError;
 use crate::node::background::{Job, Turn, next_ended};
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
-use crate::routing::deadline::deadline_in;
+use crate::routing::deadline::{deadline_in, time_left};
 use crate::routing::proposer::Proposer;
+use crate::routing::retry::retry_pause;
 use crate::routing::router::Router;
 use crate::routing::router::query::{GroupQuery, LARGE_QUERY, NodeRequest, Queried};
 
@@ -42,6 +44,15 @@ pub(crate) struct RecordMoves {
     node: Arc<LocalNode>,
     router: Arc<Router>,
     proposer: Arc<Proposer>,
+}
+
+/// The nodes that should have a replica of a record group, outside lost regions.
+fn living_keepers(map: &MetaState, group: GroupId) -> impl Iterator<Item = (NodeId, RegionId)> {
+    let nodes = map
+        .nodes
+        .iter()
+        .map(|(node, record)| (*node, record.region));
+    nodes.filter(move |(node, region)| !map.is_lost(*region) && map.keeps_records(group, *node))
 }
 
 impl RecordMoves {
@@ -122,6 +133,9 @@ impl RecordMoves {
             self.copy(group, moving, from).await
         }))
         .await?;
+        if unread().next().is_some() {
+            self.until_kept_elsewhere(moving.to).await?;
+        }
         // Requests for the records wait from here until the group has opened them.
         try_join_all(unread().map(|from| async move {
             self.step(from, moving, MoveAction::Freeze).await?;
@@ -181,25 +195,49 @@ impl RecordMoves {
         Ok(self.node.read_meta(MetaState::load)?.is_given_up(group))
     }
 
-    /// The node that has the most of a group that is given up. All must answer, so that every driver reads the same state.
-    async fn newest_replica(&self, group: GroupId) -> Result<NodeId, TryError> {
+    /// The node that has the most of a group that is given up, if any has a replica. All must answer, so that every driver
+    /// reads the same state.
+    async fn newest_replica(&self, group: GroupId) -> Result<Option<NodeId>, TryError> {
         let map = self.node.read_meta(MetaState::load)?;
-        let nodes = map.nodes.iter().filter(|(node, record)| {
-            !map.is_lost(record.region) && map.keeps_records(group, **node)
-        });
-        let applied = try_join_all(nodes.map(|(&node, _)| async move {
-            let index = self
-                .router
-                .request_any_node(&*self.node, node, &AppliedIndex(group))
-                .await;
-            index.map(|index| (index, node))
+        let applied = try_join_all(living_keepers(&map, group).map(|(node, _)| async move {
+            self.applied_index(group, node)
+                .await
+                .map(|index| (index, node))
         }))
         .await?;
-        Ok(applied
-            .into_iter()
-            .max()
-            .ok_or(TryError::NotLeader(None))?
-            .1)
+        let (index, node) = applied.into_iter().max().ok_or(TryError::NotLeader(None))?;
+        Ok((index > 0).then_some(node))
+    }
+
+    async fn applied_index(&self, group: GroupId, node: NodeId) -> Result<u32, TryError> {
+        self.router
+            .request_any_node(&*self.node, node, &AppliedIndex(group))
+            .await
+    }
+
+    /// Waits until the other region of a group of two has what this node has now. Before that, the loss of this region would
+    /// take all of a tenant's records.
+    async fn until_kept_elsewhere(&self, group: GroupId) -> Result<(), TryError> {
+        let map = self.node.read_meta(MetaState::load)?;
+        let others: Vec<_> = living_keepers(&map, group)
+            .filter(|(_, region)| *region != self.node.region)
+            .collect();
+        if others.is_empty() || map.voting_regions(group).len() > 1 {
+            return Ok(());
+        }
+        let (own, deadline) = (
+            AppliedIndex(group).answer(&self.node).await?,
+            deadline_in(STEP_TIMEOUT),
+        );
+        let waits = others.into_iter().map(|(node, _)| {
+            Box::pin(async move {
+                while self.applied_index(group, node).await? < own {
+                    sleep(retry_pause().min(time_left(deadline)?)).await;
+                }
+                Ok(())
+            })
+        });
+        select_ok(waits).await.map(drop)
     }
 
     /// Returns what the step has changed.
@@ -245,13 +283,24 @@ impl RecordMoves {
                 return Ok(());
             }
             let (mut page, keys) = if from.is_records() && self.is_given_up(from)? {
-                let (node, query) = (
-                    self.newest_replica(from).await?,
-                    SalvageQuery(PageQuery(tenant, position)),
-                );
-                self.router
-                    .query_node(node, from, query, deadline_in(STEP_TIMEOUT))
-                    .await?
+                if let Some(node) = self.newest_replica(from).await? {
+                    let query = SalvageQuery(PageQuery(tenant, position));
+                    self.router
+                        .query_node(node, from, query, deadline_in(STEP_TIMEOUT))
+                        .await?
+                } else {
+                    tracing::warn!(
+                        tenant = tenant.0,
+                        "no living region has a replica of a tenant's records: they begin anew"
+                    );
+                    (
+                        Page {
+                            next: Position::End,
+                            ..Page::default()
+                        },
+                        Vec::new(),
+                    )
+                }
             } else {
                 self.router
                     .query(from, PageQuery(tenant, position), deadline_in(STEP_TIMEOUT))

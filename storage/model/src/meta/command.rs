@@ -119,6 +119,8 @@ pub enum MetaCommand {
         /// One of [`REPLICA_CHOICES`](super::REPLICA_CHOICES).
         replicas: u16,
     },
+    /// Keeps copies of outages that touch a month. Since [`Format::RECORD_GROUPS`].
+    AddOutages(crate::calendar::Month, Vec<crate::shard::Outage>),
     /// Advances a move of a tenant's own records. Since [`Format::RECORD_GROUPS`].
     Records(super::records::RecordCommand),
     /// Adds or removes a region while the cluster runs. Since [`Format::RECORD_GROUPS`].
@@ -148,7 +150,7 @@ impl MetaCommand {
             | Self::Undrain { .. }
             | Self::AddSharedToken { .. } => Format::TARGETS,
             Self::SetRegionReplicas { .. } => Format::REGION_SETTINGS,
-            Self::Records(_) | Self::Phase(_) => Format::RECORD_GROUPS,
+            Self::AddOutages(..) | Self::Records(_) | Self::Phase(_) => Format::RECORD_GROUPS,
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::codec;
 use crate::format::Format;
 use crate::id::TenantId;
 use crate::state::{self, Key, StateError, StateRead, StateWrite};
+use crate::tagged::Added;
 use crate::tenant::Tenant;
 use crate::tenant::replication::ReplicationMode;
 use crate::time::UnixMillis;
@@ -38,6 +39,8 @@ struct TenantHistory {
     limited_since: Option<UnixMillis>,
     /// For a restored tenant: when it was restored, and since when the rules hold for it.
     restored: Option<(UnixMillis, BillingStart)>,
+    /// When its copies or regions last changed. Since format 15.
+    copies_changed: Added<UnixMillis>,
     /// Whether its ledger is still being restored.
     awaits_ledger: bool,
 }
@@ -88,6 +91,25 @@ impl BillingStart {
             events: cluster_history(state)?.map(|history| history.events_since),
         })
     }
+}
+
+/// Since when a tenant has had its present copies and regions. Changes before format 15 do not count.
+///
+/// # Errors
+/// When the state cannot be read.
+pub fn copies_changed(state: &impl StateRead, tenant: TenantId) -> Result<UnixMillis, StateError> {
+    Ok(*TenantHistory::load(state, tenant)?.copies_changed)
+}
+
+pub(super) fn note_copies_changed(
+    state: &mut impl StateWrite,
+    tenant: TenantId,
+    now: UnixMillis,
+) -> Result<(), StateError> {
+    if state.format() < Format::RECORD_GROUPS {
+        return Ok(());
+    }
+    TenantHistory::change(state, tenant, |history| history.copies_changed.0 = now)
 }
 
 /// Whether a restore has made the tenant.
@@ -244,6 +266,7 @@ pub(super) fn note_restored(
     };
     TenantHistory::change(state, tenant, |history| {
         *history = TenantHistory {
+            copies_changed: Added::default(),
             limited_since: None,
             restored: Some((now, start.unwrap_or(without_ledger))),
             awaits_ledger: start.is_some(),

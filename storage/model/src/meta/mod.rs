@@ -10,6 +10,7 @@ mod command;
 mod drain;
 mod dry_run;
 pub mod history;
+pub mod outages;
 pub mod records;
 mod region_phases;
 mod region_removal;
@@ -295,6 +296,7 @@ impl MetaState {
             MetaCommand::UseMasterKey(key) => self.use_master_key(*key),
             MetaCommand::Region(command) => self.change_region(*command),
             MetaCommand::Records(command) => self.advance_records(state, command)?,
+            MetaCommand::AddOutages(month, new) => outages::add(state, *month, new)?,
             MetaCommand::Phase(command) => self.change_phase(state, command)?,
             MetaCommand::CancelLeave { node } => self.cancel_leave(*node),
             MetaCommand::SetTargets(targets) => self.set_targets(state, targets),

@@ -6,6 +6,7 @@
 //! | file | commands and content |
 //! |---|---|
 //! | `write.rs`, `rename.rs` | `Create`, `Update`, `Touch`, `Rename`, `Delete` |
+//! | `head.rs` | log time, counters and cancelled writes |
 //! | `equal_versions.rs` | the versions that have one content |
 //! | `sharing/` | `Share`: locks, site tables, answers and placeholders; the guards of writes |
 //! | `activity.rs` | `StoreActivity`: which API keys have used a session |
@@ -61,6 +62,7 @@ mod equal_versions;
 mod erase;
 mod expiry;
 mod former_sessions;
+mod head;
 mod idempotency;
 mod indexed_sites;
 mod invoices;
@@ -119,6 +121,7 @@ pub use encryption_keys::{
 pub use equal_versions::{EqualVersions, Touch};
 pub use erase::{Erase, Erasure, erasure, has_remains};
 pub use former_sessions::{FormerSession, former_sessions};
+pub use head::ShardHead;
 pub use idempotency::{IdempotencyOutcome, IdempotencyTag, idempotency_count, outcome_of_key};
 pub use indexed_sites::{SITES_INDEXED, has_unindexed_sites};
 pub use invoices::InvoiceSource;
@@ -172,10 +175,10 @@ use std::collections::BTreeSet;
 use bincode::{Decode, Encode};
 
 use crate::calendar::Month;
-use crate::codec::{self, Blob};
+use crate::codec::Blob;
 use crate::format::Format;
 use crate::id::{ChunkId, RegionId, RequestId, SessionId, SessionKey, TenantId, Version};
-use crate::state::{self, Key, StateError, StateRead, StateWithFormat, StateWrite};
+use crate::state::{StateError, StateWithFormat, StateWrite};
 use crate::tagged::Added;
 use crate::tenant::{Actor, Policy};
 use crate::time::UnixMillis;
@@ -376,29 +379,6 @@ pub struct Applied {
     pub active_tenants: BTreeSet<TenantId>,
 }
 
-/// The shard's log time and counters.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct ShardHead {
-    /// Never goes back.
-    pub log_time: UnixMillis,
-    /// Whether the shard takes no session any more, because its region leaves. Since format 15.
-    pub is_sealed: Added<bool>,
-    /// The number of erasures. After each, every replica removes what was erased from its disk.
-    pub erasures: u64,
-    /// The number of the last change in the shard's feed.
-    pub changes: u64,
-}
-
-impl ShardHead {
-    /// The head of a shard. An empty shard has log time 0.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
-    pub fn load(state: &impl StateRead) -> Result<Self, StateError> {
-        Ok(state::load(state, &Key::Head)?.unwrap_or_default())
-    }
-}
-
 /// Applies one log entry. The same state and entry give the same state, outcomes and events on every replica.
 ///
 /// # Errors
@@ -406,15 +386,8 @@ impl ShardHead {
 pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied, StateError> {
     let format = Format::of_apply_version(entry.apply_version);
     let state = &mut StateWithFormat { state, format };
-    let before = ShardHead::load(state)?;
-    let now = before.log_time.max(entry.log_time);
-    if now != before.log_time {
-        let head = ShardHead {
-            log_time: now,
-            ..before
-        };
-        state.put(Key::Head, codec::encode(&head));
-    }
+    let mut before = head::advance(state, entry.log_time)?;
+    let now = before.log_time;
     let mut applied = Applied::default();
     let mut totals = write_totals::WriteTotals::default();
     for command in &entry.commands {
@@ -435,7 +408,7 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
             | Command::Touch(_)
             | Command::Rename(_)
             | Command::Delete { .. } => {
-                write::apply(state, command, now, &mut totals, &mut applied.events)?
+                write::apply(state, command, &before, &mut totals, &mut applied.events)?
             }
             Command::PutChunk {
                 tenant,
@@ -458,8 +431,12 @@ pub fn apply(state: &mut impl StateWrite, entry: &ShardEntry) -> Result<Applied,
             | Command::TenantKey(..)
             | Command::Relay(..)
             | Command::Audit(..)
-            | Command::Name(..)
-            | Command::Records(_) => records::apply(state, command, now)?,
+            | Command::Name(..) => records::apply(state, command, now)?,
+            Command::Records(_) => {
+                let outcome = records::apply(state, command, now)?;
+                before.cancelled = ShardHead::load(state)?.cancelled;
+                outcome
+            }
             Command::DropBooked(rows) => activations::drop_booked(state, rows),
             Command::Move(tenant, session, step) => step.apply(
                 state,

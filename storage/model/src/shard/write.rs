@@ -111,11 +111,19 @@ impl<'a> Target<'a> {
 pub(super) fn apply(
     state: &mut impl StateWrite,
     command: &Command,
-    now: UnixMillis,
+    head: &super::ShardHead,
     totals: &mut WriteTotals,
     events: &mut Vec<Event>,
 ) -> Result<Outcome, StateError> {
+    let now = head.log_time;
     let target = Target::of(command, now);
+    if head
+        .cancelled
+        .iter()
+        .any(|request| request.id == target.request.id)
+    {
+        return Ok(Outcome::Rejected(Rejection::Late));
+    }
     let record = Record::load(state, target.tenant, target.session)?;
     if let Some(outcome) = known_outcome(state, &target, record.as_ref())? {
         return Ok(outcome);

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use interface::{Failure, Sessions as _};
+use model::calendar::Month;
 use model::id::TenantId;
+use model::tenant::invoice::Invoice;
 use model::tenant::service::{KeyLookup, Tenancy as _};
 use model::tenant::{KeyHash, KeyId};
 
@@ -35,6 +37,8 @@ pub(super) struct Book {
     /// First saves without an answer. Each may have made a session that no user has seen.
     pub(super) unknown_creations: usize,
     pub(super) keys: Vec<Key>,
+    /// Invoices as they were just after they had closed.
+    pub(super) closed: BTreeMap<Month, Invoice>,
     /// The ids of audit events, and whether each was acknowledged.
     pub(super) audits: BTreeMap<[u8; 16], bool>,
 }
@@ -103,6 +107,14 @@ pub(super) async fn check(lab: &Lab, account: &Account) -> Result<(), Violation>
             .map(|(billed, _)| i64::from(*billed == month))
             .sum();
         let invoice = at.service.tenancy().invoice(tenant, month).await;
+        if let Some(closed) = book.closed.get(&month)
+            && invoice != Ok(Some(closed.clone()))
+        {
+            return Err(wrong(
+                "a closed invoice never changes",
+                format!("{closed:?} has become {invoice:?}"),
+            ));
+        }
         let total = invoice.map(|invoice| invoice.map_or(0, |invoice| invoice.total));
         let cap = account.cap.map_or(i64::MAX, i64::from);
         if total != Ok(count * PRICE) || count > cap {

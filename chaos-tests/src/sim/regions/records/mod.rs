@@ -1,4 +1,4 @@
-//! The styles `records`, `outages` and `growth`: users in each region work with tenants' own records. They save and
+//! The styles `records`, `outages`, `growth` and `upgrade`: users in each region work with tenants' own records. They save and
 //! load by name, make and revoke API keys, and write audit records, while a month ends.
 //!
 //! | file | content |
@@ -197,6 +197,7 @@ async fn play_with_users(run: &Arc<Run>, world: &mut World) -> Result<(), Violat
         .await?;
     match plan.style {
         Style::Outages => scripts::outages(run, world).await?,
+        Style::Upgrade => scripts::upgrade(run, world).await?,
         Style::Growth => scripts::growth(run, world).await?,
         _ => scripts::random_faults(run, world).await?,
     }

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::calendar::Month;
+use model::format::Format;
 use model::id::{NodeId, RegionId, RequestId, TenantId};
+use model::limits::INVOICE_CLOSE_DELAY;
 use model::meta::{MetaState, TenantChange};
 use model::status::{RegionAction, RegionRequest};
 use model::tenant::ReplicationSettings;
@@ -36,14 +39,16 @@ const GEO_SYNC: TenantChange = TenantChange::Replication(ReplicationSettings {
 /// Gives the tenants their copies. In the style `records`, every third seed has none.
 pub(super) async fn prepare(run: &Run, world: &mut World) -> Result<(), Violation> {
     let plan = &run.lab.plan;
-    if plan.style == Style::Outages
+    if matches!(plan.style, Style::Outages | Style::Upgrade)
         || (plan.style == Style::Records && !plan.seed.is_multiple_of(3))
     {
         for account in &run.accounts {
             world.change_tenant(account.tenant, GEO_SYNC).await?;
         }
     }
-    world.until_records_settle().await?;
+    if plan.style != Style::Upgrade {
+        world.until_records_settle().await?;
+    }
     world.pass(PAUSE).await
 }
 
@@ -116,9 +121,77 @@ pub(super) async fn outages(run: &Run, world: &mut World) -> Result<(), Violatio
             world.start_later(node);
         }
         world.until(end).await?;
+        if run.lab.plan.all_regions().last() == Some(&region) {
+            close_month(run, world).await?;
+        }
         world.heal_regions().await?;
         world.until_records_are_placed().await?;
         world.pass(PAUSE).await?;
+    }
+    Ok(())
+}
+
+/// The style `upgrade`: the nodes get the new program in turn, the records move, and the first region is given up. The
+/// first month's invoices close before the upgrade or during the loss.
+pub(super) async fn upgrade(run: &Run, world: &mut World) -> Result<(), Violation> {
+    let closes_first = run.lab.plan.seed.is_multiple_of(2);
+    if closes_first {
+        close_month(run, world).await?;
+    }
+    for node in world.nodes() {
+        world.kill(node, None);
+        world
+            .machines
+            .get_mut(&node)
+            .expect("each node has a machine")
+            .format = Format::NEWEST;
+        world.start(node).await?;
+        world.pass(PAUSE).await?;
+    }
+    world
+        .operate("the format is raised", async |at: &Endpoint| {
+            at.host.upgrade().await
+        })
+        .await?;
+    world.until_records_are_placed().await?;
+    world.pass(PAUSE).await?;
+    kill_region(run, world, RegionId::FIRST);
+    world.pass(FAILOVER_TIME + PAUSE).await?;
+    if !closes_first {
+        close_month(run, world).await?;
+    }
+    world
+        .remove_region(RegionId::FIRST, RegionAction::GiveUp)
+        .await?;
+    world.pass(PAUSE).await
+}
+
+/// Sets all clocks forward until the first month is closed, and notes its invoices.
+async fn close_month(run: &Run, world: &mut World) -> Result<(), Violation> {
+    let month = Month::of(run.lab.plan.begin);
+    world
+        .pass(month.end().plus(2 * PAUSE).since(run.lab.true_time()))
+        .await?;
+    // The step of the clocks ends the time of the requests that are under way.
+    run.excuse(PAUSE);
+    world.trace_fault(format!("{month} closes"));
+    for machine in world.machines.values() {
+        machine.clock.set_ahead(
+            INVOICE_CLOSE_DELAY
+                .as_millis()
+                .try_into()
+                .expect("some hours"),
+        );
+    }
+    world.pass(PAUSE).await?;
+    for account in &run.accounts {
+        let read =
+            async |at: &Endpoint| match at.service.tenancy().invoice(account.tenant, month).await {
+                Ok(Some(invoice)) if invoice.closed => Ok(invoice),
+                other => Err(format!("{other:?}")),
+            };
+        let invoice = world.operate("a closed invoice is read", read).await?;
+        account.book.lock().closed.insert(month, invoice);
     }
     Ok(())
 }

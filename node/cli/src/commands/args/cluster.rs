@@ -215,8 +215,16 @@ impl RegionCommand {
             Self::Remove {
                 region,
                 force: true,
-                yes: false,
-            } => console::confirm("this region and its sessions without copies", region),
+                yes,
+            } => {
+                console::note(
+                    "a tenant of this region and one other may lose its newest names, keys and audit records, and has no copies afterwards",
+                );
+                if *yes {
+                    return Ok(());
+                }
+                console::confirm("this region and its sessions without copies", region)
+            }
             Self::Remove {
                 region, yes: false, ..
             } => console::confirm(

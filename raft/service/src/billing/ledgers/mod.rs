@@ -211,7 +211,7 @@ impl Ledgers {
         let (ledger, shards) = self.ledger_and_shards(tenant)?;
         let mut regions: Vec<_> = shards.into_iter().filter_map(GroupId::region).collect();
         regions.dedup();
-        let of_regions = regions.into_iter().map(|region| async move {
+        let of_regions = regions.iter().copied().map(|region| async move {
             let directory = placement::directory_group(region);
             let times = match self.regions.region_state(region).lost {
                 // A region records its outage only when it is back.
@@ -235,7 +235,19 @@ impl Ledgers {
             Ok::<_, TryError>(times.into_iter().map(outage).collect::<Vec<_>>())
         });
         let mut outages = try_join_all(of_regions).await?.concat();
-        for (region, state) in &self.regions.meta_state().region_states {
+        let (map, copies) = (
+            self.regions.meta_state(),
+            self.node
+                .read_meta(|view| model::meta::outages::load(view, month))?,
+        );
+        outages.extend(
+            copies
+                .into_iter()
+                .filter(|outage| regions.contains(&outage.region) || map.is_gone(outage.region)),
+        );
+        outages.sort_by_key(|outage| (outage.region, outage.from));
+        outages.dedup();
+        for (region, state) in &map.region_states {
             let time = state
                 .last_outage
                 .as_ref()

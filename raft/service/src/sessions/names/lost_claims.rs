@@ -1,4 +1,4 @@
-//! Names that were claimed for a new session just as its region was lost.
+//! Names that were claimed for a new session in a region that is lost.
 //!
 //! With `geo-sync`, a session that no other region knows was never acknowledged or shown. So its name may be claimed again.
 //! The lost region may have the session all the same, and takes the name from it when it is back.
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use model::id::{SessionKey, TenantId, Version};
 use model::limits::NAME_CLAIM_TTL;
-use model::meta::LOSS_TIMEOUT;
+use model::meta::{LOSS_TIMEOUT, history};
 use model::shard::{BindingBasis, NameBinding, Record};
 use model::tenant::replication::{
     FailoverMode, ReplicationMode, ReplicationSettings, SilentSuccessor,
@@ -35,13 +35,19 @@ impl Names {
         matches!(self.node.tenant(tenant), Ok(Some(record)) if record.replication == settings)
     }
 
-    /// Whether a binding was still open when its session's region fell silent, as the only region that is lost.
+    /// Whether the session of a claim would be known elsewhere, and its region is the only one that is lost. That holds if
+    /// the claim was made under `geo-sync`, or was still open when the region fell silent.
     pub(super) fn is_lost_claim(&self, tenant: TenantId, binding: &NameBinding) -> bool {
         let map = self.regions.meta_state();
         let lost = map.region_state(binding.session.birth_region()).lost;
+        // After a lease's time, each node that serves knows the tenant's settings.
+        let was_synchronous = self
+            .node
+            .read_meta(|view| history::copies_changed(view, tenant))
+            .is_ok_and(|since| since.plus(LOSS_TIMEOUT + NAME_CLAIM_TTL) < binding.open_until);
         // An operator's declaration does not wait for the end of the lease.
         lost.is_some_and(|lost| {
-            binding.open_until.plus(LOSS_TIMEOUT) > lost.since
+            (was_synchronous || binding.open_until.plus(LOSS_TIMEOUT) > lost.since)
                 && (!lost.by_operator || lost.since.plus(LOSS_TIMEOUT) < self.node.clock.now())
         }) && *binding.basis == BindingBasis::NewSession
             && map
@@ -69,7 +75,8 @@ impl Names {
     }
 
     async fn check_names(&self, lost: UnixMillis) -> Result<(), TryError> {
-        let created = lost.minus(NAME_CLAIM_TTL + LOSS_TIMEOUT)..lost.plus(LOSS_TIMEOUT);
+        // The sessions that other regions knew have been taken over, so few are still in their first epoch.
+        let created = ..lost.plus(LOSS_TIMEOUT);
         for group in self.node.led_shards()? {
             let mut next = Some(SessionKey::FIRST);
             while let Some(from) = next {

@@ -50,6 +50,8 @@ pub enum RecordStep {
     Seal,
     /// Removes the pointer to a session, if it names one of these removed regions. The session can then be restored.
     DropPointer(SessionKey, Vec<RegionId>),
+    /// In a session's shard: refuses all further tries of a write, unless one was applied.
+    Cancel(SessionKey, super::RequestTag),
 }
 
 impl RecordStep {
@@ -82,6 +84,7 @@ impl RecordStep {
             Self::DropPointer(key, removed) => {
                 return super::redirects::drop_pointer(state, *key, removed);
             }
+            Self::Cancel(key, request) => return super::head::cancel(state, *key, *request),
             Self::Seal => {
                 let mut head = ShardHead::load(state)?;
                 head.is_sealed.0 = true;
@@ -129,6 +132,7 @@ fn owners(command: &Command) -> BTreeSet<TenantId> {
             RecordStep::Move(..)
             | RecordStep::Followed(..)
             | RecordStep::Seal
+            | RecordStep::Cancel(..)
             | RecordStep::DropPointer(..) => {
                 return BTreeSet::new();
             }

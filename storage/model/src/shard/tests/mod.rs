@@ -4,6 +4,7 @@ mod audit;
 mod billing;
 mod blind_index;
 mod call_reports;
+mod cancel;
 mod chunks;
 mod conflicts;
 mod encryption_keys;
@@ -32,10 +33,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::*;
+use crate::codec;
 use crate::id::{RegionId, SessionKey, Slot};
 use crate::limits::{
     CHUNK_TTL, IDEMPOTENCY_TTL, MAX_REMEMBERED_REQUESTS, PURGE_AFTER, TOMBSTONE_TTL,
 };
+use crate::state::{self, Key, StateRead};
 use crate::testing::MemoryState;
 
 const TENANT: TenantId = TenantId::DEFAULT;

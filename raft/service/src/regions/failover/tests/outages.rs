@@ -129,3 +129,28 @@ async fn a_key_that_could_not_be_made_while_a_region_was_down_is_no_seat() {
     assert!(is_server_error(&tenancy.make_key(key).await));
     assert_eq!(tenancy.keys(users.tenant).await.unwrap(), []);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_earlier_outages_of_a_lost_region_count() {
+    let (users, _) = Clients::new(STRICT, &[]).await;
+    let (tenancy, month) = (
+        users.regions.tenancy(EU),
+        Month::of(users.regions.clock.now()),
+    );
+    users.call_for(US, 2).await;
+    users.outage_of(US).await;
+    users.call_for(US, 1).await;
+    let before = tenancy
+        .missed_calls(users.tenant, month)
+        .await
+        .unwrap()
+        .outages;
+    users.regions.kill(US);
+    until_passed(Duration::from_secs(30)).await;
+    let during = tenancy
+        .missed_calls(users.tenant, month)
+        .await
+        .unwrap()
+        .outages;
+    assert_eq!((during.len(), &during[..1]), (2, &before[..]));
+}

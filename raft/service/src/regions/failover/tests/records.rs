@@ -349,3 +349,35 @@ async fn a_revocation_in_a_region_that_is_cut_off_and_restarts_reaches_the_other
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_name_whose_first_save_failed_long_before_the_loss_of_its_region_is_free() {
+    let (users, _) = Clients::new(STRICT, &[]).await;
+    until_passed(model::meta::LOSS_TIMEOUT).await;
+    let refused = users.request(
+        users.id(AP, None).await,
+        WriteOp::Put(Blob("not JSON".into())),
+    );
+    let service = users.regions.service(AP);
+    service
+        .write_named(named_write("shop", refused), &NoPermit)
+        .await
+        .unwrap_err();
+    until_passed(Duration::from_mins(2)).await;
+    users.regions.kill(AP);
+    until_passed(Duration::from_secs(15)).await;
+    users.save(US, "shop").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_is_not_free_while_its_session_from_before_geo_sync_may_lack_a_copy() {
+    let (users, _) = Clients::new(NO_COPIES, &[]).await;
+    let session = users.until_saved(AP, "shop").await;
+    until_passed(Duration::from_mins(2)).await;
+    users.regions.kill(AP);
+    users.set(TenantChange::Replication(STRICT)).await;
+    until_passed(Duration::from_secs(30)).await;
+    assert!(is_server_error(&users.save(US, "shop").await));
+    users.regions.start(AP).await;
+    assert_eq!(users.until_saved(US, "shop").await, session);
+}

@@ -305,3 +305,24 @@ async fn the_ledger_of_an_erased_tenant_goes_only_to_a_region_that_the_operator_
     users.until_eu_is_gone(&[GroupId::Records(2)]).await;
     assert_eq!(users.billed(US).await, billed);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_region_that_is_given_up_stays_while_its_successor_is_lost() {
+    let (users, _) = Clients::new(STRICT, &[]).await;
+    let session = users.until_saved(EU, "shop").await;
+    users.regions.cut(EU, AP);
+    users.until_written(EU, session, 7).await;
+    users.regions.kill(EU);
+    until("the removal begins", async || {
+        users.act(US, "eu", RegionAction::GiveUp).await.ok()
+    })
+    .await;
+    users.regions.kill(US);
+    until_passed(Duration::from_secs(40)).await;
+    assert_eq!(users.regions.service(AP).regions(), [EU, US, AP]);
+    users.regions.start(US).await;
+    until_passed(Duration::from_secs(5)).await;
+    users.until_eu_is_gone(&[]).await;
+    assert_eq!(users.name(AP, session).await.as_deref(), Some("7"));
+    assert_eq!(users.until_saved(AP, "shop").await, session);
+}
