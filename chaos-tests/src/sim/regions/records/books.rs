@@ -151,14 +151,9 @@ async fn check_audit_log(at: &Endpoint, tenant: TenantId, book: &Book) -> Result
             }
         }
     };
-    let lost = book
-        .audits
-        .iter()
-        .filter(|(id, is_done)| **is_done && !ids.contains(*id))
-        .count();
-    if lost > 0 || (head.records, head.hash) != (number, hash) {
+    let lost: Vec<_> = book.audits.iter().filter(|(id, is_done)| **is_done && !ids.contains(*id)).map(|(id, _)| hex::encode(id)).collect(); if !lost.is_empty() || (head.records, head.hash) != (number, hash) {
         return Err(format!(
-            "{lost} events are lost; it has {number} records and {head:?}"
+            "the events {lost:?} are lost; it has {number} records and {head:?}"
         ));
     }
     Ok(())

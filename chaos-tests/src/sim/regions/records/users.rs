@@ -232,7 +232,7 @@ impl User {
                     target: "all".into(),
                 };
                 tenancy.audit(tenant, event).await?;
-                book.lock().audits.insert(id, true);
+                book.lock().audits.insert(id, true); return Ok(hex::encode(id));
             }
             (Request::Invoice, _) => {
                 drop(tenancy.invoice(tenant, Month::of(at.clock.now())).await?);
