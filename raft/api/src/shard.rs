@@ -196,6 +196,11 @@ pub trait Topology: Send + Sync + 'static {
     /// copied here, or that has moved away, is not in service.
     fn local_replica(&self, group: GroupId) -> Option<Arc<dyn ShardGroup>>;
 
+    /// Whether this node has entries of a group, even if its replica is not open.
+    fn has_log_of(&self, group: GroupId) -> bool {
+        self.local_replica(group).is_some()
+    }
+
     /// The nodes that have a replica of a group. May include this node.
     fn replicas(&self, group: GroupId) -> Vec<NodeId>;
 

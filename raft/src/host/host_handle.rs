@@ -117,6 +117,15 @@ impl Topology for WeakHost {
         }
     }
 
+    fn has_log_of(&self, group: GroupId) -> bool {
+        self.host.upgrade().is_none_or(|host| {
+            host.log.lock().as_ref().is_none_or(|log| {
+                log.groups().contains(&group.to_raw())
+                    && log.group(group.to_raw()).state().last.is_some()
+            })
+        })
+    }
+
     fn replicas(&self, group: GroupId) -> Vec<NodeId> {
         let Some(host) = self.host.upgrade() else {
             return Vec::new();

@@ -193,7 +193,11 @@ pub(crate) async fn follow_map(inner: Arc<Inner>) {
         let state = Arc::clone(&states.borrow_and_update());
         // After a start, the group may not have applied its last entries yet. Then it still has nodes that were
         // removed.
-        let is_newer = state.removed.is_superset(&inner.map().removed);
+        // A new node replays the time before its admission. By those maps, its region might be the only one.
+        let knows_node =
+            |map: &MetaState| map.nodes.contains_key(&inner.me) || map.removed.contains(&inner.me);
+        let is_newer = state.removed.is_superset(&inner.map().removed)
+            && (knows_node(&state) || !knows_node(&inner.map()));
         if state.is_bootstrapped() && is_newer && *state != *inner.map() {
             inner.map.send_replace(Arc::clone(&state));
             if state.removed.contains(&inner.me) {

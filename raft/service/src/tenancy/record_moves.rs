@@ -22,7 +22,7 @@ use tokio::time::sleep;
 
 use crate::core_parts::Core;
 use crate::encryption::tenant_keys::tenant_keys;
-use crate::error::TryError;
+use crate::error::{NotReadyReason, TryError};
 use crate::node::background::{Job, Turn, next_ended};
 use crate::node::local_node::LocalNode;
 use crate::node::view::View;
@@ -409,11 +409,14 @@ impl NodeRequest for AppliedIndex {
     type Part = LocalNode;
 
     async fn answer(&self, node: &LocalNode) -> Result<u32, TryError> {
-        let index = node
-            .links()?
-            .directory
-            .local_replica(self.0)
-            .map_or(0, |local| *local.applied().borrow());
+        let directory = &node.links()?.directory;
+        let index = match directory.local_replica(self.0) {
+            Some(local) => *local.applied().borrow(),
+            None if directory.has_log_of(self.0) => {
+                return Err(TryError::NotReady(NotReadyReason::Starting));
+            }
+            None => 0,
+        };
         Ok(u32::try_from(index).unwrap_or(u32::MAX))
     }
 }

@@ -151,7 +151,13 @@ async fn check_audit_log(at: &Endpoint, tenant: TenantId, book: &Book) -> Result
             }
         }
     };
-    let lost: Vec<_> = book.audits.iter().filter(|(id, is_done)| **is_done && !ids.contains(*id)).map(|(id, _)| hex::encode(id)).collect(); if !lost.is_empty() || (head.records, head.hash) != (number, hash) {
+    let lost: Vec<_> = book
+        .audits
+        .iter()
+        .filter(|(id, is_done)| **is_done && !ids.contains(*id))
+        .map(|(id, _)| hex::encode(id))
+        .collect();
+    if !lost.is_empty() || (head.records, head.hash) != (number, hash) {
         return Err(format!(
             "the events {lost:?} are lost; it has {number} records and {head:?}"
         ));

@@ -109,6 +109,16 @@ impl User {
         } else {
             ready_endpoints(lab)
         };
+        for (node, at) in lab.all_endpoints() {
+            if lab.plan.region_of(node) != RegionId::FIRST
+                && !at.host.map().borrow().spans_regions()
+            {
+                run.violate(
+                    "a node of a later region knows the others",
+                    format!("{node} at {asked:?}"),
+                );
+            }
+        }
         let near = all
             .iter()
             .filter(|(node, _)| lab.plan.region_of(*node) == self.region);
@@ -232,7 +242,8 @@ impl User {
                     target: "all".into(),
                 };
                 tenancy.audit(tenant, event).await?;
-                book.lock().audits.insert(id, true); return Ok(hex::encode(id));
+                book.lock().audits.insert(id, true);
+                return Ok(hex::encode(id));
             }
             (Request::Invoice, _) => {
                 drop(tenancy.invoice(tenant, Month::of(at.clock.now())).await?);

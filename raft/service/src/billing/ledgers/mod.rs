@@ -296,7 +296,13 @@ impl Ledgers {
         let booked = shards
             .into_iter()
             .filter(|shard| !self.is_away(*shard))
-            .map(|shard| self.book_shard(shard, tenant, deadline));
+            .map(|shard| async move {
+                match self.book_shard(shard, tenant, deadline).await {
+                    // Its region has been removed meanwhile, and had nothing left to book.
+                    Err(_) if !self.ledger_and_shards(tenant)?.1.contains(&shard) => Ok(()),
+                    end => end,
+                }
+            });
         try_join_all(booked).await?;
         Ok(ledger)
     }
